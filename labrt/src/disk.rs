@@ -258,15 +258,20 @@ impl Persister {
         taken
     }
 
-    /// A new disk in memory with the same content. Later changes of one disk do not affect the
-    /// other.
+    /// A new disk in memory with the content of one moment: a concurrent write is there completely
+    /// or not at all. Later changes of one disk do not affect the other.
     ///
     /// # Panics
     /// Like [`records`](Persister::records).
     pub fn copy(&self) -> Persister {
-        let snapshot = self.stored_snapshot();
-        let disk = self.lock().clone();
-        let content = Disk { snapshot, released: None, faults: None, mounted: None, ..disk };
+        let mut disk = self.lock().clone();
+        if let Some(mounted) = disk.mounted.take().filter(|_| disk.released.is_some()) {
+            // The log must not change until the medium has returned the snapshot.
+            let _turn = mounted.turn.lock();
+            disk = self.lock().clone();
+            disk.snapshot = self.stored_snapshot();
+        }
+        let content = Disk { released: None, faults: None, mounted: None, ..disk };
         content.records.whole();
         Persister::with(content)
     }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use labrt::{Persister, Record, StoredSnapshot, TornWrite, Write, WriteError};
+use labrt::{Content, Medium, Persister, Record, StoredSnapshot, TornWrite, Write, WriteError};
 
-use crate::on_both;
+use crate::{ms, on_both};
 
 fn record(text: &str) -> Arc<[u8]> {
     text.as_bytes().into()
@@ -102,7 +102,9 @@ fn writes_are_atomic() {
         let disk = Persister::new();
         let writer = disk.clone();
         let task = labrt::spawn(move || {
-            for n in 0..40_u8 {
+            // Threads need many writes, so that one of them meets a copy.
+            let writes = if labrt::is_simulated() { 40 } else { 50_000 };
+            for n in (0..=u8::MAX).cycle().take(writes) {
                 writer.save(vec![n; 4], Some(vec![n; 4])).unwrap();
                 let append = vec![vec![n; 4].into()];
                 writer.write(Write { append, ..Write::default() }).unwrap();
@@ -112,9 +114,47 @@ fn writes_are_atomic() {
             let copy = disk.copy();
             let (state, snapshot) = (copy.read_raft_state(), copy.read_snapshot());
             assert!([0, 4, 8].contains(&state.len()));
-            assert!(state.iter().all(|byte| snapshot.iter().all(|other| other == byte)));
+            assert_eq!(state[..state.len().min(4)], snapshot, "state and snapshot of one write");
             labrt::yield_now();
         }
+        task.join().unwrap();
+    });
+}
+
+/// A medium that returns its snapshot 10 ms after it has read it.
+#[derive(Default)]
+struct SlowToRead(labrt::Mutex<Option<StoredSnapshot>>);
+
+impl Medium for SlowToRead {
+    fn write(&self, write: &Write) -> Result<(), WriteError> {
+        self.0.lock().clone_from(&write.snapshot);
+        Ok(())
+    }
+
+    fn can_read(&self) -> bool {
+        true
+    }
+
+    fn read_snapshot(&self) -> Option<StoredSnapshot> {
+        let snapshot = self.0.lock().clone();
+        labrt::sleep(ms(10));
+        snapshot
+    }
+}
+
+#[test]
+fn a_copy_with_a_released_snapshot_is_of_one_moment() {
+    on_both(|| {
+        let disk = Persister::on(Box::<SlowToRead>::default(), Content::default());
+        disk.save(vec![1], Some(vec![1])).unwrap();
+        assert!(disk.release_snapshot());
+        let writer = disk.clone();
+        let task = labrt::spawn(move || {
+            labrt::sleep(ms(2));
+            writer.save(vec![2], Some(vec![2])).unwrap();
+        });
+        let copy = disk.copy();
+        assert_eq!(copy.read_raft_state(), copy.read_snapshot());
         task.join().unwrap();
     });
 }
