@@ -113,6 +113,25 @@ fn a_target_that_learns_of_it_late_does_not_win() {
     });
 }
 
+/// A follower dies in a quiet time, so it has the whole log. Without a target, the leader must choose
+/// the other one, which answers. Catches: an orderly shutdown that waits for a dead server.
+#[test]
+fn a_transfer_without_a_target_chooses_a_server_that_answers() {
+    lab_test!(|| {
+        for offset in [1, 2] {
+            let f = Fixture::new("Test: leadership transfer without a target", 3, true);
+            f.one(&random_command(), 3, true);
+            let leader = f.leader();
+            let dead = (leader + offset) % 3;
+            f.down(dead);
+            labrt::sleep(ms(500));
+            let moved = f.peers.raft(leader).expect("it runs").transfer_leadership(None);
+            assert_eq!(moved, Ok(()), "a transfer to any server, while S{dead} is down");
+            f.finish();
+        }
+    });
+}
+
 /// A leader that shuts down in an orderly way transfers its leadership first. The others have a
 /// leader at once, long before the shortest election timeout.
 #[test]

@@ -49,8 +49,8 @@ pub enum TransferRejected {
 }
 
 impl Node {
-    /// Starts a transfer to `to`, or to the server with the most complete log. Further requests for
-    /// the same server have no effect.
+    /// Starts a transfer to `to`, or to the server with the most complete log among those that have
+    /// answered lately. Further requests for the same server have no effect.
     pub(super) fn transfer_leadership(&mut self, to: Option<ServerId>, effects: &mut Effects) {
         effects.transfer = Some(self.begin_transfer(to));
         self.go_on_with_transfer(effects);
@@ -69,8 +69,13 @@ impl Node {
             }
             Some(to) => to,
             None => {
-                let matched = |peer: &ServerId| leader.progress[peer.get()].matched();
-                let best = self.other_voters().filter(answers).max_by_key(matched);
+                // A server that has died in a quiet time has the whole log, and is not silent.
+                let rank = |peer: &ServerId| {
+                    let progress = &leader.progress[peer.get()];
+                    let is_alive = self.now.since(progress.heard) < self.config.timing.election_min;
+                    (is_alive, progress.matched(), progress.heard)
+                };
+                let best = self.other_voters().filter(answers).max_by_key(rank);
                 best.ok_or(TransferRejected::NoTarget)?
             }
         };
