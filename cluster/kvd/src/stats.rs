@@ -91,7 +91,7 @@ pub struct Stats {
     pub(crate) room: AtomicU64,
     /// `None`: not known yet.
     limit: Mutex<Option<Limit>>,
-    /// Whether the store is too large for the disk.
+    /// Whether the store, or what the leader sends, is too large for the disk.
     is_full: AtomicBool,
 }
 
@@ -115,6 +115,15 @@ impl Machine {
         let log = self.log_bytes.saturating_sub(self.disk.raft_state_size()) + self.log_bytes / 4;
         log as u64
     }
+}
+
+/// The bytes that a store may have on a disk with `free` bytes beside its last `snapshot`. At least 1.
+///
+/// The next snapshot must fit beside the last one, and the one after it beside the next one. The
+/// second limit does not depend on how far a server is behind. Each leaves an eighth unused.
+fn room(free: u64, snapshot: u64) -> u64 {
+    let lasting = free.saturating_add(snapshot) / 15 * 7;
+    (free - free / 8).min(lasting).max(1)
 }
 
 /// The shortest time between two warnings about a full disk.
@@ -172,9 +181,8 @@ impl Disks {
         let Some(machine) = stats.machine.get() else { return };
         let rsm = router.rsm();
         let (bytes, free) = (rsm.with_machine(Store::bytes), machine.free());
-        let room = free.saturating_sub(machine.log_to_come());
-        // An eighth is left for servers that are behind.
-        let room = (room - room / 8).max(1);
+        let snapshot = machine.disk.snapshot_size() as u64;
+        let room = room(free.saturating_sub(machine.log_to_come()), snapshot);
         stats.room.store(room, Ordering::Relaxed);
         if machine.data.is_some() {
             self.ask(service);
@@ -182,7 +190,7 @@ impl Disks {
             self.may_be_full = limit.bytes < 2 * bytes;
             *stats.limit.lock() = Some(limit);
         }
-        let is_full = bytes >= room;
+        let is_full = bytes >= room || rsm.raft().lacks_room();
         let was_full = stats.is_full.swap(is_full, Ordering::Relaxed);
         if is_full && self.warned_at.is_none_or(|at| at.elapsed() > WARNINGS) {
             self.warned_at = Some(labrt::now());
@@ -365,5 +373,17 @@ mod tests {
         ] {
             assert!(page.0.lines().any(|have| have == line), "{line} is not in {}", page.0);
         }
+    }
+
+    /// A server that is behind has a small snapshot. It must not promise more room than it will have
+    /// once it has caught up.
+    #[test]
+    fn room_does_not_shrink_while_the_snapshot_catches_up() {
+        const DISK: u64 = 15_000;
+        for snapshot in [0, 3000, 7000] {
+            assert_eq!(room(DISK - snapshot, snapshot), 7000, "with a snapshot of {snapshot}");
+        }
+        assert_eq!(room(DISK - 11_000, 11_000), 3500, "the next snapshot must fit");
+        assert_eq!(room(0, 11_000), 1);
     }
 }

@@ -480,6 +480,13 @@ impl Raft {
         self.shared.saves_snapshot.load(Ordering::Acquire)
     }
 
+    /// Whether this follower has dropped the last entries or snapshot from its leader, because its
+    /// disk has no room for them.
+    pub fn lacks_room(&self) -> bool {
+        let state = self.shared.state.lock();
+        state.lacks_room && !state.node.is_leader()
+    }
+
     /// Transfers leadership to `target`, or to the server with the most up-to-date log if there is
     /// no `target`, and waits until the new leader leads (Ongaro's dissertation §3.10). The leader
     /// first sends the entries that the target lacks; then the target starts an election. Meanwhile

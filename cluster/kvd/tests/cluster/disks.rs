@@ -186,7 +186,9 @@ fn a_server_waits_for_room_on_its_disk() {
     let mut others = client([leader, other]);
     (0..80).for_each(|number| drop(others.call("/v3/kv/put", &put(number % 20)).unwrap()));
     let log = cluster.file(&format!("{}.log", full + 1));
-    let waits = |times| {
+    // A follower that is slow may get just one snapshot, which fits. So the writes go on.
+    let mut waits = |times| {
+        others.call("/v3/kv/put", &put(20)).unwrap();
         let log = std::fs::read_to_string(&log).unwrap();
         log.matches("this server waits for room").count() >= times
             && get(cluster.address(full), "/metrics").contains("\nkvd_disk_full 1\n")
@@ -195,7 +197,6 @@ fn a_server_waits_for_room_on_its_disk() {
     cluster.signal(full, "TERM");
     assert_eq!(cluster.wait(full), Some(0));
     cluster.start_server(full);
-    others.call("/v3/kv/put", &put(20)).unwrap();
     wait_until("the disk is not full after a restart", || waits(2));
 
     std::fs::remove_file(filler).unwrap();
@@ -208,6 +209,25 @@ fn a_server_waits_for_room_on_its_disk() {
     }
     let has_room = || get(cluster.address(full), "/metrics").contains("\nkvd_disk_full 0\n");
     wait_until("the disk seems full", has_room);
+}
+
+/// A server has missed writes, and its disk has no room for them. Its own store is small, and the
+/// metric must show that it waits.
+#[test]
+fn a_server_without_room_to_catch_up_shows_a_full_disk() {
+    let cluster = Cluster::running(Program::Kvd, 3);
+    let folders = [(2, cluster.folder(2))];
+    let Some(_disk) = give_small_disks(&cluster, &folders) else { return };
+    cluster.kill(2);
+    let filler = fill(&folders[0].1, 1 << 20);
+    let servers = (0..2).map(|server| cluster.address(server).to_string()).collect();
+    let mut client = Client::new(servers, Duration::from_secs(10));
+    (0..30).for_each(|number| wait_for_write(&mut client, number));
+    cluster.start_server(2);
+    let shows = |line: &str| get(cluster.address(2), "/metrics").contains(line);
+    wait_until("the disk does not seem full", || shows("\nkvd_disk_full 1\n"));
+    std::fs::remove_file(filler).unwrap();
+    wait_until("it does not catch up", || shows("\nkvd_disk_full 0\n") && shows("\nkvd_keys 30\n"));
 }
 
 /// The disks of all servers are full, which is usual, because they hold the same.
