@@ -29,7 +29,18 @@ const MOST: u64 = 250 * 3 * size_of::<Fat>() as u64;
 /// The reserve for the test itself and for the allocator, in bytes.
 const SLACK: u64 = 384 << 10;
 
+/// Answers like a test harness, for `make test` and `cargo nextest run`.
 fn main() {
+    let has = |option: &str| std::env::args().any(|argument| argument == option);
+    if !has("--list") {
+        damaged_inputs();
+        println!("test result: ok. 1 passed; 0 failed; 0 ignored");
+    } else if !has("--ignored") {
+        println!("damaged_inputs: test");
+    }
+}
+
+fn damaged_inputs() {
     // Fixed: a failure is the same every time.
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(6_5840);
     let mut samples = samples();
