@@ -110,7 +110,7 @@ fn run(test: &Test, variables: &[(&str, String)]) -> Result<(ExitStatus, bool)> 
     let mut output = crate::test::Output::new([test.path.as_str()].into());
     output.quiet = true;
     if let Some(stdout) = child.stdout.take() {
-        output.read(&key, stdout)?;
+        output.read(&key, stdout, &mut std::io::stdout())?;
     }
     Ok((child.wait().context("cannot wait for the test")?, output.has_ended()))
 }

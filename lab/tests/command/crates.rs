@@ -45,3 +45,36 @@ fn a_schedule_names_its_crate() {
     assert_eq!(code, Some(0), "{text}");
     assert!(text.contains("panics seed"), "{text}");
 }
+
+/// A workspace with two crates. Their tests print a line, and one of them fails if it is told to.
+#[test]
+fn a_run_of_all_crates_shows_only_the_output_of_failures() {
+    let folder = super::temporary("two-crates");
+    for name in ["one", "two"] {
+        std::fs::create_dir_all(folder.join(name).join("src")).unwrap();
+        let manifest = format!("[package]\nname = \"{name}\"\nedition = \"2024\"\n");
+        std::fs::write(folder.join(name).join("Cargo.toml"), manifest).unwrap();
+        let test = format!(
+            r#"#[test] fn test() {{
+                println!("out of {name}"); eprintln!("error of {name}"); println!("SKIPPED: a part");
+                assert!(std::env::var("FAILS").unwrap() != "{name}");
+            }}"#
+        );
+        std::fs::write(folder.join(name).join("src/lib.rs"), test).unwrap();
+    }
+    let manifest = "[workspace]\nresolver = \"3\"\nmembers = [\"one\", \"two\"]\n";
+    std::fs::write(folder.join("Cargo.toml"), manifest).unwrap();
+    let [passes, fails] = ["none", "two"].map(|fails| {
+        let mut command = command(true, &["test"]);
+        command.current_dir(&folder).env("CARGO_TARGET_DIR", folder.join("target"));
+        text(&command.env("FAILS", fails).output().unwrap())
+    });
+    std::fs::remove_dir_all(&folder).unwrap();
+    let expected = "SKIPPED: a part\none: 1 passed, 0 failed\nSKIPPED: a part\n\
+                    two: 1 passed, 0 failed\nPASS: 2 tests passed, 0 failed\n";
+    assert!(passes.starts_with(expected) && !passes.contains(" of "), "{passes}");
+    for line in ["out of two", "error of two", "two: 0 passed, 1 failed", "FAIL: 1 tests passed"] {
+        assert!(fails.contains(line), "{line}: {fails}");
+    }
+    assert!(!fails.contains("of one"), "{fails}");
+}

@@ -1,0 +1,245 @@
+//! Runs one test binary, and reads its output.
+//!
+//! A test binary passes only if the test runner and all its lab tests agree: every test that began
+//! must have ended, and the test runner must count all selected tests. A process that ends early
+//! fails, whatever its exit code.
+//!
+//! Failures are printed when the process has ended: equal ones once, and only one in detail.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader, Read, Write};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, Result};
+use runner::protocol::Line;
+use runner::{Settings, runs_folder};
+
+use super::{Asked, SHRINK, Sums};
+use crate::binaries::absolute;
+use crate::failures::{self, Failure};
+use crate::worker::{describe_end, report_key};
+
+#[derive(Default)]
+pub struct Output<'a> {
+    /// The selected tests that the test runner has not reported as passed; empty for documentation.
+    open: BTreeSet<&'a str>,
+    selected: u64,
+    /// Lab tests that have begun and not ended.
+    begun: Vec<String>,
+    /// Leave out the test runner's list of failures.
+    pub quiet: bool,
+    /// Print the output only if the process fails. Until then, a terminal shows this name.
+    pub(super) brief: Option<&'a str>,
+    lab_tests: u64,
+    time_s: f64,
+    rpcs: u64,
+    failures: Vec<Failure>,
+    last: Option<String>,
+    announced: u64,
+    passed: u64,
+    failed: u64,
+    ignored: u64,
+    end: String,
+    success: bool,
+}
+
+impl<'a> Output<'a> {
+    pub fn new(open: BTreeSet<&'a str>) -> Output<'a> {
+        Output { selected: open.len() as u64, open, ..Output::default() }
+    }
+
+    /// Runs the process and prints the output of its tests.
+    pub(super) fn run(
+        &mut self,
+        command: &mut Command,
+        asked: &Asked,
+        settings: &Settings,
+    ) -> Result<()> {
+        let key = report_key();
+        command.env("LAB_REPORT", &key).env("LAB_REPEAT", asked.repeat());
+        let number = |value: Option<u64>| value.map(|value| value.to_string());
+        let backend = asked.backend.map(|backend| backend.to_string());
+        let path =
+            |path: &Option<PathBuf>| path.as_ref().map(|path| absolute(path).display().to_string());
+        let variables = [
+            ("LAB_SEED", number(asked.seed)),
+            ("LAB_SEEDS", number(asked.seeds)),
+            ("LAB_BACKEND", backend),
+            ("LAB_SHRINK", number(Some(settings.shrink.unwrap_or(SHRINK).as_secs()))),
+            ("LAB_SUMMARY", path(&settings.summary)),
+            ("LAB_HISTORY", path(&settings.history)),
+            ("LAB_SCHEDULE", path(&settings.input)),
+        ];
+        for (name, value) in variables {
+            command.envs(value.map(|value| (name, value)));
+        }
+        // A file, because a server that a test has started may keep a pipe open.
+        let errors = runs_folder().join(format!("stderr-{}", std::process::id()));
+        if self.brief.is_some() {
+            fs::create_dir_all(runs_folder())?;
+            command.stderr(File::create(&errors).with_context(|| errors.display().to_string())?);
+        }
+        let mut child =
+            command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().with_context(|| {
+                format!("cannot start {}", command.get_program().to_string_lossy())
+            })?;
+        let (mut held, mut terminal) = (Vec::new(), io::stdout());
+        if let Some(stdout) = child.stdout.take() {
+            let out: &mut dyn Write = if self.brief.is_some() { &mut held } else { &mut terminal };
+            self.read(&key, stdout, out).inspect_err(|_| _ = child.kill())?;
+        }
+        let status = child.wait().context("cannot wait for a test process")?;
+        self.success = status.success();
+        self.end = match status.code() {
+            Some(code) => format!("exit code {code}"),
+            None => describe_end(status, &[]).0,
+        };
+        if self.brief.is_some() {
+            let all = [fs::read(&errors)?, held].concat();
+            fs::remove_file(&errors)?;
+            let has_passed = self.success && self.has_ended();
+            for line in String::from_utf8_lossy(&all).lines() {
+                if !has_passed || line.starts_with("SKIPPED") {
+                    writeln!(terminal, "{line}")?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub fn read(&mut self, key: &str, stdout: impl Read, out: &mut dyn Write) -> Result<()> {
+        let mut stdout = BufReader::new(stdout);
+        let progress = lab_start::Ticking::start();
+        progress.show(&self.progress());
+        let mut line = Vec::new();
+        while stdout.read_until(b'\n', &mut line)? > 0 {
+            let text = String::from_utf8_lossy(&line);
+            let text = self.take(key, text.trim_end());
+            progress.show("");
+            if let Some(text) = text {
+                writeln!(out, "{text}")?;
+                out.flush()?;
+            }
+            progress.show(&self.progress());
+            line.clear();
+        }
+        drop(progress);
+        if self.has_ended() && self.failed == 0 {
+            self.failures.clear(); // of tests that should panic
+        }
+        // The paths are longer than they need to be.
+        let here = std::env::current_dir()?.display().to_string() + "/";
+        write!(out, "{}", failures::describe(&self.failures).replace(&here, ""))?;
+        Ok(out.flush()?)
+    }
+
+    /// The tests that are running, in one line.
+    fn progress(&self) -> String {
+        if self.begun.is_empty() {
+            return self.brief.map_or("testing".to_owned(), |name| format!("testing {name}"));
+        }
+        let names = self.begun.join(", ");
+        let line = format!("{} of {} tests done; running: {names}", self.lab_tests, self.selected);
+        line.chars().take(72).collect()
+    }
+
+    /// Whether every test that began has ended, and the test runner has reported its result.
+    pub fn has_ended(&self) -> bool {
+        self.begun.is_empty() && self.passed + self.failed + self.ignored >= self.selected
+    }
+
+    /// Handles a line of output. Returns the text to print.
+    fn take<'t>(&mut self, key: &str, line: &'t str) -> Option<&'t str> {
+        match Line::parse(key, line) {
+            Some(Line::TestBegan { test }) => self.begun.push(test),
+            Some(Line::TestEnded { test, time_s, rpcs, failures, passed }) => {
+                let at = self.begun.iter().position(|begun| *begun == test)?;
+                self.begun.swap_remove(at);
+                self.lab_tests += 1;
+                self.time_s += time_s;
+                self.rpcs += rpcs;
+                self.failures.extend(failures.into_iter().map(|failed| (test.clone(), failed)));
+                if passed {
+                    self.last = Some(test);
+                }
+            }
+            Some(_) => {}
+            None => return self.take_text(line),
+        }
+        None
+    }
+
+    /// Handles a line of the test runner or of a test. The test runner prints the beginning of a
+    /// line before a test, and the rest after it.
+    fn take_text<'t>(&mut self, line: &'t str) -> Option<&'t str> {
+        if let Some(counts) = line.strip_prefix("test result: ") {
+            let count = |what: &str| {
+                let before = counts.split(what).next().unwrap_or_default();
+                before.rsplit([' ', ';']).find_map(|word| word.parse::<u64>().ok()).unwrap_or(0)
+            };
+            self.passed += count(" passed");
+            self.failed += count(" failed");
+            self.ignored += count(" ignored");
+            return None;
+        }
+        if let Some(count) = line.strip_prefix("running ").and_then(|rest| rest.split(' ').next())
+            && let Ok(count) = count.parse::<u64>()
+            && matches!(line.rsplit(' ').next(), Some("test" | "tests"))
+        {
+            self.announced += count;
+            return None;
+        }
+        let mut rest = line;
+        if let Some((path, after)) =
+            line.strip_prefix("test ").and_then(|rest| rest.split_once(" ..."))
+            && !path.contains(' ')
+        {
+            let after = after.trim_start();
+            if after.starts_with("ok") || after.starts_with("ignored") {
+                self.open.remove(path);
+            }
+            // Another test may print before the end of the line.
+            rest = after.strip_prefix("ok").unwrap_or(after);
+        }
+        let listed = rest.trim();
+        let is_reported = |(test, _): &Failure| listed.rsplit("::").next() == Some(test);
+        let list = rest == "failures:" || self.open.contains(listed);
+        let noise = matches!(rest, "" | "ok" | "FAILED")
+            || list && (self.quiet || rest == "failures:" && !self.failures.is_empty())
+            || list && self.failures.iter().any(is_reported)
+            || rest.starts_with("ignored")
+            || rest.starts_with("all doctests ran in ");
+        (!noise).then_some(rest)
+    }
+
+    pub(super) fn add_to(self, sums: &mut Sums, name: &str) {
+        let Output { passed, failed, ignored, announced, .. } = self;
+        let ended = passed + failed + ignored;
+        let expected = announced.max(self.selected);
+        // A lab test that has not ended has not passed, whatever was printed.
+        let lost = expected.saturating_sub(ended).max(self.begun.len() as u64);
+        sums.passed += passed.min(expected.saturating_sub(failed + lost));
+        sums.failed += failed + lost;
+        sums.lab_tests += self.lab_tests;
+        sums.time_s += self.time_s;
+        sums.rpcs += self.rpcs;
+        let first = failures::by_cause(&self.failures).first().map(|group| group[0].clone());
+        sums.first = sums.first.take().or(first);
+        sums.last = self.last.or(sums.last.take());
+        if lost > 0 || !self.begun.is_empty() {
+            let mut names: Vec<&str> = self.begun.iter().map(String::as_str).collect();
+            if names.is_empty() {
+                names = self.open.iter().copied().take(5).collect();
+            }
+            let end = &self.end;
+            sums.problems.push(format!(
+                "{name}: the process ended ({end}) before {expected} tests had: {}",
+                if names.is_empty() { "unknown".to_owned() } else { names.join(", ") }
+            ));
+        } else if !self.success && failed == 0 {
+            sums.problems.push(format!("{name}: the process failed ({})", self.end));
+        }
+    }
+}
