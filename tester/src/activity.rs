@@ -196,8 +196,8 @@ fn elections_text(elections: &[(usize, u64, Duration)]) -> String {
         );
     } else if alone >= 4 {
         text += &format!(
-            ", and in {alone} terms the only candidate was not elected: does it count its own vote, and \
-             can each server vote again in a new term?"
+            ", and in {alone} terms the only candidate was not elected: does it count its own vote, \
+             can each server vote again in a new term, and are logs compared as in §5.4.1?"
         );
     }
     text

@@ -1,7 +1,7 @@
 //! Passes the view that tests have of a Raft to the invariant checker.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use labrt::Persister;
@@ -73,13 +73,15 @@ pub struct ServiceChecks {
     disk: Option<Persister>,
     /// Set when this life of the server has ended.
     over: Arc<AtomicBool>,
+    /// The term at the last look; 0 before the first one.
+    term: Arc<AtomicU64>,
 }
 
 impl ServiceChecks {
     pub(crate) fn of(node: &labrt::Node, me: usize, disk: &Persister) -> ServiceChecks {
         let checker = raftcheck::Checker::of_run();
         let server = checker.and_then(|checker| checker.at(node)).unwrap_or_default();
-        ServiceChecks { server, me, disk: Some(disk.clone()), over: Arc::default() }
+        ServiceChecks { server, me, disk: Some(disk.clone()), ..ServiceChecks::default() }
     }
 
     /// The service was given this command.
@@ -113,6 +115,12 @@ impl ServiceChecks {
         labrt::spawn_named("observer-of-test", move || checks.look_at(&raft));
     }
 
+    /// The term that [`watch`](ServiceChecks::watch) has seen last. `None` before the first term,
+    /// and where `watch` does nothing.
+    pub fn watched_term(&self) -> Option<u64> {
+        Some(self.term.load(Ordering::Relaxed)).filter(|&term| term > 0)
+    }
+
     fn look_at(&self, raft: &Raft) {
         let (activity, node) = (Activity::of_run(), labrt::Node::current());
         let mut last = None;
@@ -144,9 +152,13 @@ impl ServiceChecks {
                 }
             }
             let (term, role) = (status.term.get(), status.role);
-            if role == Role::Stopped || self.over.load(Ordering::Relaxed) {
+            if self.over.load(Ordering::Relaxed) {
                 return;
             }
+            if role == Role::Stopped {
+                return activity.ends(node.name());
+            }
+            self.term.store(term, Ordering::Relaxed);
             if last.is_none() {
                 self.server.starts_in(term);
             }

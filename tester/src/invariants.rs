@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use raft::consensus::{RoleKind, View};
 use raft::messages::{AppendOutcome, Reply, Request};
 use raft::observer::{self, Observer, Released, Start, Step};
+use raft::types::Entry;
 use raft::{Command, Index, Role, SavedHeader};
 use raftcheck::{Changes, Checker, GroupId, Log, Message, Saved, Server};
 
@@ -95,6 +96,7 @@ impl Observer for Life {
             );
             labrt::sim::broken("requests of earlier terms", &detail);
         }
+        check_vote(step);
         if step.saved && (effects.reply.is_some() || !effects.messages.is_empty()) {
             self.check_saved(step);
         }
@@ -105,6 +107,9 @@ impl Observer for Life {
         }
         for message in &effects.messages {
             let Request::Append(args) = &message.request else { continue };
+            if args.entries.len() > 1 {
+                check_batch(step, &args.entries);
+            }
             for (number, entry) in args.entries.iter().enumerate() {
                 let index = args.prev.index.next() + number;
                 server.sends_entry(step.node, index.get(), entry.term.get());
@@ -156,6 +161,41 @@ impl Observer for Life {
             );
             labrt::sim::broken("saved before shown", &detail);
         }
+    }
+}
+
+/// Checks that a vote or a pre-vote goes to a log that is up to date (§5.4.1). The rule is written
+/// out again, so that a mistake in the server's own comparison shows.
+fn check_vote(step: &Step<'_>) {
+    let (Some(Reply::Vote(reply)), Some(request)) = (&step.effects.reply, step.request) else {
+        return;
+    };
+    let (theirs, mine) = (request.last, step.before.last);
+    if reply.granted && (theirs.term, theirs.index) < (mine.term, mine.index) {
+        let detail = format!(
+            "{} has a log up to {mine}, and grants its {} to {}, whose log is not up to date: it ends \
+             at {theirs} (§5.4.1)",
+            step.node.id(),
+            if request.pre_vote { "pre-vote" } else { "vote" },
+            request.from
+        );
+        labrt::sim::broken("election restriction", &detail);
+    }
+}
+
+/// Checks the limits of a request with several entries.
+fn check_batch(step: &Step<'_>, entries: &[Entry]) {
+    let config = step.node.config();
+    let bytes: usize = entries.iter().map(|entry| entry.command.len()).sum();
+    if entries.len() > config.batch_entries || bytes > config.batch_bytes {
+        let detail = format!(
+            "{} sends {} entries with {bytes} bytes in one request; the limits are {} and {}",
+            step.node.id(),
+            entries.len(),
+            config.batch_entries,
+            config.batch_bytes
+        );
+        labrt::sim::broken("size of a request", &detail);
     }
 }
 

@@ -174,15 +174,17 @@ fn a_value_does_not_grow_beyond_the_limit() {
     };
     use rsm::Request as _;
 
-    let mut machine = Machine::default();
-    let mut append = |number, bytes: usize| {
-        let write = RequestId { session: SessionId::new(1), opened: Stamp::ZERO, number };
-        let change = Change::Append("v".repeat(bytes));
-        PutAppendArgs { write, key: "k".to_owned(), change }.execute(&mut machine)
-    };
-    assert_eq!(append(1, MAX_VALUE_BYTES), Ok(()));
-    assert_eq!(append(2, 1), Err(PutAppendError::TooLarge));
-    assert_eq!(append(2, 1), Err(PutAppendError::TooLarge), "the same answer again");
-    assert_eq!(append(1, MAX_VALUE_BYTES), Ok(()), "an old copy is not executed");
-    assert_eq!(machine.get("k").map(|value| value.len()), Some(MAX_VALUE_BYTES));
+    lab_test!(|| {
+        let mut machine = Machine::default();
+        let mut append = |number, bytes: usize| {
+            let write = RequestId { session: SessionId::new(1), opened: Stamp::ZERO, number };
+            let change = Change::Append("v".repeat(bytes));
+            PutAppendArgs { write, key: "k".to_owned(), change }.execute(&mut machine)
+        };
+        assert_eq!(append(1, MAX_VALUE_BYTES), Ok(()));
+        assert_eq!(append(2, 1), Err(PutAppendError::TooLarge), "an Append beyond the limit");
+        assert_eq!(append(2, 1), Err(PutAppendError::TooLarge), "the same answer again");
+        assert_eq!(append(1, MAX_VALUE_BYTES), Ok(()), "an old copy is not executed");
+        assert_eq!(machine.get("k").map(|value| value.len()), Some(MAX_VALUE_BYTES));
+    });
 }

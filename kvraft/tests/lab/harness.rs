@@ -152,7 +152,7 @@ impl<M: StateMachine> Running<M> {
             true => {
                 ", and has received a snapshot: does that have the whole state, and is it restored?"
             }
-            false => "",
+            false => ": is each operation executed once, and does a snapshot have the whole state?",
         };
         (equal(other) < states.len()).then(|| format!("S{other} has another state{cause}"))
     }

@@ -262,8 +262,11 @@ fn count_3b() {
         let initial = f.rpcs();
         assert!(
             (1..=30).contains(&initial),
-            "too many or few RPCs ({initial}) to elect initial leader, in {} terms: are votes split?",
-            f.term()
+            "too many or few RPCs ({initial}) to elect initial leader: {}",
+            match f.term() {
+                ..=2 => "does it send more than ten heartbeats a second?".to_owned(),
+                terms => format!("it took {terms} terms. Are votes split?"),
+            }
         );
         let after = (0..5).find_map(|attempt| {
             if attempt > 0 {

@@ -118,12 +118,14 @@ fn commands_do_not_wait_for_heartbeats_3b() {
         let f = Fixture::new("Test (3B): commands one after the other", 3, true);
         f.one(&Cmd::Int(1), 3, true);
         let leader = f.leader();
-        let began = labrt::now();
+        let mut each = Duration::ZERO;
         for _ in 0..COMMANDS {
+            labrt::sleep(ms(15)); // nothing is on its way any more
+            let began = labrt::now();
             let Some((index, _)) = f.start(leader, &Cmd::Int(2)) else { break };
             f.soon(|| f.peers.committed(index).0 > 0);
+            each += began.elapsed() / COMMANDS;
         }
-        let each = began.elapsed() / COMMANDS;
         assert!(
             each <= ms(33),
             "a command took {} ms, at most 33 are allowed: does it wait for the next heartbeat?",
@@ -151,6 +153,108 @@ fn a_server_that_is_down_costs_heartbeats_only_3b() {
             rpcs <= most,
             "too many RPCs ({rpcs}) in two idle seconds while a server is down, at most {most}"
         );
+        f.finish();
+    });
+}
+
+/// A command comes while the one before it is on its way. The leader sends it with the answer at the
+/// latest. Catches: such commands wait for the next heartbeat.
+#[test]
+fn commands_that_follow_closely_do_not_wait_for_heartbeats() {
+    const PAIRS: u32 = 20;
+    lab_test!(|| {
+        let f = Fixture::new("Test: commands that follow closely", 3, true);
+        f.one(&Cmd::Int(1), 3, true);
+        let leader = f.leader();
+        f.cluster.network().set_latency(ms(2)..=ms(2));
+        let began = labrt::now();
+        for _ in 0..PAIRS {
+            let _ = f.start(leader, &Cmd::Int(2));
+            labrt::sleep(ms(1));
+            let Some((index, _)) = f.start(leader, &Cmd::Int(3)) else { break };
+            f.soon(|| f.peers.committed(index).0 > 0);
+        }
+        let each = (began.elapsed() / PAIRS).as_millis();
+        assert!(
+            each <= 50,
+            "a command that comes while another one is on its way takes {each} ms, at most 50 are \
+             allowed: does it wait for the next heartbeat?"
+        );
+        f.finish();
+    });
+}
+
+/// Commands come all the time, on links where an answer takes longer than a heartbeat. The number of
+/// requests must not grow. Catches: each heartbeat starts another chain of requests and answers.
+#[test]
+fn a_steady_stream_on_slow_links_costs_steadily() {
+    lab_test!(|| {
+        let f = Fixture::new("Test: a steady stream on slow links", 3, true);
+        f.one(&Cmd::Int(1), 3, true);
+        let leader = f.leader();
+        f.cluster.network().set_latency(ms(60)..=ms(60));
+        let second = || {
+            let before = f.cluster.rpc_total();
+            for _ in 0..20 {
+                let _ = f.start(leader, &Cmd::Int(2));
+                labrt::sleep(ms(50));
+            }
+            f.cluster.rpc_total() - before
+        };
+        let [first, .., last] = [(); 5].map(|()| second());
+        let most = 2 * 2 * (20 + IDLE_RPCS);
+        assert!(
+            last <= most,
+            "too many RPCs ({last}, at first {first}) for 20 commands a second, at most {most}: \
+             does each answer start a request, although a later one is on its way?"
+        );
+        f.finish();
+    });
+}
+
+/// Commands that are larger than any usual message are replicated, also to a server that returns.
+/// Catches: a limit for the bytes of a request that leaves no room for one entry.
+#[test]
+fn large_commands_are_replicated() {
+    lab_test!(|| {
+        let f = Fixture::new("Test: large commands", 3, true);
+        f.one(&Cmd::Int(1), 3, true);
+        let leader = f.leader();
+        f.cut(leader + 1);
+        for bytes in [40_000, 40_000, 300_000] {
+            let Some((index, term)) = f.start(leader, &Cmd::Text("x".repeat(bytes))) else { break };
+            assert!(
+                f.soon(|| f.peers.committed(index).0 > 0 || !f.all_in_term(term)).is_some(),
+                "a command of {bytes} bytes is not committed: a request has room for at least one \
+                 entry, however large"
+            );
+        }
+        f.join(leader + 1);
+        f.one(&Cmd::Int(2), 3, true);
+        f.finish();
+    });
+}
+
+/// On a slow link, heartbeats leave while the only command is on its way. No further command follows,
+/// and all servers must apply it. Catches: a commit index that only entries carry.
+#[test]
+fn a_last_command_on_slow_links_is_applied_everywhere() {
+    lab_test!(|| {
+        let f = Fixture::new("Test: a last command on slow links", 3, true);
+        f.one(&Cmd::Int(1), 3, true);
+        let leader = f.leader();
+        for latency in [30, 60, 90] {
+            f.cluster.network().set_latency(ms(latency)..=ms(latency));
+            labrt::sleep(ms(500));
+            let command = Cmd::Int(latency);
+            let Some((index, term)) = f.start(leader, &command) else { break };
+            labrt::sleep(ms(1000));
+            assert!(
+                f.peers.committed(index).0 == 3 || !f.all_in_term(term),
+                "not all servers have applied entry {index} after a quiet second: {}",
+                f.progress(index, Some(&command.encode()))
+            );
+        }
         f.finish();
     });
 }

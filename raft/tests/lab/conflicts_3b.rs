@@ -1,6 +1,6 @@
 //! Part 3B, beyond the course: entries that conflict, and commands that come together.
 
-use tester::lab_test;
+use tester::{TestOptions, lab_test};
 
 use crate::harness::{Fixture, ms, random_command};
 
@@ -109,4 +109,49 @@ fn commands_that_come_together_get_their_own_indexes_3b() {
         }
         f.finish();
     });
+}
+
+/// A follower lacks entries, and none of its answers reaches the new leader. So it rejects each
+/// heartbeat. Each of them shows that the leader is alive, and restarts the election timer (Figure 2,
+/// Followers). Catches: a timer that only accepted entries restart.
+#[test]
+fn rejected_entries_restart_the_timer_3b() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let f = Fixture::new("Test (3B): a timer after rejected entries", 3, true);
+        f.one(&random_command(), 3, true);
+        let old = f.leader();
+        let (away, leader) = ((old + 1) % 3, (old + 2) % 3);
+        f.set_clock_rate(away, 10); // so it starts no election while it is cut off
+        labrt::sleep(ms(700));
+        f.cut(away);
+        f.one(&random_command(), 2, true);
+        f.split(&[&[0], &[1], &[2]]);
+        f.set_requests(leader, old, true);
+        let leads = || f.peers.state(leader).is_some_and(|(_, leads)| leads);
+        if (0..3).any(|_| f.soon(leads).is_some()) {
+            stays_a_follower(&f, leader, away, "entries that do not fit its log");
+        }
+        f.finish();
+    });
+}
+
+/// Connects `away`, whose clock is slow, to the leader of three servers, but none of its answers
+/// arrive. It must start no election. `gets` names the content of the leader's requests.
+pub fn stays_a_follower(f: &Fixture, leader: usize, away: usize, gets: &str) {
+    f.split(&[&[leader, 3 - leader - away], &[away]]);
+    f.lose_answers(leader, away);
+    f.join(away);
+    labrt::sleep(ms(300));
+    f.set_clock_rate(away, 100);
+    let term = |i| f.peers.state(i).map(|(term, _)| term);
+    let (before, sent) = (term(leader), f.group().rpc_count(away));
+    labrt::sleep(ms(3000));
+    let requests = f.group().rpc_count(away) - sent;
+    assert!(
+        term(leader) > before || term(away) <= before,
+        "S{away} has started an election, though S{leader} has sent it {gets}, in {requests} \
+         requests within 3 s: each must restart the election timer (Figure 2, Followers)"
+    );
+    f.split(&[&[0, 1, 2]]);
+    f.one(&random_command(), 3, true);
 }

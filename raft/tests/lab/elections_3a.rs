@@ -182,11 +182,40 @@ fn ask_in_earlier_terms(f: &Fixture) -> Option<()> {
     Some(())
 }
 
+/// A candidate reaches one server, which is many terms ahead. No request reaches the candidate, so
+/// only the answers show the later term (Figure 2, All Servers). Catches: a candidate that looks only
+/// whether its vote was granted.
+#[test]
+fn an_answer_of_a_later_term_ends_a_candidacy_3a() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let options = ClusterOptions::new(3).tuning(Tuning::paper());
+        let f = Fixture::with_options("Test (3A): answers to a candidate", options, 3, false);
+        let leader = f.leader();
+        let (ahead, candidate) = ((leader + 1) % 3, (leader + 2) % 3);
+        let term = |i| f.peers.state(i).map_or(0, |(term, _)| term);
+        f.split(&[&[leader, candidate], &[ahead]]);
+        f.set_clock_rate(ahead, 400);
+        labrt::sleep(ms(3000));
+        f.set_clock_rate(ahead, 100);
+        let (before, later) = (term(candidate), term(ahead));
+        f.split(&[&[leader], &[candidate], &[ahead]]);
+        f.set_requests(candidate, ahead, true);
+        labrt::sleep(ms(2000));
+        let now = term(candidate);
+        assert!(
+            now <= before + 1 || now >= later,
+            "S{candidate} asks for votes in T{now}, though the answers of S{ahead} are of T{later} \
+             or later: a later term counts in any message (Figure 2, All Servers)"
+        );
+        f.split(&[&[0, 1, 2]]);
+        f.leader();
+        f.finish();
+    });
+}
+
 /// Lets a server's requests reach another one, and none of the answers. Its clock is fast, so it
 /// starts several elections a second.
 fn ask_without_answers(f: &Fixture, from: usize, to: usize) {
-    // The calls end soon, so that a limit on calls in flight stops no request.
-    let patience = Some(ms(50));
-    f.set_link(from, to, LinkFaults { cut_replies: true, patience, ..LinkFaults::default() });
+    f.lose_answers(from, to);
     f.set_clock_rate(from, 300);
 }

@@ -112,8 +112,8 @@ fn a_deposed_leader_commits_nothing_with_an_emptied_server() {
                     f.restart(emptied);
                     labrt::sleep(ms(1500));
                 }
-                f.split(&[&[0, 1, 2]]);
             }
+            f.split(&[&[0, 1, 2]]);
             f.one(&random_command(), 3, true);
             f.finish();
         }

@@ -111,8 +111,7 @@ impl Fixture {
     /// Makes a peer the leader of a new term, with votes only from the peers in `among`. Its clock
     /// is fast, so it is the first to start an election. `None` if it does not lead soon.
     pub fn elect(&self, who: usize, among: &[usize]) -> Option<()> {
-        let terms = (0..self.n).filter_map(|i| self.peers.state(i)).map(|(term, _)| term);
-        let newest = terms.max().unwrap_or(0);
+        let newest = self.newest_term();
         self.split(&[among]);
         self.set_clock_rate(who, 250);
         let state = || self.peers.state(who);
@@ -138,6 +137,17 @@ impl Fixture {
     /// Sets the faults of one peer's calls to another one.
     pub fn set_link(&self, from: usize, to: usize, faults: LinkFaults) {
         self.group().set_link(from % self.n, to % self.n, faults);
+    }
+
+    /// Lets the requests of one peer reach another one, and none of the answers. The calls end soon,
+    /// so that a limit on calls in flight stops no request.
+    pub fn lose_answers(&self, from: usize, to: usize) {
+        let patience = Some(ms(50));
+        self.set_link(
+            from,
+            to,
+            LinkFaults { cut_replies: true, patience, ..LinkFaults::default() },
+        );
     }
 
     /// Sets the rate of a peer's clock, in percent of the true rate. No effect on threads.
@@ -260,29 +270,9 @@ impl Fixture {
         (0..self.n).all(|i| self.peers.state(i).is_none_or(|(theirs, _)| theirs == term))
     }
 
-    /// Who leads, and how far each peer is, as text for a report.
-    fn progress(&self) -> String {
-        let behind = self.peers.behind(|i| self.is_connected(i));
-        let connected = (0..self.n).filter(|&i| self.is_connected(i) && self.is_up(i)).count();
-        let hint = match behind.first() {
-            Some(i) => format!(
-                ", and S{i} does not catch up, though it is connected: its leader must go back to the \
-                 last entry that they share, to which prevLogIndex belongs (§5.3), or send its \
-                 snapshot (§7)"
-            ),
-            None if connected == self.n / 2 + 1 => format!(
-                ", though {connected} of {} servers are connected, which is a majority if the \
-                 leader counts itself (§5.3)",
-                self.n
-            ),
-            None if self.leader_now().is_some() => {
-                ", and nobody applies more: do prevLogIndex and \
-                 prevLogTerm belong to the entry before the new ones (§5.3)?"
-                    .to_owned()
-            }
-            None => String::new(),
-        };
-        format!("{}; {}{hint}", self.group().situation(), self.peers.applied_up_to())
+    /// The latest term of any running peer.
+    pub fn newest_term(&self) -> u64 {
+        (0..self.n).filter_map(|i| self.peers.state(i)).map(|(term, _)| term).max().unwrap_or(0)
     }
 
     /// Proposes `command`, waits until at least `expected` peers have applied it, and returns its
@@ -291,13 +281,16 @@ impl Fixture {
     pub fn one(&self, command: &Cmd, expected: usize, retry: bool) -> u64 {
         let started = labrt::now();
         let mut starts = 0;
+        // The term of the first proposal that was accepted, and the index of the last one.
+        let mut tried: Option<(u64, u64)> = None;
         while started.elapsed() < Duration::from_secs(10) {
             let mut accepted = None;
             for _ in 0..self.n {
                 starts = (starts + 1) % self.n;
                 if self.is_connected(starts)
-                    && let Some((index, _)) = self.start(starts, command)
+                    && let Some((index, term)) = self.start(starts, command)
                 {
+                    tried = Some((tried.map_or(term, |(first, _)| first), index));
                     accepted = Some(index);
                     break;
                 }
@@ -322,13 +315,21 @@ impl Fixture {
             assert!(
                 retry,
                 "no agreement: {expected} servers have not applied index {index} within 2 s; {}",
-                self.progress()
+                self.progress(index, Some(&command.encode()))
             );
         }
-        panic!(
-            "no agreement of {expected} servers within 10 s: {}; the command was {command:?}",
-            self.progress()
-        );
+        let situation = self.group().situation();
+        let cause = match (tried, self.leader_now()) {
+            (_, None) => situation,
+            (None, Some(leader)) => format!("S{leader} leads, but `propose` rejects the command"),
+            (Some((term, _)), _) if self.newest_term() > term + 5 => format!(
+                "{situation}; {} terms have begun since the first proposal: does the leader send \
+                 heartbeats to all servers, and does each one restart their timers (§5.2)?",
+                self.newest_term() - term
+            ),
+            (Some((_, index)), _) => self.progress(index, Some(&command.encode())),
+        };
+        panic!("no agreement of {expected} servers within 10 s: {cause}");
     }
 
     /// Waits until at least `n` peers have applied `index`, and returns the command. `None` if a
@@ -354,7 +355,7 @@ impl Fixture {
         assert!(
             count >= n,
             "only {count} servers have applied index {index}, not {n}: {}",
-            self.progress()
+            self.progress(index, command.as_ref().map(Cmd::encode).as_deref())
         );
         command
     }

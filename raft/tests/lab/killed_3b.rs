@@ -1,7 +1,8 @@
 //! Part 3B, beyond the course: servers that are killed. Some are still reachable, like a process that
 //! ends slowly.
 
-use tester::lab_test;
+use raft::{Index, ProposeError, Role};
+use tester::{assert_eq, lab_test};
 
 use crate::harness::{Fixture, ms, random_command};
 
@@ -41,6 +42,28 @@ fn killed_servers_make_no_majority_3b() {
         assert!(count == 0, "killed servers answer: index {index} is committed without a majority");
         let (now, leads) = f.peers.state(leader).expect("it runs");
         assert!(!leads || now == term, "killed servers have elected a leader");
+        f.finish();
+    });
+}
+
+/// A killed leader says that it has stopped, and neither votes nor saves, whatever reaches it. Its
+/// next life may have the disk already. Catches: handlers and methods that do not look at the kill.
+#[test]
+fn a_killed_server_changes_nothing() {
+    lab_test!(|| {
+        let f = Fixture::new("Test: a killed server is used", 3, true);
+        let last = f.one(&random_command(), 3, true);
+        let killed = f.leader();
+        let (raft, disk) = (f.peers.raft(killed).expect("it runs"), f.disk(killed));
+        raft.kill();
+        labrt::sleep(ms(100));
+        let saved = || (disk.raft_state_size(), disk.header(), disk.snapshot_size());
+        let before = saved();
+        assert_eq!(raft.state().role, Role::Stopped, "the role of a killed server");
+        assert_eq!(raft.propose("late"), Err(ProposeError::ShutDown), "a killed server's answer");
+        raft.snapshot(Index::new(last), b"late".to_vec());
+        f.one(&random_command(), 2, true);
+        assert!(saved() == before, "S{killed} writes to its disk after it was killed");
         f.finish();
     });
 }

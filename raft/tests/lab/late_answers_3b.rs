@@ -48,7 +48,11 @@ fn round(f: &Fixture) -> Option<()> {
     let (index, _) = f.start(a, &random_command())?;
     assert_eq!(index, replaced + 1, "the index of a proposal");
     labrt::sleep(ms(1500));
-    f.no_agreement(index);
+    assert!(
+        f.peers.committed(index).0 == 0,
+        "S{a} has committed entry {index} without a majority: a late answer to a request of an \
+         earlier term must not count (Figure 2, Leaders)"
+    );
     Some(())
 }
 

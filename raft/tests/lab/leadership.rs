@@ -95,18 +95,28 @@ fn a_server_that_cannot_win_holds_up_nobody_3b() {
         let leader = f.leader();
         let (behind, able) = (leader + 1, leader + 2);
         f.cut(behind);
-        f.one(&random_command(), 2, true);
+        let last = f.one(&random_command(), 2, true);
         f.set_clock_rate(behind, 250);
         f.cut(leader);
         f.join(behind);
-        let leads = || f.peers.state(able % 3).is_some_and(|(_, leads)| leads);
+        let leads = |i: usize| f.peers.state(i % 3).is_some_and(|(_, leads)| leads);
         let elected = (0..100).any(|_| {
             labrt::sleep(ms(50));
-            leads()
+            leads(able) || leads(behind)
         });
+        // The other one may have led in between, and may have sent it the entry.
+        if let Some((next, _)) = f.start(behind, &random_command()) {
+            assert!(
+                next > last,
+                "S{} was elected without entry {last}, which is committed: a vote needs a log that \
+                 is up to date (§5.4.1)",
+                behind % 3
+            );
+        }
         assert!(
             elected,
-            "no leader within 5 s: S{} cannot win, and its requests hold up S{}",
+            "no leader within 5 s: S{} cannot win, and its requests hold up S{}. Only a vote that is \
+             granted restarts the election timer (Figure 2, Followers)",
             behind % 3,
             able % 3
         );

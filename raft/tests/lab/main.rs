@@ -5,6 +5,7 @@
 
 mod agreement_3b;
 mod budgets;
+mod causes;
 mod churn_3c;
 mod conflicts_3b;
 mod election_3a;
@@ -15,6 +16,7 @@ mod harness;
 mod killed_3b;
 mod late_answers_3b;
 mod leadership;
+mod limits;
 mod nemesis;
 mod oracle;
 mod persist_3c;

@@ -75,3 +75,28 @@ fn a_leader_without_a_majority_steps_down() {
         f.finish();
     });
 }
+
+/// A server that would go first asks for pre-votes again and again, but gets no answers. Another
+/// server gives way to it only once, and is then elected. Catches: giving way for ever.
+#[test]
+fn a_rival_that_cannot_win_holds_up_nobody() {
+    lab_test!(|| {
+        let f = fixture("Test: a rival that cannot win", 3);
+        f.one(&random_command(), 3, true);
+        // With equal logs, the smaller id goes first.
+        let (rival, able, behind) = (0, 1, 2);
+        f.cut(behind);
+        f.one(&random_command(), 2, true);
+        f.split(&[&[rival], &[able], &[behind]]);
+        f.lose_answers(rival, able);
+        f.join(behind);
+        labrt::sleep(ms(1500)); // nobody leads any more
+        f.set_requests(able, behind, true);
+        let leads = || f.peers.state(able).is_some_and(|(_, leads)| leads);
+        assert!(
+            (0..3).any(|_| f.soon(leads).is_some()),
+            "no leader within 3 s: S{able} gives way again and again to S{rival}, which cannot win"
+        );
+        f.finish();
+    });
+}

@@ -1,14 +1,18 @@
 //! The service that the tests run on each Raft peer. It stores the applied commands and compares
 //! them with those of the other peers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use labrt::Persister;
 use labrt::channel::Receiver;
 use parking_lot::Mutex;
-use raft::{ApplyMsg, Index, Options, Raft, Role};
+use raft::{ApplyMsg, Command, Index, Options, Raft, Role};
 use serde::{Deserialize, Serialize};
 use tester::{Hosted, ServerSetup, ServiceChecks, hosted};
+
+use crate::causes::{self, Applied};
 
 /// The commands of the tests.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -47,6 +51,7 @@ struct Peer {
     log: Vec<Cmd>,
     last_applied: u64,
     checks: ServiceChecks,
+    disk: Persister,
 }
 
 impl Peer {
@@ -62,6 +67,9 @@ pub struct Peers {
     list: Mutex<Vec<Peer>>,
     /// The first thing that went wrong while applying.
     error: Mutex<Option<String>>,
+    /// The first command that any peer has applied at each index, unless the invariant checker sees
+    /// the steps of Raft.
+    first: Mutex<BTreeMap<u64, Applied>>,
     snapshots: bool,
     /// For each peer, the number of commands that its service applies between taking a snapshot and
     /// passing it to Raft.
@@ -78,8 +86,8 @@ impl Peers {
     /// Peers whose snapshots are late by these numbers of commands.
     pub fn with_late_snapshots(late_by: Vec<u64>, snapshots: bool) -> Arc<Peers> {
         let list = late_by.iter().map(|_| Peer::default()).collect();
-        let (error, receiving) = (Mutex::new(None), AtomicUsize::new(0));
-        Arc::new(Peers { list: Mutex::new(list), error, snapshots, late_by, receiving })
+        let (error, first, receiving) = Default::default();
+        Arc::new(Peers { list: Mutex::new(list), error, first, snapshots, late_by, receiving })
     }
 
     /// The Raft instance of a running peer.
@@ -126,13 +134,9 @@ impl Peers {
         format!("applied: {}", parts.join(", "))
     }
 
-    /// The running peers that have applied less than another one, among those of `is_meant`.
-    pub fn behind(&self, is_meant: impl Fn(usize) -> bool) -> Vec<usize> {
-        let list = self.list.lock();
-        let meant = list.iter().enumerate().filter(|(i, peer)| peer.raft.is_some() && is_meant(*i));
-        let applied: Vec<(usize, u64)> = meant.map(|(i, peer)| (i, peer.last_applied)).collect();
-        let most = applied.iter().map(|(_, last)| *last).max().unwrap_or(0);
-        applied.into_iter().filter(|(_, last)| *last < most).map(|(i, _)| i).collect()
+    /// The last index that a peer has applied.
+    pub fn last_applied(&self, i: usize) -> u64 {
+        self.list.lock()[i].last_applied
     }
 
     /// The number of Rafts whose apply channel is open.
@@ -144,6 +148,7 @@ impl Peers {
     pub fn start(self: &Arc<Peers>, setup: ServerSetup) -> Vec<Box<dyn Hosted>> {
         let ServerSetup { peers, me, persister, tuning, checks, .. } = setup;
         let mut peer = Peer { checks: checks.clone(), ..Peer::default() };
+        peer.disk = persister.clone();
         let saved = persister.read_snapshot();
         if self.snapshots && !saved.is_empty() {
             ingest(&mut peer, &saved, None).unwrap_or_else(|error| panic!("server {me}: {error}"));
@@ -182,7 +187,12 @@ impl Peers {
     ) {
         for message in applied {
             match &message {
-                ApplyMsg::Command { index, command, .. } => checks.applied(index.get(), command),
+                ApplyMsg::Command { index, term, command } => {
+                    if let Some(in_term) = checks.watched_term() {
+                        self.compare(me, index.get(), command, (term.get(), in_term));
+                    }
+                    checks.applied(index.get(), command);
+                }
                 ApplyMsg::Snapshot { index, .. } => checks.applied_snapshot(index.get()),
             }
             let result = match message {
@@ -207,6 +217,24 @@ impl Peers {
                 }
             }
         }
+    }
+
+    /// Stops the run, with the likely cause, if a peer has applied another command at `index`.
+    fn compare(&self, by: usize, index: u64, command: &Command, (of_term, in_term): (u64, u64)) {
+        let (list, mut first) = (self.list.lock(), self.first.lock());
+        if command.is_empty() || first.get(&index).is_some_and(|first| first.command == *command) {
+            return;
+        }
+        // A search of long logs would take longer than the test.
+        let is_short = |peer: &Peer| peer.disk.raft_state_size() < 2000;
+        let copies = || list.iter().filter(|peer| causes::has_saved(&peer.disk, command)).count();
+        let copies = (!self.snapshots && list.iter().all(is_short)).then(copies);
+        let copies = copies.filter(|&copies| copies > 0);
+        let applied = Applied { by, command: command.clone(), of_term, in_term, copies };
+        let Some(other) = first.get(&index) else { return drop(first.insert(index, applied)) };
+        let detail = causes::conflict(index, other, &applied, list.len());
+        drop((list, first));
+        labrt::sim::broken("state machine safety", &detail);
     }
 
     /// Applies one command. Returns a snapshot for Raft if one is due.
@@ -300,6 +328,13 @@ fn ingest(peer: &mut Peer, bytes: &[u8], index: Option<u64>) -> Result<(), Strin
         return Err(format!(
             "snapshot delivered for index {index}, but it was taken at {}",
             snapshot.last
+        ));
+    }
+    if snapshot.last < peer.last_applied {
+        return Err(format!(
+            "a snapshot up to {} sets the service back from {}: what the server's own snapshot \
+             includes is committed, also after a restart (§7)",
+            snapshot.last, peer.last_applied
         ));
     }
     peer.log = snapshot.commands;

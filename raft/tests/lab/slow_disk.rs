@@ -1,5 +1,6 @@
 //! Beyond the course: state that a server has only in memory.
 
+use labrt::{TornWrite, WriteError};
 use tester::lab_test;
 
 use crate::harness::{Fixture, ms, random_command};
@@ -52,5 +53,29 @@ fn a_hung_disk_holds_no_tasks() {
         f.disk(follower).set_hanging(false);
         f.one(&random_command(), 3, true);
         f.finish();
+    });
+}
+
+/// Each write of a server fails, and one of the other servers is cut off. No entry is then on a
+/// majority of the disks, whether the server leads or follows. Catches: errors of the disk that are
+/// ignored.
+#[test]
+fn a_copy_on_a_failed_disk_does_not_count() {
+    lab_test!(|| {
+        for offset in [0, 1] {
+            let f = Fixture::new("Test: a disk that fails", 3, true);
+            let last = f.one(&random_command(), 3, true);
+            let leader = f.leader();
+            f.cut(leader + 2);
+            f.disk(leader + offset).fail_write(1, WriteError::Io, TornWrite::Nothing);
+            let _ = f.start(leader, &random_command());
+            labrt::sleep(ms(1000));
+            assert!(
+                f.peers.committed(last + 1).0 == 0,
+                "committed before it is saved: S{} goes on after a write has failed",
+                (leader + offset) % 3
+            );
+            f.finish();
+        }
     });
 }

@@ -5,6 +5,8 @@ use std::time::Duration;
 use labrpc::LinkFaults;
 use tester::{ClusterOptions, TestOptions, lab_test};
 
+use crate::causes::has_saved;
+use crate::conflicts_3b::stays_a_follower;
 use crate::harness::{Fixture, ms, random_command};
 use crate::servers::{Peers, SNAPSHOT_INTERVAL};
 
@@ -72,31 +74,12 @@ fn snapshots_restart_the_timer_3d() {
         let f = Fixture::with_snapshots("Test (3D): a timer after a snapshot", 3, true, true);
         f.one(&random_command(), 3, true);
         let leader = f.leader();
-        let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
+        let away = (leader + 1) % 3;
         f.set_clock_rate(away, 10); // so it starts no election while it is cut off
         labrt::sleep(ms(700));
         f.cut(away);
         (0..25).for_each(|_| _ = f.one(&random_command(), 2, true));
-        f.split(&[&[leader, other], &[away]]);
-        let patience = Some(ms(50));
-        f.set_link(
-            leader,
-            away,
-            LinkFaults { cut_replies: true, patience, ..LinkFaults::default() },
-        );
-        f.join(away);
-        labrt::sleep(ms(300));
-        f.set_clock_rate(away, 100);
-        let term = |i| f.peers.state(i).map(|(term, _)| term);
-        let before = term(leader);
-        labrt::sleep(ms(3000));
-        assert!(
-            term(leader) > before || term(away) <= before,
-            "S{away} gets the snapshot of S{leader} several times a second, and has started an \
-             election: a snapshot must restart the election timer (Figure 2, Followers)"
-        );
-        f.split(&[&[0, 1, 2]]);
-        f.one(&random_command(), 3, true);
+        stays_a_follower(&f, leader, away, "the snapshot");
         f.finish();
     });
 }
@@ -143,15 +126,89 @@ fn an_installed_snapshot_survives_a_restart_3d() {
             f.down(away);
             f.restart(away);
             let has_it = || f.peers.committed(last).0 == 3;
+            let is_saved = f.disk(away).snapshot_size() > 0;
             assert!(
-                f.soon(has_it).is_some() || f.soon(has_it).is_some(),
+                is_saved || f.soon(has_it).is_some() || f.soon(has_it).is_some(),
                 "S{away} has installed a snapshot up to {last}, and has lost it in a restart: it must \
                  be saved before the answer (Figure 13)"
             );
+            f.wait(last, 3, None);
         }
         f.one(&random_command(), 3, true);
         f.finish();
     });
+}
+
+/// A follower has saved entries, but its answers are lost. The leader sends a snapshot that ends
+/// within these entries. The entries after it must stay (Figure 13, 6), because the follower has
+/// acknowledged them. Catches: a snapshot that always empties the log.
+#[test]
+fn entries_behind_a_snapshot_stay_3d() {
+    lab_test!(|| {
+        let f = Fixture::with_snapshots("Test (3D): entries behind a snapshot", 3, true, true);
+        f.attempts(2, |f| {
+            let leader = f.leader();
+            let (follower, other) = ((leader + 1) % 3, (leader + 2) % 3);
+            f.lose_answers(leader, follower);
+            f.set_requests(leader, other, false);
+            let (last, command) = propose_past_a_snapshot(f, leader)?;
+            let has_it = || has_saved(&f.disk(follower), &command);
+            labrt::sleep(ms(150));
+            let (had_it, state) = (has_it(), f.peers.state(follower));
+            f.set_requests(leader, other, true);
+            labrt::sleep(ms(500));
+            assert!(
+                !had_it || has_it() || f.peers.state(follower) != state,
+                "S{follower} has acknowledged entry {last}, and drops it for a snapshot that ends \
+                 earlier: the entries after a snapshot that fits the log stay (Figure 13, 6)"
+            );
+            Some(())
+        });
+        f.finish();
+    });
+}
+
+/// The leader's service takes its snapshots late, and the answers of a follower are lost. So the
+/// leader sends a snapshot that is older than the follower's own, also after the follower's restart.
+/// Catches: a commit index that begins at 0 although there is a snapshot, entries that are rejected
+/// because the follower's snapshot includes the one before them.
+#[test]
+fn an_old_snapshot_after_a_restart_leads_nobody_back_3d() {
+    lab_test!(|| {
+        let peers = Peers::with_late_snapshots(vec![15, 0, 0], true);
+        let title = "Test (3D): an old snapshot after a restart";
+        let f = Fixture::with_peers(title, ClusterOptions::new(3), peers);
+        f.attempts(1, |f| {
+            f.elect(0, &[0, 1, 2]).or((f.leader_now() == Some(0)).then_some(()))?;
+            f.lose_answers(0, 1);
+            for _ in 0..2 {
+                propose_past_a_snapshot(f, 0)?;
+                labrt::sleep(ms(250));
+            }
+            let (last, _) = propose_past_a_snapshot(f, 0)?;
+            labrt::sleep(ms(50));
+            f.down(1);
+            f.restart(1);
+            labrt::sleep(ms(250));
+            let (term, _) = f.peers.state(0)?;
+            f.split(&[&[0, 1, 2]]);
+            f.wait(last, 3, Some(term))?;
+            Some(())
+        });
+        f.finish();
+    });
+}
+
+/// Proposes commands until there are two after the end of the next snapshot. Returns the index and
+/// the bytes of the last one; `None` if the server does not lead.
+fn propose_past_a_snapshot(f: &Fixture, leader: usize) -> Option<(u64, Vec<u8>)> {
+    loop {
+        let command = random_command();
+        let (index, _) = f.start(leader, &command)?;
+        if index % SNAPSHOT_INTERVAL == 1 {
+            return Some((index, command.encode()));
+        }
+    }
 }
 
 /// One attempt. `None` if a different server than planned leads.

@@ -1,8 +1,9 @@
-//! Part 3C, beyond the course: a server restarts when it has voted, or has joined a term.
+//! Part 3C, beyond the course: a server restarts when it has voted, has joined a term, or has replaced
+//! an entry.
 
 use tester::lab_test;
 
-use crate::harness::{Fixture, ms};
+use crate::harness::{Fixture, ms, random_command};
 
 /// Two servers start an election of the same term. The third one votes for the first of them, and
 /// both restart. Then the second one asks them for their votes (Figure 2: votedFor is persistent).
@@ -42,6 +43,34 @@ fn a_term_survives_a_restart_3c() {
                 "S{joins} was in T{before}, and starts in T{after}: the term is not saved when a \
                  server joins it (Figure 2, Persistent state)"
             );
+            Some(())
+        });
+        f.finish();
+    });
+}
+
+/// A follower replaces its last entry, so its log is as long as before. Its copy commits the new
+/// entry. Then it restarts, and the leader fails. Catches: a log that is saved only when it grows.
+#[test]
+fn a_replaced_entry_survives_a_restart_3c() {
+    lab_test!(|| {
+        let f = Fixture::new("Test (3C): a restart after a conflict", 3, true);
+        f.attempts(2, |f| {
+            let old = f.leader();
+            let (new, other) = ((old + 1) % 3, (old + 2) % 3);
+            f.split(&[&[old], &[new, other]]);
+            f.start(old, &random_command())?;
+            f.elect(new, &[new, other])?;
+            f.split(&[&[old, new], &[other]]);
+            labrt::sleep(ms(150)); // the old leader joins the new term
+            let (index, _) = f.start(new, &random_command())?;
+            f.soon(|| f.peers.committed(index).0 > 0)?;
+            f.split(&[&[old, other], &[new]]);
+            f.down(old);
+            f.restart(old);
+            f.cut(new);
+            f.one(&random_command(), 2, true);
+            f.join(new);
             Some(())
         });
         f.finish();

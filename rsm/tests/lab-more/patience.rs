@@ -40,6 +40,7 @@ fn a_caller_of_a_leader_that_is_cut_off_is_let_go() {
         let (majority, minority) = f.group().make_partition(leader);
         f.group().partition(&majority, &minority);
         let ended = Arc::new(AtomicUsize::new(0));
+        f.server(leader).submit_then(Some(20 * PATIENCE), Request::Dec, drop);
         for more in [100, 200, 300] {
             let (ended, patience) = (Arc::clone(&ended), PATIENCE + Duration::from_millis(more));
             let count = move |_| _ = ended.fetch_add(1, Ordering::Relaxed);
@@ -49,7 +50,8 @@ fn a_caller_of_a_leader_that_is_cut_off_is_let_go() {
         let outcome = f.server(leader).submit_within(PATIENCE, Request::Dec);
         assert_eq!(outcome, Err(SubmitError::TimedOut));
         assert!(begun.elapsed() >= PATIENCE, "it gave up after {:?}", begun.elapsed());
-        assert!(begun.elapsed() < 2 * PATIENCE, "it took {:?}", begun.elapsed());
+        let took = begun.elapsed();
+        assert!(took < 2 * PATIENCE, "a caller with a deadline of {PATIENCE:?} waits {took:?}");
         labrt::sleep(PATIENCE);
         let ended = ended.load(Ordering::Relaxed);
         assert_eq!(ended, 3, "callers that have an answer, of 3 whose deadlines are over");

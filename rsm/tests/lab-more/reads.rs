@@ -190,6 +190,38 @@ fn reads_wait_for_a_machine_that_is_behind() {
     });
 }
 
+/// A confirmed read waits for a slow machine, and no writer waits any more. It is answered when the
+/// machine has caught up, or gets an error if the server is killed before. Catches: reads that only
+/// writers wake, reads that a kill answers from the old state.
+#[test]
+fn a_read_behind_a_slow_machine_ends_with_the_state_or_an_error() {
+    lab_test!(|| {
+        let f = Fixture::new("Test reads behind a slow machine", None);
+        let mut value = f.inc();
+        let server = f.server(f.raft_leader());
+        server.with_machine(|counter| counter.takes_millis.store(100, Ordering::Relaxed));
+        for is_killed in [false, true] {
+            for _ in 0..5 {
+                server.submit_then(Some(Duration::from_millis(20)), Request::Inc, drop);
+            }
+            value += 5;
+            labrt::sleep(Duration::from_millis(50));
+            let waiting = read(&server, LONG);
+            labrt::sleep(Duration::from_millis(100));
+            if is_killed {
+                server.kill();
+            }
+            labrt::sleep(Duration::from_secs(1));
+            match waiting.try_recv() {
+                Ok(Ok(seen)) => assert_eq!(seen, value, "a read, and what was committed before it"),
+                Ok(Err(error)) => assert!(is_killed, "a read behind a slow machine gets: {error}"),
+                Err(_) => panic!("a read still waits, though the machine has caught up or ended"),
+            }
+        }
+        f.finish();
+    });
+}
+
 /// The machine of a leader is behind, and callers wait for it. The leader is cut off, and gets a
 /// snapshot when it returns. The snapshot replaces the entries for which the callers wait, so it
 /// ends all waits. Catches: callers who never get an answer.

@@ -104,7 +104,11 @@ impl<A: Api> Harness<A> {
                 "clerk {number} has had no answer to {} for {} s: {}",
                 self.log().with_ops(asked).unwrap_or_default(),
                 PATIENCE.as_secs(),
-                self.group.situation()
+                match self.group.n() {
+                    // One server has no leader. In a sharded service, it has the configuration.
+                    1 => "does it ask again, and the server that has the key now?".to_owned(),
+                    _ => self.group.situation(),
+                }
             );
         }
         let answer = result.as_ref().map_or_else(|error| Answer::Failed(*error), heard);

@@ -304,7 +304,7 @@ fn hunt(
     Ok(Some(Row { bug: bug.clone(), caught, seeds: first - 1, cpu_s }))
 }
 
-/// Tests in the order of their cost.
+/// Tests in the order in which a learner meets their parts, and within a part by their cost.
 #[derive(Default)]
 struct Timed {
     /// With the CPU seconds of a run.
@@ -354,7 +354,11 @@ impl Timed {
                 }
             }
         }
-        timed.all.sort_by(|(a, _), (b, _)| a.total_cmp(b));
+        let part = |test: &Test| {
+            let part = PARTS.iter().position(|part| test.name().ends_with(part.filter));
+            part.unwrap_or(PARTS.len())
+        };
+        timed.all.sort_by(|a, b| part(&a.1).cmp(&part(&b.1)).then(a.0.total_cmp(&b.0)));
         Ok(Some(timed))
     }
 }

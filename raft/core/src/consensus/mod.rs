@@ -45,6 +45,7 @@
 //! | dissertation §3.10, leadership transfer | `transfer` |
 //! | (a server that has lost its disk) | `recovery` |
 //! | Figure 3, properties | `invariants` (those of a single server) |
+//! | (settings; accessors such as `term` and `last`) | `config`; `view` |
 //!
 //! `docs/FIGURE2.md` lists every rule with its function and its tests.
 //!
@@ -55,6 +56,7 @@
 //! - Joint consensus (§6), and snapshots in chunks (Figure 13's `offset` and `done`).
 
 mod candidate;
+mod config;
 mod durable;
 mod effects;
 mod event;
@@ -70,7 +72,9 @@ mod recovery;
 mod search;
 mod snapshot;
 mod transfer;
+mod view;
 
+pub use config::{Config, Rules};
 pub use durable::{RestoreError, Saved};
 pub use effects::{Effects, LogWrite, Outgoing, Save};
 pub use event::{Event, Sent};
@@ -79,8 +83,7 @@ pub use members::{ChangeRejected, Member, MemberKind, Members, Servers};
 pub use read::{ConfirmedReads, ReadError, ReadId};
 pub use recovery::{Past, Recovery, Refill};
 pub use transfer::TransferRejected;
-
-use std::sync::Arc;
+pub use view::{ProgressView, View};
 
 use candidate::Candidate;
 use durable::Durable;
@@ -94,90 +97,8 @@ use crate::messages::{
     AppendEntriesReply, AppendOutcome, InstallSnapshotReply, Reply, Request, RequestVoteReply,
     TimeoutNowReply, VoteKind,
 };
-use crate::timing::{Rng, Time, Timing};
-use crate::types::{Entry, Index, IndexRange, LogPosition, ServerId, Snapshot, Term};
-
-/// The configuration of a server, fixed at its start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Config {
-    pub id: ServerId,
-    /// The number of servers in the group, including this one. Their ids start at 0.
-    pub servers: u32,
-    /// The members at the beginning of the log, if they can change (§6). `None`: the `servers`
-    /// are the members for good.
-    pub members: Option<Members>,
-    pub timing: Timing,
-    /// The rules beyond the paper that are in force.
-    pub rules: Rules,
-    /// Whether saves become durable later than the step that requests them. The driver then reports
-    /// them with `Event::Saved`. Otherwise every save counts as durable when its step ends.
-    pub delayed_saves: bool,
-    /// A leader rejects commands when this many of its entries are not committed …
-    pub max_uncommitted_entries: usize,
-    /// … or when their commands have this many bytes. A single command is accepted whatever its
-    /// size.
-    pub max_uncommitted_bytes: usize,
-    /// The largest number of entries in one message …
-    pub batch_entries: usize,
-    /// … and the largest number of bytes of their commands, unless a single command is larger.
-    /// These limits keep messages small while a follower catches up after a long absence.
-    pub batch_bytes: usize,
-    /// The largest number of bytes of entries that a leader retains although its snapshot includes
-    /// them. They are for followers that answer and have not acknowledged them. With 0, these
-    /// followers need the snapshot.
-    pub retained_bytes: usize,
-}
-
-/// Rules of Ongaro's dissertation that go beyond the paper. They are on by default. Without them, a
-/// group can stop serving although a majority is healthy and connected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Rules {
-    /// A server enters a new term only if a majority would vote for it (§9.6). So a server that
-    /// cannot win does not depose a working leader.
-    pub pre_vote: bool,
-    /// A leader that has not heard from a majority for the longest election timeout steps down. A
-    /// server that hears from a leader rejects vote requests of others (§4.2.3, §6.2).
-    pub check_quorum: bool,
-    /// A server with an empty disk in a group with a history does not vote until a leader has
-    /// refilled it.
-    pub recovery: bool,
-}
-
-impl Rules {
-    /// The rules of the paper's Figure 2 alone.
-    pub const PAPER: Rules = Rules { pre_vote: false, check_quorum: false, recovery: false };
-}
-
-impl Default for Rules {
-    fn default() -> Rules {
-        Rules { pre_vote: true, check_quorum: true, recovery: true }
-    }
-}
-
-impl Config {
-    /// The usual intervals and limits, with the rules of the paper alone. Entries are removed as
-    /// soon as a snapshot includes them.
-    pub fn paper(id: ServerId, servers: u32) -> Config {
-        Config { rules: Rules::PAPER, retained_bytes: 0, ..Config::new(id, servers) }
-    }
-
-    /// The usual intervals, limits and rules.
-    pub fn new(id: ServerId, servers: u32) -> Config {
-        Config {
-            id,
-            servers,
-            members: None,
-            timing: Timing::default(),
-            rules: Rules::default(),
-            delayed_saves: false,
-            max_uncommitted_entries: 100_000,
-            max_uncommitted_bytes: 64 * 1024 * 1024,
-            batch_entries: 1024,
-            batch_bytes: 64 * 1024,
-            retained_bytes: 1024 * 1024,
-        }
-    }
-}
+use crate::timing::{Rng, Time};
+use crate::types::{Index, IndexRange, ServerId, Term};
 
 /// One server: the whole state of Figure 2, and its rules.
 ///
@@ -238,35 +159,6 @@ pub enum RoleKind {
     Candidate,
     /// Takes commands and replicates them.
     Leader,
-}
-
-/// The leader's knowledge about one follower: Figure 2's volatile state on leaders.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct ProgressView {
-    /// "matchIndex".
-    pub matched: Index,
-    /// "nextIndex".
-    pub next: Index,
-    /// Whether entries, a probe or a snapshot are in flight.
-    pub outstanding: bool,
-}
-
-/// The state of one server in numbers, for logs, tests and checkers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct View {
-    pub id: ServerId,
-    pub role: RoleKind,
-    /// "currentTerm".
-    pub term: Term,
-    /// "votedFor".
-    pub voted_for: Option<ServerId>,
-    /// "commitIndex".
-    pub commit: Index,
-    /// "lastApplied".
-    pub applied: Index,
-    pub base: LogPosition,
-    /// The end of the log.
-    pub last: LogPosition,
 }
 
 impl Node {
@@ -590,145 +482,5 @@ impl Node {
     fn is_peer(&self, id: ServerId) -> bool {
         let known = self.config.members.is_some() || id.get() < self.config.servers as usize;
         id != self.config.id && known
-    }
-}
-
-/// Accessors for drivers, tests and checkers.
-impl Node {
-    /// This server.
-    #[inline]
-    pub fn id(&self) -> ServerId {
-        self.config.id
-    }
-
-    /// The configuration from the start of the server.
-    #[inline]
-    pub fn config(&self) -> &Config {
-        &self.config
-    }
-
-    /// The role in [`term`](Node::term).
-    #[inline]
-    pub fn role(&self) -> RoleKind {
-        match &self.role {
-            Role::Follower(_) => RoleKind::Follower,
-            Role::Candidate(candidate) if candidate.kind == VoteKind::PreVote => {
-                RoleKind::PreCandidate
-            }
-            Role::Candidate(_) => RoleKind::Candidate,
-            Role::Leader(_) => RoleKind::Leader,
-        }
-    }
-
-    /// Whether this server believes that it leads.
-    #[inline]
-    pub fn is_leader(&self) -> bool {
-        self.role() == RoleKind::Leader
-    }
-
-    /// The leader of the current term, if it is known.
-    #[inline]
-    pub fn leader(&self) -> Option<ServerId> {
-        match &self.role {
-            Role::Follower(follower) => follower.leader,
-            Role::Candidate(_) => None,
-            Role::Leader(_) => Some(self.config.id),
-        }
-    }
-
-    /// "currentTerm".
-    #[inline]
-    pub fn term(&self) -> Term {
-        self.durable.term()
-    }
-
-    /// "votedFor".
-    #[inline]
-    pub fn voted_for(&self) -> Option<ServerId> {
-        self.durable.voted_for()
-    }
-
-    /// "commitIndex".
-    #[inline]
-    pub fn commit(&self) -> Index {
-        self.commit
-    }
-
-    /// "lastApplied": the highest index handed out in [`Effects`].
-    #[inline]
-    pub fn applied(&self) -> Index {
-        self.applied
-    }
-
-    /// The position before the first entry of the log: the end of the snapshot.
-    #[inline]
-    pub fn base(&self) -> LogPosition {
-        self.durable.log().base()
-    }
-
-    /// The position of the last entry. If the log is empty, the base.
-    #[inline]
-    pub fn last(&self) -> LogPosition {
-        self.durable.log().last()
-    }
-
-    /// The entry at `index`; `None` if it is in the snapshot or does not exist.
-    #[inline]
-    pub fn entry(&self, index: Index) -> Option<&Entry> {
-        self.durable.log().entry(index)
-    }
-
-    /// The term of the entry at `index`, which may be the base.
-    #[inline]
-    pub fn term_at(&self, index: Index) -> Option<Term> {
-        self.durable.log().term_at(index)
-    }
-
-    /// All entries after the base, with their indexes.
-    pub fn entries(&self) -> impl Iterator<Item = (Index, &Entry)> {
-        self.durable.log().iter()
-    }
-
-    /// The snapshot, if there is one; it ends at the base.
-    #[inline]
-    pub fn snapshot(&self) -> Option<&Snapshot> {
-        self.durable.snapshot()
-    }
-
-    /// Gives the data of the snapshot away, for a driver that can read it from its disk again. From
-    /// then on, the snapshot has no data, also in requests: the driver adds the data to them.
-    pub fn release_snapshot(&mut self) -> Arc<Vec<u8>> {
-        self.durable.release_snapshot()
-    }
-
-    /// The last index of the log that is on the disk, as far as the driver has reported it.
-    #[inline]
-    pub fn durable_last(&self) -> Index {
-        if self.config.delayed_saves { self.durable.durable_last() } else { self.last().index }
-    }
-
-    /// On a leader: the state of a follower, as far as it is known.
-    #[inline]
-    pub fn progress(&self, peer: ServerId) -> Option<ProgressView> {
-        let Role::Leader(leader) = &self.role else { return None };
-        leader.follower(peer).map(|progress| ProgressView {
-            matched: progress.matched(),
-            next: progress.next(),
-            outstanding: progress.latest().is_some(),
-        })
-    }
-
-    /// The state of this server in numbers.
-    pub fn view(&self) -> View {
-        View {
-            id: self.config.id,
-            role: self.role(),
-            term: self.term(),
-            voted_for: self.voted_for(),
-            commit: self.commit,
-            applied: self.applied,
-            base: self.base(),
-            last: self.last(),
-        }
     }
 }

@@ -20,6 +20,7 @@ fn source(file: &str) -> Option<&'static str> {
         "follower.rs" => "../../src/consensus/follower.rs",
         "candidate.rs" => "../../src/consensus/candidate.rs",
         "leader.rs" => "../../src/consensus/leader.rs",
+        "sending.rs" => "../../src/consensus/leader/sending.rs",
         "progress.rs" => "../../src/consensus/progress.rs",
         "quorum.rs" => "../../src/consensus/quorum.rs",
         "read.rs" => "../../src/consensus/read.rs",

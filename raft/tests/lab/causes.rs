@@ -1,0 +1,128 @@
+//! The likely cause of a failure, for the first line of its report.
+//!
+//! The tests cannot look into a Raft, but they can search its disk for the bytes of a command. That
+//! shows which servers have an entry. It decides no verdict, because the format on the disk is free.
+
+use labrt::Persister;
+
+use crate::harness::Fixture;
+
+/// Whether a disk in memory has these bytes in its Raft state.
+pub fn has_saved(disk: &Persister, command: &[u8]) -> bool {
+    disk.is_instant() && disk.read_raft_state().windows(command.len()).any(|bytes| bytes == command)
+}
+
+/// A command that a service has received.
+pub struct Applied {
+    pub by: usize,
+    pub command: raft::Command,
+    /// The term of the entry.
+    pub of_term: u64,
+    /// The term of the server at that time.
+    pub in_term: u64,
+    /// The number of disks with the command at that time, if it is known.
+    pub copies: Option<usize>,
+}
+
+/// Explains why two of `n` servers have applied different commands at `index`.
+pub fn conflict(index: u64, first: &Applied, second: &Applied, n: usize) -> String {
+    let (old, new) = (first.of_term, second.of_term);
+    let cause = match first.copies {
+        Some(copies) if 2 * copies <= n => format!(
+            "only {copies} of {n} servers had saved the entry of T{old} then. Was it committed \
+             without a majority, or acknowledged before it was saved (Figure 2)?"
+        ),
+        _ if new < old && second.copies.is_some_and(|copies| 2 * copies > n) => {
+            "a committed entry was replaced by an older one, whose server was elected. The last \
+             term of a log counts before its length (§5.4.1)"
+                .to_owned()
+        }
+        _ if new < old => "an entry that is not committed has stayed in the log or has come back. \
+                           A follower rejects earlier terms, compares prevLogTerm, removes and \
+                           saves what conflicts, and commits only what the request has checked \
+                           (AppendEntries, 1 to 5)"
+            .to_owned(),
+        _ if new == old => {
+            "an index is shifted, for example behind a snapshot (§7), or the leader \
+                            has lost a part of its log"
+                .to_owned()
+        }
+        _ if new < first.in_term => format!(
+            "a committed entry was replaced. Has the leader of T{} committed it by counting \
+             copies, though it is of an earlier term (§5.4.2, Figure 8)?",
+            first.in_term
+        ),
+        _ => format!(
+            "a committed entry was replaced. Was the leader of T{new} elected without it \
+             (§5.4.1), did it have no majority, or was it not saved before a restart?"
+        ),
+    };
+    format!(
+        "S{} applies another command at {index} (of T{new}) than S{} did (of T{old}): {cause}",
+        second.by, first.by
+    )
+}
+
+impl Fixture {
+    /// Explains why connected servers have not applied `index`: who leads, how far each server is,
+    /// and the step at which the entry is stuck. `command` is its content, if that is known.
+    pub fn progress(&self, index: u64, command: Option<&[u8]>) -> String {
+        let hint = self.leader_now().and_then(|leader| self.stuck_at(leader, index, command));
+        let hint = hint.map_or_else(String::new, |hint| format!(", {hint}"));
+        format!("{}; {}{hint}", self.group().situation(), self.peers.applied_up_to())
+    }
+
+    fn stuck_at(&self, leader: usize, index: u64, command: Option<&[u8]>) -> Option<String> {
+        let n = self.n;
+        let connected = || (0..n).filter(|&i| self.is_connected(i) && self.is_up(i));
+        let has_it = |i: &usize| command.is_some_and(|command| has_saved(&self.disk(*i), command));
+        let lacks_it = |i: &usize| self.peers.last_applied(*i) < index;
+        let behind = connected().find(lacks_it)?;
+        let copies = connected().filter(has_it).count();
+        let term = |i| self.peers.state(i).map_or(0, |(term, _)| term);
+        Some(if let Some(i) = connected().find(|&i| term(i) < term(leader)) {
+            format!(
+                "and S{i} is still in T{}: does the leader send it heartbeats, and does a later term \
+                 count in any message (Figure 2, All Servers)?",
+                term(i)
+            )
+        } else if connected().all(|i| lacks_it(&i)) {
+            if connected().count() == n / 2 + 1 && (copies == 0 || 2 * copies > n) {
+                format!(
+                    "though {} of {n} servers are connected, which is a majority if the leader \
+                     counts itself (§5.3). Does it commit earlier entries with its own (§5.4.2)?",
+                    n / 2 + 1
+                )
+            } else if 2 * copies > n {
+                format!(
+                    "though {copies} of {n} servers have saved the entry: does the leader advance \
+                     matchIndex and commitIndex, and wake the task that applies (Figure 2, Leaders)?"
+                )
+            } else {
+                "and nobody applies more: do prevLogIndex and prevLogTerm belong to the entry \
+                 before the new ones, and does the leader go back after a rejection (§5.3)?"
+                    .to_owned()
+            }
+        } else if lacks_it(&leader) {
+            format!(
+                "and S{leader} does not apply what it has committed: does it wake the task that \
+                 applies (Figure 2, All Servers)?"
+            )
+        } else if has_it(&behind) {
+            format!(
+                "and S{behind} does not apply an entry that it has saved: does it take over the \
+                 leader's commit index, and wake the task that applies (AppendEntries, 5)?"
+            )
+        } else if self.disk(leader).snapshot_size() > 0 {
+            format!(
+                "and S{behind} does not catch up, though it is connected: its leader must send the \
+                 snapshot, and both must go on after its last index and term (§7, Figure 13)"
+            )
+        } else {
+            format!(
+                "and S{behind} does not catch up, though it is connected: its leader must go back \
+                 to the last entry that they share, to which prevLogIndex belongs (§5.3)"
+            )
+        })
+    }
+}

@@ -1,0 +1,156 @@
+//! Our Raft at its limits: those of `Tuning` and `Timing`, and the smallest group. Beyond the course.
+
+use labrpc::LinkFaults;
+use raft::{ProposeError, Tuning};
+use tester::{ClusterOptions, assert_eq, lab_test};
+
+use crate::harness::{ELECTION_TIMEOUT, Fixture, ms, random_command};
+use crate::returning;
+use crate::servers::Cmd;
+
+/// A leader accepts commands until ten of them, or ten times their bytes, wait for a majority.
+/// Committed commands do not count. Catches: a limit that is never reached, or never left again.
+#[test]
+fn a_leader_limits_what_is_not_committed() {
+    lab_test!(|| {
+        let command = Cmd::Text("x".repeat(100)).encode();
+        let usual = Tuning::default();
+        let entries = Tuning { max_uncommitted_entries: 10, ..usual };
+        for tuning in [entries, Tuning { max_uncommitted_bytes: 10 * command.len(), ..usual }] {
+            let options = ClusterOptions::new(3).tuning(tuning);
+            let f = Fixture::with_options("Test: uncommitted commands", options, 3, false);
+            f.one(&random_command(), 3, true);
+            let leader = f.leader();
+            let raft = f.peers.raft(leader).expect("it leads");
+            for _ in 0..3 {
+                f.split(&[&[leader]]);
+                let mut answers = (0..12).map(|_| raft.propose(command.clone()));
+                let accepted = answers.by_ref().map_while(Result::ok).count();
+                assert_eq!(accepted, 10, "uncommitted commands that a leader with a limit accepts");
+                assert_eq!(answers.next(), Some(Err(ProposeError::Overloaded)));
+                f.split(&[&[0, 1, 2]]);
+                labrt::sleep(ms(1000));
+            }
+            f.finish();
+        }
+    });
+}
+
+/// A leader whose disk hangs steps down after `disk_patience`, and starts no election: it could not
+/// save its vote. Catches: a leader whose unsaved entries pile up.
+#[test]
+fn a_leader_with_a_stuck_disk_steps_down() {
+    lab_test!(|| {
+        let f = returning::fixture("Test: a leader whose disk is stuck", 3);
+        f.one(&random_command(), 3, true);
+        let leader = f.leader();
+        let (term, _) = f.peers.state(leader).expect("it leads");
+        (1..3).for_each(|i| f.set_clock_rate(leader + i, 10)); // so they start no election
+        f.disk(leader).set_hanging(true);
+        let _ = f.start(leader, &random_command());
+        labrt::sleep(ms(Tuning::default().timing.disk_patience + 200));
+        let leads = f.peers.state(leader) == Some((term, true));
+        assert!(!leads, "S{leader} still leads, though its disk is stuck (`disk_patience`)");
+        for _ in 0..100 {
+            labrt::sleep(ms(15));
+            let raft = f.peers.raft(leader).expect("it runs");
+            let voted_for_itself = raft.inspect(|node| node.voted_for() == Some(node.id()));
+            assert!(
+                !voted_for_itself || raft.state().term.get() == term,
+                "S{leader} starts an election, though its disk is stuck (`disk_patience`)"
+            );
+        }
+        f.disk(leader).set_hanging(false);
+        (1..3).for_each(|i| f.set_clock_rate(leader + i, 100));
+        f.one(&random_command(), 3, true);
+        f.finish();
+    });
+}
+
+/// Entries of a leader are on their way to its disk when the next leader replaces them by fewer
+/// ones. The end of that write makes none of the new entries durable (dissertation §10.2.1).
+#[test]
+fn entries_that_are_replaced_during_their_save_are_not_durable() {
+    lab_test!(|| {
+        let f = Fixture::new("Test: entries that are replaced during their save", 3, true);
+        f.attempts(2, |f| {
+            let old = f.leader();
+            f.split(&[&[old], &[(old + 1) % 3, (old + 2) % 3]]);
+            f.disk(old).set_write_time(ms(1500));
+            (0..5).for_each(|_| _ = f.start(old, &random_command()));
+            let elected = f.elect((old + 1) % 3, &[(old + 1) % 3, (old + 2) % 3]);
+            let _ = elected.and_then(|()| f.start(old + 1, &random_command()));
+            f.split(&[&[0, 1, 2]]);
+            labrt::sleep(ms(2000));
+            f.disk(old).set_write_time(ms(0));
+            Some(())
+        });
+        f.finish();
+    });
+}
+
+/// On a slow link, several requests are in flight. Each entry is in only one of them. Catches: an
+/// answer that moves nextIndex back behind requests in flight.
+#[test]
+fn entries_in_flight_are_sent_once() {
+    const COMMANDS: u64 = 100;
+    lab_test!(|| {
+        let f = Fixture::new("Test: entries in flight", 3, true);
+        f.one(&random_command(), 3, true);
+        let leader = f.leader();
+        f.cluster.network().set_latency(ms(30)..=ms(30));
+        (0..20).for_each(|_| _ = f.one(&random_command(), 1, true)); // measures the round trip
+        let before = f.cluster.bytes_total();
+        for _ in 0..COMMANDS {
+            let _ = f.start(leader, &Cmd::Text("x".repeat(2000)));
+            labrt::sleep(ms(5));
+        }
+        f.one(&random_command(), 3, true);
+        let (bytes, most) = (f.cluster.bytes_total() - before, 2 * COMMANDS * 3000);
+        assert!(bytes <= most, "entries in flight are sent again: {bytes} bytes, at most {most}");
+        f.finish();
+    });
+}
+
+/// A read comes while the answers that confirm an earlier one are on their way, and the leader is cut
+/// off. These answers are older than the read, and prove nothing about it (§8).
+#[test]
+fn a_confirmation_under_way_confirms_no_later_read() {
+    lab_test!(|| {
+        let f = Fixture::new("Test: a read behind a confirmation", 3, true);
+        f.one(&random_command(), 3, true);
+        let leader = f.leader();
+        let raft = f.peers.raft(leader).expect("it leads");
+        let slow = LinkFaults { latency: ms(20), ..LinkFaults::default() };
+        (1..3).for_each(|i| f.set_link(leader, leader + i, slow.clone()));
+        let _ = raft.read_index_then(ms(200), (), |(), _| ());
+        labrt::sleep(ms(25));
+        f.split(&[&[leader]]);
+        let read = raft.read_index(ms(200));
+        assert!(
+            read.is_err(),
+            "a read is confirmed by answers to requests that were sent before it came (§8)"
+        );
+        f.finish();
+    });
+}
+
+/// One server is a majority of one: it needs no answer to lead or to commit (§5.2, §5.3). Catches:
+/// votes and copies that are counted only when an answer arrives.
+#[test]
+fn a_group_of_one_needs_no_answer() {
+    lab_test!(|| {
+        let f = Fixture::new("Test: a group of one", 1, true);
+        for _ in 0..2 {
+            labrt::sleep(2 * ELECTION_TIMEOUT);
+            let started = f.start(0, &random_command());
+            let (index, _) = started.expect("a single server has a majority of the votes (§5.2)");
+            assert!(
+                f.soon(|| f.peers.committed(index).0 == 1).is_some(),
+                "a single server does not commit entry {index}: its own copy is a majority (§5.3)"
+            );
+            f.restart_all();
+        }
+        f.finish();
+    });
+}
