@@ -118,7 +118,7 @@ pub fn drive(plan: &Plan<'_>, interrupts: &Interrupts, listener: &mut dyn Listen
             Ok(Message::Interrupt) => break End::Interrupted,
             Ok(Message::Line(number, line)) => {
                 if let Some(busy) = workers.get_mut(&number) {
-                    take_line(busy, line, plan, &mut chunks, listener);
+                    on_line(busy, line, plan, &mut chunks, listener);
                 }
             }
             Ok(Message::Closed(number)) => {
@@ -147,7 +147,7 @@ pub fn drive(plan: &Plan<'_>, interrupts: &Interrupts, listener: &mut dyn Listen
     Ok(end)
 }
 
-fn take_line(
+fn on_line(
     busy: &mut Busy,
     line: Line,
     plan: &Plan<'_>,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 
 use crate::report::{Report, Scope};
-use crate::share::Share;
+use crate::seed_slice::SeedSlice;
 
 /// The folder of a sweep in `of` parts.
 pub struct Folder {
@@ -83,13 +83,13 @@ fn new_file(folder: &Path, stem: &str) -> io::Result<PathBuf> {
 }
 
 /// The existing and the missing parts of a folder.
-pub struct Parts {
+pub struct Reports {
     /// Each report with the name of its file.
     pub reports: Vec<(String, Report)>,
-    pub missing: Vec<Share>,
+    pub missing: Vec<SeedSlice>,
 }
 
-pub fn read(folder: &Path) -> Result<Parts> {
+pub fn read(folder: &Path) -> Result<Reports> {
     let name = folder.display();
     let entries = fs::read_dir(folder).with_context(|| format!("cannot read {name}"))?;
     let mut paths = Vec::new();
@@ -105,7 +105,8 @@ pub fn read(folder: &Path) -> Result<Parts> {
     for path in paths {
         reports.push((path.display().to_string(), Report::read(&path)?));
     }
-    let Some((first, Some(Share { of, .. }))) = reports.first().map(|it| (&it.0, it.1.part)) else {
+    let Some((first, Some(SeedSlice { of, .. }))) = reports.first().map(|it| (&it.0, it.1.part))
+    else {
         bail!("{name} has no parts of a sweep");
     };
     if let Some((other, _)) = reports.iter().find(|it| it.1.part.is_none_or(|it| it.of != of)) {
@@ -113,13 +114,13 @@ pub fn read(folder: &Path) -> Result<Parts> {
     }
     let there =
         |number: &u64| reports.iter().any(|it| it.1.part.is_some_and(|it| it.number == *number));
-    let missing = (1..=of).filter(|number| !there(number)).map(|number| Share { number, of });
+    let missing = (1..=of).filter(|number| !there(number)).map(|number| SeedSlice { number, of });
     let missing = missing.collect();
-    Ok(Parts { reports, missing })
+    Ok(Reports { reports, missing })
 }
 
 /// The numbers of parts, with ranges: `3, 7 to 9 of 16`.
-pub fn names(parts: &[Share]) -> String {
+pub fn names(parts: &[SeedSlice]) -> String {
     let mut ranges: Vec<(u64, u64)> = Vec::new();
     for part in parts {
         match ranges.last_mut() {

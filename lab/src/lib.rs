@@ -25,14 +25,20 @@ mod progress;
 mod replay;
 mod report;
 pub mod rules;
+pub mod seed_slice;
 pub mod seeds;
 mod service;
-pub mod share;
 mod show;
 mod sweep;
 mod test;
 mod watch;
 pub mod worker;
+
+/// The former name of [`seed_slice`].
+pub mod share {
+    #[deprecated(note = "use `seed_slice::SeedSlice`")]
+    pub type Share = crate::seed_slice::SeedSlice;
+}
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -44,7 +50,7 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::binaries::{Build, Selection};
 use crate::drive::End;
-use crate::folder::Parts;
+use crate::folder::Reports;
 use crate::options::{command, typed, verdict};
 use crate::report::Report;
 
@@ -221,9 +227,9 @@ fn execute(command: Command) -> Result<ExitCode> {
         Command::Hunt(asked) => hunt::hunt(&asked).map(verdict),
         Command::Merge { reports, json } => {
             let read = |path: &PathBuf| Ok((path.display().to_string(), Report::read(path)?));
-            let Parts { reports, missing } = match &*reports {
+            let Reports { reports, missing } = match &*reports {
                 [folder] if folder.is_dir() => folder::read(folder)?,
-                files => Parts {
+                files => Reports {
                     reports: files.iter().map(read).collect::<Result<_>>()?,
                     missing: Vec::new(),
                 },

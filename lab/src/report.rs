@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::causes::{Failure, by_cause};
 use crate::interval::wilson;
-use crate::share::Share;
+use crate::seed_slice::SeedSlice;
 use crate::{command, typed};
 
 /// The version of the JSON format. Increase it if the meaning of a field changes.
@@ -28,7 +28,7 @@ pub struct Report {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<Scope>,
     /// The part of the sweep; `None` for a whole sweep and for merged reports.
-    pub part: Option<Share>,
+    pub part: Option<SeedSlice>,
     /// Whether every seed was run.
     pub complete: bool,
     /// Wall-clock time in seconds. In merged reports, the sum.

@@ -14,7 +14,7 @@ use crate::folder::Folder;
 use crate::options::{backend, jobs_or_cores, minutes, number};
 use crate::progress::Progress;
 use crate::report::{Report, Scope, TestReport};
-use crate::share::Share;
+use crate::seed_slice::SeedSlice;
 use crate::{PATIENCE, Which, check_seeds, code, typed};
 
 #[derive(clap::Args)]
@@ -29,7 +29,7 @@ pub struct Sweep {
     pub first: u64,
     /// Run only one part of the seeds: 2/8 is the second of eight
     #[arg(long)]
-    pub part: Option<Share>,
+    pub part: Option<SeedSlice>,
     /// Worker processes at a time; default: one for each core
     #[arg(long, value_parser = number(1))]
     jobs: Option<u64>,
@@ -77,7 +77,7 @@ impl Sweep {
         }
     }
 
-    fn empty(&self, build: &Build, part: Option<Share>) -> Report {
+    fn empty(&self, build: &Build, part: Option<SeedSlice>) -> Report {
         let scope = Scope {
             lab: build.selection.to_string(),
             test: self.which.test.clone(),
@@ -142,7 +142,7 @@ pub fn sweep_parts(asked: &Sweep, folder: &Path) -> Result<End> {
         if folder.has(number, &empty)? {
             continue;
         }
-        empty.part = Some(Share { number, of: parts });
+        empty.part = Some(SeedSlice { number, of: parts });
         println!("\npart {number} of {parts}");
         let (report, end) = run(asked, &tests, empty.clone(), &interrupts)?;
         if end != End::Complete {

@@ -116,7 +116,7 @@ impl<'a> Output<'a> {
         let mut line = Vec::new();
         while stdout.read_until(b'\n', &mut line)? > 0 {
             let text = String::from_utf8_lossy(&line);
-            let text = self.take(key, text.trim_end());
+            let text = self.on_line(key, text.trim_end());
             progress.show("");
             if let Some(text) = text {
                 writeln!(out, "{text}")?;
@@ -151,7 +151,7 @@ impl<'a> Output<'a> {
     }
 
     /// Handles a line of output. Returns the text to print.
-    fn take<'t>(&mut self, key: &str, line: &'t str) -> Option<&'t str> {
+    fn on_line<'t>(&mut self, key: &str, line: &'t str) -> Option<&'t str> {
         match Line::parse(key, line) {
             Some(Line::TestBegan { test }) => self.begun.push(test),
             Some(Line::TestEnded { test, time_s, rpcs, failures, passed }) => {
@@ -166,14 +166,14 @@ impl<'a> Output<'a> {
                 }
             }
             Some(_) => {}
-            None => return self.take_text(line),
+            None => return self.on_text(line),
         }
         None
     }
 
     /// Handles a line of the test runner or of a test. The test runner prints the beginning of a
     /// line before a test, and the rest after it.
-    fn take_text<'t>(&mut self, line: &'t str) -> Option<&'t str> {
+    fn on_text<'t>(&mut self, line: &'t str) -> Option<&'t str> {
         if let Some(counts) = line.strip_prefix("test result: ") {
             let count = |what: &str| {
                 let before = counts.split(what).next().unwrap_or_default();

@@ -3,7 +3,7 @@
 use std::process::ExitStatus;
 
 use lab::chunks::{Chunk, Chunks};
-use lab::share::Share;
+use lab::seed_slice::SeedSlice;
 use lab::worker::describe_end;
 
 fn drain(chunks: &mut Chunks, wall_s: f64) -> Vec<Chunk> {
@@ -58,7 +58,7 @@ fn shares_are_a_partition() {
     for (first, count, of) in [(1, 1000, 8), (5, 7, 3), (1, 3, 8), (0, u64::MAX, 7)] {
         let mut next = first;
         for number in 1..=of {
-            let (from, to) = Share { number, of }.seeds(first, count);
+            let (from, to) = SeedSlice { number, of }.seeds(first, count);
             assert_eq!(from, next);
             assert!((count / of..=count / of + 1).contains(&(to - from)));
             next = to;
@@ -69,9 +69,9 @@ fn shares_are_a_partition() {
 
 #[test]
 fn parsing() {
-    assert_eq!("2/8".parse(), Ok(Share { number: 2, of: 8 }));
+    assert_eq!("2/8".parse(), Ok(SeedSlice { number: 2, of: 8 }));
     for bad in ["0/8", "9/8", "2", "a/b", "1/0", ""] {
-        assert!(bad.parse::<Share>().unwrap_err().contains("like 2/8"), "{bad}");
+        assert!(bad.parse::<SeedSlice>().unwrap_err().contains("like 2/8"), "{bad}");
     }
 }
 

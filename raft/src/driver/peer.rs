@@ -123,7 +123,7 @@ fn ended(
     if home.is_running()
         && let Some(mut state) = shared.state.try_lock()
     {
-        let ended = home.enter(|| take_in(&shared, &mut state, to, event, open));
+        let ended = home.enter(|| on_end(&shared, &mut state, to, event, open));
         drop(state);
         if !ended.is_empty() {
             home.spawn_brief("raft-readers", move || ended.call()); // they may need other locks
@@ -132,14 +132,14 @@ fn ended(
     }
     home.spawn_brief("raft-reply", move || {
         let mut state = shared.state.lock();
-        let ended = take_in(&shared, &mut state, to, event, open);
+        let ended = on_end(&shared, &mut state, to, event, open);
         drop(state);
         ended.call();
     });
 }
 
 /// Takes the step for the end of a call.
-fn take_in(
+fn on_end(
     shared: &Arc<Shared>,
     state: &mut State,
     from: ServerId,

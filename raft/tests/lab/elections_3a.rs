@@ -34,6 +34,31 @@ fn split_votes_end_3a() {
     });
 }
 
+/// A server starts an election in a term that has a leader already, and then hears that leader
+/// (Figure 2, Candidates). Catches: a candidate that steps down only for a later term.
+#[test]
+fn a_candidate_follows_the_leader_of_its_term_3a() {
+    lab_test!(|| {
+        let f = Fixture::new("Test (3A): a candidate that has lost", 3, true);
+        for _ in 0..3 {
+            let voter = f.leader();
+            let (leader, late) = ((voter + 1) % 3, (voter + 2) % 3);
+            let term = |i| f.peers.state(i).map(|(term, _)| term);
+            let has_lost = || f.peers.is_candidate(late) && term(late) == term(leader);
+            if f.elect(leader, &[leader, voter]).is_some() && f.soon(has_lost).is_some() {
+                f.set_requests(leader, late, true);
+                labrt::sleep(ms(500));
+                assert!(
+                    !has_lost(),
+                    "S{late} is still a candidate, though it hears S{leader}, which leads its term"
+                );
+            }
+            f.split(&[&[0, 1, 2]]);
+        }
+        f.finish();
+    });
+}
+
 /// A deposed leader still reaches all servers, but nothing reaches it. So it sends heartbeats of a
 /// term that is over. The new leader fails, and the others must replace it: only the leader of the
 /// current term restarts their election timers (Figure 2, Followers). Catches: a timer that each

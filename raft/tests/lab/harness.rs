@@ -111,7 +111,8 @@ impl Fixture {
     /// Makes a peer the leader of a new term, with votes only from the peers in `among`. Its clock
     /// is fast, so it is the first to start an election. `None` if it does not lead soon.
     pub fn elect(&self, who: usize, among: &[usize]) -> Option<()> {
-        let newest = self.newest_term();
+        let terms = (0..self.n).filter_map(|i| self.peers.state(i)).map(|(term, _)| term);
+        let newest = terms.max().unwrap_or(0);
         self.split(&[among]);
         self.set_clock_rate(who, 250);
         let state = || self.peers.state(who);
@@ -270,11 +271,6 @@ impl Fixture {
         (0..self.n).all(|i| self.peers.state(i).is_none_or(|(theirs, _)| theirs == term))
     }
 
-    /// The latest term of any running peer.
-    pub fn newest_term(&self) -> u64 {
-        (0..self.n).filter_map(|i| self.peers.state(i)).map(|(term, _)| term).max().unwrap_or(0)
-    }
-
     /// Proposes `command`, waits until at least `expected` peers have applied it, and returns its
     /// index. With `retry`, proposes it again if a leader fails; the command may then be in the log
     /// several times.
@@ -319,13 +315,15 @@ impl Fixture {
             );
         }
         let situation = self.group().situation();
-        let cause = match (tried, self.leader_now()) {
+        let leader = self.leader_now();
+        let (term, _) = leader.and_then(|i| self.peers.state(i)).unwrap_or_default();
+        let cause = match (tried, leader) {
             (_, None) => situation,
             (None, Some(leader)) => format!("S{leader} leads, but `propose` rejects the command"),
-            (Some((term, _)), _) if self.newest_term() > term + 5 => format!(
+            (Some((first, _)), _) if self.cluster.is_reliable() && term > first + 5 => format!(
                 "{situation}; {} terms have begun since the first proposal: does the leader send \
                  heartbeats to all servers, and does each one restart their timers (§5.2)?",
-                self.newest_term() - term
+                term - first
             ),
             (Some((_, index)), _) => self.progress(index, Some(&command.encode())),
         };

@@ -89,6 +89,65 @@ fn entries_that_are_replaced_during_their_save_are_not_durable() {
     });
 }
 
+/// All disks are slow, so a write has the changes of several steps: entries that come, are replaced,
+/// and give way to snapshots. Leaders are cut off with entries that nobody else has, and servers
+/// restart from these writes. Catches: answers that never leave, writes that are merged wrongly.
+#[test]
+fn slow_disks_keep_up_with_changing_leaders() {
+    lab_test!(|| {
+        let f = Fixture::with_snapshots("Test: slow disks and changing leaders", 3, true, true);
+        let slow_down = |i| f.disk(i).set_write_times(ms(1)..=ms(60));
+        let burst = |i| {
+            for _ in 0..labrt::random_range(1..15) {
+                let _ = f.start(i, &random_command());
+                labrt::sleep(ms(labrt::random_range(0..8)));
+            }
+        };
+        (0..3).for_each(slow_down);
+        for round in 0..12 {
+            f.one(&random_command(), 3, true);
+            let old = f.leader();
+            f.cut(old);
+            if round % 2 == 0 {
+                f.disk(old).set_hanging(true);
+            }
+            burst(old);
+            burst(f.leader());
+            f.join(old);
+            labrt::sleep(ms(labrt::random_range(0..400)));
+            f.disk(old).set_hanging(false);
+            labrt::sleep(ms(labrt::random_range(0..200)));
+            f.down(old);
+            f.restart(old);
+            slow_down(old);
+        }
+        f.one(&random_command(), 3, true);
+        f.finish();
+    });
+}
+
+/// A read takes one round trip, also if the server that answered last is gone (§8). Catches: reads
+/// that wait for the next heartbeat.
+#[test]
+fn reads_do_not_wait_for_heartbeats() {
+    lab_test!(|| {
+        let f = Fixture::new("Test: the time of a read", 3, true);
+        f.one(&random_command(), 3, true);
+        let leader = f.leader();
+        let raft = f.peers.raft(leader).expect("it leads");
+        let began = labrt::now();
+        for round in 0..10 {
+            f.cut(leader + 1 + round % 2);
+            let read = raft.read_index(ms(500));
+            assert!(read.is_ok(), "a read of a leader with a majority gets {read:?}");
+            f.join(leader + 1 + round % 2);
+        }
+        let each = (began.elapsed() / 10).as_millis();
+        assert!(each <= 20, "a read takes {each} ms: does it wait for the next heartbeat?");
+        f.finish();
+    });
+}
+
 /// On a slow link, several requests are in flight. Each entry is in only one of them. Catches: an
 /// answer that moves nextIndex back behind requests in flight.
 #[test]

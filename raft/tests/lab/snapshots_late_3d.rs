@@ -60,7 +60,8 @@ fn a_late_snapshot_leads_nobody_back_3d() {
 fn a_snapshot_of_an_earlier_term_deposes_nobody_3d() {
     lab_test!(|| {
         let f = Fixture::with_snapshots("Test (3D): a deposed leader's snapshot", 3, true, true);
-        f.attempts(3, round);
+        f.attempts(2, |f| round(f, false));
+        f.attempts(2, |f| round(f, true));
         f.finish();
     });
 }
@@ -212,14 +213,20 @@ fn propose_past_a_snapshot(f: &Fixture, leader: usize) -> Option<(u64, Vec<u8>)>
 }
 
 /// One attempt. `None` if a different server than planned leads.
-fn round(f: &Fixture) -> Option<()> {
+fn round(f: &Fixture, asks_first: bool) -> Option<()> {
     const TAKES: Duration = ms(3000);
     let deposed = f.leader();
     let (away, next) = ((deposed + 1) % 3, (deposed + 2) % 3);
     f.cut(away);
     (0..25).for_each(|_| _ = f.one(&random_command(), 2, true));
-    f.set_link(deposed, away, LinkFaults { latency: TAKES, ..LinkFaults::default() });
     f.join(away);
+    if asks_first {
+        // Some leaders send the snapshot only when a heartbeat has been answered.
+        f.set_link(deposed, away, LinkFaults { latency: ms(10), ..LinkFaults::default() });
+        let requests = f.group().rpc_count(away);
+        f.soon(|| f.group().rpc_count(away) > requests)?;
+    }
+    f.set_link(deposed, away, LinkFaults { latency: TAKES, ..LinkFaults::default() });
     labrt::sleep(ms(200)); // two heartbeats: the snapshot is on its way
     let sent = labrt::now();
     f.elect(next, &[away, next])?;

@@ -190,7 +190,7 @@ pub struct Planted {
 /// Whether the test measures a limit of our Raft: its speed, the longest link, or the cost of a read.
 /// Such tests are left out, because a harmless variant may have other limits.
 fn measures_limit(test: &Test) -> bool {
-    let paths = ["slow_disk::", "distant::", "append::reads::read_index_writes_nothing"];
+    let paths = ["slow_disk::", "distant::", "reads::read_index_writes_nothing"];
     test.package == "kvraft" && paths.iter().any(|path| test.path.starts_with(path))
 }
 

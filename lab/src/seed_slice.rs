@@ -1,19 +1,19 @@
-//! `PART=2/8`: the part of a sweep that one of several machines runs.
+//! `PART=2/8`: the seeds of a sweep that one of several machines runs.
 
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Part `number` of `of`, counted from 1.
+/// Slice `number` of `of`, counted from 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Share {
+pub struct SeedSlice {
     pub number: u64,
     pub of: u64,
 }
 
-impl Share {
-    /// The seeds of this part, as a range without its end, out of `count` seeds starting at
-    /// `first`. The parts are adjacent and cover all seeds, and their sizes differ by at most one.
+impl SeedSlice {
+    /// The seeds of this slice, as a range without its end, out of `count` seeds starting at
+    /// `first`. The slices are adjacent and cover all seeds, and their sizes differ by at most one.
     pub fn seeds(self, first: u64, count: u64) -> (u64, u64) {
         let bound = |part: u64| {
             let offset = u128::from(count) * u128::from(part) / u128::from(self.of);
@@ -23,12 +23,12 @@ impl Share {
     }
 }
 
-impl FromStr for Share {
+impl FromStr for SeedSlice {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Share, String> {
+    fn from_str(text: &str) -> Result<SeedSlice, String> {
         let parsed = text.split_once('/').and_then(|(number, of)| {
-            Some(Share { number: number.trim().parse().ok()?, of: of.trim().parse().ok()? })
+            Some(SeedSlice { number: number.trim().parse().ok()?, of: of.trim().parse().ok()? })
         });
         parsed
             .filter(|share| (1..=share.of).contains(&share.number))
