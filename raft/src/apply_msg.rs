@@ -9,7 +9,7 @@ use crate::types::{Command, Index, Term};
 /// everything up to its index; the next command is the one after that index (§7).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ApplyMsg {
-    /// A committed entry.
+    /// A committed entry, with the term in which it was proposed.
     Command { index: Index, term: Term, command: Command },
     /// A snapshot from the leader, sent because this server lagged behind. The service replaces its
     /// state by the snapshot.

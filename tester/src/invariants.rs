@@ -100,6 +100,9 @@ impl Observer for Life {
         if step.saved && (effects.reply.is_some() || !effects.messages.is_empty()) {
             self.check_saved(step);
         }
+        if !step.saved && step.node.is_leader() && step.node.commit() > step.before.commit {
+            self.check_own_copy(step);
+        }
         let server = &self.server;
         let acknowledged = acknowledged(step);
         if let Some((term, index, of)) = acknowledged {
@@ -254,6 +257,20 @@ impl Life {
             last_index: (base.index + records).get(),
         };
         self.server.holds(step.node, saved);
+    }
+
+    /// Checks a leader that commits. It may count its own copy only as far as its disk has it.
+    fn check_own_copy(&mut self, step: &Step<'_>) {
+        let records = self.read_header(step.persister);
+        let (on_disk, counted) = (self.saved.base.index + records, step.node.durable_last());
+        if counted > on_disk {
+            let detail = format!(
+                "{} commits, and counts its log as durable up to {counted}, but the disk has it up \
+                 to {on_disk} (dissertation §10.2.1)",
+                step.node.id()
+            );
+            labrt::sim::broken("saved before shown", &detail);
+        }
     }
 
     /// Reads the header on the disk if it has changed. Returns the number of records.

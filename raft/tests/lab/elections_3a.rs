@@ -39,13 +39,17 @@ fn split_votes_end_3a() {
 #[test]
 fn a_candidate_follows_the_leader_of_its_term_3a() {
     lab_test!(|| {
-        let f = Fixture::new("Test (3A): a candidate that has lost", 3, true);
+        let f = Fixture::new("Test (3A): a candidate that has lost", 5, true);
         for _ in 0..3 {
-            let voter = f.leader();
-            let (leader, late) = ((voter + 1) % 3, (voter + 2) % 3);
+            let old = f.leader();
+            let [late, others @ ..] = [1, 2, 3, 4].map(|i| (old + i) % 5);
+            f.split(&[&others, &[late], &[old]]);
             let term = |i| f.peers.state(i).map(|(term, _)| term);
-            let has_lost = || f.peers.is_candidate(late) && term(late) == term(leader);
-            if f.elect(leader, &[leader, voter]).is_some() && f.soon(has_lost).is_some() {
+            let leader = || f.leader_now().filter(|&i| i != old);
+            let has_lost = || f.peers.is_candidate(late) && term(late) == leader().and_then(term);
+            if f.soon(has_lost).is_some()
+                && let Some(leader) = leader()
+            {
                 f.set_requests(leader, late, true);
                 labrt::sleep(ms(500));
                 assert!(
@@ -53,7 +57,7 @@ fn a_candidate_follows_the_leader_of_its_term_3a() {
                     "S{late} is still a candidate, though it hears S{leader}, which leads its term"
                 );
             }
-            f.split(&[&[0, 1, 2]]);
+            f.split(&[&[0, 1, 2, 3, 4]]);
         }
         f.finish();
     });

@@ -107,12 +107,15 @@ fn slow_disks_keep_up_with_changing_leaders() {
         for round in 0..12 {
             f.one(&random_command(), 3, true);
             let old = f.leader();
-            f.cut(old);
-            if round % 2 == 0 {
-                f.disk(old).set_hanging(true);
-            }
+            f.disk(old).set_hanging(round % 2 == 0);
             burst(old);
-            burst(f.leader());
+            f.cut(old);
+            burst(old);
+            let next = f.leader();
+            match round % 4 {
+                0 => _ = f.start(next, &random_command()), // too few for a snapshot
+                _ => burst(next),
+            }
             f.join(old);
             labrt::sleep(ms(labrt::random_range(0..400)));
             f.disk(old).set_hanging(false);
@@ -144,6 +147,40 @@ fn reads_do_not_wait_for_heartbeats() {
         }
         let each = (began.elapsed() / 10).as_millis();
         assert!(each <= 20, "a read takes {each} ms: does it wait for the next heartbeat?");
+        f.finish();
+    });
+}
+
+/// A snapshot takes so long that its server has voted in the next term meanwhile. It is of an earlier
+/// term then, and must change nothing (Figure 13, 1). The invariant checker sees that.
+#[test]
+fn a_snapshot_of_an_earlier_term_is_not_installed() {
+    lab_test!(|| {
+        let options = ClusterOptions::new(3).tuning(Tuning::paper());
+        let f = Fixture::with_options("Test: a snapshot that comes too late", options, 3, true);
+        f.one(&random_command(), 3, true);
+        let leader = f.leader();
+        let (away, next) = ((leader + 1) % 3, (leader + 2) % 3);
+        let set_latency =
+            |from, latency| f.set_link(from, away, LinkFaults { latency, ..LinkFaults::default() });
+        f.set_clock_rate(away, 10); // so it starts no election
+        labrt::sleep(ms(700));
+        f.split(&[&[leader, next]]);
+        (0..25).for_each(|_| _ = f.start(leader, &random_command()));
+        labrt::sleep(ms(500));
+        // The leader sends the snapshot when a heartbeat has been answered.
+        let requests = f.group().rpc_count(away);
+        set_latency(leader, ms(20));
+        f.soon(|| f.group().rpc_count(away) > requests);
+        set_latency(leader, ms(1500));
+        f.set_requests(leader, next, false);
+        set_latency(next, ms(30));
+        f.soon(|| f.peers.state(next).is_some_and(|(_, leads)| leads));
+        f.set_requests(next, away, false);
+        labrt::sleep(ms(1500));
+        f.set_clock_rate(away, 100);
+        f.split(&[&[0, 1, 2]]);
+        f.one(&random_command(), 3, true);
         f.finish();
     });
 }

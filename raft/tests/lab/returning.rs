@@ -100,3 +100,29 @@ fn a_rival_that_cannot_win_holds_up_nobody() {
         f.finish();
     });
 }
+
+/// Two servers are left. One has the later term, the other the longer log, so each rejects the
+/// pre-votes of the other. Only an answer shows the later term (Figure 2, All Servers).
+#[test]
+fn an_answer_to_a_pre_vote_brings_the_later_term() {
+    lab_test!(|| {
+        let f = fixture("Test: a later term against a longer log", 3);
+        f.attempts(2, |f| {
+            let longer = f.leader();
+            let (later, gone) = ((longer + 1) % 3, (longer + 2) % 3);
+            f.split(&[&[longer], &[later, gone]]);
+            f.start(longer, &random_command())?;
+            f.elect(later, &[later, gone])?;
+            f.split(&[&[0], &[1], &[2]]);
+            labrt::sleep(ms(1000)); // nobody leads any more
+            f.split(&[&[longer, later], &[gone]]);
+            assert!(
+                (0..3).any(|_| f.soon(|| f.leader_now().is_some()).is_some()),
+                "no leader within 3 s: S{longer} does not enter the later term of the answers to its \
+                 pre-votes (Figure 2, All Servers)"
+            );
+            Some(())
+        });
+        f.finish();
+    });
+}

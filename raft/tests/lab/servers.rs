@@ -50,6 +50,8 @@ struct Peer {
     /// All commands that the peer has applied, from index 1 on.
     log: Vec<Cmd>,
     last_applied: u64,
+    /// The term with which index 1 was delivered.
+    first_term: u64,
     checks: ServiceChecks,
     disk: Persister,
 }
@@ -139,6 +141,11 @@ impl Peers {
         self.list.lock()[i].last_applied
     }
 
+    /// The term with which a peer has received index 1.
+    pub fn first_term(&self, i: usize) -> u64 {
+        self.list.lock()[i].first_term
+    }
+
     /// The number of Rafts whose apply channel is open.
     pub fn open_channels(&self) -> usize {
         self.receiving.load(Ordering::SeqCst)
@@ -188,6 +195,9 @@ impl Peers {
         for message in applied {
             match &message {
                 ApplyMsg::Command { index, term, command } => {
+                    if index.get() == 1 {
+                        self.list.lock()[me].first_term = term.get();
+                    }
                     if let Some(in_term) = checks.watched_term() {
                         self.compare(me, index.get(), command, (term.get(), in_term));
                     }

@@ -1,6 +1,5 @@
 //! Beyond the course: state that a server has only in memory.
 
-use labrt::{TornWrite, WriteError};
 use tester::lab_test;
 
 use crate::harness::{Fixture, ms, random_command};
@@ -56,26 +55,38 @@ fn a_hung_disk_holds_no_tasks() {
     });
 }
 
-/// Each write of a server fails, and one of the other servers is cut off. No entry is then on a
-/// majority of the disks, whether the server leads or follows. Catches: errors of the disk that are
-/// ignored.
+/// Many tasks propose to a leader while it learns that it is deposed. Its disk is slow, so they wait
+/// for each other. It may accept commands only in the term that it has led (§5.3). Catches: a role
+/// that is checked before the lock is taken.
 #[test]
-fn a_copy_on_a_failed_disk_does_not_count() {
+fn a_deposed_leader_accepts_nothing_in_the_next_term() {
     lab_test!(|| {
-        for offset in [0, 1] {
-            let f = Fixture::new("Test: a disk that fails", 3, true);
-            let last = f.one(&random_command(), 3, true);
-            let leader = f.leader();
-            f.cut(leader + 2);
-            f.disk(leader + offset).fail_write(1, WriteError::Io, TornWrite::Nothing);
-            let _ = f.start(leader, &random_command());
-            labrt::sleep(ms(1000));
-            assert!(
-                f.peers.committed(last + 1).0 == 0,
-                "committed before it is saved: S{} goes on after a write has failed",
-                (leader + offset) % 3
-            );
-            f.finish();
-        }
+        let f = Fixture::new("Test: proposals to a leader that is deposed", 3, true);
+        f.attempts(4, |f| {
+            let old = f.leader();
+            let (led, _) = f.peers.state(old)?;
+            let others = [(old + 1) % 3, (old + 2) % 3];
+            f.elect(others[0], &others)?;
+            let (next, _) = f.peers.state(others[0]).filter(|(_, leads)| *leads)?;
+            f.disk(old).set_write_time(ms(3));
+            f.split(&[&[0, 1, 2]]);
+            let propose = |_| {
+                let f = f.clone();
+                let terms = (0..15).map_while(move |_| Some(f.start(old, &random_command())?.1));
+                tester::spawn(move || terms.max())
+            };
+            for task in (0..5).map(propose).collect::<Vec<_>>() {
+                let term = task.join().expect("it proposes").unwrap_or(led);
+                assert!(
+                    term != next,
+                    "S{old} accepts a command in T{term}, which S{} leads: is the role of a leader checked under \
+                     the same lock as the entry is appended?",
+                    others[0]
+                );
+            }
+            f.disk(old).set_write_time(ms(0));
+            Some(())
+        });
+        f.finish();
     });
 }

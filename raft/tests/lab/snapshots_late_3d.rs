@@ -60,8 +60,7 @@ fn a_late_snapshot_leads_nobody_back_3d() {
 fn a_snapshot_of_an_earlier_term_deposes_nobody_3d() {
     lab_test!(|| {
         let f = Fixture::with_snapshots("Test (3D): a deposed leader's snapshot", 3, true, true);
-        f.attempts(2, |f| round(f, false));
-        f.attempts(2, |f| round(f, true));
+        f.attempts(3, round);
         f.finish();
     });
 }
@@ -180,12 +179,17 @@ fn an_old_snapshot_after_a_restart_leads_nobody_back_3d() {
         let title = "Test (3D): an old snapshot after a restart";
         let f = Fixture::with_peers(title, ClusterOptions::new(3), peers);
         f.attempts(1, |f| {
-            f.elect(0, &[0, 1, 2]).or((f.leader_now() == Some(0)).then_some(()))?;
+            let leader = f.leader();
+            if leader != 0 {
+                f.elect(0, &[0, 3 - leader])?;
+                f.split(&[&[0, 1, 2]]);
+                f.one(&random_command(), 3, true);
+            }
             f.lose_answers(0, 1);
             for _ in 0..2 {
                 propose_past_a_snapshot(f, 0)?;
-                labrt::sleep(ms(250));
             }
+            labrt::sleep(ms(250));
             let (last, _) = propose_past_a_snapshot(f, 0)?;
             labrt::sleep(ms(50));
             f.down(1);
@@ -213,20 +217,14 @@ fn propose_past_a_snapshot(f: &Fixture, leader: usize) -> Option<(u64, Vec<u8>)>
 }
 
 /// One attempt. `None` if a different server than planned leads.
-fn round(f: &Fixture, asks_first: bool) -> Option<()> {
+fn round(f: &Fixture) -> Option<()> {
     const TAKES: Duration = ms(3000);
     let deposed = f.leader();
     let (away, next) = ((deposed + 1) % 3, (deposed + 2) % 3);
     f.cut(away);
     (0..25).for_each(|_| _ = f.one(&random_command(), 2, true));
-    f.join(away);
-    if asks_first {
-        // Some leaders send the snapshot only when a heartbeat has been answered.
-        f.set_link(deposed, away, LinkFaults { latency: ms(10), ..LinkFaults::default() });
-        let requests = f.group().rpc_count(away);
-        f.soon(|| f.group().rpc_count(away) > requests)?;
-    }
     f.set_link(deposed, away, LinkFaults { latency: TAKES, ..LinkFaults::default() });
+    f.join(away);
     labrt::sleep(ms(200)); // two heartbeats: the snapshot is on its way
     let sent = labrt::now();
     f.elect(next, &[away, next])?;

@@ -51,11 +51,34 @@ fn a_transfer_to_a_server_that_is_cut_off_ends() {
         labrt::sleep(ms(100));
         assert_eq!(raft.propose("meanwhile"), Err(ProposeError::Transferring));
         let began = labrt::now();
-        assert_eq!(transfer.join().unwrap(), Err(TransferError::TimedOut(to)));
+        let ended = transfer.join().unwrap();
+        assert_eq!(
+            ended,
+            Err(TransferError::TimedOut(to)),
+            "a transfer to a server that is cut off"
+        );
         let took = began.elapsed();
         assert!(took <= ms(700), "a transfer that fails ends after an election timeout: {took:?}");
         f.one(&random_command(), 2, false);
         f.join(target);
+        f.finish();
+    });
+}
+
+/// The first request to take over is lost. The leader repeats it with the next heartbeat.
+#[test]
+fn a_lost_request_to_take_over_is_repeated() {
+    lab_test!(|| {
+        let f = Fixture::new("Test: leadership transfer with a lost request", 3, true);
+        f.one(&random_command(), 3, true);
+        let leader = f.leader();
+        let (raft, target) = (f.peers.raft(leader).expect("it leads"), (leader + 1) % 3);
+        f.set_requests(leader, target, false);
+        let to = ServerId::new(target as u32);
+        let transfer = tester::spawn(move || raft.transfer_leadership(Some(to)));
+        labrt::sleep(ms(20));
+        f.set_requests(leader, target, true);
+        assert_eq!(transfer.join().unwrap(), Ok(()), "a transfer whose first TimeoutNow is lost");
         f.finish();
     });
 }

@@ -96,3 +96,23 @@ fn round(f: &Fixture) -> Option<()> {
     labrt::sleep(ms(700));
     Some(())
 }
+
+/// After a restart, an entry is delivered again, with the term in which it was proposed. Catches: the
+/// server's present term in `ApplyMsg`.
+#[test]
+fn an_entry_keeps_its_term() {
+    lab_test!(|| {
+        let f = Fixture::new("Test: the term of an entry", 3, true);
+        f.one(&random_command(), 3, true);
+        let before = f.peers.first_term(0);
+        f.restart_all();
+        f.one(&random_command(), 3, true);
+        let after = f.peers.first_term(0);
+        assert!(
+            after == before,
+            "entry 1 is delivered with T{before}, and after a restart with T{after}: `ApplyMsg` has \
+             the term of the entry"
+        );
+        f.finish();
+    });
+}

@@ -200,12 +200,13 @@ fn a_read_behind_a_slow_machine_ends_with_the_state_or_an_error() {
         let mut value = f.inc();
         let server = f.server(f.raft_leader());
         server.with_machine(|counter| counter.takes_millis.store(100, Ordering::Relaxed));
-        for is_killed in [false, true] {
+        // In the first round, the machine has caught up before the read comes.
+        for (pause, is_killed) in [(1000, false), (50, false), (50, true)] {
             for _ in 0..5 {
                 server.submit_then(Some(Duration::from_millis(20)), Request::Inc, drop);
             }
             value += 5;
-            labrt::sleep(Duration::from_millis(50));
+            labrt::sleep(Duration::from_millis(pause));
             let waiting = read(&server, LONG);
             labrt::sleep(Duration::from_millis(100));
             if is_killed {

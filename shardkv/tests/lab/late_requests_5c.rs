@@ -232,3 +232,30 @@ fn a_snapshot_has_all_answers_5c() {
         check_snapshots(Machine::new(), restart, execute, requests);
     });
 }
+
+/// A controller that gets no reply repeats its request. The copy must get the same answer and change
+/// nothing, also in the middle of a shard with several chunks.
+#[test]
+fn a_repeated_request_gets_the_same_answer_5c() {
+    lab_test!(|| {
+        let (mut machine, shard) = (Machine::new(), ShardId::of_key("k"));
+        for at in 0..400 {
+            let num = ConfigNum::new(1 + at / 40);
+            let (number, is_last) = (labrt::random_range(0..3), labrt::random_bool(0.2));
+            let chunk = Chunk { number, is_last, ..Chunk::empty() };
+            let request = match labrt::random_range(0..8) {
+                0 => Request::Freeze(FreezeArgs { shard, num }),
+                1 => Request::Delete(DeleteArgs { shard, num }),
+                _ => Request::Install(InstallArgs { shard, chunk, num }),
+            };
+            let [first, copy] =
+                [(); 2].map(|()| (machine.do_op(request.clone()), machine.snapshot()));
+            assert!(
+                first == copy,
+                "a repeated request gets {:?}, not {:?}, or changes the state: {request:?}",
+                copy.0,
+                first.0
+            );
+        }
+    });
+}

@@ -91,6 +91,8 @@ struct InstallSnapshotArgs {
 #[derive(Debug, Serialize, Deserialize)]
 struct InstallSnapshotReply {
     term: u64,
+    /// The server was killed, or its disk has failed: it may lack the snapshot.
+    stopped: bool,
 }
 // end
 
@@ -542,6 +544,9 @@ impl Server {
             drop(state);
             let args = InstallSnapshotArgs { term, last_index, last_term, data };
             let reply = self.peers[peer].call::<InstallSnapshot>(&args).ok()?;
+            if reply.stopped {
+                return None;
+            }
             return self.replied(peer, term, number, reply.term, |follower| {
                 follower.match_index = follower.match_index.max(last_index);
                 follower.next_index = follower.match_index + 1;
@@ -708,7 +713,7 @@ impl Server {
                 self.to_apply.notify_all();
             }
         }
-        InstallSnapshotReply { term: state.term }
+        InstallSnapshotReply { term: state.term, stopped: state.killed }
     }
     // end
 }

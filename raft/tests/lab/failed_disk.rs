@@ -1,0 +1,97 @@
+//! Beyond the course: a write fails or is the last one, or the saved state is damaged.
+
+use labrt::{Persister, TornWrite, WriteError};
+use raft::{Options, Raft};
+use tester::lab_test;
+
+use crate::harness::{ELECTION_TIMEOUT, Fixture, ms, random_command};
+use crate::servers::SNAPSHOT_INTERVAL;
+
+/// Each write of a server fails, and one of the other servers is cut off. No entry is then on a
+/// majority of the disks, whether the server leads or follows. Catches: errors of the disk that are
+/// ignored.
+#[test]
+fn a_copy_on_a_failed_disk_does_not_count() {
+    lab_test!(|| {
+        for offset in [0, 1] {
+            let f = Fixture::new("Test: a disk that fails", 3, true);
+            let last = f.one(&random_command(), 3, true);
+            let leader = f.leader();
+            f.cut(leader + 2);
+            f.disk(leader + offset).fail_write(1, WriteError::Io, TornWrite::Nothing);
+            let _ = f.start(leader, &random_command());
+            labrt::sleep(ms(1000));
+            assert!(
+                f.peers.committed(last + 1).0 == 0,
+                "committed before it is saved: S{} goes on after a write has failed",
+                (leader + offset) % 3
+            );
+            f.finish();
+        }
+    });
+}
+
+/// The leader is cut off, and the disk of one follower fails. A vote that is not saved must not
+/// leave (Figure 2), so nobody is elected.
+#[test]
+fn a_vote_on_a_failed_disk_does_not_count() {
+    lab_test!(|| {
+        let f = Fixture::new("Test: a vote on a disk that fails", 3, true);
+        let leader = f.leader();
+        let (voter, candidate) = ((leader + 1) % 3, (leader + 2) % 3);
+        f.set_clock_rate(voter, 10); // so its first write is the one for the vote
+        labrt::sleep(ms(700));
+        f.disk(voter).fail_write(1, WriteError::Io, TornWrite::Nothing);
+        f.cut(leader);
+        labrt::sleep(2 * ELECTION_TIMEOUT);
+        assert!(
+            f.peers.state(candidate).is_some_and(|(_, leads)| !leads),
+            "S{candidate} is elected with the vote of S{voter}, whose write has failed (Figure 2)"
+        );
+        f.finish();
+    });
+}
+
+/// A follower crashes right after a write, each time after another one of those around a snapshot. It
+/// must start from any of them. Catches: a log that is trimmed in one write, and its snapshot saved
+/// in the next one.
+#[test]
+fn any_write_may_be_the_last_one() {
+    lab_test!(|| {
+        let f = Fixture::with_snapshots("Test: a restart after each write", 3, true, true);
+        f.one(&random_command(), 3, true);
+        for nth in 1..=6 {
+            // The service takes a snapshot of the second command from here.
+            let is_due = |index: &u64| (index + 3).is_multiple_of(SNAPSHOT_INTERVAL);
+            (0..100).map(|_| f.one(&random_command(), 3, true)).find(is_due);
+            let leader = f.leader();
+            let follower = (leader + 1) % 3;
+            f.disk(follower).crash_in_write(nth, TornWrite::Everything);
+            for _ in 0..4 {
+                let _ = f.start(leader, &random_command());
+                labrt::sleep(ms(20));
+            }
+            if f.group().crash_server(follower).is_err() {
+                f.down(follower); // on threads
+            }
+            f.restart(follower);
+            f.one(&random_command(), 3, true);
+        }
+        f.finish();
+    });
+}
+
+/// A server that cannot read its state does not start. As a new server, it would forget its votes and
+/// entries.
+#[test]
+fn a_damaged_state_is_no_empty_one() {
+    lab_test!(|| {
+        let f = Fixture::new("Test: a damaged disk", 3, true);
+        let persister = Persister::new();
+        persister.save(vec![0xfe; 7], None).expect("a disk without faults");
+        let peers = f.cluster.make_client().ends_to(&f.group().server_names());
+        let started = Raft::start(Options { peers, me: 0, persister, tuning: f.cluster.tuning() });
+        assert!(started.is_err(), "a server starts from a damaged disk: `Error::Corrupt` is due");
+        f.finish();
+    });
+}
