@@ -29,6 +29,7 @@ struct LastBuild {
     sources: BTreeSet<PathBuf>,
     /// When each binary was written. Another build may replace it.
     written: Vec<SystemTime>,
+    /// Cargo's messages about programs. Reading those about libraries would take milliseconds.
     messages: String,
 }
 
@@ -52,6 +53,8 @@ pub fn repeat(command: &mut Command, workspace: &Path, memory: &Path) -> Result<
     if let (Ok(started), Some(sources), Ok(written)) =
         (started, sources(&messages, workspace), written(&built))
     {
+        let programs = messages.lines().filter(|line| !line.contains("\"executable\":null"));
+        let messages = programs.collect::<Vec<_>>().join("\n");
         let last = LastBuild { key, started, sources, written, messages };
         let _ = fs::write(memory, serde_json::to_vec(&last)?);
     }
