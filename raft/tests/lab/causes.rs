@@ -6,6 +6,7 @@
 use labrt::Persister;
 
 use crate::harness::Fixture;
+use crate::servers::Cmd;
 
 /// Whether a disk in memory has these bytes in its Raft state.
 pub fn has_saved(disk: &Persister, command: &[u8]) -> bool {
@@ -64,6 +65,30 @@ pub fn conflict(index: u64, first: &Applied, second: &Applied, n: usize) -> Stri
 }
 
 impl Fixture {
+    /// Explains why a command is not applied. `tried` has the index and the term of each time that a
+    /// leader has accepted it.
+    pub fn why_not_applied(&self, command: &Cmd, tried: &[(u64, u64)]) -> String {
+        let situation = self.group().situation();
+        let Some(leader) = self.leader_now() else { return situation };
+        let (Some(&(first, first_term)), Some(&(last, _))) = (tried.first(), tried.last()) else {
+            return format!("S{leader} leads, but `propose` rejects the command");
+        };
+        let before = first.saturating_sub(1);
+        let terms = self.peers.state(leader).map_or(0, |(term, _)| term.saturating_sub(first_term));
+        if self.peers.committed(before).1.as_ref() == Some(command) {
+            format!(
+                "`propose` gave index {first} for the command that is applied at index {before}"
+            )
+        } else if terms > 5 && self.cluster.is_reliable() {
+            format!(
+                "{situation}; {terms} terms have begun since the first proposal: does the leader \
+                 send heartbeats to all servers, and does each one restart their timers (§5.2)?"
+            )
+        } else {
+            self.progress(last, Some(&command.encode()))
+        }
+    }
+
     /// Explains why connected servers have not applied `index`: who leads, how far each server is,
     /// and the step at which the entry is stuck. `command` is its content, if that is known.
     pub fn progress(&self, index: u64, command: Option<&[u8]>) -> String {
@@ -111,11 +136,12 @@ impl Fixture {
         } else if has_it(&behind) {
             format!(
                 "and S{behind} does not apply an entry that it has saved: does it take over the \
-                 leader's commit index, and wake the task that applies (AppendEntries, 5)?"
+                 leader's commit index, and wake the task that applies (AppendEntries, 5)? Or has a \
+                 wrong prevLogIndex put the entry at another index?"
             )
         } else if self.disk(leader).snapshot_size() > 0 {
             format!(
-                "and S{behind} does not catch up, though it is connected: its leader must send the \
+                "and S{behind} does not catch up, though it is connected: its leader must send its \
                  snapshot, and both must go on after its last index and term (§7, Figure 13)"
             )
         } else {

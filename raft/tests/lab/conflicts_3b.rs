@@ -129,7 +129,7 @@ fn rejected_entries_restart_the_timer_3b() {
         f.set_requests(leader, old, true);
         let leads = || f.peers.state(leader).is_some_and(|(_, leads)| leads);
         if (0..3).any(|_| f.soon(leads).is_some()) {
-            stays_a_follower(&f, leader, away, "entries that do not fit its log");
+            stays_a_follower(&f, leader, away, "heartbeats that do not fit its log");
         }
         f.finish();
     });
@@ -147,11 +147,13 @@ pub fn stays_a_follower(f: &Fixture, leader: usize, away: usize, gets: &str) {
     let (before, sent) = (term(leader), f.group().rpc_count(away));
     labrt::sleep(ms(3000));
     let requests = f.group().rpc_count(away) - sent;
-    assert!(
-        term(leader) > before || term(away) <= before,
-        "S{away} has started an election, though S{leader} has sent it {gets}, in {requests} \
-         requests within 3 s: each must restart the election timer (Figure 2, Followers)"
-    );
+    if term(leader) == before && term(away) > before {
+        assert!(requests > 0, "S{away} is behind, and hears nothing: S{leader} must send {gets}");
+        panic!(
+            "S{away} has started an election, though S{leader} sends {gets}, {requests} times in \
+             3 s: each request must restart the election timer (Figure 2, Followers)"
+        );
+    }
     f.split(&[&[0, 1, 2]]);
     f.one(&random_command(), 3, true);
 }

@@ -277,24 +277,18 @@ impl Fixture {
     pub fn one(&self, command: &Cmd, expected: usize, retry: bool) -> u64 {
         let started = labrt::now();
         let mut starts = 0;
-        // The term of the first proposal that was accepted, and the index of the last one.
-        let mut tried: Option<(u64, u64)> = None;
+        // The index and the term of each proposal that was accepted.
+        let mut tried = Vec::new();
         while started.elapsed() < Duration::from_secs(10) {
-            let mut accepted = None;
-            for _ in 0..self.n {
+            let accepted = (0..self.n).find_map(|_| {
                 starts = (starts + 1) % self.n;
-                if self.is_connected(starts)
-                    && let Some((index, term)) = self.start(starts, command)
-                {
-                    tried = Some((tried.map_or(term, |(first, _)| first), index));
-                    accepted = Some(index);
-                    break;
-                }
-            }
-            let Some(index) = accepted else {
+                self.is_connected(starts).then(|| self.start(starts, command))?
+            });
+            let Some((index, _)) = accepted else {
                 labrt::sleep(ms(50));
                 continue;
             };
+            tried.extend(accepted);
             let proposed = labrt::now();
             while proposed.elapsed() < Duration::from_secs(2) {
                 let (count, applied) = self.peers.committed(index);
@@ -303,30 +297,13 @@ impl Fixture {
                 }
                 labrt::sleep(ms(20));
             }
-            let before = index.saturating_sub(1);
-            assert!(
-                retry || self.peers.committed(before).1.as_ref() != Some(command),
-                "`propose` gave index {index} for the command that is applied at index {before}"
-            );
             assert!(
                 retry,
                 "no agreement: {expected} servers have not applied index {index} within 2 s; {}",
-                self.progress(index, Some(&command.encode()))
+                self.why_not_applied(command, &tried)
             );
         }
-        let situation = self.group().situation();
-        let leader = self.leader_now();
-        let (term, _) = leader.and_then(|i| self.peers.state(i)).unwrap_or_default();
-        let cause = match (tried, leader) {
-            (_, None) => situation,
-            (None, Some(leader)) => format!("S{leader} leads, but `propose` rejects the command"),
-            (Some((first, _)), _) if self.cluster.is_reliable() && term > first + 5 => format!(
-                "{situation}; {} terms have begun since the first proposal: does the leader send \
-                 heartbeats to all servers, and does each one restart their timers (§5.2)?",
-                term - first
-            ),
-            (Some((_, index)), _) => self.progress(index, Some(&command.encode())),
-        };
+        let cause = self.why_not_applied(command, &tried);
         panic!("no agreement of {expected} servers within 10 s: {cause}");
     }
 

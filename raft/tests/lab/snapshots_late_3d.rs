@@ -79,7 +79,7 @@ fn snapshots_restart_the_timer_3d() {
         labrt::sleep(ms(700));
         f.cut(away);
         (0..25).for_each(|_| _ = f.one(&random_command(), 2, true));
-        stays_a_follower(&f, leader, away, "the snapshot");
+        stays_a_follower(&f, leader, away, "its snapshot");
         f.finish();
     });
 }
