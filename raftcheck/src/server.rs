@@ -305,7 +305,11 @@ impl Server {
     pub fn applied(&self, index: u64, command: u64) {
         self.check(|shown, group, me| {
             if shown.delivered != 0 && index != shown.delivered + 1 {
-                let detail = format!("applies {index} after {}", shown.delivered);
+                let detail = format!(
+                    "applies {index} after {}: each index is delivered once and in order, or in a \
+                     snapshot (§5.3, §7)",
+                    shown.delivered
+                );
                 return breach("monotonic state", detail);
             }
             shown.delivered = index;

@@ -146,6 +146,27 @@ fn a_clerk_goes_on_after_lost_answers() {
     });
 }
 
+/// Several tasks append through one clerk, on a network that delays and loses messages. Catches: a
+/// write that overtakes an earlier one of its clerk, which then counts as a copy.
+#[test]
+fn tasks_that_share_a_clerk_lose_no_append() {
+    lab_test!(|| {
+        let (h, _) = Servers::new(3).set_up();
+        let ck = h.make_clerk();
+        h.cluster().set_reliable(false);
+        let append = |task: usize| {
+            let ck = ck.clone();
+            tester::spawn(move || (0..5).try_for_each(|_| ck.bare().append("k", &task.to_string())))
+        };
+        for task in (0..4).map(append).collect::<Vec<_>>() {
+            assert_eq!(task.join().unwrap(), Ok(()));
+        }
+        let value = ck.bare().get("k");
+        assert!(value.len() == 20, "of 20 Appends through one clerk, some are lost: {value:?}");
+        h.cluster().cleanup();
+    });
+}
+
 /// Keys and values that are too long are rejected at once and change nothing.
 #[test]
 fn what_is_too_large_is_refused() {

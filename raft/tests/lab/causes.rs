@@ -104,6 +104,7 @@ impl Fixture {
         let lacks_it = |i: &usize| self.peers.last_applied(*i) < index;
         let behind = connected().find(lacks_it)?;
         let copies = connected().filter(has_it).count();
+        let snapshot = self.disk(leader).read_snapshot();
         let term = |i| self.peers.state(i).map_or(0, |(term, _)| term);
         Some(if let Some(i) = connected().find(|&i| term(i) < term(leader)) {
             format!(
@@ -139,7 +140,12 @@ impl Fixture {
                  leader's commit index, and wake the task that applies (AppendEntries, 5)? Or has a \
                  wrong prevLogIndex put the entry at another index?"
             )
-        } else if self.disk(leader).snapshot_size() > 0 {
+        } else if !snapshot.is_empty() && self.disk(behind).read_snapshot() == snapshot {
+            format!(
+                "and S{behind} does not catch up, though it has saved the leader's snapshot: does it \
+                 deliver that to its service, and go on after its last index and term (Figure 13)?"
+            )
+        } else if !snapshot.is_empty() {
             format!(
                 "and S{behind} does not catch up, though it is connected: its leader must send its \
                  snapshot, and both must go on after its last index and term (§7, Figure 13)"

@@ -273,7 +273,9 @@ impl Peers {
                     ": no snapshot has the commands before it. Is the snapshot saved together with \
                       the log, and read after a restart (§7)?"
                 }
-                _ => "",
+                _ => {
+                    ": does the log begin where the snapshot ends, also on the disk after each write (§7)?"
+                }
             };
             return Err(format!(
                 "server {me} apply error: expected index {expected}, got {index}{hint}"

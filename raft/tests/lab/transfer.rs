@@ -101,7 +101,11 @@ fn a_target_that_lags_gets_the_log_first() {
             let raft = f.peers.raft(leader).expect("it runs");
             let moved = raft.transfer_leadership(Some(ServerId::new(target as u32)));
             assert_eq!(moved, Ok(()), "the transfer to S{target}, which lacks 20 entries");
-            assert_eq!(f.peers.state(target), Some((term + 1, true)), "term and role of S{target}");
+            assert_eq!(
+                f.peers.state(target),
+                Some((term + 1, true)),
+                "term and role of S{target}, which must have the whole log before it takes over"
+            );
         }
         f.finish();
     });
@@ -124,7 +128,11 @@ fn a_target_that_learns_of_it_late_does_not_win() {
             f.set_link(leader, target, slow);
             let raft = f.peers.raft(leader).expect("it runs");
             let to = ServerId::new(target as u32);
-            assert!(raft.transfer_leadership(Some(to)).is_err(), "the request takes 0.9 s");
+            assert!(
+                raft.transfer_leadership(Some(to)).is_err(),
+                "S{target} has deposed a live leader before it was asked to take over (§4.2.3, §9.6 of \
+                 the dissertation)"
+            );
             let command = random_command();
             let index = f.one(&command, 2, true);
             labrt::sleep(ms(600));

@@ -9,7 +9,7 @@ use shardkv::{Change, ConfigNum, Gid, ShardController};
 use tester::kv::{TestClerk, make_keys};
 use tester::{assert_eq, fatal, lab_test};
 
-use crate::harness::{BETWEEN_GROUPS, KEYS, Sharded, Spread, background, group};
+use crate::harness::{BETWEEN_GROUPS, KEYS, Sharded, Spread, background, group, without_error};
 
 /// The next change of a controller, known before it begins.
 #[derive(Clone, Copy)]
@@ -129,7 +129,7 @@ fn concurrent_controllers(reliable: bool) {
                 while stopped.try_recv() == Err(TryRecvError::Empty) {
                     let gid = s.new_gid();
                     let (sck, _client) = s.controller();
-                    assert_eq!(sck.init_controller(), Ok(()));
+                    without_error(sck.init_controller());
                     s.join_groups(&sck, &[gid]);
                     if s.is_member(&sck, gid) {
                         s.leave_groups(&sck, &[gid]);

@@ -173,14 +173,14 @@ impl Sharded {
     pub fn join(&self, sck: &ShardController, gid: u64) -> Change {
         let mut config = sck.query().unwrap();
         config.join_balance(group(gid)).unwrap_or_else(|error| panic!("join {gid}: {error}"));
-        sck.change_config_to(&config).unwrap()
+        without_error(sck.change_config_to(&config))
     }
 
     pub fn leave(&self, sck: &ShardController, gid: u64) -> Change {
         let mut config = sck.query().unwrap();
         let left = config.leave_balance(&[Gid::new(gid)]);
         left.unwrap_or_else(|error| panic!("leave {gid}: {error}"));
-        sck.change_config_to(&config).unwrap()
+        without_error(sck.change_config_to(&config))
     }
 
     pub fn is_member(&self, sck: &ShardController, gid: u64) -> bool {
@@ -302,4 +302,16 @@ pub fn background<T: Send + 'static>(
         let _ = done.send(body());
     });
     waits
+}
+
+/// The result of a controller while no group has lost data.
+#[track_caller]
+pub fn without_error<T>(result: Result<T, impl std::fmt::Debug>) -> T {
+    match result {
+        Ok(value) => value,
+        Err(error) => panic!(
+            "a controller fails with {error:?}, though no group has lost data: do two changes have \
+             the same number, or does a controller go on with a change that is not its own?"
+        ),
+    }
 }
