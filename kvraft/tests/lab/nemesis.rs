@@ -132,7 +132,7 @@ fn nemesis_distant_candidates() {
     lab_test!(options(107), move || append(Reads::Logged, &schedule()));
 }
 
-fn leader_of<M: StateMachine>(
+pub fn leader_of<M: StateMachine>(
     cluster: &Cluster,
     running: &Running<M>,
 ) -> impl Fn() -> Option<usize> + Send + Sync + 'static {

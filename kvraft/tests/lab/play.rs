@@ -13,6 +13,7 @@ use tester::nemesis::{self, Limits, Nemesis, Placed, Schedule};
 use tester::{GROUP_0, lab_test};
 
 use crate::harness::Servers;
+use crate::nemesis::leader_of;
 
 const KEY: &str = "x";
 
@@ -26,8 +27,7 @@ fn follow() {
     let schedule = nemesis::schedule(&Limits::default());
     let servers = Servers { tuning: Some(schedule.tuning()), ..Servers::new(schedule.servers) };
     let (h, running) = servers.set_up_versioned("play", false);
-    let leading = move || running.rafts().into_iter().find(|(_, raft)| raft.state().is_leader());
-    let leader = move || leading().map(|(i, _)| i);
+    let leader = leader_of(h.cluster(), &running);
     let nemesis = Nemesis::start_within(h.cluster(), GROUP_0, &schedule, None, leader);
     // As many tasks at the start under each schedule: a later change leaves the past as it is.
     let clients = [write, operate_placed].map(|run| {

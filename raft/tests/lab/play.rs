@@ -57,8 +57,13 @@ fn follow(schedule: &Schedule) {
         parts
     });
     cluster.begin("play");
-    let leads = |raft: &Option<Raft>| raft.as_ref().is_some_and(|raft| raft.state().is_leader());
-    let leader = move || rafts.lock().clone().iter().position(leads);
+    let group = cluster.group(0);
+    // A Raft may hold its lock while its disk hangs.
+    let leads = move |&i: &usize| {
+        let raft = rafts.lock()[i].clone().filter(|_| group.is_responsive(i));
+        raft.is_some_and(|raft| raft.state().is_leader())
+    };
+    let leader = move || (0..n).find(&leads);
     let nemesis = Nemesis::start_within(&cluster, GROUP_0, schedule, None, leader);
     let clients = [write, add_placed].map(|run| {
         let (client, schedule) = (cluster.make_client(), schedule.clone());

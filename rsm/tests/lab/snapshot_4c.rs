@@ -46,6 +46,9 @@ fn a_delivered_snapshot_is_restored_4c() {
         for _ in 0..100 {
             f.inc();
         }
+        // The return may cause an election. The next leader must know that the last increment is
+        // committed, or it waits for an entry of its own term (§5.4.2).
+        f.null();
         f.group().connect_one(away);
         f.check_counter(101, 3);
         f.finish();
