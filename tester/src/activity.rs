@@ -196,12 +196,12 @@ fn elections_text(elections: &[(usize, u64, Duration)]) -> String {
         );
     } else if alone >= 4 {
         text += &format!(
-            ", and in {alone} terms the only candidate was not elected: does it count its own vote, \
-             can each server vote again in a new term, and are logs compared as in §5.4.1?"
+            ", and in {alone} terms the only candidate was not elected: does it count its own \
+             vote, can each server vote again in a new term, and are logs compared as in §5.4.1?"
         );
     } else if terms.len() >= 4 {
-        text += ", and none was won: does a candidate ask all servers at once, though a call to one \
-                 that is cut off takes seconds?";
+        text += ", and none was won: does a candidate ask all servers at once, though a call to \
+                 one that is cut off takes seconds?";
     }
     text
 }

@@ -176,8 +176,8 @@ fn check_vote(step: &Step<'_>) {
     let (theirs, mine) = (request.last, step.before.last);
     if reply.granted && (theirs.term, theirs.index) < (mine.term, mine.index) {
         let detail = format!(
-            "{} has a log up to {mine}, and grants its {} to {}, whose log is not up to date: it ends \
-             at {theirs} (§5.4.1)",
+            "{} has a log up to {mine}, and grants its {} to {}, whose log is not up to date: it \
+             ends at {theirs} (§5.4.1)",
             step.node.id(),
             if request.pre_vote { "pre-vote" } else { "vote" },
             request.from

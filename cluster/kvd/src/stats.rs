@@ -117,7 +117,8 @@ impl Machine {
     }
 }
 
-/// The bytes that a store may have on a disk with `free` bytes beside its last `snapshot`. At least 1.
+/// The bytes that a store may have on a disk with `free` bytes beside its last `snapshot`. At least
+/// 1.
 ///
 /// The next snapshot must fit beside the last one, and the one after it beside the next one. The
 /// second limit does not depend on how far a server is behind. Each leaves an eighth unused.
@@ -375,8 +376,8 @@ mod tests {
         }
     }
 
-    /// A server that is behind has a small snapshot. It must not promise more room than it will have
-    /// once it has caught up.
+    /// A server that is behind has a small snapshot. It must not promise more room than it will
+    /// have once it has caught up.
     #[test]
     fn room_does_not_shrink_while_the_snapshot_catches_up() {
         const DISK: u64 = 15_000;

@@ -56,7 +56,8 @@ fn a_run_of_all_crates_shows_only_the_output_of_failures() {
         std::fs::write(folder.join(name).join("Cargo.toml"), manifest).unwrap();
         let test = format!(
             r#"#[test] fn test() {{
-                println!("out of {name}"); eprintln!("error of {name}"); println!("SKIPPED: a part");
+                println!("out of {name}\nSKIPPED: a part");
+                eprintln!("error of {name}");
                 assert!(std::env::var("FAILS").unwrap() != "{name}");
             }}"#
         );

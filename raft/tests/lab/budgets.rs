@@ -157,8 +157,8 @@ fn a_server_that_is_down_costs_heartbeats_only_3b() {
     });
 }
 
-/// A command comes while the one before it is on its way. The leader sends it with the answer at the
-/// latest. Catches: such commands wait for the next heartbeat.
+/// A command comes while the one before it is on its way. The leader sends it with the answer at
+/// the latest. Catches: such commands wait for the next heartbeat.
 #[test]
 fn commands_that_follow_closely_do_not_wait_for_heartbeats() {
     const PAIRS: u32 = 20;
@@ -184,8 +184,8 @@ fn commands_that_follow_closely_do_not_wait_for_heartbeats() {
     });
 }
 
-/// Commands come all the time, on links where an answer takes longer than a heartbeat. The number of
-/// requests must not grow. Catches: each heartbeat starts another chain of requests and answers.
+/// Commands come all the time, on links where an answer takes longer than a heartbeat. The number
+/// of requests must not grow. Catches: each heartbeat starts another chain of requests and answers.
 #[test]
 fn a_steady_stream_on_slow_links_costs_steadily() {
     lab_test!(|| {
@@ -235,8 +235,8 @@ fn large_commands_are_replicated() {
     });
 }
 
-/// On a slow link, heartbeats leave while the only command is on its way. No further command follows,
-/// and all servers must apply it. Catches: a commit index that only entries carry.
+/// On a slow link, heartbeats leave while the only command is on its way. No further command
+/// follows, and all servers must apply it. Catches: a commit index that only entries carry.
 #[test]
 fn a_last_command_on_slow_links_is_applied_everywhere() {
     lab_test!(|| {

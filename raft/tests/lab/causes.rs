@@ -1,7 +1,8 @@
 //! The likely cause of a failure, for the first line of its report.
 //!
 //! The tests cannot look into a Raft, but they can search its disk for the bytes of a command. That
-//! shows which servers have an entry. It decides no verdict, because the format on the disk is free.
+//! shows which servers have an entry. It decides no verdict, because the format on the disk is
+//! free.
 
 use labrt::Persister;
 
@@ -65,8 +66,8 @@ pub fn conflict(index: u64, first: &Applied, second: &Applied, n: usize) -> Stri
 }
 
 impl Fixture {
-    /// Explains why a command is not applied. `tried` has the index and the term of each time that a
-    /// leader has accepted it.
+    /// Explains why a command is not applied. `tried` has the index and the term of each time that
+    /// a leader has accepted it.
     pub fn why_not_applied(&self, command: &Cmd, tried: &[(u64, u64)]) -> String {
         let situation = self.group().situation();
         let Some(leader) = self.leader_now() else { return situation };
@@ -108,8 +109,8 @@ impl Fixture {
         let term = |i| self.peers.state(i).map_or(0, |(term, _)| term);
         Some(if let Some(i) = connected().find(|&i| term(i) < term(leader)) {
             format!(
-                "and S{i} is still in T{}: does the leader send it heartbeats, and does a later term \
-                 count in any message (Figure 2, All Servers)?",
+                "and S{i} is still in T{}: does the leader send it heartbeats, and does a later \
+                 term count in any message (Figure 2, All Servers)?",
                 term(i)
             )
         } else if connected().all(|i| lacks_it(&i)) {
@@ -122,7 +123,8 @@ impl Fixture {
             } else if 2 * copies > n {
                 format!(
                     "though {copies} of {n} servers have saved the entry: does the leader advance \
-                     matchIndex and commitIndex, and wake the task that applies (Figure 2, Leaders)?"
+                     matchIndex and commitIndex, and wake the task that applies (Figure 2, \
+                     Leaders)?"
                 )
             } else {
                 "and nobody applies more: do prevLogIndex and prevLogTerm belong to the entry \
@@ -137,13 +139,14 @@ impl Fixture {
         } else if has_it(&behind) {
             format!(
                 "and S{behind} does not apply an entry that it has saved: does it take over the \
-                 leader's commit index, and wake the task that applies (AppendEntries, 5)? Or has a \
-                 wrong prevLogIndex put the entry at another index?"
+                 leader's commit index, and wake the task that applies (AppendEntries, 5)? Or has \
+                 a wrong prevLogIndex put the entry at another index?"
             )
         } else if !snapshot.is_empty() && self.disk(behind).read_snapshot() == snapshot {
             format!(
-                "and S{behind} does not catch up, though it has saved the leader's snapshot: does it \
-                 deliver that to its service, and go on after its last index and term (Figure 13)?"
+                "and S{behind} does not catch up, though it has saved the leader's snapshot: does \
+                 it deliver that to its service, and go on after its last index and term (Figure \
+                 13)?"
             )
         } else if !snapshot.is_empty() {
             format!(

@@ -112,8 +112,8 @@ fn commands_that_come_together_get_their_own_indexes_3b() {
 }
 
 /// A follower lacks entries, and none of its answers reaches the new leader. So it rejects each
-/// heartbeat. Each of them shows that the leader is alive, and restarts the election timer (Figure 2,
-/// Followers). Catches: a timer that only accepted entries restart.
+/// heartbeat. Each of them shows that the leader is alive, and restarts the election timer (Figure
+/// 2, Followers). Catches: a timer that only accepted entries restart.
 #[test]
 fn rejected_entries_restart_the_timer_3b() {
     lab_test!(TestOptions::default().without_pauses(), || {

@@ -212,8 +212,8 @@ fn ask_in_earlier_terms(f: &Fixture) -> Option<()> {
 }
 
 /// A candidate reaches one server, which is many terms ahead. No request reaches the candidate, so
-/// only the answers show the later term (Figure 2, All Servers). Catches: a candidate that looks only
-/// whether its vote was granted.
+/// only the answers show the later term (Figure 2, All Servers). Catches: a candidate that looks
+/// only whether its vote was granted.
 #[test]
 fn an_answer_of_a_later_term_ends_a_candidacy_3a() {
     lab_test!(TestOptions::default().without_pauses(), || {

@@ -52,9 +52,9 @@ fn a_vote_on_a_failed_disk_does_not_count() {
     });
 }
 
-/// A follower crashes right after a write, each time after another one of those around a snapshot. It
-/// must start from any of them. Catches: a log that is trimmed in one write, and its snapshot saved
-/// in the next one.
+/// A follower crashes right after a write, each time after another one of those around a snapshot.
+/// It must start from any of them. Catches: a log that is trimmed in one write, and its snapshot
+/// saved in the next one.
 #[test]
 fn any_write_may_be_the_last_one() {
     lab_test!(|| {
@@ -81,8 +81,8 @@ fn any_write_may_be_the_last_one() {
     });
 }
 
-/// A server that cannot read its state does not start. As a new server, it would forget its votes and
-/// entries.
+/// A server that cannot read its state does not start. As a new server, it would forget its votes
+/// and entries.
 #[test]
 fn a_damaged_state_is_no_empty_one() {
     lab_test!(|| {

@@ -140,8 +140,8 @@ impl Fixture {
         self.group().set_link(from % self.n, to % self.n, faults);
     }
 
-    /// Lets the requests of one peer reach another one, and none of the answers. The calls end soon,
-    /// so that a limit on calls in flight stops no request.
+    /// Lets the requests of one peer reach another one, and none of the answers. The calls end
+    /// soon, so that a limit on calls in flight stops no request.
     pub fn lose_answers(&self, from: usize, to: usize) {
         let patience = Some(ms(50));
         self.set_link(

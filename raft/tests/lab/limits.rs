@@ -1,4 +1,5 @@
-//! Our Raft at its limits: those of `Tuning` and `Timing`, and the smallest group. Beyond the course.
+//! Our Raft at its limits: those of `Tuning` and `Timing`, and the smallest group. Beyond the
+//! course.
 
 use labrpc::LinkFaults;
 use raft::{ProposeError, Tuning};
@@ -89,9 +90,10 @@ fn entries_that_are_replaced_during_their_save_are_not_durable() {
     });
 }
 
-/// All disks are slow, so a write has the changes of several steps: entries that come, are replaced,
-/// and give way to snapshots. Leaders are cut off with entries that nobody else has, and servers
-/// restart from these writes. Catches: answers that never leave, writes that are merged wrongly.
+/// All disks are slow, so a write has the changes of several steps: entries that come, are
+/// replaced, and give way to snapshots. Leaders are cut off with entries that nobody else has, and
+/// servers restart from these writes. Catches: answers that never leave, writes that are merged
+/// wrongly.
 #[test]
 fn slow_disks_keep_up_with_changing_leaders() {
     lab_test!(|| {
@@ -151,8 +153,8 @@ fn reads_do_not_wait_for_heartbeats() {
     });
 }
 
-/// A snapshot takes so long that its server has voted in the next term meanwhile. It is of an earlier
-/// term then, and must change nothing (Figure 13, 1). The invariant checker sees that.
+/// A snapshot takes so long that its server has voted in the next term meanwhile. It is of an
+/// earlier term then, and must change nothing (Figure 13, 1). The invariant checker sees that.
 #[test]
 fn a_snapshot_of_an_earlier_term_is_not_installed() {
     lab_test!(|| {
@@ -208,8 +210,8 @@ fn entries_in_flight_are_sent_once() {
     });
 }
 
-/// A read comes while the answers that confirm an earlier one are on their way, and the leader is cut
-/// off. These answers are older than the read, and prove nothing about it (§8).
+/// A read comes while the answers that confirm an earlier one are on their way, and the leader is
+/// cut off. These answers are older than the read, and prove nothing about it (§8).
 #[test]
 fn a_confirmation_under_way_confirms_no_later_read() {
     lab_test!(|| {

@@ -118,8 +118,8 @@ fn an_answer_to_a_pre_vote_brings_the_later_term() {
             f.split(&[&[longer, later], &[gone]]);
             assert!(
                 (0..3).any(|_| f.soon(|| f.leader_now().is_some()).is_some()),
-                "no leader within 3 s: S{longer} does not enter the later term of the answers to its \
-                 pre-votes (Figure 2, All Servers)"
+                "no leader within 3 s: S{longer} does not enter the later term of the answers to \
+                 its pre-votes (Figure 2, All Servers)"
             );
             Some(())
         });

@@ -274,7 +274,8 @@ impl Peers {
                       the log, and read after a restart (§7)?"
                 }
                 _ => {
-                    ": does the log begin where the snapshot ends, also on the disk after each write (§7)?"
+                    ": does the log begin where the snapshot ends, also on the disk after each \
+                     write (§7)?"
                 }
             };
             return Err(format!(

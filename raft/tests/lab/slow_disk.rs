@@ -55,9 +55,9 @@ fn a_hung_disk_holds_no_tasks() {
     });
 }
 
-/// Many tasks propose to a leader while it learns that it is deposed. Its disk is slow, so they wait
-/// for each other. It may accept commands only in the term that it has led (§5.3). Catches: a role
-/// that is checked before the lock is taken.
+/// Many tasks propose to a leader while it learns that it is deposed. Its disk is slow, so they
+/// wait for each other. It may accept commands only in the term that it has led (§5.3). Catches: a
+/// role that is checked before the lock is taken.
 #[test]
 fn a_deposed_leader_accepts_nothing_in_the_next_term() {
     lab_test!(|| {
@@ -79,8 +79,8 @@ fn a_deposed_leader_accepts_nothing_in_the_next_term() {
                 let term = task.join().expect("it proposes").unwrap_or(led);
                 assert!(
                     term != next,
-                    "S{old} accepts a command in T{term}, which S{} leads: is the role of a leader checked under \
-                     the same lock as the entry is appended?",
+                    "S{old} accepts a command in T{term}, which S{} leads: is the role of a leader \
+                     checked under the same lock as the entry is appended?",
                     others[0]
                 );
             }

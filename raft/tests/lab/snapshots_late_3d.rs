@@ -169,9 +169,9 @@ fn entries_behind_a_snapshot_stay_3d() {
 }
 
 /// The leader's service takes its snapshots late, and the answers of a follower are lost. So the
-/// leader sends a snapshot that is older than the follower's own, also after the follower's restart.
-/// Catches: a commit index that begins at 0 although there is a snapshot, entries that are rejected
-/// because the follower's snapshot includes the one before them.
+/// leader sends a snapshot that is older than the follower's own, also after the follower's
+/// restart. Catches: a commit index that begins at 0 although there is a snapshot, entries that are
+/// rejected because the follower's snapshot includes the one before them.
 #[test]
 fn an_old_snapshot_after_a_restart_leads_nobody_back_3d() {
     lab_test!(|| {

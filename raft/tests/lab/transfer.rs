@@ -130,8 +130,8 @@ fn a_target_that_learns_of_it_late_does_not_win() {
             let to = ServerId::new(target as u32);
             assert!(
                 raft.transfer_leadership(Some(to)).is_err(),
-                "S{target} has deposed a live leader before it was asked to take over (§4.2.3, §9.6 of \
-                 the dissertation)"
+                "S{target} has deposed a live leader before it was asked to take over (§4.2.3, \
+                 §9.6 of the dissertation)"
             );
             let command = random_command();
             let index = f.one(&command, 2, true);
@@ -144,8 +144,8 @@ fn a_target_that_learns_of_it_late_does_not_win() {
     });
 }
 
-/// A follower dies in a quiet time, so it has the whole log. Without a target, the leader must choose
-/// the other one, which answers. Catches: an orderly shutdown that waits for a dead server.
+/// A follower dies in a quiet time, so it has the whole log. Without a target, the leader must
+/// choose the other one, which answers. Catches: an orderly shutdown that waits for a dead server.
 #[test]
 fn a_transfer_without_a_target_chooses_a_server_that_answers() {
     lab_test!(|| {

@@ -1,5 +1,5 @@
-//! Part 3C, beyond the course: a server restarts when it has voted, has joined a term, or has replaced
-//! an entry.
+//! Part 3C, beyond the course: a server restarts when it has voted, has joined a term, or has
+//! replaced an entry.
 
 use tester::lab_test;
 
@@ -97,8 +97,8 @@ fn round(f: &Fixture) -> Option<()> {
     Some(())
 }
 
-/// After a restart, an entry is delivered again, with the term in which it was proposed. Catches: the
-/// server's present term in `ApplyMsg`.
+/// After a restart, an entry is delivered again, with the term in which it was proposed. Catches:
+/// the server's present term in `ApplyMsg`.
 #[test]
 fn an_entry_keeps_its_term() {
     lab_test!(|| {
@@ -110,8 +110,8 @@ fn an_entry_keeps_its_term() {
         let after = f.peers.first_term(0);
         assert!(
             after == before,
-            "entry 1 is delivered with T{before}, and after a restart with T{after}: `ApplyMsg` has \
-             the term of the entry"
+            "entry 1 is delivered with T{before}, and after a restart with T{after}: `ApplyMsg` \
+             has the term of the entry"
         );
         f.finish();
     });

@@ -233,8 +233,8 @@ fn a_snapshot_has_all_answers_5c() {
     });
 }
 
-/// A controller that gets no reply repeats its request. The copy must get the same answer and change
-/// nothing, also in the middle of a shard with several chunks.
+/// A controller that gets no reply repeats its request. The copy must get the same answer and
+/// change nothing, also in the middle of a shard with several chunks.
 #[test]
 fn a_repeated_request_gets_the_same_answer_5c() {
     lab_test!(|| {
