@@ -95,7 +95,7 @@ impl Node {
         self.commit
     }
 
-    /// "lastApplied": the highest index handed out in [`Effects`].
+    /// "lastApplied": the highest index handed out in [`Effects`](super::Effects).
     #[inline]
     pub fn applied(&self) -> Index {
         self.applied
