@@ -45,8 +45,8 @@ pub fn conflict(index: u64, first: &Applied, second: &Applied, n: usize) -> Stri
                            (AppendEntries, 1 to 5)"
             .to_owned(),
         _ if new == old => {
-            "an index is shifted, for example behind a snapshot (§7), or the leader \
-                            has lost a part of its log"
+            "an index is shifted, for example behind a snapshot (§7), or the leader has lost a \
+             part of its log"
                 .to_owned()
         }
         _ if new < first.in_term => format!(

@@ -205,15 +205,16 @@ fn an_old_snapshot_after_a_restart_leads_nobody_back_3d() {
 }
 
 /// Proposes commands until there are two after the end of the next snapshot. Returns the index and
-/// the bytes of the last one; `None` if the server does not lead.
+/// the bytes of the last one; `None` if the server does not lead, or never returns such an index.
 fn propose_past_a_snapshot(f: &Fixture, leader: usize) -> Option<(u64, Vec<u8>)> {
-    loop {
+    for _ in 0..SNAPSHOT_INTERVAL {
         let command = random_command();
         let (index, _) = f.start(leader, &command)?;
         if index % SNAPSHOT_INTERVAL == 1 {
             return Some((index, command.encode()));
         }
     }
+    None
 }
 
 /// One attempt. `None` if a different server than planned leads.
