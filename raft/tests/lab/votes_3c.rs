@@ -45,7 +45,7 @@ fn a_term_survives_a_restart_3c() {
             );
             Some(())
         });
-        f.finish();
+        finish_after_restarts(&f);
     });
 }
 
@@ -73,8 +73,15 @@ fn a_replaced_entry_survives_a_restart_3c() {
             f.join(new);
             Some(())
         });
-        f.finish();
+        finish_after_restarts(&f);
     });
+}
+
+/// Restarts all servers, also those that have voted, and ends the test after one more agreement.
+fn finish_after_restarts(f: &Fixture) {
+    f.restart_all();
+    f.one(&random_command(), f.n, true);
+    f.finish();
 }
 
 /// One attempt. `None` if nobody was elected in time.
