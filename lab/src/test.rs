@@ -2,9 +2,9 @@
 //!
 //! A run of all crates prints one line for each, and the output only of test binaries that fail.
 
+mod jobs;
 mod output;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -12,12 +12,13 @@ use std::time::Duration;
 use anyhow::Result;
 use runner::{Backend, Settings};
 
-use crate::binaries::{Binary, Selection, Test, cargo};
+use crate::binaries::{Binary, Selection, Test, absolute, cargo};
 use crate::failures::Failure;
 use crate::last_run::{Begun, LastRun};
 use crate::options::{backend, number};
 use crate::parts::PARTS;
 use crate::{check, check_seeds, command, rules};
+use jobs::{Job, Process};
 pub use output::Output;
 
 #[derive(clap::Args)]
@@ -54,6 +55,30 @@ impl Asked {
         }
     }
 
+    fn is_on_threads(&self, settings: &Settings) -> bool {
+        self.backend.unwrap_or(settings.backend) == Backend::Threads
+    }
+
+    /// Passes the options on to a test process.
+    fn set_variables(&self, command: &mut Command, settings: &Settings) {
+        let number = |value: Option<u64>| value.map(|value| value.to_string());
+        let path =
+            |path: &Option<PathBuf>| path.as_ref().map(|path| absolute(path).display().to_string());
+        let variables = [
+            ("LAB_REPEAT", Some(self.repeat())),
+            ("LAB_SEED", number(self.seed)),
+            ("LAB_SEEDS", number(self.seeds)),
+            ("LAB_BACKEND", self.backend.map(|backend| backend.to_string())),
+            ("LAB_SHRINK", number(Some(settings.shrink.unwrap_or(SHRINK).as_secs()))),
+            ("LAB_SUMMARY", path(&settings.summary)),
+            ("LAB_HISTORY", path(&settings.history)),
+            ("LAB_SCHEDULE", path(&settings.input)),
+        ];
+        for (name, value) in variables {
+            command.envs(value.map(|value| (name, value)));
+        }
+    }
+
     /// The command that repeats a failure; see [`Settings::repeat`].
     fn repeat(&self) -> String {
         let what = &self.part;
@@ -79,6 +104,20 @@ struct Sums {
     last: Option<String>,
 }
 
+impl Sums {
+    /// Adds the results of later tests.
+    fn add(&mut self, later: Sums) {
+        self.passed += later.passed;
+        self.failed += later.failed;
+        self.lab_tests += later.lab_tests;
+        self.time_s += later.time_s;
+        self.rpcs += later.rpcs;
+        self.problems.extend(later.problems);
+        self.first = self.first.take().or(later.first);
+        self.last = later.last.or(self.last.take());
+    }
+}
+
 /// Runs the tests. Returns whether all passed.
 pub fn test(asked: &Asked) -> Result<bool> {
     check_seeds("seed", asked.seed.unwrap_or(1), asked.seeds.unwrap_or(1))?;
@@ -91,34 +130,31 @@ pub fn test(asked: &Asked) -> Result<bool> {
     findings.iter().for_each(|finding| println!("{finding}"));
     let built = selection.build(&asked.profile, false)?;
     let tests = selection.tests(&built.binaries, asked.filter.as_deref(), false)?;
-    let mut sums = Sums::default();
-    let crates: Vec<_> = built.binaries.chunk_by(|a, b| a.package == b.package).collect();
-    let is_brief = is_whole && matches!(selection, Selection::Workspace) && crates.len() > 1;
-    for binaries in crates {
-        let (name, before) = (&binaries[0].package, (sums.passed, sums.failed));
-        for binary in binaries {
+    let mut jobs = Vec::new();
+    for binaries in built.binaries.chunk_by(|a, b| a.package == b.package) {
+        let processes = binaries.iter().filter_map(|binary| {
             let selected: Vec<&Test> = tests.iter().filter(|it| it.binary == binary.path).collect();
-            if !selected.is_empty() {
-                let mut output = Output::new(selected.iter().map(|it| it.path.as_str()).collect());
-                output.brief = is_brief.then_some(name);
-                let mut command = binary_command(binary, &selected, is_whole, asked, &settings);
-                output.run(&mut command, asked, &settings)?;
-                output.add_to(&mut sums, &format!("{name} ({})", binary.path.display()));
-            }
-        }
-        let (passed, failed) = (sums.passed - before.0, sums.failed - before.1);
-        if is_brief && passed + failed > 0 {
-            println!("{name}: {passed} passed, {failed} failed");
-        }
+            (!selected.is_empty()).then(|| process(binary, &selected, is_whole, asked, &settings))
+        });
+        jobs.push(Job { name: binaries[0].package.clone(), processes: processes.collect() });
     }
+    let is_brief = is_whole && matches!(selection, Selection::Workspace) && jobs.len() > 1;
     if built.library && is_whole {
         // Only cargo can run the tests in the documentation.
         let mut command = cargo();
         command.args(["test", "--doc", "--quiet", "--profile", &asked.profile]);
-        let mut output = Output::new(BTreeSet::new());
-        output.brief = is_brief.then_some("the documentation");
-        output.run(command.args(selection.package_options()), asked, &Settings::default())?;
-        output.add_to(&mut sums, "documentation");
+        asked.set_variables(command.args(selection.package_options()), &Settings::default());
+        let name = "documentation".to_owned();
+        let processes = vec![Process { name: name.clone(), command, tests: Vec::new() }];
+        jobs.push(Job { name, processes });
+    }
+    let mut sums = Sums::default();
+    if is_brief {
+        jobs::run_briefly(jobs, asked.is_on_threads(&settings), &mut sums)?;
+    } else {
+        for job in jobs {
+            sums.add(job.run(false, &mut std::io::stdout())?);
+        }
     }
     if sums.failed == 0 && sums.problems.is_empty() {
         sums.problems = check::objections(Path::new("."), &findings);
@@ -184,20 +220,22 @@ const SHRINK: Duration = Duration::from_secs(3);
 /// A part that has passed under so many seeds is done.
 const ENOUGH: u64 = 100;
 
-fn binary_command(
+fn process(
     binary: &Binary,
     selected: &[&Test],
     is_whole: bool,
     asked: &Asked,
     settings: &Settings,
-) -> Command {
+) -> Process {
     let mut command = Command::new(&binary.path);
     command.current_dir(&binary.folder).arg("--nocapture");
     if !is_whole {
         command.arg("--exact").args(selected.iter().map(|test| &test.path));
     }
-    if asked.backend.unwrap_or(settings.backend) == Backend::Threads {
+    if asked.is_on_threads(settings) {
         command.arg("--test-threads=1"); // real time cannot be shared
     }
-    command
+    asked.set_variables(&mut command, settings);
+    let name = format!("{} ({})", binary.package, binary.path.display());
+    Process { name, command, tests: selected.iter().map(|test| test.path.clone()).collect() }
 }

@@ -8,16 +8,15 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, BufRead as _, BufReader, Read, Write};
-use std::path::PathBuf;
+use std::io::{BufRead as _, BufReader, Read, Write};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result};
+use lab_start::Ticking;
 use runner::protocol::Line;
-use runner::{Settings, runs_folder};
+use runner::runs_folder;
 
-use super::{Asked, SHRINK, Sums};
-use crate::binaries::absolute;
+use super::Sums;
 use crate::failures::{self, Failure};
 use crate::worker::{describe_end, report_key};
 
@@ -30,7 +29,7 @@ pub struct Output<'a> {
     begun: Vec<String>,
     /// Leave out the test runner's list of failures.
     pub quiet: bool,
-    /// Print the output only if the process fails. Until then, a terminal shows this name.
+    /// Print the output only if the process fails. No other running process may have this name.
     pub(super) brief: Option<&'a str>,
     lab_tests: u64,
     time_s: f64,
@@ -50,33 +49,13 @@ impl<'a> Output<'a> {
         Output { selected: open.len() as u64, open, ..Output::default() }
     }
 
-    /// Runs the process and prints the output of its tests.
-    pub(super) fn run(
-        &mut self,
-        command: &mut Command,
-        asked: &Asked,
-        settings: &Settings,
-    ) -> Result<()> {
+    /// Runs the process and writes the output of its tests to `terminal`.
+    pub(super) fn run(&mut self, command: &mut Command, terminal: &mut dyn Write) -> Result<()> {
         let key = report_key();
-        command.env("LAB_REPORT", &key).env("LAB_REPEAT", asked.repeat());
-        let number = |value: Option<u64>| value.map(|value| value.to_string());
-        let backend = asked.backend.map(|backend| backend.to_string());
-        let path =
-            |path: &Option<PathBuf>| path.as_ref().map(|path| absolute(path).display().to_string());
-        let variables = [
-            ("LAB_SEED", number(asked.seed)),
-            ("LAB_SEEDS", number(asked.seeds)),
-            ("LAB_BACKEND", backend),
-            ("LAB_SHRINK", number(Some(settings.shrink.unwrap_or(SHRINK).as_secs()))),
-            ("LAB_SUMMARY", path(&settings.summary)),
-            ("LAB_HISTORY", path(&settings.history)),
-            ("LAB_SCHEDULE", path(&settings.input)),
-        ];
-        for (name, value) in variables {
-            command.envs(value.map(|value| (name, value)));
-        }
+        command.env("LAB_REPORT", &key);
+        let name = self.brief.unwrap_or_default();
         // A file, because a server that a test has started may keep a pipe open.
-        let errors = runs_folder().join(format!("stderr-{}", std::process::id()));
+        let errors = runs_folder().join(format!("stderr-{}-{name}", std::process::id()));
         if self.brief.is_some() {
             fs::create_dir_all(runs_folder())?;
             command.stderr(File::create(&errors).with_context(|| errors.display().to_string())?);
@@ -85,9 +64,9 @@ impl<'a> Output<'a> {
             command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().with_context(|| {
                 format!("cannot start {}", command.get_program().to_string_lossy())
             })?;
-        let (mut held, mut terminal) = (Vec::new(), io::stdout());
+        let mut held = Vec::new();
         if let Some(stdout) = child.stdout.take() {
-            let out: &mut dyn Write = if self.brief.is_some() { &mut held } else { &mut terminal };
+            let out: &mut dyn Write = if self.brief.is_some() { &mut held } else { terminal };
             self.read(&key, stdout, out).inspect_err(|_| _ = child.kill())?;
         }
         let status = child.wait().context("cannot wait for a test process")?;
@@ -111,7 +90,7 @@ impl<'a> Output<'a> {
 
     pub fn read(&mut self, key: &str, stdout: impl Read, out: &mut dyn Write) -> Result<()> {
         let mut stdout = BufReader::new(stdout);
-        let progress = lab_start::Ticking::start();
+        let progress = if self.brief.is_some() { Ticking::default() } else { Ticking::start() };
         progress.show(&self.progress());
         let mut line = Vec::new();
         while stdout.read_until(b'\n', &mut line)? > 0 {
@@ -138,7 +117,7 @@ impl<'a> Output<'a> {
     /// The tests that are running, in one line.
     fn progress(&self) -> String {
         if self.begun.is_empty() {
-            return self.brief.map_or("testing".to_owned(), |name| format!("testing {name}"));
+            return "testing".to_owned();
         }
         let names = self.begun.join(", ");
         let line = format!("{} of {} tests done; running: {names}", self.lab_tests, self.selected);

@@ -46,25 +46,52 @@ fn a_schedule_names_its_crate() {
     assert!(text.contains("panics seed"), "{text}");
 }
 
-/// A workspace with two crates. Their tests print a line, and one of them fails if it is told to.
-#[test]
-fn a_run_of_all_crates_shows_only_the_output_of_failures() {
-    let folder = super::temporary("two-crates");
+/// A workspace with the crates `one` and `two`, which have a test with this body each.
+fn two_crates(folder: &str, body: &str) -> std::path::PathBuf {
+    let folder = super::temporary(folder);
     for name in ["one", "two"] {
         std::fs::create_dir_all(folder.join(name).join("src")).unwrap();
         let manifest = format!("[package]\nname = \"{name}\"\nedition = \"2024\"\n");
         std::fs::write(folder.join(name).join("Cargo.toml"), manifest).unwrap();
-        let test = format!(
-            r#"#[test] fn test() {{
-                println!("out of {name}\nSKIPPED: a part");
-                eprintln!("error of {name}");
-                assert!(std::env::var("FAILS").unwrap() != "{name}");
-            }}"#
-        );
+        let test = format!("#[test] fn test() {{ let name = {name:?}; {body} }}");
         std::fs::write(folder.join(name).join("src/lib.rs"), test).unwrap();
     }
     let manifest = "[workspace]\nresolver = \"3\"\nmembers = [\"one\", \"two\"]\n";
     std::fs::write(folder.join("Cargo.toml"), manifest).unwrap();
+    folder
+}
+
+/// `one` waits for a file that `two` writes.
+#[test]
+fn two_crates_are_tested_at_a_time_unless_on_threads() {
+    let body = r#"
+        std::fs::write(format!("../{name}.began"), "").unwrap();
+        let tenths: u32 = std::env::var("TENTHS").unwrap().parse().unwrap();
+        assert!((0..tenths).any(|_| {
+            std::thread::sleep(std::time::Duration::from_millis(100));
+            std::fs::exists("../two.began").unwrap()
+        }));"#;
+    let folder = two_crates("crates-at-a-time", body);
+    let [threads, sim] = [("threads", "10"), ("sim", "600")].map(|(backend, tenths)| {
+        let mut command = command(true, &["test", "--backend", backend]);
+        command.current_dir(&folder).env("CARGO_TARGET_DIR", folder.join("target"));
+        let output = command.env("TENTHS", tenths).output().unwrap();
+        std::fs::remove_file(folder.join("two.began")).unwrap();
+        text(&output)
+    });
+    std::fs::remove_dir_all(&folder).unwrap();
+    assert!(sim.starts_with("one: 1 passed, 0 failed\ntwo: 1 passed, 0 failed\n"), "{sim}");
+    assert!(threads.contains("one: 0 passed, 1 failed\ntwo: 1 passed, 0 failed\n"), "{threads}");
+}
+
+/// The tests print lines, and one of them fails if it is told to.
+#[test]
+fn a_run_of_all_crates_shows_only_the_output_of_failures() {
+    let body = r#"
+        println!("out of {name}\nSKIPPED: a part");
+        eprintln!("error of {name}");
+        assert!(std::env::var("FAILS").unwrap() != name);"#;
+    let folder = two_crates("two-crates", body);
     let [passes, fails] = ["none", "two"].map(|fails| {
         let mut command = command(true, &["test"]);
         command.current_dir(&folder).env("CARGO_TARGET_DIR", folder.join("target"));
