@@ -150,6 +150,12 @@ impl<T> JoinHandle<T> {
     }
 }
 
+/// Both back ends call the body of a task here. Otherwise each would compile a copy of it.
+#[inline(never)]
+fn call<T>(body: impl FnOnce() -> T) -> T {
+    body()
+}
+
 fn spawn_simulated<F, T>(node: u32, name: &'static str, at: Line, body: F) -> JoinHandle<T>
 where
     F: FnOnce() -> T + Send + 'static,
@@ -157,7 +163,7 @@ where
 {
     let (sender, result) = oneshot::channel();
     let body = move || {
-        let value = body();
+        let value = call(body);
         let _ = sender.send(Ok(value));
     };
     let simulated = sim::spawn_task(node, name, at, Box::new(body));
@@ -227,7 +233,7 @@ struct Watched<F, T> {
 impl<F: FnOnce() -> T + Send, T: Send> Body for Watched<F, T> {
     fn run(&mut self) {
         let Some(body) = self.body.take() else { return };
-        self.end = Some(panic::catch_unwind(AssertUnwindSafe(body)).map_err(|payload| {
+        self.end = Some(panic::catch_unwind(AssertUnwindSafe(|| call(body))).map_err(|payload| {
             let text = sim::panic_text(&*payload);
             JoinError::Panicked(text.unwrap_or_else(|| "a panic without a message".to_owned()))
         }));

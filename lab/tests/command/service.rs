@@ -49,6 +49,8 @@ impl Copy {
         let mut build = Command::new(cargo);
         build.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target);
         build.args(["test", "--offline", "--no-run", "--message-format=json"]);
+        // The service runs for a moment. Optimising it would take four times as long.
+        build.args(["--config", &format!("profile.dev.package.{name}.opt-level=0")]);
         // The crates below the service are already built, with the features that the build of the
         // running test has selected.
         if std::env::var("LAB_BUILD").is_ok_and(|build| build == "workspace") {

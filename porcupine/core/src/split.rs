@@ -69,8 +69,14 @@ pub(crate) fn split<M: Model>(
             part.returns.push((end, number));
         }
     }
-    parts.sort_by(|a, b| a.name.cmp(&b.name));
+    sort_by_name(&mut parts);
     Ok(parts.into_iter().map(|part| part.timeline(history)).collect())
+}
+
+/// Not generic, so that the sort is compiled once and not for each model.
+#[inline(never)]
+fn sort_by_name(parts: &mut [Part<'_>]) {
+    parts.sort_by(|a, b| a.name.cmp(&b.name));
 }
 
 /// Of two equal calls, the one that returns first comes first: a client may make its next call at

@@ -120,6 +120,14 @@ fn faults_of(s: &Sharded, schedule: &Schedule) -> impl FnOnce() + use<> {
 }
 
 fn moves_under_faults<End: FnOnce()>(reliable: bool, faults: impl FnOnce(&Sharded) -> End) {
+    moves_under(reliable, Box::new(|s| Box::new(faults(s))));
+}
+
+/// Starts faults, and returns the function that ends them.
+type StartFaults<'a> = Box<dyn FnOnce(&Sharded) -> Box<dyn FnOnce() + 'a> + 'a>;
+
+/// Not generic, so that it is compiled once and not for each test.
+fn moves_under(reliable: bool, faults: StartFaults<'_>) {
     const CLIENTS: usize = 5;
     const MAX_RAFT_STATE: usize = 2000;
     let title = "Test (5C): moves under crashes and partitions ...";

@@ -12,6 +12,10 @@ use labrt::files::SimFolder;
 use labrt::{Persister, StoredSnapshot, Write, random_bool, random_range};
 use wal::{OpenError, Options};
 
+/// Keeps freed pages. With libc's allocator, tests of large snapshots mostly wait for new ones.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Small files, so that after a few writes a new one begins.
 pub fn options() -> Options {
     Options { file_bytes: 4096, ..Options::default() }

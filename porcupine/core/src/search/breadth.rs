@@ -409,8 +409,7 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
         if self.frontier.len() > width {
             self.is_narrow = true;
             // A call that never returned can help at any later time, so it is worth keeping.
-            let pending = self.pending;
-            self.frontier.sort_by_key(|kept| Reverse(kept.live.and(&pending).len()));
+            sort_by_live(&mut self.frontier, &self.pending);
             self.frontier.truncate(width);
         }
         self.states.sweep(self.frontier.iter().map(|kept| kept.state), &mut *self.space);
@@ -631,7 +630,7 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
         let most = (4_000_000 / self.timeline.operations.len().max(1)).clamp(4, 256);
         let mut ways: Vec<Vec<u32>> =
             self.work.list.iter().take(most).map(|kept| self.way(kept.trace)).collect();
-        ways.sort_by_key(|way| Reverse(way.len()));
+        sort_longest_first(&mut ways);
         let mut chosen: Vec<Vec<u32>> = ways.first().into_iter().cloned().collect();
         for slot in self.used.iter() {
             let operation = self.slots[slot].operation;
@@ -641,4 +640,16 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
         }
         chosen
     }
+}
+
+/// Puts the configurations first in which most of `slots` are live. This sort and the next one are
+/// functions, so that they are not compiled for each model.
+#[inline(never)]
+fn sort_by_live<const N: usize>(configurations: &mut [Configuration<N>], slots: &Bits<N>) {
+    configurations.sort_by_key(|kept| Reverse(kept.live.and(slots).len()));
+}
+
+#[inline(never)]
+fn sort_longest_first(ways: &mut [Vec<u32>]) {
+    ways.sort_by_key(|way| Reverse(way.len()));
 }
