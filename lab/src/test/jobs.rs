@@ -66,7 +66,7 @@ pub(super) fn run_briefly(jobs: Vec<Job>, one_at_a_time: bool, sums: &mut Sums) 
             }
         });
     }
-    drop(waiting); // no wait below outlasts the tasks
+    drop(waiting); // if all tasks panic, the senders go with them, and the waits below end
     for (name, result) in results {
         let progress = lab_start::Ticking::start();
         progress.show(&format!("testing {name}"));
