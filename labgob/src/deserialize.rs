@@ -4,6 +4,9 @@
 //! because the stack is finite; claimed lengths, before it allocates memory for them; and the
 //! number of elements that take no bytes, because they cost time. The encoder checks the same, so
 //! everything that it accepts can be decoded.
+//!
+//! No function here applies `?` to a decoded value. Without optimisation, each `?` keeps three more
+//! copies of the value on the stack, at each level.
 
 use serde::de::value::U32Deserializer;
 use serde::de::{
@@ -48,9 +51,8 @@ impl<'de> Reading<'de> {
             return Err(Cause::TooDeep.into());
         }
         self.depth += 1;
-        let value = body(self)?;
-        self.depth -= 1;
-        Ok(value)
+        let level = Level(self);
+        body(level.0)
     }
 
     /// Counts the element that began at `start`, if it took no bytes.
@@ -93,6 +95,16 @@ impl<'de> Reading<'de> {
         let (kept, new) = self.past.as_ref().map_or((0, 0), |past| past.parts(definition));
         let value = visitor.visit_seq(Fixed { reading: self, left: kept + new, new });
         value.map_err(|stop| stop.of_older(definition, kept))
+    }
+}
+
+/// Leaves a level when it is dropped.
+struct Level<'r, 'de>(&'r mut Reading<'de>);
+
+impl Drop for Level<'_, '_> {
+    #[inline]
+    fn drop(&mut self) {
+        self.0.depth -= 1;
     }
 }
 
@@ -248,13 +260,13 @@ impl<'de> SeqAccess<'de> for Fixed<'_, 'de> {
         }
         self.left -= 1;
         let start = self.reading.position();
-        let part = seed.deserialize(&mut *self.reading)?;
+        let part = seed.deserialize(&mut *self.reading);
         if self.left < self.new
             && let Some(past) = &mut self.reading.past
         {
             past.cut(start..self.reading.source.position());
         }
-        Ok(Some(part))
+        part.map(Some)
     }
 
     #[inline]
@@ -274,9 +286,7 @@ impl<'de> Counted<'_, 'de> {
     #[inline]
     fn element<S: DeserializeSeed<'de>>(reading: &mut Reading<'de>, seed: S) -> Result<S::Value> {
         let start = reading.source.position();
-        let value = seed.deserialize(&mut *reading)?;
-        reading.count_empty(start)?;
-        Ok(value)
+        seed.deserialize(&mut *reading).and_then(|value| reading.count_empty(start).map(|()| value))
     }
 
     #[inline]

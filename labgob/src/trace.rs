@@ -382,26 +382,28 @@ impl Walker<'_> {
     ) -> Result<V::Value> {
         self.note_definition(definition);
         let count = self.notes.older.kept(definition);
-        let (path, edits_before) = (self.path, self.notes.edits);
+        let edits_before = self.notes.edits;
         let value = if let Some(order) = self.order_by_name(count) {
             let (walker, fields) = (Walker { notes: self.notes, ..self }, definition.parts);
             visitor.visit_map(ByName { walker, fields, order, next: 0 })
         } else {
-            let walker = self.at(path);
-            visitor.visit_seq(InOrder { walker, step: Step::Field, next: 0, count }).inspect_err(
-                |_| {
-                    if self.exploring && self.notes.edits == edits_before {
-                        self.notes.by_name.insert(path);
-                        self.notes.edits += 1;
-                    }
-                },
-            )
+            let walker = self.at(self.path);
+            visitor.visit_seq(InOrder { walker, step: Step::Field, next: 0, count })
         };
-        value.map_err(|stop| {
-            let stop = stop.of_older(definition, count);
-            self.notes.lacks_default |= count < definition.parts.len() && stop.lacks_default();
-            stop
-        })
+        value.map_err(|stop| self.note_rejection(stop, definition, edits_before))
+    }
+
+    /// Records that a field has rejected its value. If the attempt has found no new facts, the next
+    /// one passes the fields by name.
+    fn note_rejection(&mut self, stop: Stop, definition: Definition, edits_before: u64) -> Stop {
+        let notes = &mut *self.notes;
+        if self.exploring && notes.edits == edits_before && notes.by_name.insert(self.path) {
+            notes.edits += 1;
+        }
+        let count = notes.older.kept(definition);
+        let stop = stop.of_older(definition, count);
+        notes.lacks_default |= count < definition.parts.len() && stop.lacks_default();
+        stop
     }
 
     /// The order of a struct's fields, if they are passed by name.
