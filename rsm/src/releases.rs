@@ -327,6 +327,24 @@ impl Releases {
         commands: &mut dyn Iterator<Item = &Command>,
         unreadable: Option<RestoreError>,
     ) -> Result<(), String> {
+        self.check_commands(commands, unreadable, |definition, command| {
+            if definition.is_readable_as::<Operation<M::Request>>() {
+                return None;
+            }
+            let decoded = labgob::decode_with_limit::<Operation<M::Request>>(command, NO_LIMIT);
+            let why = decoded.err().map(|error| error.to_string()).unwrap_or_default();
+            let name = type_name::<M::Request>();
+            Some(format!("this build cannot read requests in the log as {name}: {why}"))
+        })
+    }
+
+    /// Compiled once for all machines. `problem_of` gets the first request of each definition.
+    fn check_commands(
+        &self,
+        commands: &mut dyn Iterator<Item = &Command>,
+        unreadable: Option<RestoreError>,
+        problem_of: fn(Fingerprint, &[u8]) -> Option<String>,
+    ) -> Result<(), String> {
         let announcement = Fingerprint::of::<Announcement>();
         let mut problem = unreadable.map(|error| Error::from(error).to_string());
         let mut known = BTreeSet::new();
@@ -336,15 +354,8 @@ impl Releases {
                 let Announcement { release, .. } = labgob::decode_with_limit(command, NO_LIMIT)
                     .map_err(|problem| problem.to_string())?;
                 self.own.check(&release).map_err(|obstacle| obstacle.to_string())?;
-            } else if known.insert(definition)
-                && !definition.is_readable_as::<Operation<M::Request>>()
-            {
-                let decoded = labgob::decode_with_limit::<Operation<M::Request>>(command, NO_LIMIT);
-                let why = decoded.err().map(|error| error.to_string()).unwrap_or_default();
-                let name = type_name::<M::Request>();
-                problem.get_or_insert_with(|| {
-                    format!("this build cannot read requests in the log as {name}: {why}")
-                });
+            } else if problem.is_none() && known.insert(definition) {
+                problem = problem_of(definition, command);
             }
         }
         problem.map_or(Ok(()), Err)

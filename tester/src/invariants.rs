@@ -72,8 +72,8 @@ impl Life {
         let log = Log::From(node.base().index.next().get());
         server.observe_changes(node, Changes { log, ..Changes::default() });
         let in_snapshot = node.snapshot().and_then(|snapshot| snapshot.members.clone());
-        let mut members: BTreeMap<_, _> =
-            in_snapshot.into_iter().map(|entry| (node.base().index, entry)).collect();
+        let mut members = BTreeMap::new();
+        members.extend(in_snapshot.map(|entry| (node.base().index, entry)));
         let changes = node.entries().filter(|(index, _)| node.is_change(*index));
         members.extend(changes.map(|(index, entry)| (index, entry.command.clone())));
         Life { server, header: Vec::new(), saved: SavedHeader::default(), members }

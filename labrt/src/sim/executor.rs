@@ -305,13 +305,16 @@ fn maybe_yield<R>(
     match then {
         AtPoint::GoOn => {}
         AtPoint::Yield => reschedule(),
-        AtPoint::Pause(waiter, until) => {
-            block(waiter, Wait::Pause, at, Some(until));
-        }
+        AtPoint::Pause(waiter, until) => pause(waiter, until, at),
         AtPoint::Die => die(),
         AtPoint::Stop => stop(),
     }
     result
+}
+
+#[cold]
+fn pause(waiter: Waiter, until: u64, at: Line) {
+    block(waiter, Wait::Pause, at, Some(until));
 }
 
 /// A point at which a lock is taken. `take` tries to take it, unless another task runs first.

@@ -17,6 +17,13 @@ use std::panic::Location;
 /// switch point, and a ring of tasks that wait for each other's locks is reported with the lines
 /// that created and acquired them.
 pub struct Mutex<T: ?Sized> {
+    state: State,
+    value: parking_lot::Mutex<T>,
+}
+
+/// The part of a lock that does not depend on the value. Its code is compiled once, not for each
+/// type of value.
+struct State {
     created: Line,
     /// False if `waiters` is certainly empty. Then unlocking needs no second lock.
     contended: AtomicBool,
@@ -25,7 +32,6 @@ pub struct Mutex<T: ?Sized> {
     /// The last task that took the lock: twice the number of the simulation or, on threads, twice
     /// the number of the task plus one. 0 if no task has taken it.
     holder: AtomicU64,
-    value: parking_lot::Mutex<T>,
 }
 
 /// The interval at which a thread that waits for a lock records the holder of the lock.
@@ -35,13 +41,13 @@ impl<T> Mutex<T> {
     /// An unlocked lock around `value`. Reports name the lock by the calling line.
     #[track_caller]
     pub const fn new(value: T) -> Mutex<T> {
-        Mutex {
+        let state = State {
             created: Location::caller(),
             contended: AtomicBool::new(false),
             waiters: parking_lot::Mutex::new(Vec::new()),
             holder: AtomicU64::new(0),
-            value: parking_lot::Mutex::new(value),
-        }
+        };
+        Mutex { state, value: parking_lot::Mutex::new(value) }
     }
 
     /// The value, without the lock.
@@ -64,7 +70,7 @@ impl<T: ?Sized> Mutex<T> {
                     Some(guard) => guard,
                     None => self.lock_on_threads(Location::caller()),
                 };
-                self.taken(Location::caller());
+                self.state.taken(Location::caller());
                 MutexGuard { mutex: self, guard: Some(guard) }
             }
             _ => self.lock_simulated(Location::caller()),
@@ -74,18 +80,61 @@ impl<T: ?Sized> Mutex<T> {
     /// Waits for a lock that another thread holds.
     #[cold]
     fn lock_on_threads(&self, at: Line) -> parking_lot::MutexGuard<'_, T> {
-        let wait = Wait::Lock { address: self.address(), created: self.created };
-        let blocked = threads::Blocked::on(wait, at, None);
+        let mut guard = None;
+        self.state.wait_on_threads(at, &mut || {
+            guard = self.value.try_lock_for(LOOK_AGAIN);
+            guard.is_some()
+        });
+        guard.expect("the wait ends with the lock")
+    }
+
+    /// Takes the lock in a simulation if it is free.
+    #[inline]
+    fn take(&self, world: &mut sim::World, at: Line) -> Option<parking_lot::MutexGuard<'_, T>> {
+        let guard = self.value.try_lock()?;
+        world.tasks.took_lock(self.state.address(), self.state.created, at);
+        Some(guard)
+    }
+
+    fn lock_simulated(&self, at: Line) -> MutexGuard<'_, T> {
+        let free = sim::lock_point(at, |world| self.take(world, at));
+        let guard = free.unwrap_or_else(|| self.acquire(at));
+        self.state.taken(at);
+        MutexGuard { mutex: self, guard: Some(guard) }
+    }
+
+    /// Takes the lock in a simulation. Waits until it is free.
+    fn acquire(&self, at: Line) -> parking_lot::MutexGuard<'_, T> {
         loop {
-            let holder = self.holder.load(Ordering::Relaxed);
-            match holder % 2 {
-                0 => sim::foreign_use(holder / 2, "lock", at),
-                _ => blocked.held_by(holder / 2),
-            }
-            if let Some(guard) = self.value.try_lock_for(LOOK_AGAIN) {
+            if let Some(guard) = sim::with(|world| self.take(world, at)) {
                 return guard;
             }
+            self.state.wait_simulated(at, &|| self.value.is_locked());
         }
+    }
+
+    /// Takes the lock if it is free.
+    #[track_caller]
+    pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
+        let at = Location::caller();
+        let guard = match sim::context() {
+            Context::Threads => self.value.try_lock()?,
+            _ => sim::lock_point(at, |world| self.take(world, at))
+                .or_else(|| sim::with(|world| self.take(world, at)))?,
+        };
+        self.state.taken(at);
+        Some(MutexGuard { mutex: self, guard: Some(guard) })
+    }
+
+    /// The value. `&mut self` proves that no other task uses the lock.
+    pub fn get_mut(&mut self) -> &mut T {
+        self.value.get_mut()
+    }
+}
+
+impl State {
+    fn address(&self) -> usize {
+        std::ptr::from_ref(self) as usize
     }
 
     /// Records, for reports of hangs, that the calling task holds the lock. If the lock belongs to
@@ -105,87 +154,61 @@ impl<T: ?Sized> Mutex<T> {
         }
     }
 
-    /// Takes the lock in a simulation if it is free.
-    #[inline]
-    fn take(&self, world: &mut sim::World, at: Line) -> Option<parking_lot::MutexGuard<'_, T>> {
-        let guard = self.value.try_lock()?;
-        world.tasks.took_lock(self.address(), self.created, at);
-        Some(guard)
-    }
-
-    fn lock_simulated(&self, at: Line) -> MutexGuard<'_, T> {
-        let free = sim::lock_point(at, |world| self.take(world, at));
-        let guard = free.unwrap_or_else(|| self.acquire(at));
-        self.taken(at);
-        MutexGuard { mutex: self, guard: Some(guard) }
-    }
-
-    /// Takes the lock in a simulation. Waits until it is free.
-    fn acquire(&self, at: Line) -> parking_lot::MutexGuard<'_, T> {
+    /// Waits on a thread until `take` succeeds.
+    fn wait_on_threads(&self, at: Line, take: &mut dyn FnMut() -> bool) {
+        let wait = Wait::Lock { address: self.address(), created: self.created };
+        let blocked = threads::Blocked::on(wait, at, None);
         loop {
-            if let Some(guard) = sim::with(|world| self.take(world, at)) {
-                return guard;
+            let holder = self.holder.load(Ordering::Relaxed);
+            match holder % 2 {
+                0 => sim::foreign_use(holder / 2, "lock", at),
+                _ => blocked.held_by(holder / 2),
             }
-            if !sim::may_block() {
-                // A task that is being killed needs a lock that another task holds. It can neither
-                // wait nor continue.
-                sim::give_up();
+            if take() {
+                return;
             }
-            let waiter = sim::with(|world| world.prepare());
-            self.waiters.lock().push(waiter);
-            self.contended.store(true, Ordering::Relaxed);
-            let pass_on = PassOn(self);
-            sim::block_on_lock(waiter, self.address(), self.created, at);
-            std::mem::forget(pass_on);
         }
     }
 
-    /// Takes the lock if it is free.
-    #[track_caller]
-    pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
-        let at = Location::caller();
-        let guard = match sim::context() {
-            Context::Threads => self.value.try_lock()?,
-            _ => sim::lock_point(at, |world| self.take(world, at))
-                .or_else(|| sim::with(|world| self.take(world, at)))?,
-        };
-        self.taken(at);
-        Some(MutexGuard { mutex: self, guard: Some(guard) })
-    }
-
-    /// The value. `&mut self` proves that no other task uses the lock.
-    pub fn get_mut(&mut self) -> &mut T {
-        self.value.get_mut()
-    }
-
-    fn address(&self) -> usize {
-        std::ptr::from_ref(self).cast::<()>() as usize
+    /// Waits in a simulation until the task is woken for the lock.
+    fn wait_simulated(&self, at: Line, is_locked: &dyn Fn() -> bool) {
+        if !sim::may_block() {
+            // A task that is being killed needs a lock that another task holds. It can neither
+            // wait nor continue.
+            sim::give_up();
+        }
+        let waiter = sim::with(|world| world.prepare());
+        self.waiters.lock().push(waiter);
+        self.contended.store(true, Ordering::Relaxed);
+        let pass_on = PassOn(self, is_locked);
+        sim::block_on_lock(waiter, self.address(), self.created, at);
+        std::mem::forget(pass_on);
     }
 
     /// Records in the simulation that the lock was released, and wakes one task that waits for it.
     #[inline]
     fn released(&self) {
-        let contended = self.contended.load(Ordering::Relaxed);
-        if !contended {
-            sim::with(|world| world.tasks.released_lock(self.address()));
-            return;
+        sim::with(|world| world.tasks.released_lock(self.address()));
+        if self.contended.load(Ordering::Relaxed) {
+            self.wake_one();
         }
+    }
+
+    fn wake_one(&self) {
         let mut waiters = self.waiters.lock();
-        sim::with(|world| {
-            world.tasks.released_lock(self.address());
-            world.wake_one(&mut waiters);
-        });
+        sim::with(|world| world.wake_one(&mut waiters));
         self.contended.store(!waiters.is_empty(), Ordering::Relaxed);
     }
 }
 
 /// Wakes another task if a killed task had just been woken for the lock.
-struct PassOn<'a, T: ?Sized>(&'a Mutex<T>);
+struct PassOn<'a>(&'a State, &'a dyn Fn() -> bool);
 
-impl<T: ?Sized> Drop for PassOn<'_, T> {
+impl Drop for PassOn<'_> {
     fn drop(&mut self) {
-        if !self.0.value.is_locked() {
-            sim::with(|world| world.wake_one(&mut self.0.waiters.lock()));
+        let PassOn(state, is_locked) = self;
+        if !is_locked() {
+            state.wake_one();
         }
     }
 }
@@ -218,18 +241,18 @@ impl<'a, T: ?Sized> MutexGuard<'a, T> {
     /// Releases the lock during a wait in a simulation.
     pub(super) fn release(&mut self) {
         drop(self.guard.take());
-        self.mutex.released();
+        self.mutex.state.released();
     }
 
     /// Acquires the lock again after the wait.
     pub(super) fn reacquire(&mut self, at: Line) {
         self.guard = Some(self.mutex.acquire(at));
-        self.mutex.taken(at);
+        self.mutex.state.taken(at);
     }
 
     /// Records that a wait on threads has taken the lock again for this task.
     pub(super) fn reacquired(&self, at: Line) {
-        self.mutex.taken(at);
+        self.mutex.state.taken(at);
     }
 
     /// The guard that a condition variable of the threads back end needs for waiting.
@@ -245,7 +268,7 @@ impl<T: ?Sized> Drop for MutexGuard<'_, T> {
         if held.is_some() {
             drop(held);
             if sim::context() != Context::Threads {
-                self.mutex.released();
+                self.mutex.state.released();
             }
         }
     }
