@@ -7,7 +7,7 @@ use crate::history::{Event, HistoryError, Operation, operations_from_events};
 use crate::model::Model;
 use crate::progress::{Progress, Share};
 use crate::search::{Ending, Found, Method, Solve, Task};
-use crate::split::split;
+use crate::split::{History, Times, split};
 use crate::timeline::Timeline;
 
 /// How to check.
@@ -199,7 +199,7 @@ fn check<M: Model>(
             let model = std::any::type_name::<M>();
             return Err(HistoryError::WrongHint { entry, operation, model, hint });
         }
-        partitions.push(report(timeline, found, history, verbose));
+        partitions.push(report(timeline, found, &|entry| Times::of(&history[entry]), verbose));
     }
     Ok(Report { partitions })
 }
@@ -294,10 +294,10 @@ fn solve_round(
     false
 }
 
-fn report<I, O>(
+fn report(
     timeline: &Timeline,
     found: Found,
-    history: &[Operation<I, O>],
+    history: History<'_>,
     verbose: bool,
 ) -> PartitionReport {
     let positions = |order: Vec<u32>| {
@@ -322,9 +322,9 @@ fn report<I, O>(
             let event = timeline.events[event];
             let operation = timeline.operations[event.operation()] as usize;
             let time = if event.is_return() {
-                history[operation].return_time().expect("it has a return event")
+                history(operation).returned.expect("it has a return event")
             } else {
-                history[operation].call
+                history(operation).call
             };
             report.verdict = Verdict::Illegal;
             report.stuck = Some(Stuck { operation, at_return: event.is_return(), time });

@@ -22,7 +22,7 @@ use crate::hash::Set;
 use crate::history::{HistoryError, Operation};
 use crate::model::{Model, Outlook};
 use crate::search::space::{Space, StateSpace};
-use crate::split::{interval, split};
+use crate::split::{Times, split};
 use crate::timeline::{Timeline, sort_by_times};
 
 /// Checks whether an order of all operations explains their answers and keeps the order of each
@@ -94,7 +94,7 @@ fn sorted<M: Model>(
         }
     }
     let mut order: Vec<usize> = (0..history.len()).collect();
-    sort_by_times(&mut order, |at| interval(&history[at]));
+    sort_by_times(&mut order, |at| Times::of(&history[at]).interval());
     let mut clients: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
     for at in order {
         clients.entry(history[at].client).or_default().push(at);

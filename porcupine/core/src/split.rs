@@ -25,12 +25,45 @@ pub(crate) fn split<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
 ) -> Result<Vec<Timeline>, HistoryError> {
-    if history.len() > (u32::MAX >> 1) as usize {
-        return Err(HistoryError::TooLong { operations: history.len() });
+    let partition = |entry: usize| model.partition(&history[entry].input);
+    split_times(history.len(), &|entry| Times::of(&history[entry]), &partition)
+}
+
+/// Who called an operation, and when.
+#[derive(Clone, Copy)]
+pub(crate) struct Times {
+    pub(crate) client: i64,
+    pub(crate) call: u64,
+    pub(crate) returned: Option<u64>,
+}
+
+impl Times {
+    pub(crate) fn of<I, O>(operation: &Operation<I, O>) -> Times {
+        Times { client: operation.client, call: operation.call, returned: operation.return_time() }
     }
-    let mut order: Vec<usize> = (0..history.len()).collect();
-    if !history.is_sorted_by_key(interval) {
-        sort_by_times(&mut order, |entry| interval(&history[entry]));
+
+    /// Of two equal calls, the one that returns first comes first: a client may make its next call
+    /// at the instant at which it received an answer.
+    pub(crate) fn interval(self) -> (u64, u64) {
+        (self.call, self.returned.unwrap_or(u64::MAX))
+    }
+}
+
+/// The times of each position in a history. Code that needs no more is compiled once, and not for
+/// each model.
+pub(crate) type History<'h> = &'h dyn Fn(usize) -> Times;
+
+fn split_times<'h>(
+    operations: usize,
+    history: History<'_>,
+    partition: &dyn Fn(usize) -> Cow<'h, str>,
+) -> Result<Vec<Timeline>, HistoryError> {
+    if operations > (u32::MAX >> 1) as usize {
+        return Err(HistoryError::TooLong { operations });
+    }
+    let mut order: Vec<usize> = (0..operations).collect();
+    if !(0..operations).is_sorted_by_key(|entry| history(entry).interval()) {
+        sort_by_times(&mut order, |entry| history(entry).interval());
     }
     let mut parts: Vec<Part<'_>> = Vec::new();
     let mut known: Map<Cow<'_, str>, usize> = Map::default();
@@ -38,17 +71,17 @@ pub(crate) fn split<M: Model>(
     let mut last: Map<i64, usize> = Map::default();
     let mut last_in_part: Map<(i64, usize), u32> = Map::default();
     for entry in order {
-        let operation = &history[entry];
-        let (client, (call, end)) = (operation.client, interval(operation));
+        let operation = history(entry);
+        let (client, (call, end)) = (operation.client, operation.interval());
         if end < call {
             return Err(HistoryError::ReturnBeforeCall { entry, call, returned: end });
         }
         if let Some(earlier) = last.insert(client, entry)
-            && history[earlier].return_time().is_none_or(|free| free > call)
+            && history(earlier).returned.is_none_or(|free| free > call)
         {
             return Err(HistoryError::Overlap { entry, earlier, client });
         }
-        let name = model.partition(&operation.input);
+        let name = partition(entry);
         let at = match &*parts {
             [only] if only.name == name => 0,
             _ => *known.entry(name).or_insert_with_key(|name| {
@@ -60,7 +93,7 @@ pub(crate) fn split<M: Model>(
         let part = &mut parts[at];
         let number = part.operations.len() as u32;
         if let Some(before) = last_in_part.insert((client, at), number)
-            && history[part.operations[before as usize] as usize].return_time() == Some(call)
+            && history(part.operations[before as usize] as usize).returned == Some(call)
         {
             part.touching.push((number, before));
         }
@@ -69,20 +102,8 @@ pub(crate) fn split<M: Model>(
             part.returns.push((end, number));
         }
     }
-    sort_by_name(&mut parts);
-    Ok(parts.into_iter().map(|part| part.timeline(history)).collect())
-}
-
-/// Not generic, so that the sort is compiled once and not for each model.
-#[inline(never)]
-fn sort_by_name(parts: &mut [Part<'_>]) {
     parts.sort_by(|a, b| a.name.cmp(&b.name));
-}
-
-/// Of two equal calls, the one that returns first comes first: a client may make its next call at
-/// the instant at which it received an answer.
-pub(crate) fn interval<I, O>(operation: &Operation<I, O>) -> (u64, u64) {
-    (operation.call, operation.return_time().unwrap_or(u64::MAX))
+    Ok(parts.into_iter().map(|part| part.timeline(history)).collect())
 }
 
 /// A time line in the making.
@@ -98,12 +119,12 @@ struct Part<'a> {
 }
 
 impl Part<'_> {
-    fn timeline<I, O>(mut self, history: &[Operation<I, O>]) -> Timeline {
+    fn timeline(mut self, history: History<'_>) -> Timeline {
         self.returns.sort_unstable();
         let mut returns = self.returns.iter().peekable();
         let mut events = Vec::with_capacity(self.operations.len() + self.returns.len());
         for (number, entry) in (0..).zip(&self.operations) {
-            let call = history[*entry as usize].call;
+            let call = history(*entry as usize).call;
             while let Some((_, before)) = returns.next_if(|(end, _)| *end < call) {
                 events.push(Happening::ret(*before));
             }
@@ -125,12 +146,12 @@ impl Part<'_> {
     ///
     /// If one client has touching operations, the order is: the calls of the other clients, the
     /// returns and calls of this client in their order, the returns of the other clients.
-    fn untangle<I, O>(&self, events: &mut [Happening], history: &[Operation<I, O>]) -> Vec<u32> {
+    fn untangle(&self, events: &mut [Happening], history: History<'_>) -> Vec<u32> {
         let mut after = Vec::new();
-        let of = |number: u32| &history[self.operations[number as usize] as usize];
+        let of = |number: u32| history(self.operations[number as usize] as usize);
         let time = |event: Happening| {
             let operation = of(event.operation() as u32);
-            match operation.return_time() {
+            match operation.returned {
                 Some(end) if event.is_return() => end,
                 _ => operation.call,
             }
