@@ -41,7 +41,8 @@ pub struct LinkFaults {
     /// Both copies run the handler; the caller gets the first reply.
     pub duplicate: f64,
     /// The probability that bits of a request are flipped in flight, and the same for its reply.
-    /// The receiver detects the wrong checksum and drops the message.
+    /// The receiver detects the wrong checksum and drops the message. In rare cases the same bit
+    /// is flipped twice, and the message arrives.
     pub corrupt: f64,
     /// The probability that a request (each copy of it) is delayed by a random time from the range
     /// [`held_up`](LinkFaults::held_up).

@@ -60,10 +60,12 @@ fn a_cut_of_requests_lets_replies_pass() {
 /// wrong reply.
 #[test]
 fn corrupted_messages_are_rejected() {
+    fn corrupt(corrupt: f64) -> LinkFaults {
+        LinkFaults { corrupt, ..LinkFaults::default() }
+    }
     on_both(|| {
         let lan = Lan::new("server");
         let end = lan.end("end");
-        let corrupt = |corrupt| LinkFaults { corrupt, ..LinkFaults::default() };
         lan.network.set_link("end", corrupt(0.3)).unwrap();
         let answers: Vec<_> = (0..100).map(|number| (number, handler2(&end, number))).collect();
         let right = |number: i32| format!("handler2-{number}");
@@ -72,10 +74,14 @@ fn corrupted_messages_are_rejected() {
         for (number, answer) in answers {
             assert!(answer == Err(CallError::NoReply) || answer == Ok(right(number)), "{answer:?}");
         }
+    });
+    // Only under seeds: two flips of the same bit leave a message as it was.
+    simulated(|| {
+        let lan = Lan::new("server");
+        let end = lan.end("end");
         lan.network.set_link("end", corrupt(1.0)).unwrap();
-        let handled = lan.junk.log2().len();
         assert_eq!(handler2(&end, 1), Err(CallError::NoReply));
-        assert_eq!(lan.junk.log2().len(), handled);
+        assert_eq!(lan.junk.log2().len(), 0);
     });
 }
 
