@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use labgob::{Decoder, Error, Fingerprint, decode, encode};
+use labgob::{Decoder, Error, Fingerprint, decode, decode_with_limit, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -95,7 +95,7 @@ fn a_length_is_not_believed() {
             body.push(253);
             body.extend(length.to_le_bytes());
             body.extend([1; 20]);
-            let error = decode::<T>(&frame(&T::default(), &body)).unwrap_err();
+            let error = decode_with_limit::<T>(&frame(&T::default(), &body), LIMIT).unwrap_err();
             let told = matches!(error, Error::Corrupt { .. } | Error::OverLimit { .. });
             assert!(told, "{error}");
         }
@@ -110,6 +110,9 @@ fn a_length_is_not_believed() {
     check::<BTreeMap<u8, ()>>(&[]);
     check::<BTreeMap<(), ()>>(&[]);
     check::<Vec<std::marker::PhantomData<u8>>>(&[]);
+    // The default limit ends elements without bytes, too.
+    let endless = frame(&Vec::<()>::new(), &[&[253], &[255; 8][..]].concat());
+    assert!(matches!(decode::<Vec<()>>(&endless), Err(Error::OverLimit { .. })));
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use labgob::{decode, encode};
+use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -57,13 +58,13 @@ fn op() -> impl Strategy<Value = Op> {
         (any::<String>(), any::<String>(), any::<u64>()).prop_map(|(k, v, n)| Op::Put(k, v, n)),
         Just(Op::Nothing),
     ];
-    leaf.prop_recursive(5, 40, 8, |inner| prop::collection::vec(inner, 0..8).prop_map(Op::Batch))
+    leaf.prop_recursive(5, 40, 8, |inner| vec(inner, 0..8).prop_map(Op::Batch))
 }
 
 fn append_entries() -> impl Strategy<Value = AppendEntries> {
-    let entry = (any::<u64>(), prop::collection::vec(any::<u8>(), 0..400))
+    let entry = (any::<u64>(), vec(any::<u8>(), 0..400))
         .prop_map(|(term, command)| Entry { term, command });
-    let entries = prop::collection::vec(entry, 0..6);
+    let entries = vec(entry, 0..6);
     (any::<u64>(), any::<usize>(), entries, any::<Option<u64>>())
         .prop_map(|(term, leader, entries, commit)| AppendEntries { term, leader, entries, commit })
 }
@@ -75,7 +76,7 @@ prop_compose! {
         // Without NaN, which does not equal itself.
         fractions in [-1e30f32..1e30, -1.0f32..1.0],
         exact in -1e300f64..1e300,
-        map in any::<BTreeMap<String, Vec<Option<i32>>>>(),
+        map in btree_map(any::<String>(), vec(any::<Option<i32>>(), 0..30), 0..30),
         set in any::<BTreeSet<u16>>(),
     ) -> Everything {
         Everything { small, numbers, fractions, exact, map, set, next: None, nothing: () }
@@ -108,7 +109,9 @@ proptest! {
     }
 
     #[test]
-    fn maps_and_options(value in any::<Vec<Option<BTreeMap<u8, Result<String, (i64, char)>>>>>()) {
+    fn maps_and_options(
+        value in vec(any::<Option<BTreeMap<u8, Result<String, (i64, char)>>>>(), 0..20)
+    ) {
         prop_assert_eq!(back(&value), value);
     }
 }

@@ -6,7 +6,6 @@ mod brute;
 mod budget;
 mod explanation;
 mod families;
-mod hints;
 mod malformed;
 mod many_open;
 mod more_models;

@@ -31,8 +31,8 @@ pub(crate) fn compare<M: Model>(model: &M, mut make: impl FnMut(&mut Rng) -> His
         assert_eq!(verbose.verdict(), expected, "seed {seed}, verbose: {history:#?}");
         for part in verbose.partitions() {
             for order in &part.linearizations {
-                let context = format!("seed {seed}: {history:#?}");
-                is_linearization(model, &history, &part.operations, order, &context);
+                let context = format_args!("seed {seed}: {history:#?}");
+                is_linearization(model, &history, &part.operations, order, context);
                 if part.verdict == Verdict::Ok {
                     let returned = |at: &&usize| history[**at].returned.is_some();
                     let all = part.operations.iter().filter(returned).count();
@@ -54,7 +54,7 @@ fn is_linearization<M: Model>(
     history: &[Operation<M::Input, M::Output>],
     partition: &[usize],
     order: &[usize],
-    context: &str,
+    context: std::fmt::Arguments<'_>,
 ) {
     let mut state = model.init();
     let mut left = partition.to_vec();

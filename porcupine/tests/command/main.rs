@@ -175,7 +175,7 @@ fn what_is_exponential_ends_with_its_budget() {
     for (budget, why) in [
         (["--timeout", "200ms"], "the time is up"),
         (["--steps", "100000"], "the step budget is used up"),
-        (["--memory", "10M"], "the memory budget is used up"),
+        (["--memory", "1M"], "the memory budget is used up"),
     ] {
         let (status, text) =
             porcupine(&[&["check", "--model", "append-kv", &path], &budget[..]].concat());

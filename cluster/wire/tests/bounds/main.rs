@@ -132,6 +132,10 @@ fn a_reader_that_never_reads_is_given_up() {
         }
         memory.check(5);
         assert!(began.elapsed() < Duration::from_secs(30), "it is served for ever");
+        // A second at full speed fills every queue. After it, 12 MB in each second keep them full.
+        if began.elapsed() > Duration::from_secs(1) {
+            labrt::sleep(Duration::from_millis(5));
+        }
     }
     wait_for("the end of the connection", || server.incoming_connections() == 0);
     still_serves(&client(address, Duration::from_secs(5)));

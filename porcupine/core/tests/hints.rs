@@ -1,6 +1,6 @@
 //! If a model contradicts itself, the error names the model and the operation.
 
-use porcupine::{HistoryError, Model, Operation, Options, Outlook, Step, check_operations};
+use porcupine_core::{HistoryError, Model, Operation, Options, Outlook, Step, check_operations};
 
 /// A counter that gives one wrong hint.
 struct Counter {
