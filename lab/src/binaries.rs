@@ -237,6 +237,9 @@ impl Selection {
             // In the folder of a package, cargo would look for the parts only there.
             folder = workspace().unwrap_or(folder);
         }
+        if profile == "test" && !sweep && !matches!(self, Selection::Parts(_)) {
+            command.args(quick_compiler(&folder).iter().flat_map(|it| ["--config", it]));
+        }
         last_build::repeat(command.current_dir(&folder), &folder, &memory)
     }
 
@@ -369,6 +372,14 @@ fn similar(wanted: &str, names: &[&str]) -> String {
 /// The cargo that has started this program, otherwise the one on the path.
 pub fn cargo() -> Command {
     Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+}
+
+/// The setting of cargo under which most test programs are not optimised, if the workspace in
+/// `folder` has the script for it. `RUSTC_WRAPPER` takes precedence.
+fn quick_compiler(folder: &Path) -> Option<String> {
+    let script = folder.join("scripts/quick-rustc");
+    let path = serde_json::to_string(&script).ok()?;
+    (cfg!(unix) && script.is_file()).then(|| format!("build.rustc-wrapper={path}"))
 }
 
 fn has_labs(crates: &[String]) -> bool {

@@ -152,8 +152,8 @@ pub fn test(asked: &Asked) -> Result<bool> {
     if is_brief {
         jobs::run_briefly(jobs, asked.is_on_threads(&settings), &mut sums)?;
     } else {
-        for job in jobs {
-            sums.add(job.run(false, &mut std::io::stdout())?);
+        for process in jobs.into_iter().flat_map(|job| job.processes) {
+            sums.add(process.run(false, &mut std::io::stdout())?);
         }
     }
     if sums.failed == 0 && sums.problems.is_empty() {

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Read, Write};
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context as _, Result};
 use lab_start::Ticking;
@@ -29,8 +30,8 @@ pub struct Output<'a> {
     begun: Vec<String>,
     /// Leave out the test runner's list of failures.
     pub quiet: bool,
-    /// Print the output only if the process fails. No other running process may have this name.
-    pub(super) brief: Option<&'a str>,
+    /// Print the output only if the process fails.
+    pub(super) is_brief: bool,
     lab_tests: u64,
     time_s: f64,
     rpcs: u64,
@@ -53,10 +54,11 @@ impl<'a> Output<'a> {
     pub(super) fn run(&mut self, command: &mut Command, terminal: &mut dyn Write) -> Result<()> {
         let key = report_key();
         command.env("LAB_REPORT", &key);
-        let name = self.brief.unwrap_or_default();
+        static PROCESSES: AtomicU64 = AtomicU64::new(0);
+        let number = PROCESSES.fetch_add(1, Ordering::Relaxed);
         // A file, because a server that a test has started may keep a pipe open.
-        let errors = runs_folder().join(format!("stderr-{}-{name}", std::process::id()));
-        if self.brief.is_some() {
+        let errors = runs_folder().join(format!("stderr-{}-{number}", std::process::id()));
+        if self.is_brief {
             fs::create_dir_all(runs_folder())?;
             command.stderr(File::create(&errors).with_context(|| errors.display().to_string())?);
         }
@@ -66,7 +68,7 @@ impl<'a> Output<'a> {
             })?;
         let mut held = Vec::new();
         if let Some(stdout) = child.stdout.take() {
-            let out: &mut dyn Write = if self.brief.is_some() { &mut held } else { terminal };
+            let out: &mut dyn Write = if self.is_brief { &mut held } else { terminal };
             self.read(&key, stdout, out).inspect_err(|_| _ = child.kill())?;
         }
         let status = child.wait().context("cannot wait for a test process")?;
@@ -75,7 +77,7 @@ impl<'a> Output<'a> {
             Some(code) => format!("exit code {code}"),
             None => describe_end(status, &[]).0,
         };
-        if self.brief.is_some() {
+        if self.is_brief {
             let all = [fs::read(&errors)?, held].concat();
             fs::remove_file(&errors)?;
             let has_passed = self.success && self.has_ended();
@@ -90,7 +92,7 @@ impl<'a> Output<'a> {
 
     pub fn read(&mut self, key: &str, stdout: impl Read, out: &mut dyn Write) -> Result<()> {
         let mut stdout = BufReader::new(stdout);
-        let progress = if self.brief.is_some() { Ticking::default() } else { Ticking::start() };
+        let progress = if self.is_brief { Ticking::default() } else { Ticking::start() };
         progress.show(&self.progress());
         let mut line = Vec::new();
         while stdout.read_until(b'\n', &mut line)? > 0 {

@@ -61,9 +61,9 @@ fn two_crates(folder: &str, body: &str) -> std::path::PathBuf {
     folder
 }
 
-/// `one` waits for a file that `two` writes.
+/// The programs of `one` wait for a file that `two` writes.
 #[test]
-fn two_crates_are_tested_at_a_time_unless_on_threads() {
+fn several_crates_are_tested_at_a_time_unless_on_threads() {
     let body = r#"
         std::fs::write(format!("../{name}.began"), "").unwrap();
         let tenths: u32 = std::env::var("TENTHS").unwrap().parse().unwrap();
@@ -72,6 +72,9 @@ fn two_crates_are_tested_at_a_time_unless_on_threads() {
             std::fs::exists("../two.began").unwrap()
         }));"#;
     let folder = two_crates("crates-at-a-time", body);
+    // A second program of `one` waits at the same time.
+    std::fs::create_dir(folder.join("one/tests")).unwrap();
+    std::fs::copy(folder.join("one/src/lib.rs"), folder.join("one/tests/more.rs")).unwrap();
     let [threads, sim] = [("threads", "10"), ("sim", "600")].map(|(backend, tenths)| {
         let mut command = command(true, &["test", "--backend", backend]);
         command.current_dir(&folder).env("CARGO_TARGET_DIR", folder.join("target"));
@@ -80,8 +83,8 @@ fn two_crates_are_tested_at_a_time_unless_on_threads() {
         text(&output)
     });
     std::fs::remove_dir_all(&folder).unwrap();
-    assert!(sim.starts_with("one: 1 passed, 0 failed\ntwo: 1 passed, 0 failed\n"), "{sim}");
-    assert!(threads.contains("one: 0 passed, 1 failed\ntwo: 1 passed, 0 failed\n"), "{threads}");
+    assert!(sim.starts_with("one: 2 passed, 0 failed\ntwo: 1 passed, 0 failed\n"), "{sim}");
+    assert!(threads.contains("one: 0 passed, 2 failed\ntwo: 1 passed, 0 failed\n"), "{threads}");
 }
 
 /// The tests print lines, and one of them fails if it is told to.
@@ -105,4 +108,40 @@ fn a_run_of_all_crates_shows_only_the_output_of_failures() {
         assert!(fails.contains(line), "{line}: {fails}");
     }
     assert!(!fails.contains("of one"), "{fails}");
+}
+
+#[test]
+fn only_programs_for_tests_lose_their_optimisation() {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/quick-rustc");
+    for (package, target, options, is_lowered) in [
+        ("labrt", "simulator", "-C opt-level=3 --test", true),
+        ("labrt", "labrt", "-C opt-level=3 --test", true),
+        ("labrt", "labrt", "--crate-type lib -C opt-level=3", false),
+        ("raft", "lab", "-C opt-level=3 --test", false),
+        ("votes", "lab", "-C opt-level=3 --test", false),
+        ("kvd", "kvd", "--crate-type bin -C opt-level=2", false),
+        ("view", "page", "--test", false),
+    ] {
+        let mut command = std::process::Command::new(script);
+        command.env("CARGO_PKG_NAME", package).env("CARGO_CRATE_NAME", target);
+        let output = command.arg("echo").args(options.split(' ')).output().unwrap();
+        let lowered = format!("-C debug-assertions=off {options} -C opt-level=0");
+        assert_eq!(text(&output).trim(), if is_lowered { &lowered } else { options }, "{target}");
+    }
+}
+
+/// The script of this workspace makes the test fail.
+#[test]
+fn the_script_of_a_workspace_compiles_its_tests() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let folder = two_crates("quick rustc", "assert!(!cfg!(quick), \"{name} is quick\");");
+    let script = folder.join("scripts/quick-rustc");
+    std::fs::create_dir(folder.join("scripts")).unwrap();
+    std::fs::write(&script, "#!/bin/sh\nexec \"$@\" --cfg quick\n").unwrap();
+    std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let mut command = command(true, &["test"]);
+    command.current_dir(&folder).env("CARGO_TARGET_DIR", folder.join("target"));
+    let text = text(&command.env_remove("RUSTC_WRAPPER").output().unwrap());
+    std::fs::remove_dir_all(&folder).unwrap();
+    assert!(text.contains("one is quick"), "{text}");
 }
