@@ -375,11 +375,13 @@ pub fn cargo() -> Command {
 }
 
 /// The setting of cargo under which most test programs are not optimised, if the workspace in
-/// `folder` has the script for it. `RUSTC_WRAPPER` takes precedence.
+/// `folder` has the script for it and the script can run. `RUSTC_WRAPPER` takes precedence.
 fn quick_compiler(folder: &Path) -> Option<String> {
     let script = folder.join("scripts/quick-rustc");
     let path = serde_json::to_string(&script).ok()?;
-    (cfg!(unix) && script.is_file()).then(|| format!("build.rustc-wrapper={path}"))
+    // An unpacked archive may have lost the right to execute it.
+    let status = Command::new(&script).arg("true").stderr(Stdio::null()).status().ok()?;
+    status.success().then(|| format!("build.rustc-wrapper={path}"))
 }
 
 fn has_labs(crates: &[String]) -> bool {

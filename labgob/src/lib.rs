@@ -150,6 +150,6 @@ pub const NO_LIMIT: usize = usize::MAX;
 
 /// The largest depth of nested values. Every struct, tuple, sequence, map, enum and `Some` around a
 /// value counts as one level. Decoding a recursive type must fit the stack of a simulated task, so
-/// the limit is lower for recursive types whose values have more than 100 bytes. Above
+/// the limit is lower for recursive types whose values have more than 100 bytes. For values above
 /// 4 KiB, a build without optimisation may need more than this stack.
 pub const MAX_DEPTH: usize = 128;

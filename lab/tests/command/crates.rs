@@ -132,16 +132,19 @@ fn only_programs_for_tests_lose_their_optimisation() {
 
 /// The script of this workspace makes the test fail.
 #[test]
-fn the_script_of_a_workspace_compiles_its_tests() {
+fn the_script_of_a_workspace_compiles_its_tests_if_it_can_run() {
     use std::os::unix::fs::PermissionsExt as _;
     let folder = two_crates("quick rustc", "assert!(!cfg!(quick), \"{name} is quick\");");
     let script = folder.join("scripts/quick-rustc");
     std::fs::create_dir(folder.join("scripts")).unwrap();
     std::fs::write(&script, "#!/bin/sh\nexec \"$@\" --cfg quick\n").unwrap();
-    std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o755)).unwrap();
-    let mut command = command(true, &["test"]);
-    command.current_dir(&folder).env("CARGO_TARGET_DIR", folder.join("target"));
-    let text = text(&command.env_remove("RUSTC_WRAPPER").output().unwrap());
+    let [runs, cannot_run] = [0o755, 0o644].map(|mode| {
+        std::fs::set_permissions(&script, std::fs::Permissions::from_mode(mode)).unwrap();
+        let mut command = command(true, &["test"]);
+        command.current_dir(&folder).env("CARGO_TARGET_DIR", folder.join(format!("target{mode}")));
+        text(&command.env_remove("RUSTC_WRAPPER").output().unwrap())
+    });
     std::fs::remove_dir_all(&folder).unwrap();
-    assert!(text.contains("one is quick"), "{text}");
+    assert!(runs.contains("one is quick"), "{runs}");
+    assert!(cannot_run.contains("PASS: 2 tests passed"), "{cannot_run}");
 }
