@@ -1,7 +1,7 @@
 //! Runs the test processes of crates: one after the other, or three at a time.
 //!
-//! Tests of real servers mostly wait, and simulated tests only compute. So three processes at a time
-//! use the processors that one leaves idle. More would disturb the tests that measure real time.
+//! Tests of real servers mostly wait, and simulated tests only compute. So three processes at a
+//! time use the processors that one leaves idle. More would disturb the tests of real time.
 
 use std::io::{self, Write};
 use std::process::Command;

@@ -10,8 +10,8 @@ const UNUSED_PARTS: &str =
 
 /// The page, and the messages in the console. `None` without a browser.
 ///
-/// If the browser crashes, returns nothing, or runs the page in a window without a size, this is not
-/// the fault of the page. So it is started again, at most twice.
+/// If the browser crashes, returns nothing, or runs the page in a window without a size, this is
+/// not the fault of the page. So it is started again, at most twice.
 pub(crate) fn browse(name: &str, page: &str, fragment: &str) -> Option<(String, String)> {
     let browser = std::env::var("CHROMIUM").unwrap_or_else(|_| "chromium".into());
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
