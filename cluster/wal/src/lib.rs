@@ -71,8 +71,12 @@ const ROOM_CHECK: Duration = Duration::from_millis(100);
 
 /// Free bytes on the disk with this folder. `u64::MAX` if the system does not know.
 pub fn free_bytes(dir: &Path) -> u64 {
-    let disk = nix::sys::statvfs::statvfs(dir);
-    disk.map_or(u64::MAX, |disk| disk.blocks_available().saturating_mul(disk.fragment_size()))
+    // The two numbers have 32 or 64 bits, depending on the system.
+    fn wide(number: impl Into<u64>) -> u64 {
+        number.into()
+    }
+    let Ok(disk) = nix::sys::statvfs::statvfs(dir) else { return u64::MAX };
+    wide(disk.blocks_available()).saturating_mul(wide(disk.fragment_size()))
 }
 
 /// Opens the folder at `dir` as a disk. Creates the folder if it does not exist. The folder is

@@ -192,7 +192,12 @@ pub(super) fn return_stacks() {
 // ---- stack overflow ----------------------------------------------------------------------------
 
 static INSTALL: Once = Once::new();
-static mut PREVIOUS: Option<libc::sigaction> = None;
+
+/// The signals for an access to a guard page: Linux sends the first, macOS the second.
+const FAULTS: [libc::c_int; 2] = [libc::SIGSEGV, libc::SIGBUS];
+
+/// For each of [`FAULTS`], the handler that was there before ours.
+static mut PREVIOUS: [Option<libc::sigaction>; 2] = [None; 2];
 
 /// Describes the task whose stack overflowed; the number is the size of the stack in bytes. Called
 /// in a signal handler, so it must not allocate.
@@ -209,21 +214,25 @@ pub(super) fn report_stack_overflows(describe: Describe) {
     // the first simulation calls this first).
     INSTALL.call_once(|| unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
-        action.sa_sigaction = on_segv as *const () as usize;
+        action.sa_sigaction = on_fault as *const () as usize;
         // The alternate stack is the one that std gives to every thread it starts.
         action.sa_flags = libc::SA_SIGINFO | libc::SA_ONSTACK;
         libc::sigemptyset(&mut action.sa_mask);
-        let mut previous: libc::sigaction = std::mem::zeroed();
-        if libc::sigaction(libc::SIGSEGV, &action, &mut previous) == 0 {
-            PREVIOUS = Some(previous);
-        }
+        PREVIOUS = FAULTS.map(|signal| {
+            let mut previous: libc::sigaction = std::mem::zeroed();
+            (libc::sigaction(signal, &action, &mut previous) == 0).then_some(previous)
+        });
     });
 }
 
 /// Bytes below which a fault counts as an overflow of the running coroutine's stack.
 const GUARD: usize = 64 * 1024;
 
-extern "C" fn on_segv(signal: libc::c_int, info: *mut libc::siginfo_t, context: *mut libc::c_void) {
+extern "C" fn on_fault(
+    signal: libc::c_int,
+    info: *mut libc::siginfo_t,
+    context: *mut libc::c_void,
+) {
     let running = RUNNING.try_with(Cell::get).unwrap_or(NOBODY);
     // SAFETY: the kernel passes a valid siginfo to an SA_SIGINFO handler.
     let address = unsafe { (*info).si_addr() } as usize;
@@ -247,7 +256,7 @@ extern "C" fn on_segv(signal: libc::c_int, info: *mut libc::siginfo_t, context: 
     // the previous handler's type is told by its flags.
     unsafe {
         let previous = &raw const PREVIOUS;
-        match *previous {
+        match (*previous)[usize::from(signal == FAULTS[1])] {
             Some(previous)
                 if previous.sa_sigaction != libc::SIG_DFL
                     && previous.sa_sigaction != libc::SIG_IGN =>
