@@ -4,9 +4,9 @@
 # or nothing without a value.
 quote = '$(subst ','\'',$(1))'
 given = $(if $(2),--$(1) $(call quote,$(2)))
-lab = scripts/lab $(1)
-staff = LAB_PROGRAM=staff scripts/lab $(1)
-lab-explore = LAB_PROGRAM=lab-explore scripts/lab $(1)
+lab = cargo lab $(1)
+staff = cargo run --package staff -- $(1)
+lab-explore = cargo run --package lab-explore -- $(1)
 
 # Wrong values are found here, before anything is built.
 nodigits = $(subst 0,,$(subst 1,,$(subst 2,,$(subst 3,,$(subst 4,,$(subst 5,,$(subst 6,,$(subst 7,,$(subst 8,,$(subst 9,,$(1)))))))))))
@@ -22,7 +22,7 @@ endif
 
 LAB_PARTS := 1 2 3a 3b 3c 3d 4a 4b 4c 5a 5b 5c kv3a kv3b kvlimit1 nemesis
 SERVICES := $(notdir $(patsubst %/Cargo.toml,%,$(wildcard services/*/Cargo.toml)))
-CRATES := labgob labrt events kvapi labrpc porcupine-checker porcupine-core raft-core raft-explore raft raftcheck rsm mapreduce kvsrv kvraft shardkv view runner tester lab lab-start lab-explore handout staff wal wire grpc daemon kvd compat frozen_service $(SERVICES)
+CRATES := labgob labrt events kvapi labrpc porcupine-checker porcupine-core raft-core raft-explore raft raftcheck rsm mapreduce kvsrv kvraft shardkv view runner tester lab lab-start lab-explore handout staff wal wire grpc daemon kvd compat frozen_service frozen_tally $(SERVICES)
 TEST_OPTIONS = $(call given,test,$(TEST)) $(call given,seed,$(SEED)) $(call given,seeds,$(SEEDS)) \
   $(call given,backend,$(BACKEND)) $(call given,profile,$(PROFILE))
 WHICH = $(call given,lab,$(LAB)) $(call given,test,$(TEST)) $(call given,profile,$(PROFILE))
@@ -47,6 +47,7 @@ Tests; each command takes SEED=n, SEEDS=n, BACKEND=threads and TEST=name
   make test-kv3b       the same service with snapshots
   make test-kvlimit1   the same service with maxraftstate 1: a snapshot after every command
   make test-nemesis    Raft and the services under random faults (docs/FAULTS.md)
+  make raft1           RUN="-run 3A": the course's own targets (docs/MIT-MAP.md)
   make test-<crate>    one crate: $(CRATES)
 Runs (docs/TESTING.md)
   make sweep           LAB=4c SEEDS=1000: run tests under many seeds, group failures by cause
@@ -106,6 +107,22 @@ OTHER_NAMES := 3 4 5 3A 3B 3C 3D 4A 4B 4C 5A 5B 5C
 
 $(addprefix test-,$(LAB_PARTS) $(OTHER_NAMES) $(CRATES)): test-%:
 	@$(call lab,test $* $(TEST_OPTIONS))
+
+# The targets of the course's Makefile of 2026. RUN="-run 3A" selects a part or a test.
+COURSE_TARGETS := mr kvsrv1 lock1 raft1 rsm1 kvraft1 shardkv
+course-mr := 1
+course-kvsrv1 := 2
+course-lock1 := 2
+course-raft1 := 3
+course-rsm1 := 4a
+course-kvraft1 := 4b,4c
+course-shardkv := 5
+run-word = $(lastword $(RUN))
+run-part = $(filter $(run-word),$(OTHER_NAMES) $(LAB_PARTS))
+.PHONY: $(COURSE_TARGETS)
+$(COURSE_TARGETS): TEST ?= $(if $(run-part),,$(run-word))
+$(COURSE_TARGETS):
+	@$(call lab,test $(or $(run-part),$(course-$@)) $(TEST_OPTIONS))
 
 # The former name of the crate.
 .PHONY: test-porcupine
@@ -187,7 +204,7 @@ check-marks:
 
 # TRACK=course, or rules
 handout:
-	@cargo run --quiet --package lab-start -- handout $(call given,track,$(TRACK)) \
+	@cargo handout $(call given,track,$(TRACK)) \
 	  $(call given,labs,$(LABS)) $(call given,solved,$(SOLVED)) $(call given,out,$(OUT))
 
 .PHONY: grade
@@ -217,7 +234,7 @@ fmt:
 
 # Programs of earlier releases stay as they are, whatever clippy has learnt since.
 clippy:
-	cargo clippy --workspace --exclude compat --exclude frozen_service --all-targets -- -D warnings
+	cargo clippy --workspace --exclude compat --exclude frozen_service --exclude frozen_tally --all-targets -- -D warnings
 
 doc:
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps

@@ -3,10 +3,10 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-target=${CARGO_TARGET_DIR:-target}
-data=$target/cluster
+data=${CARGO_TARGET_DIR:-target}/cluster
 members=1=127.0.0.1:7001,2=127.0.0.1:7002,3=127.0.0.1:7003
-cargo build --package kvd # not quiet: the first build takes minutes
+# With `lab`, which draws the timeline, the build shares its crates with that of the tests.
+bin=$(scripts/built --package kvd --package lab)
 mkdir -p "$data"
 
 pids=()
@@ -19,13 +19,13 @@ stop() {
 trap stop EXIT
 trap 'exit 0' INT TERM
 for id in 1 2 3; do
-    "$target/debug/kvd" --id "$id" --cluster "$members" --data "$data/$id" \
+    "$bin/kvd" --id "$id" --cluster "$members" --data "$data/$id" \
         --record "$data/events" \
         >/dev/null 2>>"$data/$id.log" &
     pids+=($!)
 done
 
-until leader=$("$target/debug/kv" leader 2>/dev/null); do
+until leader=$("$bin/kv" leader 2>/dev/null); do
     for id in 1 2 3; do
         if ! kill -0 "${pids[id - 1]}" 2>/dev/null; then
             echo "server $id has stopped:" >&2
@@ -41,7 +41,7 @@ Three servers run at 127.0.0.1:7001, 7002 and 7003; $leader leads. In another te
   redis-cli -c -p 7001 set greeting hello
   etcdctl --endpoints 127.0.0.1:7003 get greeting
   curl -s 127.0.0.1:7002/v3/kv/range -d '{"key": "Z3JlZXRpbmc="}'
-  $target/debug/kv get greeting
+  $bin/kv get greeting
 Ctrl-C stops them. Logs and data are in $data. To see what they do as a timeline:
   cargo lab page $data/events
 END

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail};
+use cargo_metadata::{Artifact, Message, MetadataCommand};
 use runner::Settings;
-use serde::Deserialize;
 
 use crate::parts::{self, PARTS, Part};
-use crate::{last_build, pgo, typed};
+use crate::{pgo, typed};
 
 #[derive(Clone, Debug)]
 pub struct Test {
@@ -43,8 +43,14 @@ impl Test {
         for variable in Settings::VARIABLES {
             command.env_remove(variable);
         }
+        share_runs_folder(&mut command);
         command
     }
+}
+
+/// Makes a test process write the files of its runs where this program looks for them.
+pub(crate) fn share_runs_folder(command: &mut Command) {
+    command.env("LAB_RUNS", absolute(&runner::runs_folder()));
 }
 
 /// Whether a test repeats another one under a seed that once failed: `figure8_seed_487_3c`.
@@ -90,61 +96,37 @@ impl Built {
     }
 
     /// Runs a cargo command that builds tests, and returns its messages for [`read`](Built::read).
+    /// Cargo shows its progress and the errors of the compiler on stderr.
     pub fn messages(command: &mut Command) -> Result<Vec<u8>> {
-        match lab_start::build(command, "the tests").context("cannot start cargo")? {
-            (messages, true) => Ok(messages),
-            _ => bail!("the tests could not be built"),
+        let built = command.stderr(Stdio::inherit()).output().context("cannot start cargo")?;
+        if !built.status.success() {
+            bail!("the tests could not be built");
         }
+        Ok(built.stdout)
     }
 
     /// The test binaries among the messages of cargo.
     pub fn read(messages: &[u8]) -> Built {
         let mut result = Built::default();
-        for artifact in Artifact::all(&String::from_utf8_lossy(messages)) {
+        let messages = String::from_utf8_lossy(messages);
+        for message in Message::parse_stream(messages.as_bytes()).flatten() {
+            let Message::CompilerArtifact(artifact) = message else { continue };
             let Artifact { package_id, manifest_path, target, profile, executable, .. } = artifact;
             let (Some(path), Some(folder), true) =
                 (executable, manifest_path.parent(), profile.test)
             else {
                 continue;
             };
-            result.library |= target.kind.iter().any(|kind| kind == "lib");
-            let (package, folder) = (package_name(&package_id), folder.to_path_buf());
+            result.library |= target.is_lib();
+            let (package, path, folder) =
+                (package_name(&package_id.repr), path.into(), folder.into());
             // The unit tests of this crate are no lab tests, although the crate has their name.
-            let is_test = target.kind.iter().any(|kind| kind == "test");
-            let target = if is_test { target.name } else { String::new() };
+            let target = if target.is_test() { target.name } else { String::new() };
             result.binaries.push(Binary { package, target, path, folder });
         }
         result.binaries.sort_by(|a, b| (&a.package, &a.target).cmp(&(&b.package, &b.target)));
         result
     }
-}
-
-/// The used fields of a message of cargo about one target that it has built.
-#[derive(Deserialize)]
-pub(crate) struct Artifact {
-    pub(crate) package_id: String,
-    pub(crate) manifest_path: PathBuf,
-    pub(crate) filenames: Vec<PathBuf>,
-    target: Target,
-    profile: Profile,
-    executable: Option<PathBuf>,
-}
-
-impl Artifact {
-    pub(crate) fn all(messages: &str) -> impl Iterator<Item = Artifact> {
-        messages.lines().filter_map(|line| serde_json::from_str(line).ok())
-    }
-}
-
-#[derive(Deserialize)]
-struct Target {
-    name: String,
-    kind: Vec<String>,
-}
-
-#[derive(Deserialize)]
-struct Profile {
-    test: bool,
 }
 
 impl fmt::Display for Selection {
@@ -231,23 +213,18 @@ impl Selection {
             return pgo::build(self, sweep);
         }
         let mut command = self.command(profile, sweep, builds_whole_workspace()?);
-        let memory = runner::runs_folder().join("last-build.json");
-        let mut folder = std::env::current_dir()?;
-        if matches!(self, Selection::Parts(_)) && !folder.join("Cargo.lock").is_file() {
+        if matches!(self, Selection::Parts(_)) && !Path::new("Cargo.lock").is_file() {
             // In the folder of a package, cargo would look for the parts only there.
-            folder = workspace().unwrap_or(folder);
+            command.current_dir(workspace().unwrap_or_else(|_| ".".into()));
         }
-        if profile == "test" && !sweep && !matches!(self, Selection::Parts(_)) {
-            command.args(quick_compiler(&folder).iter().flat_map(|it| ["--config", it]));
-        }
-        last_build::repeat(command.current_dir(&folder), &folder, &memory)
+        Built::by(command)
     }
 
     /// The command that builds the binaries in a profile of cargo. With `whole_workspace`, the lab
     /// tests of all packages are built, not only those of the selected ones.
     pub fn command(&self, profile: &str, sweep: bool, whole_workspace: bool) -> Command {
         let mut command = cargo();
-        command.args(["test", "--quiet", "--no-run", "--profile", profile]);
+        command.args(["test", "--no-run", "--profile", profile]);
         command.arg("--message-format=json-render-diagnostics");
         if !matches!(self, Selection::Parts(_)) || !whole_workspace {
             command.args(self.package_options());
@@ -371,17 +348,17 @@ fn similar(wanted: &str, names: &[&str]) -> String {
 
 /// The cargo that has started this program, otherwise the one on the path.
 pub fn cargo() -> Command {
-    Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-}
-
-/// The setting of cargo under which most test programs are not optimised, if the workspace in
-/// `folder` has the script for it and the script can run. `RUSTC_WRAPPER` takes precedence.
-fn quick_compiler(folder: &Path) -> Option<String> {
-    let script = folder.join("scripts/quick-rustc");
-    let path = serde_json::to_string(&script).ok()?;
-    // An unpacked archive may have lost the right to execute it.
-    let status = Command::new(&script).arg("true").stderr(Stdio::null()).status().ok()?;
-    status.success().then(|| format!("build.rustc-wrapper={path}"))
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // `cargo run` describes this program's package in variables. Some build scripts depend on them,
+    // so `cargo test` would build their crates again after each `cargo lab`.
+    let describes_package =
+        |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(describes_package) {
+            cargo.env_remove(name);
+        }
+    }
+    cargo
 }
 
 fn has_labs(crates: &[String]) -> bool {
@@ -390,13 +367,11 @@ fn has_labs(crates: &[String]) -> bool {
 
 /// The names of the workspace's crates.
 pub fn crates() -> Result<Vec<String>> {
-    let metadata = cargo().args(["metadata", "--no-deps", "--format-version=1"]).output()?;
-    if !metadata.status.success() {
-        bail!("{}", String::from_utf8_lossy(&metadata.stderr).trim());
-    }
-    let metadata: serde_json::Value = serde_json::from_slice(&metadata.stdout)?;
-    let packages = metadata["packages"].as_array().into_iter().flatten();
-    Ok(packages.filter_map(|package| package["name"].as_str().map(str::to_owned)).collect())
+    let metadata = match MetadataCommand::new().no_deps().exec() {
+        Err(cargo_metadata::Error::CargoMetadata { stderr }) => bail!("{}", stderr.trim()),
+        metadata => metadata?,
+    };
+    Ok(metadata.packages.iter().map(|package| package.name.to_string()).collect())
 }
 
 /// Whether `LAB_BUILD=workspace` requests one build for all parts. Otherwise cargo may enable other

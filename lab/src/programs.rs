@@ -32,7 +32,7 @@ pub fn start(program: &str, options: impl IntoIterator<Item = OsString>) -> Resu
         env::current_exe()?.with_file_name(format!("{program}{}", env::consts::EXE_SUFFIX));
     let mut command = if workspace().is_ok_and(|root| root.join(folder).is_file()) {
         let mut cargo = cargo();
-        cargo.args(["run", "--quiet", "--package", "lab-start", "--", program]);
+        cargo.args(["run", "--package", program, "--"]);
         cargo
     } else if beside.is_file() {
         Command::new(beside)

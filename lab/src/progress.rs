@@ -1,15 +1,48 @@
-//! Shows the progress of a sweep on stderr. On a terminal it is one line that is rewritten,
-//! otherwise a new line from time to time. Results go to stdout.
+//! Shows progress on stderr. Results go to stdout.
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use labrt::Instant;
 
-/// Wall-clock time between two lines, without and with a terminal.
-const PAUSES: [Duration; 2] = [Duration::from_secs(10), Duration::from_millis(200)];
+/// Wall-clock time between two lines about a sweep, without and with a terminal.
+const LINE_INTERVALS: [Duration; 2] = [Duration::from_secs(10), Duration::from_millis(200)];
 
-pub struct Progress {
+/// A line on the terminal that says what a command does, and for how long it has run. The line goes
+/// when this value is dropped. Without a terminal there is none.
+pub struct StatusLine(ProgressBar);
+
+impl StatusLine {
+    /// Begins to count the time.
+    #[must_use]
+    pub fn start() -> StatusLine {
+        let style = ProgressStyle::with_template("{elapsed:>4} {wide_msg}").expect("it is valid");
+        let line = ProgressBar::no_length().with_style(style).with_finish(ProgressFinish::AndClear);
+        if !line.is_hidden() {
+            line.enable_steady_tick(Duration::from_millis(200));
+        }
+        StatusLine(line)
+    }
+
+    pub(crate) fn hidden() -> StatusLine {
+        StatusLine(ProgressBar::hidden())
+    }
+
+    /// Replaces the text of the line.
+    pub fn show(&self, text: &str) {
+        self.0.set_message(text.to_owned());
+    }
+
+    /// Takes the line away while `print` writes to the terminal.
+    pub(crate) fn above<T>(&self, print: impl FnOnce() -> T) -> T {
+        self.0.suspend(print)
+    }
+}
+
+/// The progress of a sweep: on a terminal a [`StatusLine`], otherwise a new line from time to time.
+pub(crate) struct Progress {
+    line: StatusLine,
     terminal: bool,
     total: u64,
     started: Instant,
@@ -19,12 +52,12 @@ pub struct Progress {
 impl Progress {
     pub fn new(total: u64) -> Progress {
         let (terminal, now) = (std::io::stderr().is_terminal(), labrt::now());
-        Progress { terminal, total, started: now, last: now }
+        Progress { line: StatusLine::start(), terminal, total, started: now, last: now }
     }
 
     /// `seconds_left`: the plan's estimate.
     pub fn show(&mut self, done: u64, failed: u64, seconds_left: f64) {
-        if self.last.elapsed() < PAUSES[usize::from(self.terminal)] {
+        if self.last.elapsed() < LINE_INTERVALS[usize::from(self.terminal)] {
             return;
         }
         self.last = labrt::now();
@@ -33,22 +66,19 @@ impl Progress {
         let failures = if failed > 0 { format!(", {failed} FAILED") } else { String::new() };
         let line = format!("{done} of {} runs, {rate:.0}/s, {left} left{failures}", self.total);
         if self.terminal {
-            eprint!("\r\x1b[K{line}");
+            self.line.show(&line);
         } else {
             eprintln!("{line}");
         }
     }
 
     pub fn print(&self, line: &str) {
-        self.finish();
-        println!("{line}");
+        self.line.above(|| println!("{line}"));
     }
 
     /// Removes the line from the terminal.
     pub fn finish(&self) {
-        if self.terminal {
-            eprint!("\r\x1b[K");
-        }
+        self.line.0.finish_and_clear();
     }
 }
 

@@ -4,6 +4,7 @@
 
 mod jobs;
 mod output;
+mod skips;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,7 +13,7 @@ use std::time::Duration;
 use anyhow::Result;
 use runner::{Backend, Settings};
 
-use crate::binaries::{Binary, Selection, Test, absolute, cargo};
+use crate::binaries::{Binary, Selection, Test, absolute, cargo, share_runs_folder};
 use crate::failures::Failure;
 use crate::last_run::{Begun, LastRun};
 use crate::options::{backend, number};
@@ -20,6 +21,7 @@ use crate::parts::PARTS;
 use crate::{check, check_seeds, command, rules};
 use jobs::{Job, Process};
 pub use output::Output;
+use skips::Skips;
 
 #[derive(clap::Args)]
 pub struct Asked {
@@ -77,6 +79,7 @@ impl Asked {
         for (name, value) in variables {
             command.envs(value.map(|value| (name, value)));
         }
+        share_runs_folder(command);
     }
 
     /// The command that repeats a failure; see [`Settings::repeat`].
@@ -95,6 +98,7 @@ impl Asked {
 struct Sums {
     passed: u64,
     failed: u64,
+    skips: Skips,
     lab_tests: u64,
     time_s: f64,
     rpcs: u64,
@@ -109,6 +113,7 @@ impl Sums {
     fn add(&mut self, later: Sums) {
         self.passed += later.passed;
         self.failed += later.failed;
+        self.skips.add(later.skips);
         self.lab_tests += later.lab_tests;
         self.time_s += later.time_s;
         self.rpcs += later.rpcs;
@@ -159,12 +164,21 @@ pub fn test(asked: &Asked) -> Result<bool> {
     if sums.failed == 0 && sums.problems.is_empty() {
         sums.problems = check::objections(Path::new("."), &findings);
     }
+    sums.skips.lines().for_each(|line| println!("{line}"));
+    if let Ok(allowed) = std::env::var("LAB_MAY_SKIP") {
+        sums.problems.extend(sums.skips.other_than(&allowed));
+    }
     for problem in &sums.problems {
         println!("FAIL {problem}");
     }
     let passed = sums.failed == 0 && sums.problems.is_empty();
     let verdict = if passed { "PASS" } else { "FAIL" };
-    print!("{verdict}: {} tests passed, {} failed", sums.passed, sums.failed);
+    print!(
+        "{verdict}: {} tests passed, {} failed{}",
+        sums.passed,
+        sums.failed,
+        sums.skips.suffix()
+    );
     if sums.lab_tests > 0 {
         print!("; {:.1} s of cluster time, {} RPCs", sums.time_s, sums.rpcs);
     }

@@ -6,17 +6,21 @@ use std::path::{Path, PathBuf};
 const MARK: &str = "CACHEDIR.TAG";
 
 /// The folder of one run: `target/lab/<test>-<run>`, where `run` is its seed or `threads`.
-///
-/// The target folder is the one that contains the running program, otherwise `CARGO_TARGET_DIR`,
-/// otherwise `target` in this folder or one above.
 #[must_use]
 pub fn folder_of(test: &str, run: &str) -> PathBuf {
     runs_folder().join(format!("{test}-{run}"))
 }
 
-/// The folder with the folders of all runs: `target/lab`.
+/// The folder with the folders of all runs: `LAB_RUNS` if it is set, otherwise `target/lab`.
+///
+/// The target folder is the one that contains the running program, otherwise `CARGO_TARGET_DIR`,
+/// otherwise `target` in this folder or one above. The command `lab` sets `LAB_RUNS` for its tests:
+/// with cargo's `build.build-dir`, they are in another folder than the command.
 #[must_use]
 pub fn runs_folder() -> PathBuf {
+    if let Some(folder) = std::env::var_os("LAB_RUNS").filter(|folder| !folder.is_empty()) {
+        return folder.into();
+    }
     std::env::current_exe()
         .ok()
         .and_then(|program| target_of(&program))
@@ -40,7 +44,7 @@ pub fn lab_program() -> &'static str {
 /// Whether the Makefile with the commands of the labs is here. Handouts have none.
 #[must_use]
 pub fn has_makefile() -> bool {
-    has_above("scripts/lab")
+    has_above("lab/staff/Cargo.toml")
 }
 
 fn has_above(file: &str) -> bool {

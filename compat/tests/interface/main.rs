@@ -25,7 +25,7 @@ fn lines(kind: &str) -> Vec<String> {
 #[test]
 fn make_targets() {
     if Command::new("make").arg("--version").output().is_err() {
-        eprintln!("skipped: there is no make");
+        println!("SKIPPED: make is not installed");
         return;
     }
     for line in lines("make") {

@@ -214,7 +214,7 @@ fn explore(args: &ExploreArgs) -> Result<ExitCode> {
 #[expect(clippy::disallowed_methods, reason = "measures this command, outside any simulation")]
 fn run(search: &Search, states: usize) -> Result<Option<bool>> {
     let start = Instant::now();
-    let line = lab_start::Ticking::start();
+    let line = lab::progress::StatusLine::start();
     line.show(&search.to_string());
     let report = &mut |progress: Progress| {
         let Progress { depth, states, visited, .. } = progress;

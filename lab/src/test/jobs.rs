@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result};
 use labrt::{Mutex, oneshot};
 
 use super::{Output, Sums};
+use crate::progress::StatusLine;
 
 const PROCESSES_AT_A_TIME: usize = 3;
 
@@ -68,15 +69,16 @@ pub(super) fn run_briefly(jobs: Vec<Job>, one_at_a_time: bool, sums: &mut Sums) 
     for (name, results) in results {
         let mut of_job = Sums::default();
         for result in results {
-            let progress = lab_start::Ticking::start();
+            let progress = StatusLine::start();
             progress.show(&format!("testing {name}"));
             let (more, text) = result.recv().with_context(|| format!("{name} has no result"))??;
             drop(progress);
             io::stdout().write_all(&text)?;
             of_job.add(more);
         }
-        if of_job.passed + of_job.failed > 0 {
-            writeln!(io::stdout(), "{name}: {} passed, {} failed", of_job.passed, of_job.failed)?;
+        if of_job.passed + of_job.failed + of_job.skips.count() > 0 {
+            let Sums { passed, failed, skips, .. } = &of_job;
+            writeln!(io::stdout(), "{name}: {passed} passed, {failed} failed{}", skips.suffix())?;
         }
         sums.add(of_job);
     }

@@ -13,12 +13,13 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context as _, Result};
-use lab_start::Ticking;
 use runner::protocol::Line;
 use runner::runs_folder;
 
 use super::Sums;
+use super::skips::Skips;
 use crate::failures::{self, Failure};
+use crate::progress::StatusLine;
 use crate::worker::{describe_end, report_key};
 
 #[derive(Default)]
@@ -41,6 +42,7 @@ pub struct Output<'a> {
     passed: u64,
     failed: u64,
     ignored: u64,
+    skips: Skips,
     end: String,
     success: bool,
 }
@@ -80,11 +82,8 @@ impl<'a> Output<'a> {
         if self.is_brief {
             let all = [fs::read(&errors)?, held].concat();
             fs::remove_file(&errors)?;
-            let has_passed = self.success && self.has_ended();
-            for line in String::from_utf8_lossy(&all).lines() {
-                if !has_passed || line.starts_with("SKIPPED") {
-                    writeln!(terminal, "{line}")?;
-                }
+            if !self.success || !self.has_ended() {
+                write!(terminal, "{}", String::from_utf8_lossy(&all))?;
             }
         }
         Ok(())
@@ -92,16 +91,13 @@ impl<'a> Output<'a> {
 
     pub fn read(&mut self, key: &str, stdout: impl Read, out: &mut dyn Write) -> Result<()> {
         let mut stdout = BufReader::new(stdout);
-        let progress = if self.is_brief { Ticking::default() } else { Ticking::start() };
+        let progress = if self.is_brief { StatusLine::hidden() } else { StatusLine::start() };
         progress.show(&self.progress());
         let mut line = Vec::new();
         while stdout.read_until(b'\n', &mut line)? > 0 {
             let text = String::from_utf8_lossy(&line);
-            let text = self.on_line(key, text.trim_end());
-            progress.show("");
-            if let Some(text) = text {
-                writeln!(out, "{text}")?;
-                out.flush()?;
+            if let Some(text) = self.on_line(key, text.trim_end()) {
+                progress.above(|| writeln!(out, "{text}").and_then(|()| out.flush()))?;
             }
             progress.show(&self.progress());
             line.clear();
@@ -122,8 +118,7 @@ impl<'a> Output<'a> {
             return "testing".to_owned();
         }
         let names = self.begun.join(", ");
-        let line = format!("{} of {} tests done; running: {names}", self.lab_tests, self.selected);
-        line.chars().take(72).collect()
+        format!("{} of {} tests done; running: {names}", self.lab_tests, self.selected)
     }
 
     /// Whether every test that began has ended, and the test runner has reported its result.
@@ -184,6 +179,9 @@ impl<'a> Output<'a> {
             // Another test may print before the end of the line.
             rest = after.strip_prefix("ok").unwrap_or(after);
         }
+        if self.skips.read(rest) {
+            return None;
+        }
         let listed = rest.trim();
         let is_reported = |(test, _): &Failure| listed.rsplit("::").next() == Some(test);
         let list = rest == "failures:" || self.open.contains(listed);
@@ -201,7 +199,10 @@ impl<'a> Output<'a> {
         let expected = announced.max(self.selected);
         // A lab test that has not ended has not passed, whatever was printed.
         let lost = expected.saturating_sub(ended).max(self.begun.len() as u64);
-        sums.passed += passed.min(expected.saturating_sub(failed + lost));
+        // The test runner counts a skipped test as passed.
+        let passed = passed.min(expected.saturating_sub(failed + lost));
+        sums.passed += passed.saturating_sub(self.skips.count());
+        sums.skips.add(self.skips);
         sums.failed += failed + lost;
         sums.lab_tests += self.lab_tests;
         sums.time_s += self.time_s;

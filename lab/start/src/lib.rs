@@ -1,8 +1,7 @@
-//! Shows the progress of builds.
-//!
-//! `cargo run --quiet` prints nothing until a program is built, which takes minutes the first time.
-//! This crate has no dependencies. So cargo builds it within a second, and it builds the rest:
-//! `cargo lab test` is short for `lab-start lab test`.
+//! Deprecated: cargo shows the progress of builds itself, and nothing in this workspace uses this
+//! crate. It stays for programs of earlier releases.
+#![deprecated(note = "use `cargo run`, the crate cargo_metadata, and `lab::progress::StatusLine`")]
+#![allow(deprecated, reason = "the crate uses its own items")]
 #![forbid(unsafe_code)]
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "no simulation is here")]
 

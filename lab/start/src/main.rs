@@ -1,5 +1,6 @@
 //! `lab-start PROGRAM ARGUMENTS…`: builds a program of this workspace and becomes it. With
-//! `--build` before the name, the program is only built.
+//! `--build` before the name, the program is only built. Deprecated: use `cargo run`.
+#![allow(deprecated, reason = "this program is deprecated with its library")]
 
 use std::process::{Command, ExitCode};
 

@@ -34,7 +34,7 @@ impl Browser {
     pub fn start(name: &str) -> Option<Browser> {
         let program = std::env::var("CHROMIUM").unwrap_or_else(|_| "chromium".into());
         if Command::new(&program).arg("--version").output().is_err() {
-            eprintln!("SKIPPED: cannot run {program:?}; install Debian's chromium");
+            println!("SKIPPED: {program} is not installed");
             return None;
         }
         let profile = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("play-{name}"));

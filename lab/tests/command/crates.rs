@@ -91,7 +91,7 @@ fn several_crates_are_tested_at_a_time_unless_on_threads() {
 #[test]
 fn a_run_of_all_crates_shows_only_the_output_of_failures() {
     let body = r#"
-        println!("out of {name}\nSKIPPED: a part");
+        println!("out of {name}");
         eprintln!("error of {name}");
         assert!(std::env::var("FAILS").unwrap() != name);"#;
     let folder = two_crates("two-crates", body);
@@ -101,8 +101,8 @@ fn a_run_of_all_crates_shows_only_the_output_of_failures() {
         text(&command.env("FAILS", fails).output().unwrap())
     });
     std::fs::remove_dir_all(&folder).unwrap();
-    let expected = "SKIPPED: a part\none: 1 passed, 0 failed\nSKIPPED: a part\n\
-                    two: 1 passed, 0 failed\nPASS: 2 tests passed, 0 failed\n";
+    let expected =
+        "one: 1 passed, 0 failed\ntwo: 1 passed, 0 failed\nPASS: 2 tests passed, 0 failed\n";
     assert!(passes.starts_with(expected) && !passes.contains(" of "), "{passes}");
     for line in ["out of two", "error of two", "two: 0 passed, 1 failed", "FAIL: 1 tests passed"] {
         assert!(fails.contains(line), "{line}: {fails}");
@@ -110,41 +110,76 @@ fn a_run_of_all_crates_shows_only_the_output_of_failures() {
     assert!(!fails.contains("of one"), "{fails}");
 }
 
+/// `one` lacks two programs, and `two` lacks one of them or nothing.
 #[test]
-fn only_programs_for_tests_lose_their_optimisation() {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/quick-rustc");
-    for (package, target, options, is_lowered) in [
-        ("labrt", "simulator", "-C opt-level=3 --test", true),
-        ("labrt", "labrt", "-C opt-level=3 --test", true),
-        ("labrt", "labrt", "--crate-type lib -C opt-level=3", false),
-        ("raft", "lab", "-C opt-level=3 --test", false),
-        ("votes", "lab", "-C opt-level=3 --test", false),
-        ("kvd", "kvd", "--crate-type bin -C opt-level=2", false),
-        ("view", "page", "--test", false),
-    ] {
-        let mut command = std::process::Command::new(script);
-        command.env("CARGO_PKG_NAME", package).env("CARGO_CRATE_NAME", target);
-        let output = command.arg("echo").args(options.split(' ')).output().unwrap();
-        let lowered = format!("-C debug-assertions=off {options} -C opt-level=0");
-        assert_eq!(text(&output).trim(), if is_lowered { &lowered } else { options }, "{target}");
-    }
+fn a_skipped_test_has_not_passed() {
+    let body = r#"
+        if name == "one" {
+            println!("SKIPPED: saw is not installed [test]\nSKIPPED: axe is not installed [test]");
+        } else if std::env::var_os("BOTH").is_some() {
+            println!("SKIPPED: saw is not installed");
+        }"#;
+    let folder = two_crates("skips", body);
+    let run = |arguments: &[&str], variables: &[(&str, &str)]| {
+        let mut command = command(true, arguments);
+        command.current_dir(&folder).env("CARGO_TARGET_DIR", folder.join("target"));
+        let output = command.envs(variables.iter().copied()).output().unwrap();
+        (output.status.code(), String::from_utf8(output.stdout).unwrap())
+    };
+    let all = run(&["test"], &[("BOTH", "1")]);
+    let one = run(&["test", "one,two"], &[("LAB_MAY_SKIP", "axe,saw")]);
+    let strict = run(&["test"], &[("LAB_MAY_SKIP", "saw")]);
+    std::fs::remove_dir_all(&folder).unwrap();
+    let expected = "one: 0 passed, 0 failed, 1 skipped\ntwo: 0 passed, 0 failed, 1 skipped\n\
+                    SKIPPED: axe is not installed\nSKIPPED: saw is not installed (2 tests)\n\
+                    PASS: 0 tests passed, 0 failed, 2 skipped\n";
+    assert_eq!(all, (Some(0), expected.to_owned()));
+    assert_eq!(one.0, Some(0), "{}", one.1);
+    assert!(one.1.ends_with("PASS: 1 tests passed, 0 failed, 1 skipped\n"), "{}", one.1);
+    assert_eq!(strict.0, Some(1), "{}", strict.1);
+    assert!(strict.1.contains("FAIL LAB_MAY_SKIP does not allow this skip: axe"), "{}", strict.1);
+    assert!(!strict.1.contains("allow this skip: saw"), "{}", strict.1);
 }
 
-/// The script of this workspace makes the test fail.
+/// Only cargo decides what is built again. Here a setting in the folder above has changed.
 #[test]
-fn the_script_of_a_workspace_compiles_its_tests_if_it_can_run() {
-    use std::os::unix::fs::PermissionsExt as _;
-    let folder = two_crates("quick rustc", "assert!(!cfg!(quick), \"{name} is quick\");");
-    let script = folder.join("scripts/quick-rustc");
-    std::fs::create_dir(folder.join("scripts")).unwrap();
-    std::fs::write(&script, "#!/bin/sh\nexec \"$@\" --cfg quick\n").unwrap();
-    let [runs, cannot_run] = [0o755, 0o644].map(|mode| {
-        std::fs::set_permissions(&script, std::fs::Permissions::from_mode(mode)).unwrap();
-        let mut command = command(true, &["test"]);
-        command.current_dir(&folder).env("CARGO_TARGET_DIR", folder.join(format!("target{mode}")));
-        text(&command.env_remove("RUSTC_WRAPPER").output().unwrap())
-    });
+fn a_change_outside_the_workspace_is_noticed() {
+    let folder = two_crates("outside/inside", "assert!(!cfg!(changed), \"{name} is new\");");
+    let above = folder.parent().unwrap();
+    let run = || {
+        let mut command = command(true, &["test", "one"]);
+        command.current_dir(&folder).env("CARGO_TARGET_DIR", folder.join("target"));
+        text(&command.env_remove("RUSTFLAGS").output().unwrap())
+    };
+    let before = [run(), run()];
+    std::fs::create_dir(above.join(".cargo")).unwrap();
+    std::fs::write(above.join(".cargo/config.toml"), "build.rustflags = [\"--cfg=changed\"]")
+        .unwrap();
+    let after = run();
+    std::fs::remove_dir_all(above).unwrap();
+    assert!(before[0].contains("Compiling one"), "a build shows its progress: {}", before[0]);
+    assert!(before[1].contains("PASS: 1 tests") && !before[1].contains("Compiling"), "{before:?}");
+    assert!(after.contains("one is new"), "{after}");
+}
+
+/// With cargo's `build.build-dir`, the tests are not in the target folder of `lab`. `LAB_RUNS`
+/// separates them in the same way.
+#[test]
+fn tests_write_their_runs_where_the_command_looks() {
+    let body = r#"std::fs::write("../runs", std::env::var("LAB_RUNS").unwrap()).unwrap();"#;
+    let folder = two_crates("runs-folder", body);
+    let mut test = command(true, &["test", "one"]);
+    test.current_dir(&folder).env("CARGO_TARGET_DIR", folder.join("target")).output().unwrap();
+    let told = std::fs::read_to_string(folder.join("runs")).unwrap();
+    let target = std::path::Path::new(env!("CARGO_BIN_EXE_lab")).parent().unwrap();
+    assert!(target.starts_with(told.strip_suffix("/lab").unwrap()), "{told}");
+
+    let this = std::env::current_exe().unwrap();
+    let seed = bad_seeds()[0].to_string();
+    let which = ["--binary", this.to_str().unwrap(), "--test", "panics", "--seed", &seed];
+    let mut log = command(true, &[&["log"][..], &which].concat());
+    let output = log.env("LAB_RUNS", folder.join("elsewhere")).output().unwrap();
+    let has_trace = folder.join(format!("elsewhere/panics-{seed}/trace.jsonl")).is_file();
     std::fs::remove_dir_all(&folder).unwrap();
-    assert!(runs.contains("one is quick"), "{runs}");
-    assert!(cannot_run.contains("PASS: 2 tests passed"), "{cannot_run}");
+    assert!(output.status.success() && has_trace, "{}", text(&output));
 }

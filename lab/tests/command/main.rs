@@ -10,8 +10,6 @@ mod once;
 mod parts;
 #[cfg(unix)]
 mod play;
-#[cfg(unix)]
-mod script;
 mod service;
 mod units;
 mod words;

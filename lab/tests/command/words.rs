@@ -125,7 +125,7 @@ fn make_checks_and_quotes() {
         make.output().ok().map(|output| (output.status.success(), text(&output)))
     };
     if make(&["--version"]).is_none() {
-        eprintln!("skipped: there is no make");
+        println!("SKIPPED: make is not installed");
         return;
     }
     for (arguments, expected) in [
@@ -141,9 +141,19 @@ fn make_checks_and_quotes() {
         assert!(!success && text.contains(expected), "{text}");
         assert_eq!(text.lines().count(), 1, "{text}");
     }
+    for (arguments, expected) in [
+        (&["-n", "mr"][..], "cargo lab test 1"),
+        (&["-n", "raft1", "RUN=-run 3A"], "cargo lab test 3A"),
+        (&["-n", "kvraft1", "RUN=-run speed"], "cargo lab test 4b,4c --test 'speed'"),
+    ] {
+        assert_eq!(
+            make(arguments).unwrap().1.split_whitespace().collect::<Vec<_>>().join(" "),
+            expected
+        );
+    }
     let (_, text) = make(&["-n", "test-3a", "TEST=it's; exit", "SEED=7"]).unwrap();
     assert_eq!(
         text.split_whitespace().collect::<Vec<_>>().join(" "),
-        r"scripts/lab test 3a --test 'it'\''s; exit' --seed '7'"
+        r"cargo lab test 3a --test 'it'\''s; exit' --seed '7'"
     );
 }

@@ -31,10 +31,12 @@ pub(crate) fn browse(name: &str, page: &str, fragment: &str) -> Option<(String, 
             .output();
         let output = match output {
             Ok(output) => output,
-            Err(error) => {
-                eprintln!("SKIPPED: cannot run {browser:?} ({error}); install Debian's chromium");
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                let test = std::thread::current();
+                println!("SKIPPED: {browser} is not installed [{}]", test.name().unwrap_or("?"));
                 return None;
             }
+            Err(error) => panic!("{browser}: {error}"),
         };
         let dom = String::from_utf8_lossy(&output.stdout).into_owned();
         let log = String::from_utf8_lossy(&output.stderr).into_owned();

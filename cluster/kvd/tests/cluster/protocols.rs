@@ -29,7 +29,8 @@ pub fn tool(program: &str, arguments: &[&str]) -> Option<Output> {
     match Command::new(program).args(arguments).output() {
         Ok(output) => Some(output),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            println!("SKIPPED: {program} is not installed");
+            let test = std::thread::current();
+            println!("SKIPPED: {program} is not installed [{}]", test.name().unwrap_or("?"));
             None
         }
         Err(error) => panic!("{program}: {error}"),
