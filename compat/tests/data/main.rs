@@ -45,6 +45,23 @@ fn kvd_opens_folders_of_changed_members() {
     }
 }
 
+/// Each server of a new cluster is restored from the same file.
+#[test]
+fn kvd_restores_old_backups() {
+    for kept in kept("backup") {
+        let folder = Folder::copy(&kept, "backup");
+        let members = [1, 2, 3].map(|id| (id, format!("127.0.0.1:1711{id}")));
+        let list = members.clone().map(|(id, address)| format!("{id}={address}")).join(",");
+        for id in ["1", "2", "3"] {
+            let mut restore = Command::new(program("kvd"));
+            restore.args(["restore", "--id", id, "--cluster", &list, "--data"]);
+            succeeds(restore.arg(folder.0.join(id)).arg(folder.0.join("kvd.backup")));
+        }
+        let kvd = || Command::new(program("kvd"));
+        read_and_write(&Servers::start_at(&folder.0, members.to_vec(), kvd), &kept, "new");
+    }
+}
+
 fn kv(servers: &Servers, arguments: &[&str]) -> String {
     let mut kv = Command::new(program("kv"));
     succeeds(kv.args(["--servers", &servers.addresses.join(",")]).args(arguments))

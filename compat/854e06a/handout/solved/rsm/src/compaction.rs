@@ -1,0 +1,56 @@
+//! When to take a snapshot.
+
+/// Compares the size of the saved Raft state with its limit, and with the bytes that a snapshot
+/// would free.
+#[derive(Debug)]
+pub(crate) struct Compaction {
+    limit: Option<usize>,
+    /// Bytes of the commands executed since the last snapshot. The next snapshot frees about as
+    /// many.
+    reclaimable: usize,
+    /// Bytes of state that the machine has dropped since the last snapshot. The snapshot on the
+    /// disk still contains them.
+    freed: usize,
+}
+
+impl Compaction {
+    pub(crate) fn new(limit: Option<usize>) -> Compaction {
+        Compaction {
+            limit,
+            reclaimable: 0,
+            freed: 0,
+        }
+    }
+
+    /// Records that a command of `bytes` was executed, and that the machine has dropped `freed`
+    /// bytes of state.
+    pub(crate) fn executed(&mut self, bytes: usize, freed: usize) {
+        self.reclaimable += bytes;
+        self.freed += freed;
+    }
+
+    /// Whether a snapshot is due when the saved Raft state has this many bytes.
+    ///
+    /// A snapshot is due at nine tenths of the limit, if it frees at least a quarter of the limit
+    /// and an eighth of the saved state. A log full of uncommitted entries cannot be shortened: a
+    /// snapshot after every few commands would only write the whole state each time. Dropped state
+    /// of a quarter of the limit makes a snapshot due, too.
+    pub(crate) fn is_due(&self, raft_state: impl FnOnce() -> usize) -> bool {
+        let Some(limit) = self.limit else { return false };
+        let is_worth_it = |bytes: usize| bytes > 0 && bytes >= limit / 4;
+        if is_worth_it(self.freed) {
+            return true;
+        }
+        if !is_worth_it(self.reclaimable) {
+            return false;
+        }
+        let raft_state = raft_state();
+        raft_state >= limit - limit / 10 && self.reclaimable >= raft_state / 8
+    }
+
+    /// A snapshot was taken or installed.
+    pub(crate) fn done(&mut self) {
+        self.reclaimable = 0;
+        self.freed = 0;
+    }
+}

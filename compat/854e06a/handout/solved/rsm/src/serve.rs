@@ -1,0 +1,93 @@
+//! The RPC methods of a server. Each submits a request and returns its reply.
+//!
+//! No task waits during a request. The closure that ends the wait holds the right to answer.
+
+use std::sync::Arc;
+
+use labrpc::{Method, Responder, Service};
+use raft::ReadError;
+
+use crate::error::SubmitError;
+use crate::marks::Mark;
+use crate::request::{Accepts, Query, Request};
+use crate::{Rsm, StateMachine};
+
+/// How a server answers requests that do not change the machine. Both ways are linearizable, and
+/// the servers of a group may use different ones.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Reads {
+    /// Through the log, like writes.
+    #[default]
+    Logged,
+    /// Without a log entry: from the leader's own state, after a majority has confirmed that it
+    /// still leads. A new leader that has committed nothing yet answers through the log.
+    ReadIndex,
+}
+
+/// Converts the result of the request to the reply of the RPC.
+type Answer<M, G> =
+    fn(Result<<<G as Method>::Args as Request<M>>::Reply, SubmitError>) -> <G as Method>::Reply;
+
+impl<M: StateMachine> Rsm<M> {
+    /// Adds the method `G` to `service`. The arguments of `G` are a request that goes through the
+    /// log. `answer` converts the machine's reply, or the error, to the reply of the RPC.
+    #[must_use]
+    pub fn serve<G: Method>(&self, service: Service, answer: Answer<M, G>) -> Service
+    where
+        M: Accepts<G::Args>,
+        G::Args: Request<M>,
+    {
+        let rsm = self.clone();
+        service.deferred_method::<G>(move |args, caller| rsm.answer::<G>(args, caller, answer))
+    }
+
+    /// Adds the method `G`, whose arguments are a request that does not change the machine. `reads`
+    /// selects how the server answers it.
+    #[must_use]
+    pub fn serve_read<G: Method>(
+        &self,
+        reads: Reads,
+        service: Service,
+        answer: Answer<M, G>,
+    ) -> Service
+    where
+        M: Accepts<G::Args>,
+        G::Args: Query<M> + Clone,
+    {
+        if reads == Reads::Logged {
+            return self.serve::<G>(service, answer);
+        }
+        let rsm = self.clone();
+        service.deferred_method::<G>(move |args, caller: Responder<G>| {
+            let for_the_log = args.clone();
+            // Weak: Raft holds this closure, and `shared` owns Raft.
+            let weak = Arc::downgrade(&rsm.shared);
+            let then = move |seen| match seen {
+                Ok(reply) => caller.respond(&answer(Ok(reply))),
+                Err(ReadError::NothingCommitted) => {
+                    Mark::ReadThroughLog.reach();
+                    let Some(shared) = weak.upgrade() else { return };
+                    Rsm { shared }.answer::<G>(for_the_log, caller, answer);
+                }
+                Err(ReadError::ShutDown) => caller.respond(&answer(Err(SubmitError::ShutDown))),
+                Err(_) => caller.respond(&answer(Err(SubmitError::WrongLeader))),
+            };
+            rsm.read_then(rsm.shared.patience, move |machine| args.look(machine), then);
+        })
+    }
+
+    fn answer<G: Method>(&self, args: G::Args, caller: Responder<G>, answer: Answer<M, G>)
+    where
+        M: Accepts<G::Args>,
+        G::Args: Request<M>,
+    {
+        if !caller.is_awaited() {
+            // The request took so long that its clerk has given up and asked another server.
+            Mark::CallerGone.reach();
+            return;
+        }
+        self.submit_then(Some(self.shared.patience), M::request(args), move |outcome| {
+            caller.respond(&answer(outcome.map(M::reply)));
+        });
+    }
+}

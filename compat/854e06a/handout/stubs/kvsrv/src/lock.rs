@@ -1,0 +1,52 @@
+//! A lock made of Get and Put.
+
+use kvapi::Clerk;
+use labrt::Instant;
+
+/// One contender for the lock of some name. Contenders with the same name, on whatever clerks,
+/// exclude each other.
+#[derive(Debug)]
+pub struct Lock<C> {
+    clerk: C,
+    /// The key that holds the lock's state.
+    name: String,
+}
+
+/// [`Lock::release`] by an object that does not hold the lock. Nothing has changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("this object does not hold the lock: acquire it first")]
+pub struct NotHeld;
+
+/// [`Lock::acquire_until`] when its deadline has passed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the lock was not acquired in time")]
+pub struct NotAcquired;
+
+impl<C: Clerk> Lock<C> {
+    /// A contender for the lock whose state is stored under the key `name`. Nothing else may write
+    /// that key.
+    pub fn new(clerk: C, name: impl Into<String>) -> Lock<C> {
+        Lock { clerk, name: name.into() }
+    }
+
+    /// Waits until this object holds the lock.
+    pub fn acquire(&self) {
+        self.acquire_until(labrpc::NEVER).expect("the deadline does not pass");
+    }
+
+    /// Waits until this object holds the lock, or until `deadline`.
+    ///
+    /// # Errors
+    /// [`NotAcquired`] when the deadline has passed.
+    pub fn acquire_until(&self, deadline: Instant) -> Result<(), NotAcquired> {
+        todo!("2: wait until the lock {} is free, and take it", self.name)
+    }
+
+    /// Gives the lock up.
+    ///
+    /// # Errors
+    /// [`NotHeld`].
+    pub fn release(&self) -> Result<(), NotHeld> {
+        todo!("2: release the lock {}, if this object holds it", self.name)
+    }
+}
