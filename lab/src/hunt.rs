@@ -23,7 +23,7 @@ use crate::binaries::Test;
 use crate::causes::Failure;
 use crate::drive::{End, Interrupts, Listener, Outcome, Plan, drive};
 use crate::options::{jobs_or_cores, minutes, number, yes_or_no};
-use crate::{PATIENCE, Which, code, programs};
+use crate::{SILENCE_TIMEOUT, Which, code, programs};
 
 #[derive(clap::Args)]
 pub struct Hunt {
@@ -162,7 +162,7 @@ pub fn hunt(asked: &Hunt) -> Result<bool> {
             seeds,
             jobs,
             time: Some(left()),
-            patience: PATIENCE,
+            patience: SILENCE_TIMEOUT,
             ..Plan::default()
         };
         let mut found = Found::default();

@@ -163,7 +163,7 @@ impl Which {
 }
 
 /// The time after which a silent worker of simulated runs has failed.
-const PATIENCE: Duration = Duration::from_secs(120);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Executes the command line of this process.
 pub fn main() -> ExitCode {

@@ -15,7 +15,7 @@ use crate::options::{backend, jobs_or_cores, minutes, number};
 use crate::progress::Progress;
 use crate::report::{Report, Scope, TestReport};
 use crate::seed_slice::SeedSlice;
-use crate::{PATIENCE, Which, check_seeds, code, typed};
+use crate::{SILENCE_TIMEOUT, Which, check_seeds, code, typed};
 
 #[derive(clap::Args)]
 pub struct Sweep {
@@ -67,7 +67,7 @@ impl Sweep {
     pub fn plan<'a>(&self) -> Plan<'a> {
         // On threads, a run can hang for three minutes before its own limit ends it.
         let on_threads = self.backend == Backend::Threads;
-        let patience = if on_threads { Duration::from_secs(300) } else { PATIENCE };
+        let patience = if on_threads { Duration::from_secs(300) } else { SILENCE_TIMEOUT };
         Plan {
             jobs: jobs_or_cores(self.jobs),
             backend: self.backend,

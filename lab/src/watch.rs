@@ -11,7 +11,7 @@ use crate::binaries::Selection;
 use crate::last_run::modified;
 
 /// The time between two looks at the files.
-const LOOK: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Runs `lab test` with these arguments after each change, until the user interrupts it.
 pub fn watch(arguments: &[OsString]) -> Result<()> {
@@ -29,7 +29,7 @@ pub fn watch(arguments: &[OsString]) -> Result<()> {
         let changed = loop {
             match newest(Path::new(".")) {
                 now if now != before => break now,
-                _ => labrt::sleep(LOOK),
+                _ => labrt::sleep(POLL_INTERVAL),
             }
         };
         let file = changed.map(|(_, path)| path.display().to_string()).unwrap_or_default();

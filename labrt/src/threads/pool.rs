@@ -22,7 +22,7 @@ struct Slot {
 static IDLE: Mutex<Vec<Arc<Slot>>> = Mutex::new(Vec::new());
 
 /// An idle thread ends after this long.
-const PATIENCE: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs `job` on a thread of the pool.
 ///
@@ -53,7 +53,7 @@ fn wait(slot: &Arc<Slot>) -> Option<Job> {
         if let Some(job) = job.take() {
             return Some(job);
         }
-        if slot.given.wait_for(&mut job, PATIENCE).timed_out() && job.is_none() {
+        if slot.given.wait_for(&mut job, IDLE_TIMEOUT).timed_out() && job.is_none() {
             // If the slot is no longer in the list, another thread is about to put a job into it.
             // Wait for this job.
             drop(job);
