@@ -1,0 +1,155 @@
+//! The messages of a leader to a follower, and when it sends them:
+//!
+//! ```text
+//!   elected                      an empty AppendEntries: who leads; does your log end like mine?
+//!   command, answer arrived      the entries from `next` on, if nothing is in flight
+//!                                (on a slow link: also while earlier entries are in flight)
+//!   answer: rejected             back by a whole term, at once
+//!   call failed                  the same again at once; after a second failure only heartbeats
+//!   `spread_commit` of silence   an empty AppendEntries, if it does not know the commit index
+//!   `heartbeat` of silence       an empty AppendEntries
+//!   no answer for too long       only empty AppendEntries, until one is answered
+//!   `next` is in the snapshot    the snapshot, in place of entries (§7), unless the entries are
+//!                                retained for this follower
+//! ```
+
+use crate::consensus::event::SentWhat;
+use crate::consensus::progress::{InFlight, Progress};
+use crate::consensus::{Config, Effects, Node, Role};
+use crate::marks::Mark;
+use crate::messages::{AppendEntriesArgs, InstallSnapshotArgs, Request};
+use crate::timing::Time;
+use crate::types::{Entry, Index, LogPosition, ServerId};
+
+impl Node {
+    /// Sends entries that a follower lacks, unless requests in flight forbid it.
+    pub(super) fn send_if_ready(&mut self, peer: ServerId, effects: &mut Effects) {
+        let last = self.last().index;
+        let (now, timing) = (self.now, self.config.timing);
+        let Role::Leader(leader) = &mut self.role else { return };
+        let Some(progress) = leader.follower_mut(peer) else { return };
+        let new = if progress.latest().is_some() { progress.next() <= last } else { true };
+        if !new || progress.matched() >= last || progress.is_silent() {
+            return;
+        }
+        match progress.send_at(&timing) {
+            at if at <= now => self.send_next(peer, effects),
+            at => leader.pipeline_at = leader.pipeline_at.min(at),
+        }
+    }
+
+    /// Sends the next entries, or the snapshot if the log no longer has them. If the follower lacks
+    /// nothing, sends an empty AppendEntries.
+    pub(super) fn send_next(&mut self, peer: ServerId, effects: &mut Effects) {
+        let Some(progress) = self.progress_mut(peer) else { return };
+        let (resume, matched) = (progress.next(), progress.matched());
+        let Some(prev) = self.durable.log().sendable_after(resume.prev()) else {
+            return self.send_snapshot(peer, resume, effects);
+        };
+        let Config { batch_entries, batch_bytes, .. } = self.config;
+        let entries = self.durable.log().batch(resume, batch_entries.max(1), batch_bytes);
+        let last_index = prev.index + entries.len();
+        let last = LogPosition {
+            index: last_index,
+            term: entries.last().map_or(prev.term, |entry| entry.term),
+        };
+        let number = self.send_append(peer, prev, entries, effects);
+        if last_index > matched {
+            let request = InFlight { number, sent_at: self.now, resume, last, is_snapshot: false };
+            self.progress_mut(peer).expect("still leader").send(request);
+        }
+    }
+
+    /// Sends the whole snapshot (§7: "when the leader has already discarded the next log entry").
+    fn send_snapshot(&mut self, peer: ServerId, resume: Index, effects: &mut Effects) {
+        let snapshot = self.snapshot().expect("a log without its beginning has a snapshot").clone();
+        let last = snapshot.last;
+        self.marks.insert(Mark::SnapshotSent);
+        let args = InstallSnapshotArgs { term: self.term(), leader: self.config.id, snapshot };
+        let number = self.call(peer, SentWhat::Snapshot { last }, Request::Snapshot(args), effects);
+        let heartbeat_due = self.now + self.config.timing.heartbeat;
+        let sent_at = self.now;
+        let progress = self.progress_mut(peer).expect("still leader");
+        progress.heartbeat_due = heartbeat_due;
+        progress.send(InFlight { number, sent_at, resume, last, is_snapshot: true });
+    }
+
+    /// Sends an empty AppendEntries.
+    ///
+    /// If a request is in flight and not overdue, the heartbeat refers to the last entry of that
+    /// request. If the answer to the request was lost, the heartbeat's answer replaces it. If the
+    /// request itself was lost, the follower rejects the heartbeat, and the leader sends the
+    /// entries again.
+    ///
+    /// For a silent follower, the heartbeat refers to the entry before `next`, or to the end of the
+    /// snapshot if the log does not contain that entry.
+    pub(in crate::consensus) fn send_heartbeat(&mut self, peer: ServerId, effects: &mut Effects) {
+        let (now, timing) = (self.now, self.config.timing);
+        let Some(progress) = self.progress_mut(peer) else { return };
+        progress.give_up_overdue(now, &timing);
+        let prev = if let Some(latest) = progress.latest() {
+            latest.last
+        } else if progress.is_silent() {
+            let prev = progress.next().prev().max(self.base().index);
+            self.durable.log().position_at(prev).expect("the log has what is before `next`")
+        } else {
+            return self.send_next(peer, effects);
+        };
+        self.send_append(peer, prev, Vec::new(), effects);
+    }
+
+    /// Sends the commit index to followers that have committed entries without knowing it.
+    pub(super) fn spread_commit(&mut self, effects: &mut Effects) {
+        let commit = self.commit;
+        let (now, timing) = (self.now, self.config.timing);
+        for peer in self.peers() {
+            let Some(progress) = self.progress_mut(peer) else { return };
+            if progress.is_ready(now, &timing)
+                && progress.told_commit < commit.min(progress.matched())
+            {
+                self.send_next(peer, effects);
+            }
+        }
+    }
+
+    /// Schedules `spread_commit`, if a follower needs it and it is not scheduled yet.
+    pub(super) fn plan_spreading_commit(&mut self) {
+        let at = self.now + self.config.timing.spread_commit;
+        let commit = self.commit;
+        let lacks_commit =
+            |progress: &Progress| progress.told_commit < commit.min(progress.matched());
+        let Role::Leader(leader) = &mut self.role else { return };
+        if leader.spread_at == Time::NEVER && leader.followers().any(lacks_commit) {
+            leader.spread_at = at;
+        }
+    }
+
+    /// Sends one AppendEntries and records its content. Returns its number.
+    fn send_append(
+        &mut self,
+        peer: ServerId,
+        prev: LogPosition,
+        entries: Vec<Entry>,
+        effects: &mut Effects,
+    ) -> u64 {
+        let last = prev.index + entries.len();
+        let leader_commit = self.commit;
+        let refill = self.refill_for(peer);
+        let args = AppendEntriesArgs {
+            term: self.term(),
+            leader: self.config.id,
+            prev,
+            entries,
+            leader_commit,
+            refill,
+        };
+        let what = SentWhat::Append { prev: prev.index, last };
+        let number = self.call(peer, what, Request::Append(args), effects);
+        let heartbeat_due = self.now + self.config.timing.heartbeat;
+        if let Some(progress) = self.progress_mut(peer) {
+            progress.heartbeat_due = heartbeat_due;
+            progress.told_commit = progress.told_commit.max(leader_commit.min(last));
+        }
+        number
+    }
+}

@@ -1,0 +1,486 @@
+//! The rules of Raft: Figure 2 of the paper and Section 7 as a state machine.
+//!
+//! ```text
+//!                     ┌──────────────────────────┐    save     → disk      first
+//!   now, event, rng ─►  Node::step              ├─►  reply,
+//!                     │  no clock, thread, I/O,  │    messages → network   then
+//!                     │  lock or randomness      │    install,
+//!                     └──────────────────────────┘    committed → service  last
+//! ```
+//!
+//! The same inputs always give the same outputs. A driver applies the [`Effects`] in the order of
+//! their fields and needs no other knowledge of Raft:
+//!
+//! ```
+//! use raft_core::consensus::{Config, Event, Node, RoleKind};
+//! use raft_core::timing::Time;
+//! use raft_core::types::{Command, ServerId};
+//!
+//! // A group of one elects itself and commits alone.
+//! let mut rng = |low: u64, _high: u64| low;
+//! let mut node = Node::new(Config::new(ServerId::new(0), 1), Time::ZERO, &mut rng)?;
+//! let effects = node.step(node.wake_at(), Event::Tick, &mut rng);
+//! assert_eq!(effects.new_role, Some(RoleKind::Leader));
+//! assert!(effects.save.header, "its vote for itself is to be saved");
+//!
+//! let effects = node.step(node.wake_at(), Event::Propose(Command::from("x := 1")), &mut rng);
+//! let committed = effects.committed.expect("a majority of one has it");
+//! assert_eq!(committed.len(), 1);
+//! assert_eq!(&node.entry(committed.first).expect("in the log").command[..], b"x := 1");
+//! # Ok::<(), raft_core::consensus::RestoreError>(())
+//! ```
+//!
+//! # Where to find the rules
+//!
+//! | paper | module |
+//! |---|---|
+//! | Figure 2, State | `durable` (persistent), [`Node`] (volatile), `progress` (leaders') |
+//! | Figure 2, Rules for Servers | `step` below (all servers), `follower`, `candidate`, `leader` |
+//! | Figure 2, RPCs: receiver implementation | `follower` (all three begin there), `snapshot` |
+//! | §5.3, log matching, backing up by terms | `log`, `progress` |
+//! | §5.3 and §5.4.2, commit | `quorum`, `leader` |
+//! | §6, membership changes | `members` |
+//! | §7, Figure 13 | `snapshot` |
+//! | §8, read-only operations | `read` |
+//! | dissertation §3.10, leadership transfer | `transfer` |
+//! | (a server that has lost its disk) | `recovery` |
+//! | Figure 3, properties | `invariants` (those of a single server) |
+//! | (settings; accessors such as `term` and `last`) | `config`; `view` |
+//!
+//! `docs/FIGURE2.md` lists every rule with its function and its tests.
+//!
+//! # Left out on purpose
+//!
+//! - The no-op entry at the start of a term (§8): the labs count indexes from 1 without gaps. So
+//!   entries of earlier terms commit with the first command of the new one.
+//! - Joint consensus (§6), and snapshots in chunks (Figure 13's `offset` and `done`).
+
+mod candidate;
+mod config;
+mod durable;
+mod effects;
+mod event;
+mod follower;
+mod invariants;
+mod leader;
+mod log;
+mod members;
+mod progress;
+mod quorum;
+mod read;
+mod recovery;
+mod search;
+mod snapshot;
+mod transfer;
+mod view;
+
+pub use config::{Config, Rules};
+pub use durable::{RestoreError, Saved};
+pub use effects::{Effects, LogWrite, Outgoing, Save};
+pub use event::{Event, Sent};
+pub use leader::ProposeRejected;
+pub use members::{ChangeRejected, Member, MemberKind, Members, Servers};
+pub use read::{ConfirmedReads, ReadError, ReadId};
+pub use recovery::{Past, Recovery, Refill};
+pub use transfer::TransferRejected;
+pub use view::{ProgressView, View};
+
+use candidate::Candidate;
+use durable::Durable;
+use event::SentWhat;
+use follower::Follower;
+use leader::Leader;
+use members::History;
+
+use crate::marks::{Mark, Marks};
+use crate::messages::{
+    AppendEntriesReply, AppendOutcome, InstallSnapshotReply, Reply, Request, RequestVoteReply,
+    TimeoutNowReply, VoteKind,
+};
+use crate::timing::{Rng, Time};
+use crate::types::{Index, IndexRange, ServerId, Term};
+
+/// One server: the whole state of Figure 2, and its rules.
+///
+/// Invariants, checked after every step in debug builds: `base <= applied <= commit <= last`. Term,
+/// commit, applied and base never decrease.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Node {
+    config: Config,
+    /// Term, vote, log and snapshot: the state that survives a crash.
+    durable: Durable,
+    /// Highest index known to be committed. Never decreases while the server runs. Starts at the
+    /// end of the snapshot, because no more is known after a crash.
+    commit: Index,
+    /// Highest index that the service has received. Equals `commit` at the end of every step.
+    applied: Index,
+    role: Role,
+    /// When to start an election. Not meaningful on a leader.
+    election_due: Time,
+    /// The election timeout of this role, in ticks. It is random and chosen when the role begins
+    /// (§5.2).
+    election_timeout: u64,
+    /// When this server last heard from the leader of its current term at that time. Not meaningful
+    /// on a leader.
+    leader_heard: Time,
+    /// When this server was started.
+    started: Time,
+    /// A random number that identifies this start. Set when the server begins to recover from the
+    /// loss of its disk.
+    nonce: Option<u64>,
+    /// The time of the last step. Never falls.
+    now: Time,
+    next_number: u64,
+    /// The marks that this step has reached. Empty between steps.
+    marks: Marks,
+}
+
+// A node is a plain value: a search over all states copies, compares and hashes nodes.
+const _: fn() = || {
+    fn is_value<T: Clone + Eq + std::hash::Hash>() {}
+    is_value::<Node>();
+};
+
+/// The role of a server in its current term (§5.1, Figure 4), with the state of that role.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Role {
+    Follower(Follower),
+    Candidate(Candidate),
+    Leader(Leader),
+}
+
+/// A role's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum RoleKind {
+    /// Answers requests. Starts an election if it hears from no leader.
+    Follower,
+    /// Requests pre-votes. Has not entered a new term (dissertation §9.6).
+    PreCandidate,
+    Candidate,
+    /// Takes commands and replicates them.
+    Leader,
+}
+
+impl Node {
+    /// A server that has never run: term 0, no vote, an empty log.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError`] if the configuration is invalid.
+    pub fn new(config: Config, now: Time, rng: &mut dyn Rng) -> Result<Node, RestoreError> {
+        Node::restore(config, Saved::default(), now, rng)
+    }
+
+    /// Restarts a server from its saved state, as a follower. Entries in the snapshot count as
+    /// committed and applied, because the service starts from the snapshot, too.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError`] if the saved state or the configuration contradicts itself. Do not start
+    /// the server without its state: a server that forgets a vote or an entry can make others lose
+    /// committed entries.
+    pub fn restore(
+        config: Config,
+        mut saved: Saved,
+        now: Time,
+        rng: &mut dyn Rng,
+    ) -> Result<Node, RestoreError> {
+        let Config { id, servers, .. } = config;
+        config.timing.validate().map_err(RestoreError::Timing)?;
+        let ids = if config.members.is_some() { Servers::MOST } else { servers };
+        if ids > Servers::MOST || id.get() >= ids as usize {
+            return Err(RestoreError::NotAMember { id, servers });
+        }
+        if let Some(voted_for) = saved.voted_for
+            && voted_for.get() >= ids as usize
+        {
+            return Err(RestoreError::UnknownVote { voted_for, servers });
+        }
+        let has_entries = !saved.entries.is_empty() || saved.snapshot.is_some();
+        if config.rules.recovery && has_entries && saved.past != Past::Recovering {
+            saved.past = Past::Member; // entries come from a leader
+        }
+        let durable = Durable::restore(saved, History::new(&config))?;
+        let base = durable.log().base().index;
+        let (commit, applied) = (base, base);
+        let election_timeout = config.timing.draw_election_timeout(rng);
+        let node = Node {
+            config,
+            durable,
+            commit,
+            applied,
+            role: Role::Follower(Follower::default()),
+            election_due: now + election_timeout,
+            election_timeout,
+            leader_heard: Time::ZERO,
+            started: now,
+            nonce: None,
+            now,
+            next_number: 0,
+            marks: Marks::default(),
+        };
+        node.check_whole_log();
+        Ok(node)
+    }
+
+    /// Handles one event. `now` is the current time. If it is earlier than the time of the last
+    /// step, the time of the last step is used.
+    pub fn step(&mut self, now: Time, event: Event, rng: &mut dyn Rng) -> Effects {
+        self.now = self.now.max(now);
+        let before = self.view();
+        let mut effects = Effects::default();
+        match event {
+            Event::Tick => self.tick(&mut effects, rng),
+            Event::Propose(command) if self.durable.members().reserves(&command) => {
+                effects.rejected = Some(ProposeRejected::Reserved);
+            }
+            Event::Propose(command) => self.propose(command, &mut effects),
+            Event::Read => self.read(&mut effects),
+            Event::TransferLeadership { to } => self.transfer_leadership(to, &mut effects),
+            Event::Request(request) => self.answer(request, &mut effects, rng),
+            Event::Reply { from, sent, reply } => {
+                self.take_reply(from, sent, reply, &mut effects, rng)
+            }
+            Event::Failed { from, sent } => self.take_failure(from, sent, &mut effects),
+            Event::Saved { number } => {
+                self.durable.saved(number);
+                self.advance_commit();
+            }
+            Event::SnapshotTaken { index, data, checksum } => {
+                self.take_snapshot(index, data, checksum);
+            }
+        }
+        self.finish(before, &mut effects);
+        effects
+    }
+
+    /// Records that save `number` and all earlier ones are on the disk. A driver that has just
+    /// written the save of a step can call this instead of taking a step with [`Event::Saved`],
+    /// because a server that does not lead has nothing else to do then. Returns whether that step
+    /// is needed after all.
+    pub fn note_saved(&mut self, number: u64) -> bool {
+        self.durable.saved(number);
+        self.is_leader()
+    }
+
+    /// When the next `Event::Tick` is due. Every step may change it.
+    pub fn wake_at(&self) -> Time {
+        match &self.role {
+            Role::Follower(_) => self.election_due,
+            Role::Candidate(candidate) => self.election_due.min(candidate.ask_again_at),
+            Role::Leader(leader) => leader.wake_at(&self.config),
+        }
+    }
+
+    fn tick(&mut self, effects: &mut Effects, rng: &mut dyn Rng) {
+        match &self.role {
+            Role::Leader(_) => self.tick_leader(effects, rng),
+            // Followers and candidates: election timeout elapses (§5.2).
+            _ if self.now >= self.election_due => self.run_for_leader(effects, rng),
+            Role::Candidate(_) => self.ask_for_votes_again(effects),
+            Role::Follower(_) => {}
+        }
+    }
+
+    /// Answers a request of another server. A request with a higher term makes this server a
+    /// follower first (Figure 2, All Servers). A request with a lower term is rejected.
+    ///
+    /// Pre-vote requests, and vote requests that would depose a live leader, change no term.
+    fn answer(&mut self, request: Request, effects: &mut Effects, rng: &mut dyn Rng) {
+        let from_peer = self.is_peer(request.from());
+        if let Request::Vote(args) = &request {
+            let pre_vote = args.kind == VoteKind::PreVote;
+            if pre_vote || from_peer && args.term > self.term() && self.is_kept_by_leader(args) {
+                self.mark_if(!pre_vote, Mark::VoteRefusedLiveLeader);
+                let granted = pre_vote && from_peer && self.grant_pre_vote(args, effects);
+                if granted {
+                    self.note_rival(args);
+                }
+                effects.reply = Some(Reply::Vote(RequestVoteReply { term: self.term(), granted }));
+                return;
+            }
+        }
+        if from_peer && request.term() > self.term() {
+            self.mark_if(self.is_leader(), Mark::LeaderDeposedByRequest);
+            self.become_follower(request.term(), rng);
+        }
+        let stale = request.term() < self.term() || !from_peer;
+        self.mark_if(stale, Mark::StaleRequest);
+        let term = self.term();
+        effects.reply = Some(match request {
+            Request::Vote(args) => {
+                let granted = !stale && self.grant_vote(&args, effects);
+                Reply::Vote(RequestVoteReply { term, granted })
+            }
+            Request::Append(args) => {
+                let outcome = match stale {
+                    true => AppendOutcome::StaleTerm,
+                    false => self.append_entries(args, effects, rng),
+                };
+                let recovering = self.nonce.filter(|_| !stale);
+                Reply::Append(AppendEntriesReply { term, outcome, recovering })
+            }
+            Request::Snapshot(args) => {
+                if !stale {
+                    self.install_snapshot(args, effects, rng);
+                }
+                let recovering = self.nonce.filter(|_| !stale);
+                Reply::Snapshot(InstallSnapshotReply { term, recovering })
+            }
+            Request::TimeoutNow(args) => {
+                if !stale {
+                    self.take_over(args.leader, effects, rng);
+                }
+                Reply::TimeoutNow(TimeoutNowReply { term: self.term() })
+            }
+        });
+    }
+
+    /// Handles an answer. It counts only if its request was sent in the current term and in the
+    /// current role.
+    fn take_reply(
+        &mut self,
+        from: ServerId,
+        sent: Sent,
+        reply: Reply,
+        effects: &mut Effects,
+        rng: &mut dyn Rng,
+    ) {
+        if !self.is_peer(from) {
+            return;
+        }
+        if reply.term() > self.term() {
+            self.mark_if(self.is_leader(), Mark::LeaderDeposedByReply);
+            return self.become_follower(reply.term(), rng);
+        }
+        if let (SentWhat::PreVote, Reply::Vote(reply)) = (sent.what, &reply) {
+            // The sender of the answer has not entered the term to which the pre-vote refers.
+            if sent.term == self.term() {
+                self.take_pre_vote(from, sent.number, reply.granted, effects, rng);
+            }
+            return;
+        }
+        if sent.term != self.term() || reply.term() != self.term() {
+            self.marks.insert(Mark::StaleReply);
+            return;
+        }
+        let counts = match &reply {
+            Reply::Append(reply) => self.note_recovering(from, sent.number, reply.recovering),
+            Reply::Snapshot(reply) => self.note_recovering(from, sent.number, reply.recovering),
+            Reply::Vote(_) | Reply::TimeoutNow(_) => true,
+        };
+        if !counts {
+            return;
+        }
+        self.note_contact(from, sent.number);
+        match (sent.what, reply) {
+            (SentWhat::Vote, Reply::Vote(reply)) => {
+                self.take_vote(from, sent.number, reply.granted, effects);
+            }
+            (SentWhat::Append { prev, last }, Reply::Append(reply)) => {
+                self.take_append_outcome(from, sent.number, prev, last, reply.outcome, effects);
+                self.note_answer(from, sent.number, effects);
+            }
+            (SentWhat::Snapshot { last }, Reply::Snapshot(_)) => {
+                self.take_match(from, last.index, effects);
+                self.note_answer(from, sent.number, effects);
+            }
+            // The answer does not match the request. No server of ours sends such an answer.
+            _ => {}
+        }
+    }
+
+    fn take_failure(&mut self, from: ServerId, sent: Sent, effects: &mut Effects) {
+        // Vote requests and heartbeats are repeated anyway, so only other failures matter here.
+        if self.is_peer(from) && sent.term == self.term() {
+            self.take_lost_request(from, sent.number, effects);
+        }
+    }
+
+    /// Becomes a follower in `term`, which is the current term or a later one (Figure 2, All
+    /// Servers and Candidates). The election timer continues: only a message from a leader or
+    /// granting a vote restarts it. A leader has no timer, so it starts one.
+    fn become_follower(&mut self, term: Term, rng: &mut dyn Rng) {
+        if term > self.term() {
+            self.durable.enter_term(term);
+        }
+        if matches!(self.role, Role::Leader(_)) {
+            self.election_timeout = self.config.timing.draw_election_timeout(rng);
+            self.restart_election_timer();
+        }
+        self.role = Role::Follower(Follower::default());
+    }
+
+    /// Whether a save has been pending for so long that the disk counts as stuck.
+    fn disk_is_stuck(&self) -> bool {
+        let since = self.durable.waits_for_disk_since();
+        since.is_some_and(|since| self.now.since(since) >= self.config.timing.disk_patience)
+    }
+
+    fn mark_if(&mut self, reached: bool, mark: Mark) {
+        if reached {
+            self.marks.insert(mark);
+        }
+    }
+
+    fn restart_election_timer(&mut self) {
+        self.election_due = self.now + self.election_timeout;
+    }
+
+    /// Ends a step: collects the changes to save and the entries that became committed.
+    #[inline(always)] // most steps have the same caller
+    fn finish(&mut self, before: View, effects: &mut Effects) {
+        effects.marks = std::mem::take(&mut self.marks);
+        effects.save = self.durable.take_save(self.now);
+        effects.save_number = self.durable.saves();
+        if !self.config.delayed_saves {
+            self.durable.saved(effects.save_number);
+        }
+        // A snapshot beyond the applied index can only come from the leader.
+        let base = self.base().index;
+        if self.applied < base {
+            effects.install = self.snapshot().cloned();
+            self.applied = base;
+        }
+        if self.applied < self.commit {
+            effects.committed = Some(IndexRange { first: self.applied.next(), last: self.commit });
+            self.applied = self.commit;
+        }
+        self.release_entries();
+        let role = self.role();
+        let restarted = role == RoleKind::Candidate && self.term() != before.term;
+        effects.new_role = (role != before.role || restarted).then_some(role);
+        self.check(&before);
+    }
+
+    /// Adds a request to the effects. Returns its number.
+    fn call(
+        &mut self,
+        to: ServerId,
+        what: SentWhat,
+        request: Request,
+        effects: &mut Effects,
+    ) -> u64 {
+        let number = self.next_number;
+        self.next_number += 1;
+        let sent = Sent { term: self.term(), number, what };
+        effects.messages.push(Outgoing { to, request, sent });
+        number
+    }
+
+    /// The other members.
+    fn peers(&self) -> impl Iterator<Item = ServerId> + use<> {
+        self.members().all().without(self.config.id).iter()
+    }
+
+    fn other_voters(&self) -> impl Iterator<Item = ServerId> + use<> {
+        self.members().voters.without(self.config.id).iter()
+    }
+
+    /// Whether another server of the group may have this id. If the members can change, this server
+    /// may not know all of them yet.
+    fn is_peer(&self, id: ServerId) -> bool {
+        let known = self.config.members.is_some() || id.get() < self.config.servers as usize;
+        id != self.config.id && known
+    }
+}
