@@ -12,6 +12,8 @@
 //! At the end, the command `lab` is built, which must share its crates with the tests, and all
 //! tests run on the solution of the track. The tracks differ in lab 3 only, so the other parts are
 //! built in the first track, and compared as text in the others.
+//!
+//! A check of all parts also runs the tests on [other people's solutions](solutions).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -23,6 +25,8 @@ use anyhow::{Context as _, Result, bail};
 use handout::{Asked, File, LeftOut, Plan, Track, Wanted, write_tree};
 use lab::binaries::{Selection, Test, cargo};
 use lab::parts::{self, Part};
+
+use crate::solutions;
 
 /// The time in which a test must find what is not implemented.
 const SOON: Duration = Duration::from_secs(1);
@@ -114,6 +118,16 @@ fn check(root: &Path, tracks: &[Track], labs: &[String], seeds: u64) -> Result<b
         problems.extend(built_twice(&["--package=lab", "--edges=normal,build"])?);
         problems.extend(run(&tests(&parts::parse("labs", tested)?)?, seeds)?);
         report(format!("{} solved", track.name()), started, &problems);
+        for solution in solutions::of(root, track)?.iter().filter(|_| labs == all) {
+            let started = labrt::now();
+            write_tree(&solution.in_handout(root)?, &tree)?;
+            let problems = match tests(&parts::parse("labs", solution.parts)?) {
+                Ok(tests) if solution.passes => run(&tests, seeds)?,
+                Ok(_) => Vec::new(),
+                Err(error) => vec![error.to_string()],
+            };
+            report(solution.folder.clone(), started, &problems);
+        }
     }
     Ok(count == 0)
 }

@@ -7,6 +7,7 @@ mod gallery;
 mod grade;
 mod handouts;
 mod marks;
+mod solutions;
 
 use std::process::ExitCode;
 

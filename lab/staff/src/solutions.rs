@@ -1,0 +1,82 @@
+//! Solutions that are not ours, for `lab handout --check`.
+//!
+//! A lab test must accept every correct solution, also one that was written on the stubs of an
+//! earlier release. So these solutions are put into today's handout as the grader would do it: each
+//! editable file or folder that a solution has replaces the handout's.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use handout::{Asked, Plan, Track};
+
+/// Each folder in it is a solution of labs 4 and 5.
+const VARIANTS: &str = "lab/handout/variants";
+
+/// A learner's files.
+pub struct Solution {
+    /// Relative to the repository. The files have their paths in a handout.
+    pub folder: String,
+    track: Track,
+    /// The parts that its handout came with.
+    solved: &'static str,
+    /// The parts whose tests it must build.
+    pub parts: &'static str,
+    /// Whether it must pass them, too. Stubs need not.
+    pub passes: bool,
+}
+
+/// The solutions of a track.
+pub fn of(root: &Path, track: Track) -> Result<Vec<Solution>> {
+    let solution = |folder: &str, solved, parts, passes| Solution {
+        folder: folder.to_owned(),
+        track,
+        solved,
+        parts,
+        passes,
+    };
+    if track == Track::Rules {
+        return Ok(vec![solution("compat/854e06a/handout/rules", "1-2,4-5", "3", true)]);
+    }
+    let mut all = Vec::new();
+    for variant in sorted(&root.join(VARIANTS))?.iter().filter(|path| path.is_dir()) {
+        let folder = variant.strip_prefix(root)?.to_string_lossy();
+        all.push(solution(&folder, "1-3", "4-5", true));
+    }
+    all.push(solution("compat/854e06a/handout/solved", "2", "1,3-5", true));
+    all.push(solution("compat/854e06a/handout/stubs", "2", "1,3-5", false));
+    Ok(all)
+}
+
+impl Solution {
+    /// Today's handout with the files of this solution.
+    pub fn in_handout(&self, root: &Path) -> Result<BTreeMap<PathBuf, handout::File>> {
+        let (labs, solved) = (handout::names(root, "1-5")?, handout::names(root, self.solved)?);
+        let Plan { mut files, editable, .. } =
+            Plan::new(root, Asked { track: self.track, labs, solved })?;
+        let folder = root.join(&self.folder);
+        for place in editable.iter().filter(|place| folder.join(place).exists()) {
+            files.retain(|path, _| !path.starts_with(place));
+            let mut open = vec![folder.join(place)];
+            while let Some(source) = open.pop() {
+                if source.is_dir() {
+                    open.extend(sorted(&source)?);
+                    continue;
+                }
+                let bytes = fs::read(&source).with_context(|| source.display().to_string())?;
+                let path = source.strip_prefix(&folder)?.to_path_buf();
+                files.insert(path, handout::File { source, bytes });
+            }
+        }
+        Ok(files)
+    }
+}
+
+/// The paths in a folder.
+fn sorted(folder: &Path) -> Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(folder).with_context(|| folder.display().to_string())?;
+    let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+    paths.sort();
+    Ok(paths)
+}
