@@ -82,19 +82,22 @@ pub(crate) struct Meter<'a> {
     steps: Cell<u64>,
     most_steps: u64,
     memory: usize,
+    /// The bytes of new states that may still be made.
+    copies_left: Cell<usize>,
 }
 
 impl<'a> Meter<'a> {
     /// Earlier searches of the partition took `spent` steps.
     pub(crate) fn new(budget: &Budget<'a>, memory: usize, spent: u64) -> Self {
         let most_steps = budget.steps.unwrap_or(u64::MAX);
-        Meter { stop: budget.stop, steps: Cell::new(spent), most_steps, memory }
+        let copies_left = Cell::new(usize::MAX);
+        Meter { stop: budget.stop, steps: Cell::new(spent), most_steps, memory, copies_left }
     }
 
-    /// The same limits, but at most so many steps more.
-    pub(crate) fn with_at_most(&self, steps: u64) -> Self {
+    /// The same limits, but at most so many steps more, and so many bytes of new states.
+    pub(crate) fn with_at_most(&self, steps: u64, bytes: usize) -> Self {
         let most_steps = self.most_steps.min(self.steps().saturating_add(steps));
-        Meter { most_steps, ..self.clone() }
+        Meter { most_steps, copies_left: Cell::new(bytes), ..self.clone() }
     }
 
     pub(crate) fn steps(&self) -> u64 {
@@ -113,6 +116,15 @@ impl<'a> Meter<'a> {
         if steps / INTERVAL != before / INTERVAL {
             self.hold(memory())?;
             self.before_model()?;
+        }
+        Ok(())
+    }
+
+    /// Counts the bytes of a new state.
+    #[inline]
+    pub(crate) fn copy(&self, bytes: usize) -> Result<(), Limit> {
+        if self.copies_left.get() != usize::MAX {
+            self.copies_left.set(self.copies_left.get().checked_sub(bytes).ok_or(Limit::Steps)?);
         }
         Ok(())
     }

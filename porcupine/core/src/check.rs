@@ -6,7 +6,7 @@ use crate::budget::{Budget, Limit};
 use crate::history::{Event, HistoryError, Operation, operations_from_events};
 use crate::model::Model;
 use crate::progress::{Progress, Share};
-use crate::search::{Ending, Found, Method, Solve, Task};
+use crate::search::{Detail, Ending, Found, Method, Solve, Task};
 use crate::split::{History, Times, split};
 use crate::timeline::Timeline;
 
@@ -139,7 +139,16 @@ pub fn check_operations<M: Model>(
     history: &[Operation<M::Input, M::Output>],
     options: &Options<'_>,
 ) -> Result<Report, HistoryError> {
-    check(model, history, options, false)
+    check(model, history, options, Detail::Place)
+}
+
+/// Like [`check_operations`], but checks all partitions, and lists the operations of each.
+pub fn check_partitions<M: Model>(
+    model: &M,
+    history: &[Operation<M::Input, M::Output>],
+    options: &Options<'_>,
+) -> Result<Report, HistoryError> {
+    check(model, history, options, Detail::Partitions)
 }
 
 /// Like [`check_operations`], but checks all partitions and returns the orders that it has found.
@@ -148,7 +157,7 @@ pub fn check_operations_verbose<M: Model>(
     history: &[Operation<M::Input, M::Output>],
     options: &Options<'_>,
 ) -> Result<Report, HistoryError> {
-    check(model, history, options, true)
+    check(model, history, options, Detail::Orders)
 }
 
 /// [`check_operations`] for calls and returns in the order in which they happened.
@@ -157,7 +166,7 @@ pub fn check_events<M: Model>(
     events: impl IntoIterator<Item = Event<M::Input, M::Output>>,
     options: &Options<'_>,
 ) -> Result<Report, HistoryError> {
-    check(model, &operations_from_events(events)?, options, false)
+    check(model, &operations_from_events(events)?, options, Detail::Place)
 }
 
 /// [`check_operations_verbose`] for calls and returns in the order in which they happened.
@@ -168,15 +177,16 @@ pub fn check_events_verbose<M: Model>(
     events: impl IntoIterator<Item = Event<M::Input, M::Output>>,
     options: &Options<'_>,
 ) -> Result<Report, HistoryError> {
-    check(model, &operations_from_events(events)?, options, true)
+    check(model, &operations_from_events(events)?, options, Detail::Orders)
 }
 
-fn check<M: Model>(
+pub(crate) fn check<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
     options: &Options<'_>,
-    verbose: bool,
+    detail: Detail,
 ) -> Result<Report, HistoryError> {
+    let verbose = detail >= Detail::Partitions;
     let informed = model.informed(history);
     let model = informed.as_ref().unwrap_or(model);
     let timelines = split(model, history)?;
@@ -185,7 +195,7 @@ fn check<M: Model>(
     }
     let task = |timeline| {
         let share = Share::new(options.progress);
-        Task { model, history, timeline, options, explain: verbose, share }
+        Task { model, history, timeline, options, detail, share }
     };
     let tasks: Vec<Task<'_, M>> = timelines.iter().map(task).collect();
     let tasks: Vec<&dyn Solve> = tasks.iter().map(|task| task as &dyn Solve).collect();

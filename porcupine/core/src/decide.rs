@@ -39,7 +39,7 @@ const BYTES: usize = 200;
 ///
 /// Positions count the calls and returns in the order of time, and no two are equal. Operation `a`
 /// must come before operation `b` if, and only if, `a.end < b.call`. An operation that never
-/// returned may be left out.
+/// returned may be left out. The only exception are [links](Partition::linked_intervals).
 pub struct Partition<'a, I, O> {
     recorded: &'a Recorded<'a, I, O>,
     timeline: &'a Timeline,
@@ -58,8 +58,7 @@ impl<I, O> fmt::Debug for Partition<'_, I, O> {
 }
 
 impl<'a, I, O> Partition<'a, I, O> {
-    /// `None` where positions cannot say which operations must come before which, or where the
-    /// memory does not suffice for a procedure.
+    /// `None` where the memory does not suffice for a procedure.
     pub(crate) fn new(
         recorded: &'a Recorded<'a, I, O>,
         timeline: &'a Timeline,
@@ -68,7 +67,7 @@ impl<'a, I, O> Partition<'a, I, O> {
     ) -> Option<Self> {
         let partition = Partition { recorded, timeline, events, meter };
         partition.hold(0)?;
-        timeline.after.is_empty().then_some(partition)
+        Some(partition)
     }
 
     /// Counts steps of the procedure. Returns `None` if the budget is used up; the procedure must
@@ -98,8 +97,38 @@ impl<'a, I, O> Partition<'a, I, O> {
         (0..self.timeline.operations.len()).map(self.recorded)
     }
 
-    /// The operations that were called. `None` if the budget is used up.
+    /// The operations that were called. `None` if the budget is used up, or if the partition has
+    /// [links](Partition::linked_intervals).
     pub fn intervals(&self) -> Option<Vec<Interval<'a, I, O>>> {
+        self.timeline
+            .after
+            .is_empty()
+            .then(|| self.called())?
+            .map(|all| all.into_iter().flatten().collect())
+    }
+
+    /// The operations that were called, in the order of [`Interval::call`], each with its link.
+    /// `None` if the budget is used up.
+    ///
+    /// If several clients make their next call at the same instant at which their last one
+    /// returns, positions cannot express the order of each client. A link is the index of the
+    /// operation that must come first although the intervals overlap. Only a model that
+    /// [asks for it](crate::Model::decides_with_links) gets partitions with links.
+    #[expect(clippy::type_complexity, reason = "a list of pairs")]
+    pub fn linked_intervals(&self) -> Option<Vec<(Interval<'a, I, O>, Option<usize>)>> {
+        let mut called = self.called()?;
+        let (mut linked, mut index) = (Vec::new(), vec![0; called.len()]);
+        for event in self.timeline.events[..self.events].iter().filter(|event| !event.is_return()) {
+            let operation = event.operation();
+            index[operation] = linked.len();
+            let link = self.timeline.before(operation).map(|before| index[before as usize]);
+            linked.push((called[operation].take()?, link));
+        }
+        Some(linked)
+    }
+
+    /// The interval of each operation, if it was called.
+    fn called(&self) -> Option<Vec<Option<Interval<'a, I, O>>>> {
         let mut intervals: Vec<Option<Interval<'a, I, O>>> = Vec::new();
         intervals.resize_with(self.timeline.operations.len(), || None);
         for (position, event) in (0..).zip(&self.timeline.events[..self.events]) {
@@ -117,7 +146,20 @@ impl<'a, I, O> Partition<'a, I, O> {
                 }
             }
         }
-        Some(intervals.into_iter().flatten().collect())
+        Some(intervals)
+    }
+
+    /// Calls a procedure of another model. `operations` has a request and an answer of that model
+    /// for each of [`Partition::answers`]. `None` if their number differs.
+    pub fn translated<J, P>(
+        &self,
+        operations: &[(J, Option<P>)],
+        procedure: impl FnOnce(&Partition<'_, J, P>) -> Option<bool>,
+    ) -> Option<bool> {
+        let recorded = |at: usize| (&operations[at].0, operations[at].1.as_ref());
+        let Partition { timeline, events, meter, .. } = *self;
+        let fits = operations.len() == timeline.operations.len();
+        fits.then(|| procedure(&Partition { recorded: &recorded, timeline, events, meter }))?
     }
 
     /// Calls a procedure for another type of input, which is a part of this one. For models that

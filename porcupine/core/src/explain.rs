@@ -21,13 +21,14 @@
 //!    to the set.
 //! 3. Repeat this without the operations behind it.
 
-use std::borrow::Cow;
 use std::fmt::Write;
 
 use crate::budget::{Budget, Limit};
-use crate::check::{Options, Stuck, Verdict, check_operations, check_operations_verbose};
+use crate::check::{Options, Stuck, Verdict, check, check_operations_verbose};
 use crate::history::{HistoryError, Operation, unused_clients};
 use crate::model::{Model, Step};
+use crate::search::Detail;
+use crate::text::short_line;
 use crate::timeline::sort_by_times;
 
 /// Why a history is not linearizable. From [`explain`].
@@ -91,7 +92,7 @@ pub fn explain<M: Model<Input: Clone, Output: Clone>>(
         text: String::new(),
     };
     let ends: Vec<&[usize]> = part.linearizations.iter().map(|order| &**order).collect();
-    explanation.text = tell(model, history, &explanation, &ends, part.operations.len());
+    explanation.text = tell(model, history, &explanation, &ends, &part.operations);
     Ok(Some(explanation))
 }
 
@@ -138,7 +139,7 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Shrink<'a, M> {
         let steps = self.options.budget.steps.unwrap_or(STEPS_EACH).min(self.left);
         let budget = Budget { steps: Some(steps), ..self.options.budget };
         let options = Options { budget, ..self.options };
-        let Ok(report) = check_operations(self.model, &trial, &options) else { return false };
+        let Ok(report) = check(self.model, &trial, &options, Detail::Verdict) else { return false };
         self.left = self.left.saturating_sub(report.steps());
         if let Some(limit) = report.limit() {
             self.gave_up = true;
@@ -217,27 +218,14 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Shrink<'a, M> {
     }
 }
 
-/// Escapes control characters, and characters that change the direction of the text. So the text
-/// stays in its line, whatever the keys and values of a history contain.
-pub fn one_line(text: &str) -> Cow<'_, str> {
-    let is_plain = |c: char| {
-        !c.is_control() && !matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-    };
-    if text.chars().all(is_plain) {
-        return text.into();
-    }
-    let escaped =
-        |c: char| if is_plain(c) { c.to_string() } else { c.escape_default().to_string() };
-    text.chars().map(escaped).collect::<String>().into()
-}
-
 fn tell<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
     explanation: &Explanation,
     ends: &[&[usize]],
-    of: usize,
+    partition: &[usize],
 ) -> String {
+    let of = partition.len();
     let mut text = String::new();
     let line = |at: usize| {
         let operation = &history[at];
@@ -249,7 +237,7 @@ fn tell<M: Model>(
             "[{}, {end}] client {}: {}",
             operation.call,
             operation.client,
-            one_line(&model.describe_operation(&operation.input, operation.output()))
+            short_line(&model.describe_operation(&operation.input, operation.output()))
         )
     };
     let found = &explanation.operations;
@@ -263,6 +251,12 @@ fn tell<M: Model>(
     for at in found {
         let _ = writeln!(text, "  {}", line(*at));
     }
+    let answered: Vec<_> =
+        found.iter().map(|at| (&history[*at].input, history[*at].output())).collect();
+    let all: Vec<_> = partition.iter().map(|at| &history[*at].input).collect();
+    if let Some(difference) = model.describe_difference(&answered, &all) {
+        let _ = writeln!(text, "The difference: {}.", short_line(&difference));
+    }
     if found.len() > 1 {
         text += if explanation.smallest {
             "Without the answer of any one of them there would be an order.\n"
@@ -270,7 +264,7 @@ fn tell<M: Model>(
             "There may be a smaller set; the budget ended the search for it.\n"
         };
     }
-    let part = one_line(&explanation.partition);
+    let part = short_line(&explanation.partition);
     let of_part = if part.is_empty() { "" } else { " of " };
     let _ = writeln!(
         text,
@@ -300,9 +294,9 @@ fn tell<M: Model>(
         let _ = writeln!(
             text,
             "  {verdict} in state {}, after {} of {of} operations, the last {}",
-            one_line(&model.describe_state(&state)),
+            short_line(&model.describe_state(&state)),
             order.len(),
-            one_line(&model.describe_operation(&last.input, last.output())),
+            short_line(&model.describe_operation(&last.input, last.output())),
         );
         seen.push(state);
     }

@@ -11,7 +11,8 @@ use std::fmt;
 /// and return at the same time, the first one in the history comes first.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Operation<I, O> {
-    /// The client. Its operations do not overlap.
+    /// The client. Its operations do not overlap. A call that never returned is its last one,
+    /// unless [`Model::clients_go_on`](crate::Model::clients_go_on).
     pub client: i64,
     /// The time of the call. Any unit, the same for all operations (the pages assume nanoseconds).
     pub call: u64,

@@ -159,6 +159,12 @@ pub trait Model: Sync {
         None
     }
 
+    /// Whether [`decide`](Model::decide) is also called for a partition with
+    /// [links](Partition::linked_intervals). By default, the search decides such a partition.
+    fn decides_with_links(&self) -> bool {
+        false
+    }
+
     /// The name of the independent part of the object that an operation uses, such as its key.
     ///
     /// A history is linearizable if its restriction to each part is (Herlihy and Wing's locality;
@@ -166,6 +172,16 @@ pub trait Model: Sync {
     /// [`init`](Model::init). By default there is one part.
     fn partition<'a>(&self, input: &'a Self::Input) -> Cow<'a, str> {
         Cow::Borrowed("")
+    }
+
+    /// Whether a client may make further calls after one that never returned, as it does after a
+    /// timeout. By default, that is an error
+    /// ([`HistoryError::Overlap`](crate::HistoryError::Overlap)).
+    ///
+    /// The call that never returned comes after the earlier operations of its client. It may take
+    /// effect before or after the later ones, or not at all.
+    fn clients_go_on(&self) -> bool {
+        false
     }
 
     /// The approximate number of bytes that a state owns on the heap, for
@@ -185,6 +201,19 @@ pub trait Model: Sync {
     /// Describes a state in one short line, for explanations and pages.
     fn describe_state(&self, state: &Self::State) -> String {
         format!("{state:?}")
+    }
+
+    /// Describes in one short line how the answers of contradicting operations differ from what
+    /// was done, such as the member that a read of a large set lacks. The default is `None`.
+    ///
+    /// `found` has the operations of an [`Explanation`](crate::Explanation), in the order of their
+    /// calls. `all` has the requests of their partition.
+    fn describe_difference(
+        &self,
+        found: &[(&Self::Input, Option<&Self::Output>)],
+        all: &[&Self::Input],
+    ) -> Option<String> {
+        None
     }
 }
 

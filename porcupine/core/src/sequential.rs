@@ -17,10 +17,11 @@
 use std::collections::BTreeMap;
 
 use crate::budget::{Budget, Limit, Meter};
-use crate::check::{Options, Verdict, check_operations};
+use crate::check::{Options, Verdict, check};
 use crate::hash::Set;
 use crate::history::{HistoryError, Operation};
 use crate::model::{Model, Outlook};
+use crate::search::Detail;
 use crate::search::space::{Space, StateSpace};
 use crate::split::{Times, split};
 use crate::timeline::{Timeline, sort_by_times};
@@ -29,10 +30,9 @@ use crate::timeline::{Timeline, sort_by_times};
 /// client.
 ///
 /// Real time does not matter, except for the order of one client's operations. A call that never
-/// returned may come after all other operations of its client, or not at all.
+/// returned may come at any place after the earlier operations of its client, or not at all.
 ///
-/// The budget applies to the whole check. Its steps count the visited prefixes of orders. Its
-/// memory limit is ignored; a step takes some hundred bytes.
+/// The budget applies to the whole check. Its steps count the visited prefixes of orders.
 ///
 /// ```
 /// # extern crate porcupine_core as porcupine;
@@ -67,12 +67,15 @@ pub fn check_sequential<M: Model>(
         part_of: &part_of,
         ends: history.iter().map(Operation::return_time).collect(),
         clients: Vec::new(),
+        waits_for: Vec::new(),
     };
-    let meter = Meter::new(&options.budget, usize::MAX, 0);
+    let meter = Meter::new(&options.budget, options.budget.memory.unwrap_or(usize::MAX), 0);
     for part in (0..parts).filter(|_| parts > 1).map(Some).chain([None]) {
         let is_in = |at: &usize| part.is_none_or(|part| part_of[*at] == part);
-        let own = |client: &Vec<usize>| client.iter().copied().filter(is_in).collect();
-        orders.clients = clients.iter().map(own).collect();
+        (orders.clients, orders.waits_for) = (Vec::new(), Vec::new());
+        for client in &clients {
+            orders.add_client(client.iter().copied().filter(is_in).collect());
+        }
         match orders.search(parts, &meter) {
             Ok(true) => {}
             Ok(false) => return Ok(Verdict::Illegal),
@@ -94,7 +97,7 @@ fn sorted<M: Model>(
         }
     }
     let mut order: Vec<usize> = (0..history.len()).collect();
-    sort_by_times(&mut order, |at| Times::of(&history[at]).interval());
+    sort_by_times(&mut order, |at| Times::of(&history[at]).interval(model.clients_go_on()));
     let mut clients: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
     for at in order {
         clients.entry(history[at].client).or_default().push(at);
@@ -117,9 +120,27 @@ struct Orders<'a> {
     ends: Vec<Option<u64>>,
     /// The operations of each client, in order.
     clients: Vec<Vec<usize>>,
+    /// For each client: another one, and how many of its operations must come first.
+    waits_for: Vec<(usize, usize)>,
 }
 
 impl Orders<'_> {
+    /// Adds the operations of a client. Each call that never returned becomes a client of its own,
+    /// which waits for the operations before it. So the later operations do not wait for that call.
+    fn add_client(&mut self, operations: Vec<usize>) {
+        let client = self.clients.len();
+        self.clients.push(Vec::new());
+        self.waits_for.push((client, 0));
+        for at in operations {
+            if self.ends[at].is_some() {
+                self.clients[client].push(at);
+            } else {
+                self.waits_for.push((client, self.clients[client].len()));
+                self.clients.push(vec![at]);
+            }
+        }
+    }
+
     /// Searches depth first, and visits no place twice. Of the clients' next operations, the one
     /// that returned first is tried first. If the history is nearly linearizable, this leads
     /// straight to the end.
@@ -128,6 +149,8 @@ impl Orders<'_> {
         // Places, each with the clients that were not tried there, the best one last.
         let mut stack: Vec<(Place, Vec<(u64, usize)>)> = Vec::new();
         let states = vec![self.space.init(); parts].into();
+        // A place is kept twice, and with a choice for each client.
+        let place_bytes = 32 * self.clients.len() + 8 * parts + 128;
         let mut reached = Some(Place { next: vec![0; self.clients.len()].into(), states });
         loop {
             if let Some(mut place) = reached.take() {
@@ -149,6 +172,8 @@ impl Orders<'_> {
                 continue;
             };
             meter.count(1, || 0)?;
+            meter.hold(self.space.memory() + seen.len() * place_bytes)?;
+            meter.before_model()?;
             let mut after = place.clone();
             if let Some((at, state)) = self.next(&after, client)
                 && let Some(state) = self.space.step(state, at as u32)?
@@ -163,7 +188,8 @@ impl Orders<'_> {
     /// The client's next operation, and the state of its partition.
     fn next(&self, place: &Place, client: usize) -> Option<(usize, u32)> {
         let at = *self.clients[client].get(place.next[client])?;
-        Some((at, place.states[self.part_of[at]]))
+        let (other, first) = self.waits_for[client];
+        (place.next[other] >= first).then(|| (at, place.states[self.part_of[at]]))
     }
 
     /// Puts read-only operations into the order as soon as they are legal.
@@ -340,7 +366,8 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Sessions<'a, M> {
             .map(|at| Operation::pending(1 + *at as i64, 0, self.history[*at].input.clone()));
         let trial: Vec<_> = answered.chain(others).collect();
         let budget = Budget { steps: Some(self.left), ..self.options.budget };
-        let report = check_operations(self.model, &trial, &Options { budget, ..*self.options })?;
+        let options = Options { budget, ..*self.options };
+        let report = check(self.model, &trial, &options, Detail::Verdict)?;
         self.left = self.left.saturating_sub(report.steps());
         Ok(report.verdict())
     }

@@ -26,7 +26,12 @@ pub(crate) fn split<M: Model>(
     history: &[Operation<M::Input, M::Output>],
 ) -> Result<Vec<Timeline>, HistoryError> {
     let partition = |entry: usize| model.partition(&history[entry].input);
-    split_times(history.len(), &|entry| Times::of(&history[entry]), &partition)
+    split_times(
+        history.len(),
+        &|entry| Times::of(&history[entry]),
+        &partition,
+        model.clients_go_on(),
+    )
 }
 
 /// Who called an operation, and when.
@@ -44,8 +49,10 @@ impl Times {
 
     /// Of two equal calls, the one that returns first comes first: a client may make its next call
     /// at the instant at which it received an answer.
-    pub(crate) fn interval(self) -> (u64, u64) {
-        (self.call, self.returned.unwrap_or(u64::MAX))
+    ///
+    /// If clients `go_on` after a call that never returned, they may do so at once.
+    pub(crate) fn interval(self, go_on: bool) -> (u64, u64) {
+        (self.call, self.returned.unwrap_or(if go_on { self.call } else { u64::MAX }))
     }
 }
 
@@ -57,27 +64,28 @@ fn split_times<'h>(
     operations: usize,
     history: History<'_>,
     partition: &dyn Fn(usize) -> Cow<'h, str>,
+    go_on: bool,
 ) -> Result<Vec<Timeline>, HistoryError> {
     if operations > (u32::MAX >> 1) as usize {
         return Err(HistoryError::TooLong { operations });
     }
     let mut order: Vec<usize> = (0..operations).collect();
-    if !(0..operations).is_sorted_by_key(|entry| history(entry).interval()) {
-        sort_by_times(&mut order, |entry| history(entry).interval());
+    if !(0..operations).is_sorted_by_key(|entry| history(entry).interval(go_on)) {
+        sort_by_times(&mut order, |entry| history(entry).interval(go_on));
     }
     let mut parts: Vec<Part<'_>> = Vec::new();
     let mut known: Map<Cow<'_, str>, usize> = Map::default();
-    // The last operation of each client, and its last one in each part.
+    // The last operation of each client, and its last answered one in each part.
     let mut last: Map<i64, usize> = Map::default();
     let mut last_in_part: Map<(i64, usize), u32> = Map::default();
     for entry in order {
         let operation = history(entry);
-        let (client, (call, end)) = (operation.client, operation.interval());
+        let (client, (call, end)) = (operation.client, operation.interval(go_on));
         if end < call {
             return Err(HistoryError::ReturnBeforeCall { entry, call, returned: end });
         }
         if let Some(earlier) = last.insert(client, entry)
-            && history(earlier).returned.is_none_or(|free| free > call)
+            && history(earlier).returned.map_or(!go_on, |free| free > call)
         {
             return Err(HistoryError::Overlap { entry, earlier, client });
         }
@@ -92,7 +100,11 @@ fn split_times<'h>(
         };
         let part = &mut parts[at];
         let number = part.operations.len() as u32;
-        if let Some(before) = last_in_part.insert((client, at), number)
+        let before = match operation.returned {
+            Some(_) => last_in_part.insert((client, at), number),
+            None => last_in_part.get(&(client, at)).copied(),
+        };
+        if let Some(before) = before
             && history(part.operations[before as usize] as usize).returned == Some(call)
         {
             part.touching.push((number, before));

@@ -110,6 +110,10 @@ impl<A: Clone + Ord + Hash + Debug + Send + Sync> Model for Bank<A> {
         }
     }
 
+    fn state_bytes(&self, state: &BTreeMap<A, i64>) -> usize {
+        state.len() * (size_of::<(A, i64)>() + size_of::<usize>())
+    }
+
     fn describe_operation(&self, input: &Input<A>, output: Option<&Output<A>>) -> String {
         let call = match input {
             Input::Transfer { from, to, amount } => {

@@ -60,6 +60,10 @@ impl<M: Model> Model for Keyed<M> {
         partition.with_part_of_input(|input| &input.input, |inner| self.0.decide(inner))
     }
 
+    fn decides_with_links(&self) -> bool {
+        self.0.decides_with_links()
+    }
+
     /// The key, combined with the partition of the inner model.
     fn partition<'a>(&self, input: &'a Input<M::Input>) -> Cow<'a, str> {
         match self.0.partition(&input.input) {
@@ -67,6 +71,10 @@ impl<M: Model> Model for Keyed<M> {
             inner if input.key.is_empty() => inner,
             inner => Cow::Owned(format!("{} {inner}", input.key)),
         }
+    }
+
+    fn clients_go_on(&self) -> bool {
+        self.0.clients_go_on()
     }
 
     fn state_bytes(&self, state: &M::State) -> usize {
@@ -80,5 +88,15 @@ impl<M: Model> Model for Keyed<M> {
 
     fn describe_state(&self, state: &M::State) -> String {
         self.0.describe_state(state)
+    }
+
+    fn describe_difference(
+        &self,
+        found: &[(&Input<M::Input>, Option<&M::Output>)],
+        all: &[&Input<M::Input>],
+    ) -> Option<String> {
+        let found: Vec<_> = found.iter().map(|(input, output)| (&input.input, *output)).collect();
+        let all: Vec<_> = all.iter().map(|input| &input.input).collect();
+        self.0.describe_difference(&found, &all)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Each granted lease has a *token* (a fencing token), one higher than the last one. One property
 //! must hold whatever the clock does: a token that was replaced by a newer one is never accepted
-//! again.
+//! again. For tokens that rise by any amount, the crate `porcupine-checker` has `LeaseWithGaps`.
 //!
 //! ```text
 //!   acquire   free or expired: a new token            granted, the token

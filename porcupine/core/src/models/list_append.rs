@@ -116,6 +116,11 @@ where
         }
     }
 
+    /// An upper bound: states share the lists in which they do not differ.
+    fn state_bytes(&self, state: &State<K, V>) -> usize {
+        state.values().map(|list| size_of::<(K, Vec<V>)>() + list.len() * size_of::<V>()).sum()
+    }
+
     fn describe_operation(&self, input: &Input<K, V>, output: Option<&Output<V>>) -> String {
         transaction::describe(
             input,

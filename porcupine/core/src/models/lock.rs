@@ -1,7 +1,7 @@
 //! A lock that only its owner can release.
 
 pub use super::mutex::Output;
-use super::mutex::locked;
+use super::mutex::{answered, locked};
 use crate::model::{Model, Step};
 
 /// The model. Free at first. It refuses an owner that holds the lock already, and one that releases
@@ -41,6 +41,13 @@ impl Model for Lock {
 
     fn read_only(&self, _input: &Input, output: Option<&Output>) -> bool {
         matches!(output, Some(Output::Refused))
+    }
+
+    fn describe_operation(&self, input: &Input, output: Option<&Output>) -> String {
+        match input {
+            Input::Acquire(owner) => answered(format!("acquire for {owner}"), output),
+            Input::Release(owner) => answered(format!("release for {owner}"), output),
+        }
     }
 
     fn describe_state(&self, holder: &Option<u64>) -> String {

@@ -91,6 +91,10 @@ where
         transaction::are_independent(one, other)
     }
 
+    fn state_bytes(&self, state: &BTreeMap<K, V>) -> usize {
+        state.len() * (size_of::<(K, V)>() + size_of::<usize>())
+    }
+
     fn describe_operation(&self, input: &Input<K, V>, output: Option<&Output<V>>) -> String {
         transaction::describe(
             input,

@@ -70,6 +70,10 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for PriorityQueue<V> {
         matches!((one, other), (Input::Insert(_), Input::Insert(_)) | (Input::Min, Input::Min))
     }
 
+    fn state_bytes(&self, state: &Vec<V>) -> usize {
+        state.len() * size_of::<V>()
+    }
+
     fn describe_operation(&self, input: &Input<V>, output: Option<&Output<V>>) -> String {
         let call = match input {
             Input::Insert(value) => format!("insert {value:?}"),

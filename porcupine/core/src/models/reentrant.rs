@@ -1,7 +1,8 @@
 //! A lock that its owner may acquire several times, and must release as often.
 
+use super::lock::Lock;
 pub use super::lock::{Input, Output};
-use super::mutex::{answered, locked};
+use super::mutex::locked;
 use crate::model::{Model, Step};
 
 /// The model. Free at first. It refuses an owner if another one holds the lock, or if the owner
@@ -69,10 +70,7 @@ impl Model for ReentrantLock {
     }
 
     fn describe_operation(&self, input: &Input, output: Option<&Output>) -> String {
-        match input {
-            Input::Acquire(owner) => answered(format!("acquire for {owner}"), output),
-            Input::Release(owner) => answered(format!("release for {owner}"), output),
-        }
+        Lock.describe_operation(input, output)
     }
 
     fn describe_state(&self, held: &Option<Held>) -> String {

@@ -11,6 +11,7 @@ use std::marker::PhantomData;
 use crate::decide::Partition;
 use crate::history::Operation;
 use crate::model::{Model, Step};
+use crate::text::members;
 
 /// The model. The set is empty at first.
 ///
@@ -144,5 +145,60 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for Set<V> {
     fn read_only(&self, input: &Input<V>, output: Option<&Output<V>>) -> bool {
         matches!(input, Input::Contains(_) | Input::Members)
             || matches!(output, Some(Output::Changed(false)))
+    }
+
+    fn describe_operation(&self, input: &Input<V>, output: Option<&Output<V>>) -> String {
+        let call = match input {
+            Input::Add(value) => format!("add {value:?}"),
+            Input::Remove(value) => format!("remove {value:?}"),
+            Input::Contains(value) => format!("contains {value:?}"),
+            Input::Members => "read".into(),
+        };
+        match output {
+            None => format!("{call}: no answer"),
+            Some(Output::Done) => format!("{call}: ok"),
+            Some(Output::Changed(true)) => format!("{call}: changed"),
+            Some(Output::Changed(false)) => format!("{call}: unchanged"),
+            Some(Output::Is(is)) => format!("{call}: {is}"),
+            Some(Output::Members(seen)) => format!("{call}: {}", self.describe_state(seen)),
+        }
+    }
+
+    fn describe_state(&self, state: &BTreeSet<V>) -> String {
+        format!("{{{}}}", members(state.iter()))
+    }
+
+    /// Compares the last read of all members with the other operations.
+    fn describe_difference(
+        &self,
+        found: &[(&Input<V>, Option<&Output<V>>)],
+        all: &[&Input<V>],
+    ) -> Option<String> {
+        let mut reads = found.iter().rev().filter_map(|(_, output)| match output {
+            Some(Output::Members(seen)) => Some(seen),
+            _ => None,
+        });
+        let last = reads.next()?;
+        let named = || found.iter().filter_map(|(input, _)| input.value());
+        let added = all.iter().filter(|input| matches!(input, Input::Add(_)));
+        let added: BTreeSet<&V> = added.filter_map(|input| input.value()).collect();
+        let kinds: [(BTreeSet<&V>, _, _); 3] = [
+            (
+                named().chain(reads.flatten()).filter(|value| !last.contains(value)).collect(),
+                "lacks",
+                "",
+            ),
+            (named().filter(|value| last.contains(value)).collect(), "has", ""),
+            (
+                last.iter().filter(|value| !added.contains(value)).collect(),
+                "has",
+                ", which nobody added",
+            ),
+        ];
+        let kinds = kinds.iter().filter(|(values, ..)| !values.is_empty());
+        let texts: Vec<String> = kinds
+            .map(|(values, verb, rest)| format!("{verb} {}{rest}", members(values.iter())))
+            .collect();
+        (!texts.is_empty()).then(|| format!("the last read {}", texts.join("; it ")))
     }
 }

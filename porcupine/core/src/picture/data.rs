@@ -6,10 +6,10 @@
 use std::fmt::Write;
 
 use crate::check::{PartitionReport, Report, Verdict};
-use crate::explain::one_line;
 use crate::history::Operation;
 use crate::model::{Model, Step};
 use crate::picture::options::PictureOptions;
+use crate::text::one_line;
 
 /// Longest description of an operation, in characters.
 const LONG: usize = 160;
@@ -22,6 +22,7 @@ pub(super) fn json<M: Model>(
     history: &[Operation<M::Input, M::Output>],
     report: &Report,
     options: &PictureOptions<'_>,
+    name_of: &dyn Fn(i64) -> Option<String>,
 ) -> String {
     let starts = options.annotations.iter().map(|annotation| annotation.start);
     let base = history.iter().map(|operation| operation.call).chain(starts).min().unwrap_or(0);
@@ -37,7 +38,14 @@ pub(super) fn json<M: Model>(
     let verdict = word(report.verdict());
     let _ = write!(out, ",\"verdict\":\"{verdict}\",\"base\":\"{base}\",\"clients\":{clients:?}");
 
-    out.push_str(",\"ops\":[");
+    out.push_str(",\"names\":[");
+    for (at, client) in clients.iter().enumerate() {
+        comma(&mut out, at);
+        let name = name_of(*client).unwrap_or_else(|| format!("client {client}"));
+        string(&mut out, &one_line(&name), LONG_STATE);
+    }
+
+    out.push_str("],\"ops\":[");
     for (at, operation) in history.iter().enumerate() {
         comma(&mut out, at);
         let row = clients.binary_search(&operation.client).unwrap_or(0);

@@ -27,7 +27,18 @@ pub fn picture<M: Model>(
     report: &Report,
     options: &PictureOptions<'_>,
 ) -> String {
-    let data = data::json(model, history, report, options);
+    picture_with_names(model, history, report, options, &|_| None)
+}
+
+/// Like [`picture`], for clients that have names. `name_of` gets the number of a client.
+pub fn picture_with_names<M: Model>(
+    model: &M,
+    history: &[Operation<M::Input, M::Output>],
+    report: &Report,
+    options: &PictureOptions<'_>,
+    name_of: &dyn Fn(i64) -> Option<String>,
+) -> String {
+    let data = data::json(model, history, report, options, name_of);
     let (before, after) = PAGE.split_once(PLACE).expect("the page has a place for its data");
     [before, &data, after].concat()
 }

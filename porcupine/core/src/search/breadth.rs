@@ -508,10 +508,13 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
     fn step(&mut self, state: u32, slot: usize) -> Result<Option<u32>, Limit> {
         self.count(1)?;
         self.plan.meter.before_model()?;
+        let before = self.space.memory();
         let target = self.space.step(state, self.slots[slot].operation)?;
         if let Some(target) = target {
             self.states.enter(target);
-            self.plan.meter.hold(self.space.memory())?;
+            let after = self.space.memory();
+            self.plan.meter.hold(after)?;
+            self.plan.meter.copy(after.saturating_sub(before))?;
         }
         Ok(target)
     }

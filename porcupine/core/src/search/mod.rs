@@ -42,6 +42,18 @@ impl Method {
     }
 }
 
+/// What a check finds out. Each kind includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Detail {
+    Verdict,
+    /// The first event that no order allows.
+    Place,
+    /// The verdict of every partition.
+    Partitions,
+    /// The orders of the operations.
+    Orders,
+}
+
 /// How a search ends. Operations are positions in the timeline.
 #[derive(Debug)]
 pub(crate) enum Ending {
@@ -82,8 +94,7 @@ pub(crate) struct Task<'h, M: Model> {
     pub(crate) history: &'h [Operation<M::Input, M::Output>],
     pub(crate) timeline: &'h Timeline,
     pub(crate) options: &'h Options<'h>,
-    /// Whether to say in which order.
-    pub(crate) explain: bool,
+    pub(crate) detail: Detail,
     pub(crate) share: Share<'h>,
 }
 
@@ -107,6 +118,9 @@ static WIDER: [fn(&mut dyn StateSpace, &Plan<'_>) -> Ending; 3] = [
 /// The maximum number of steps in which to look for a linearization after a procedure has already
 /// decided.
 const STEPS_FOR_ORDER: u64 = 1_000_000;
+/// The maximum size of all states that those steps make, in bytes. A step copies its state, so
+/// steps alone do not limit the time.
+const BYTES_FOR_ORDER: usize = 1 << 29;
 
 impl<M: Model> Solve for Task<'_, M> {
     fn timeline(&self) -> &Timeline {
@@ -131,8 +145,8 @@ impl<M: Model> Task<'_, M> {
     fn decide(&self, meter: &Meter<'_>) -> Option<Ending> {
         let events = self.timeline.events.len();
         let linearizable = self.ask(events, meter)?;
-        if self.explain {
-            let meter = meter.with_at_most(STEPS_FOR_ORDER);
+        if self.detail == Detail::Orders {
+            let meter = meter.with_at_most(STEPS_FOR_ORDER, BYTES_FOR_ORDER);
             for width in Method::Auto.widths() {
                 match self.search(width, &meter) {
                     Ending::Narrow => {}
@@ -147,7 +161,7 @@ impl<M: Model> Task<'_, M> {
         // Searches for the shortest prefix of the history that the procedure rejects, as far as the
         // budget permits.
         let (mut legal, mut illegal) = (0, events);
-        while illegal - legal > 1 {
+        while illegal - legal > 1 && self.detail >= Detail::Place {
             let middle = usize::midpoint(legal, illegal);
             match self.ask(middle, meter) {
                 Some(false) => illegal = middle,
@@ -161,6 +175,9 @@ impl<M: Model> Task<'_, M> {
     /// Whether the first `events` events are linearizable, if the model has a procedure that can
     /// decide it.
     fn ask(&self, events: usize, meter: &Meter<'_>) -> Option<bool> {
+        if !self.timeline.after.is_empty() && !self.model.decides_with_links() {
+            return None;
+        }
         let recorded = |at: usize| {
             let operation = &self.history[self.timeline.operations[at] as usize];
             (&operation.input, operation.output())
@@ -169,8 +186,8 @@ impl<M: Model> Task<'_, M> {
     }
 
     fn search(&self, width: usize, meter: &Meter<'_>) -> Ending {
-        let Task { timeline, explain, share, .. } = self;
-        let plan = Plan { timeline, width, explain: *explain, share, meter };
+        let Task { timeline, detail, share, .. } = self;
+        let plan = Plan { timeline, width, explain: *detail == Detail::Orders, share, meter };
         let mut space = Space::new(self.model, self.history, timeline);
         let mut ending = Search::<_, 1>::run(&mut space, &plan);
         for search in WIDER {
