@@ -1,6 +1,9 @@
 //! Why a file is no history.
 
+use porcupine_core::short_line;
+
 use super::nearest::nearest;
+use super::value::Value;
 
 /// Why a file is no history.
 #[non_exhaustive]
@@ -64,6 +67,11 @@ impl Problem {
         let nearest = nearest(name, known.iter().copied()).map(str::to_owned);
         Problem::UnknownName { what, name: name.to_owned(), expected, nearest }
     }
+}
+
+/// The problem that `what` has the value `found`.
+pub(super) fn wrong(what: impl Into<String>, found: &Value, expected: &'static str) -> Problem {
+    Problem::Value { what: what.into(), found: short_line(&found.to_string()).into(), expected }
 }
 
 fn hint(nearest: Option<&str>) -> String {

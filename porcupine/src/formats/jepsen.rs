@@ -12,15 +12,15 @@
 //! client. If only some of the events have the number, it may not contradict the lines.
 //!
 //! An event with the type `:info` is an operation only if its process has made a call. So the
-//! events of the nemesis are none. A process whose operation ended with `:info` makes no further
-//! calls. Jepsen gives its successor a new number. If a file does not, the reader does.
+//! events of the nemesis are none. Jepsen replaces a process whose operation ended with `:info` by
+//! one with a new number. In other files, the same process may go on.
 
 use std::collections::BTreeMap;
 
-use super::decode::wrong;
+use super::error::wrong;
 use super::nearest::is_misspelt;
-use super::notes::Notes;
-use super::record::{BILLION, Caller, Scale, client_numbers};
+use super::notes::{Notes, UNUSED_ANSWERS};
+use super::record::{BILLION, Renames, Scale, client_numbers};
 use super::{Error, Outcome, Problem, Record, Records, Unit, Value, each_value, edn};
 
 /// The loggers of operations. Jepsen 0.3.12 has renamed the first one to the second one.
@@ -35,12 +35,12 @@ pub(super) fn logged(line: &str) -> Option<&str> {
     })
 }
 
-/// The fields of an event that the reader knows.
-const FIELDS: [&str; 8] = ["process", "type", "f", "value", "time", "index", "key", "error"];
+/// The fields of an event that the check uses.
+const FIELDS: [&str; 7] = ["process", "type", "f", "value", "time", "index", "key"];
 
 /// `history.txt` and `jepsen.log`. In a log, only the lines of Jepsen's logger of operations count.
 /// Other loggers may write anything.
-pub(super) fn lines(text: &str, is_log: bool, notes: &mut Notes) -> Result<Records, Error> {
+pub(super) fn lines(text: &str, is_log: bool, notes: &mut Notes) -> Result<Events, Error> {
     let mut events = Events::default();
     for (number, line) in (1..).zip(text.lines()) {
         if line.trim().is_empty() || !is_log && line.starts_with([';', '#']) {
@@ -55,7 +55,7 @@ pub(super) fn lines(text: &str, is_log: bool, notes: &mut Notes) -> Result<Recor
         let event = line_event(entry, number, notes);
         events.list.push(event.map_err(|problem| Error::at(number, problem))?);
     }
-    events.records(notes)
+    Ok(events)
 }
 
 /// Reads one form. Returns the text behind it, too.
@@ -97,7 +97,10 @@ fn line_event(entry: &str, line: u32, notes: &mut Notes) -> Result<Event, Proble
                 value
             }
             // In these cases the result does not matter and may be anything.
-            Err(_) if matches!(kind, Kind::Fail | Kind::Info) => Value::Nil,
+            Err(_) if matches!(kind, Kind::Fail | Kind::Info) => {
+                notes.add(UNUSED_ANSWERS, line);
+                Value::Nil
+            }
             Err(problem) => return Err(problem),
         }
     };
@@ -105,7 +108,7 @@ fn line_event(entry: &str, line: u32, notes: &mut Notes) -> Result<Event, Proble
     Event { process, kind, function, key: None, value, time, index, line }.checked()
 }
 
-pub(super) fn maps(text: &str, notes: &mut Notes) -> Result<Records, Error> {
+pub(super) fn maps(text: &str, notes: &mut Notes) -> Result<Events, Error> {
     let mut events = Events::default();
     each_value(text, &[";"], |text, line| {
         let mut rest = text;
@@ -117,7 +120,7 @@ pub(super) fn maps(text: &str, notes: &mut Notes) -> Result<Records, Error> {
         events.list.push(event.map_err(|problem| Error::at(line, problem))?);
         Ok(text.len() - rest.len())
     })?;
-    events.records(notes)
+    Ok(events)
 }
 
 #[derive(Clone, Copy)]
@@ -156,20 +159,14 @@ impl Event {
         if field("valid?").is_some() && field("type").is_none() {
             return Err(Problem::Results);
         }
-        for name in fields.iter().filter_map(|(name, _)| name.as_name()) {
-            // An operation may have additional fields of the test. A field whose name resembles one
-            // of the format is probably misspelt.
-            if FIELDS.contains(&name) && name != "error" {
-                continue;
-            }
-            if let Some(nearest) = FIELDS.iter().find(|known| is_misspelt(name, known)) {
-                let nearest = Some((*nearest).to_owned());
-                return Err(Problem::UnknownField { name: name.to_owned(), nearest });
-            }
-            notes.add(&format!("field {name}"), line);
-        }
+        note_own_fields(fields, line, notes)?;
         let needed = |name: &'static str| field(name).ok_or(Problem::MissingField { name });
-        let (process, kind, function) = (needed("process")?, needed("type")?, needed("f")?);
+        let (process, kind) = (needed("process")?, needed("type")?);
+        // Elle's transactions need no function.
+        let function = match field("value") {
+            Some(value) if field("f").is_none() && is_transaction(&value) => Value::text("txn"),
+            _ => needed("f")?,
+        };
         let name = kind.as_name().ok_or_else(|| not_a("type of an event", &kind.to_string()));
         let kind = Kind::of(name?)?;
         let number = |name: &'static str| {
@@ -183,6 +180,35 @@ impl Event {
         let none = || if let Kind::Ok = kind { Value::missing() } else { Value::Nil };
         let value = field("value").unwrap_or_else(none);
         Event { process, kind, function, key: field("key"), value, time, index, line }.checked()
+    }
+
+    /// Compares this return with its call, in every field that both have. The model compares the
+    /// value of an operation that happened.
+    fn check_against(&self, call: &Record, function: &str, notes: &mut Notes) -> Result<(), Error> {
+        if *call.function != *function {
+            return Err(self.problem(|process| Problem::OtherFunction {
+                process,
+                invoked: call.function.to_string(),
+                completed: function.to_owned(),
+            }));
+        }
+        let differs = |what: &str, own: &Value| {
+            let what = format!("the {what} of this answer to line {}", call.line);
+            Err(Error::at(self.line, wrong(what, own, "that of the call")))
+        };
+        match (&call.key, &self.key) {
+            (_, None | Some(Value::Nil)) => {}
+            (Some(called), Some(key)) if called == key => {}
+            (Some(_), Some(key)) => return differs("key", key),
+            (None, Some(_)) => notes.add("keys of answers whose calls have none", self.line),
+        }
+        if !matches!(self.kind, Kind::Ok) && self.value != Value::Nil && self.value != call.value {
+            if is_other_argument(&call.value, &self.value) {
+                return differs("value", &self.value);
+            }
+            notes.add(UNUSED_ANSWERS, self.line);
+        }
+        Ok(())
     }
 
     fn checked(self) -> Result<Event, Problem> {
@@ -210,6 +236,54 @@ impl Event {
             &problem,
         );
         Error::at(self.line, problem)
+    }
+}
+
+/// Lists the fields that a test has added for itself. One that resembles a field which the event
+/// lacks is an error.
+fn note_own_fields(fields: &[(Value, Value)], line: u32, notes: &mut Notes) -> Result<(), Problem> {
+    let name_of = |(name, _): &'_ (Value, Value)| match name {
+        Value::Keyword(name) | Value::Text(name) => Some(name.clone()),
+        _ => None,
+    };
+    let mut seen = [false; FIELDS.len()];
+    let mut own = Vec::new();
+    for field in fields {
+        let name = name_of(field).unwrap_or_else(|| field.0.plain());
+        match FIELDS.iter().position(|known| *known == &*name) {
+            Some(at) if seen[at] => {
+                return Err(Problem::Syntax(format!("duplicate field `{name}`")));
+            }
+            Some(at) if name_of(field).is_some() => seen[at] = true,
+            _ => own.push(name),
+        }
+    }
+    for name in own {
+        let mut lacking = FIELDS.iter().zip(seen).filter(|(_, seen)| !seen);
+        if let Some((meant, _)) = lacking.find(|(known, _)| is_misspelt(&name, known)) {
+            let nearest = Some((*meant).to_owned());
+            return Err(Problem::UnknownField { name: name.to_string(), nearest });
+        }
+        notes.add(&format!("field {name}"), line);
+    }
+    Ok(())
+}
+
+fn is_transaction(value: &Value) -> bool {
+    let is_step =
+        |step: &Value| matches!(step.as_seq(), Some([name, _, _]) if name.as_name().is_some());
+    value.as_seq().is_some_and(|steps| steps.iter().all(is_step))
+}
+
+/// Whether the value with which a call failed or timed out is the argument of another call. A name
+/// or a text in the place of the argument may be the reason, such as `:timed-out`.
+fn is_other_argument(called: &Value, answered: &Value) -> bool {
+    match (called, answered) {
+        (Value::Int(called), Value::Int(answered)) => called != answered,
+        (Value::Seq(called), Value::Seq(answered)) if called.len() == answered.len() => {
+            called.iter().zip(answered.iter()).any(|(one, other)| is_other_argument(one, other))
+        }
+        _ => false,
     }
 }
 
@@ -262,7 +336,11 @@ impl Events {
     }
 
     /// Ties returns to calls.
-    pub(super) fn records(mut self, notes: &mut Notes) -> Result<Records, Error> {
+    pub(super) fn records(
+        mut self,
+        renames: &Renames,
+        notes: &mut Notes,
+    ) -> Result<Records, Error> {
         self.list.retain(|event| {
             if event.is_fault() {
                 notes.add("events of the nemesis", event.line);
@@ -270,24 +348,25 @@ impl Events {
             !event.is_fault()
         });
         let has_times = self.sort(notes)?;
+        if !has_times && let Some(event) = self.list.iter().find(|event| event.time.is_some()) {
+            notes.add("times, because not all are there and ascend", event.line);
+        }
         let scale = Scale::of(self.list.iter().filter_map(|event| event.time));
-        let (mut records, mut callers): (Vec<Record>, Vec<Caller>) = (Vec::new(), Vec::new());
-        // The open operation of each process, and how many of its operations ended with `:info`.
+        let (mut records, mut callers): (Vec<Record>, Vec<Value>) = (Vec::new(), Vec::new());
+        // The open operation of each process.
         let mut open: BTreeMap<Value, usize> = BTreeMap::new();
-        let mut lives: BTreeMap<Value, u32> = BTreeMap::new();
         for (position, event) in (1..).zip(self.list) {
             let time = event.time.and_then(|time| scale.time(time));
             let time = time.filter(|_| has_times).unwrap_or(position);
-            let function = event.function.as_name().unwrap_or_default();
+            let function = renames.apply(event.function.as_name().unwrap_or_default());
             if let Kind::Invoke = event.kind {
                 if let Some(first) = open.insert(event.process.clone(), records.len()) {
                     let line = records[first].line;
                     return Err(event.problem(|process| Problem::StillOpen { process, line }));
                 }
-                let life = lives.get(&event.process).copied().unwrap_or(0);
                 records.push(Record {
                     process: 0,
-                    function: function.into(),
+                    function,
                     key: event.key,
                     value: event.value,
                     call: time,
@@ -295,7 +374,7 @@ impl Events {
                     outcome: Outcome::Unknown,
                     meta: None,
                 });
-                callers.push((event.process, life));
+                callers.push(event.process);
                 continue;
             }
             let Some(at) = open.remove(&event.process) else {
@@ -305,21 +384,11 @@ impl Events {
                 }
                 return Err(event.problem(|process| Problem::NotInvoked { process }));
             };
-            if *records[at].function != *function {
-                let invoked = records[at].function.to_string();
-                return Err(event.problem(|process| Problem::OtherFunction {
-                    process,
-                    invoked: invoked.clone(),
-                    completed: function.to_owned(),
-                }));
-            }
+            event.check_against(&records[at], &function, notes)?;
             records[at].outcome = match event.kind {
                 Kind::Ok => Outcome::Ok { time, value: event.value, line: event.line },
                 Kind::Fail => Outcome::Failed { time },
-                Kind::Invoke | Kind::Info => {
-                    *lives.entry(event.process).or_default() += 1;
-                    Outcome::Unknown
-                }
+                Kind::Invoke | Kind::Info => Outcome::Unknown,
             };
         }
         for (record, process) in records.iter_mut().zip(client_numbers(&callers, notes)) {

@@ -5,42 +5,94 @@
 //! An array of objects is read as well, and objects that are spread over several lines. Objects
 //! with the fields `type` and `f` are events of Jepsen, as `elle` and `knossos` read them.
 
-use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::fmt;
 use std::io::BufRead;
 
+use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value as Json;
 
-use super::decode::wrong;
+use super::error::wrong;
 use super::jepsen::{Event, Events, not_a};
-use super::notes::Notes;
-use super::record::{Caller, Scale, client_numbers};
+use super::json::JsonValue;
+use super::nearest::is_misspelt;
+use super::notes::{Notes, UNUSED_ANSWERS};
+use super::record::{Renames, Scale, client_numbers};
 use super::{Error, Outcome, Problem, Record, Records, Unit, Value, each_value, nearest, text};
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Line<'a> {
-    client: Json,
-    #[serde(borrow)]
-    op: Cow<'a, str>,
-    key: Option<Json>,
-    #[serde(default)]
-    value: Json,
-    version: Option<i64>,
-    #[serde(default, deserialize_with = "given")]
-    out_value: Option<Json>,
-    out_version: Option<i64>,
-    err: Option<String>,
-    call: Json,
-    #[serde(rename = "return", default)]
-    returned: Json,
-    #[serde(default)]
+/// The fields that the check uses.
+const FIELDS: [&str; 10] = [
+    "client",
+    "op",
+    "key",
+    "value",
+    "version",
+    "out_value",
+    "out_version",
+    "err",
+    "call",
+    "return",
+];
+
+/// The fields of one operation.
+#[derive(Default)]
+struct Line {
+    /// In the order of [`FIELDS`]. A field that is null is there.
+    known: [Option<Value>; FIELDS.len()],
     meta: Json,
+    /// The fields that a test has added for itself.
+    own: Vec<(String, Json)>,
 }
 
-/// A field that is there, even if it is null.
-fn given<'a, D: Deserializer<'a>>(from: D) -> Result<Option<Json>, D::Error> {
-    Json::deserialize(from).map(Some)
+impl<'a> Deserialize<'a> for Line {
+    fn deserialize<D: Deserializer<'a>>(from: D) -> Result<Line, D::Error> {
+        from.deserialize_map(Line::default())
+    }
+}
+
+impl<'a> Visitor<'a> for Line {
+    type Value = Line;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(mut self, mut from: A) -> Result<Line, A::Error> {
+        while let Some(name) = from.next_key::<String>()? {
+            match FIELDS.iter().position(|known| *known == name) {
+                Some(at) if self.known[at].is_some() => {
+                    return Err(A::Error::duplicate_field(FIELDS[at]));
+                }
+                Some(at) => self.known[at] = Some(from.next_value::<JsonValue>()?.0),
+                None if name == "meta" => self.meta = from.next_value()?,
+                None => self.own.push((name, from.next_value()?)),
+            }
+        }
+        Ok(self)
+    }
+}
+
+impl Line {
+    /// Lists the test's own fields. One that may stand for a field that the line lacks is an error.
+    fn note_own_fields(&self, line: u32, notes: &mut Notes) -> Result<(), Problem> {
+        for (name, value) in &self.own {
+            let lacking = FIELDS.iter().zip(&self.known).filter(|(_, value)| value.is_none());
+            let meant = lacking.map(|(known, _)| *known).find(|known| {
+                let is_error =
+                    *known == "err" && name == "error" && !value.is_null() && value != "";
+                is_error || is_misspelt(name, known)
+            });
+            if let Some(meant) = meant {
+                return Err(Problem::UnknownField {
+                    name: name.clone(),
+                    nearest: Some(meant.into()),
+                });
+            }
+            notes.add(&format!("field {name}"), line);
+        }
+        Ok(())
+    }
 }
 
 /// Parses the object with which a text begins. Also returns its length.
@@ -53,22 +105,11 @@ pub(super) fn parse<'a, T: Deserialize<'a>>(text: &'a str) -> Result<(T, usize),
     };
     let whole = error.to_string();
     let what = whole.rsplit_once(" at line ").map_or(&*whole, |(what, _)| what);
-    Err(unknown_field(what).unwrap_or_else(|| {
-        Problem::Syntax(match error.line() {
-            _ if error.is_eof() => what.to_owned(),
-            1 => format!("{what}, at column {}", error.column()),
-            line => format!("{what}, {} lines below, at column {}", line - 1, error.column()),
-        })
+    Err(Problem::Syntax(match error.line() {
+        _ if error.is_eof() => what.to_owned(),
+        1 => format!("{what}, at column {}", error.column()),
+        line => format!("{what}, {} lines below, at column {}", line - 1, error.column()),
     }))
-}
-
-/// Serde's message is: unknown field `a`, expected one of `b`, `c`. The error names only the most
-/// similar field.
-fn unknown_field(message: &str) -> Option<Problem> {
-    let mut quoted = message.strip_prefix("unknown field ")?.split('`').skip(1).step_by(2);
-    let name = quoted.next()?.to_owned();
-    let nearest = nearest(&name, quoted).map(str::to_owned);
-    Some(Problem::UnknownField { name, nearest })
 }
 
 /// Calls a function for each object, with the text from there on and the line. The function returns
@@ -84,111 +125,200 @@ pub(super) fn each_object(
     })
 }
 
-pub(super) fn records(from: impl BufRead, notes: &mut Notes) -> Result<Records, Error> {
-    let (mut records, mut callers, mut times) = (Vec::new(), Vec::new(), Vec::new());
+pub(super) fn records(
+    from: impl BufRead,
+    renames: &Renames,
+    notes: &mut Notes,
+) -> Result<Records, Error> {
+    let (mut records, mut clients, mut times) = (Vec::new(), Vec::new(), Vec::new());
     let mut events = Events::default();
     each_object(from, |text, line| {
         if records.is_empty() && (!events.list.is_empty() || is_event(text)) {
-            let (event, length) = parse(text)?;
-            events.list.push(Event::of(value(event)?, line, notes)?);
+            let (JsonValue(event), length) = parse(text)?;
+            events.list.push(Event::of(event, line, notes)?);
             return Ok(length);
         }
         let (operation, length) = parse(text)?;
-        let (caller, record, [call, end]) = record(operation, line)?;
-        callers.push(caller);
+        let (client, record, its_times) = record(operation, line, renames, notes)?;
+        clients.push(client);
         records.push(record);
-        times.push((call, end));
+        times.push(its_times);
         Ok(length)
     })?;
     if !events.list.is_empty() {
-        return events.records(notes);
+        return events.records(renames, notes);
     }
-    let scale = Scale::of(times.iter().flat_map(|(call, end)| [*call, *end]));
-    let numbers = client_numbers(&callers, notes);
-    for ((record, process), (call, end)) in records.iter_mut().zip(numbers).zip(times) {
-        (record.process, record.call) = (process, scale.time(call).unwrap_or_default());
+    let scale = Scale::of(times.iter().flat_map(|times| [times.call, times.end.unwrap_or(0)]));
+    let numbers = client_numbers(&clients, notes);
+    for ((record, process), times) in records.iter_mut().zip(numbers).zip(&times) {
+        (record.process, record.call) = (process, scale.time(times.call).unwrap_or_default());
         if let Outcome::Ok { time, .. } | Outcome::Named { time, .. } | Outcome::Failed { time } =
             &mut record.outcome
         {
-            *time = scale.time(end).unwrap_or_default();
+            *time = times.end.and_then(|end| scale.time(end)).unwrap_or(u64::MAX);
         }
     }
+    check_open_calls(&records, &times)?;
     Ok(Records { records, unit: Unit::Nanoseconds })
 }
 
 fn is_event(text: &str) -> bool {
-    parse::<Json>(text)
-        .is_ok_and(|(object, _)| object.get("type").is_some() && object.get("f").is_some())
+    parse::<Json>(text).is_ok_and(|(object, _)| {
+        let has = |name| object.get(name).is_some();
+        has("type") && (has("f") || has("process")) && !(has("op") && has("call"))
+    })
 }
 
-fn value(json: Json) -> Result<Value, Problem> {
-    Value::of_json(json).map_err(Problem::Syntax)
+/// The times of an operation, in billionths of the file's unit.
+struct Times {
+    call: i128,
+    end: Option<i128>,
+    /// Whether the client still waits for the call: it neither returned nor timed out.
+    is_open: bool,
 }
 
-/// An operation, without the number of its client and the times, which come behind it.
-fn record(line: Line<'_>, number: u32) -> Result<(Caller, Record, [i128; 2]), Problem> {
-    let client = value(line.client)?;
+/// A call that is still open must be the last one of its client.
+fn check_open_calls(records: &[Record], times: &[Times]) -> Result<(), Error> {
+    let all = || records.iter().zip(times);
+    let open: BTreeMap<i64, &Record> = all()
+        .filter(|(_, times)| times.is_open)
+        .map(|(record, _)| (record.process, record))
+        .collect();
+    for (record, times) in all() {
+        if let Some(open) = open.get(&record.process)
+            && !std::ptr::eq(*open, record)
+            && (times.is_open || record.call > open.call)
+        {
+            let (first, second) =
+                if record.call < open.call { (record, *open) } else { (*open, record) };
+            let text = format!(
+                "the client calls while its call of line {} is open; \
+                 give that one \"err\":\"Info\" if it timed out",
+                first.line
+            );
+            return Err(Error::at(second.line, Problem::Syntax(text)));
+        }
+    }
+    Ok(())
+}
+
+fn needed(value: Option<Value>, name: &'static str) -> Result<Value, Problem> {
+    value.ok_or(Problem::MissingField { name })
+}
+
+/// `None` for a field that is null.
+fn given(value: Option<Value>) -> Option<Value> {
+    value.filter(|value| *value != Value::Nil)
+}
+
+fn time(value: Value, name: &str) -> Result<i128, Problem> {
+    let found = value.as_time().filter(|time| *time >= 0);
+    found.ok_or_else(|| wrong(format!("`{name}`"), &value, "a time as a number"))
+}
+
+fn version(value: Option<Value>, name: &str) -> Result<Option<i64>, Problem> {
+    let whole = |value: Value| {
+        value.as_int().ok_or_else(|| wrong(format!("`{name}`"), &value, "a whole number"))
+    };
+    given(value).map(whole).transpose()
+}
+
+fn string(value: Value, name: &str) -> Result<std::sync::Arc<str>, Problem> {
+    match value {
+        Value::Text(text) => Ok(text),
+        other => Err(wrong(format!("`{name}`"), &other, "a string")),
+    }
+}
+
+/// The client, the operation, and its times. The record gets its client and its times later.
+fn record(
+    line: Line,
+    number: u32,
+    renames: &Renames,
+    notes: &mut Notes,
+) -> Result<(Value, Record, Times), Problem> {
+    line.note_own_fields(number, notes)?;
+    let Line { known, meta, own } = line;
+    let [client, op, key, value, in_version, out_value, out_version, err, call, end] = known;
+    let client = needed(client, "client")?;
     if client == Value::Nil {
         return Err(wrong("the client", &client, "a number or a name"));
     }
-    let versioned_operations = ["get", "put", "append"];
-    if line.version.or(line.out_version).is_some() && !versioned_operations.contains(&&*line.op) {
-        let problem = Problem::unknown_name("with a version, op", &line.op, &versioned_operations);
-        return Err(problem);
+    let function = renames.apply(&string(needed(op, "op")?, "op")?);
+    let versions = [version(in_version, "version")?, version(out_version, "out_version")?];
+    let (argument, answer) = values(&function, [value, out_value], versions, !own.is_empty())?;
+    let call = time(needed(call, "call")?, "call")?;
+    let end = given(end).map(|end| time(end, "return")).transpose()?;
+    let err = given(err).map(|err| string(err, "err")).transpose()?.unwrap_or_default();
+    let is_open = end.is_none() && !matches!(&*err, "Info" | "Fail");
+    if is_open && !(matches!(&*err, "" | "ErrMaybe") && answer.is_blank()) {
+        return Err(no_return(&own, call));
     }
-    let time = |json: Json, name: &str| {
-        let time = value(json)?;
-        let found = time.as_time().filter(|time| *time >= 0);
-        found.ok_or_else(|| wrong(format!("`{name}`"), &time, "a time as a number"))
-    };
-    let call = time(line.call, "call")?;
-    let argument = match (value(line.value)?, &*line.op) {
-        (Value::Nil, "put" | "append") => Value::text(""),
-        (argument, _) => argument,
-    };
-    let mut argument = versioned(argument, line.version);
-    let is_answered = line.out_value.is_some() || line.out_version.is_some();
-    let mut answer = versioned(value(line.out_value.unwrap_or_default())?, line.out_version);
-    if line.op == "get" {
-        // Recorders of stores write empty texts where nothing was asked or answered.
-        let is_empty = |value: &Value| match value.unversioned() {
-            (Value::Text(text), 0) => text.is_empty(),
-            _ => false,
-        };
-        if is_empty(&argument) {
-            argument = Value::Nil;
-        } else if is_empty(&answer) {
-            answer = Value::Nil;
-        }
+    if (is_open || !matches!(&*err, "" | "OK")) && !answer.is_blank() {
+        notes.add(UNUSED_ANSWERS, number);
     }
-    if !is_answered {
-        answer = Value::missing();
+    if err.as_ref() == "Info" && end.is_some() {
+        notes.add("returns of calls that timed out", number);
     }
-    let err = line.err.as_deref().unwrap_or_default();
-    let is_unknown = err == "Info" || line.returned.is_null();
-    let end = if is_unknown { call } else { time(line.returned, "return")? };
-    let outcome = match err {
-        _ if is_unknown => Outcome::Unknown,
+    let outcome = match &*err {
+        _ if is_open => Outcome::Unknown,
+        "Info" => Outcome::Unknown,
         "" | "OK" => Outcome::Ok { time: 0, value: answer, line: number },
         "Fail" => Outcome::Failed { time: 0 },
         name => Outcome::Named { time: 0, name: name.into() },
     };
-    let record = Record {
-        process: 0,
-        function: (&*line.op).into(),
-        key: line.key.map(value).transpose()?,
-        value: argument,
-        call: 0,
-        line: number,
-        outcome,
-        meta: match line.meta {
-            Json::Null => None,
-            Json::String(text) => Some(text.into()),
-            other => Some(other.to_string().into()),
-        },
+    let meta = match meta {
+        Json::Null => None,
+        Json::String(text) => Some(text.into()),
+        other => Some(other.to_string().into()),
     };
-    // The client may continue after `Info`, so such an operation gets a client of its own.
-    Ok(((client, if err == "Info" { number } else { 0 }), record, [call, end]))
+    let key = given(key);
+    let record =
+        Record { process: 0, function, key, value: argument, call: 0, line: number, outcome, meta };
+    Ok((client, record, Times { call, end, is_open }))
+}
+
+/// The argument and the answer of an operation, each with its version.
+fn values(
+    function: &str,
+    [value, out_value]: [Option<Value>; 2],
+    [version, out_version]: [Option<i64>; 2],
+    has_own_fields: bool,
+) -> Result<(Value, Value), Problem> {
+    let with_versions = ["get", "put", "append"];
+    if version.or(out_version).is_some() && !with_versions.contains(&function) {
+        return Err(Problem::unknown_name("with a version, op", function, &with_versions));
+    }
+    let answer = match out_value {
+        None if out_version.is_none() => Value::missing(),
+        answer => versioned(answer.unwrap_or(Value::Nil), out_version),
+    };
+    let argument = match (value, function) {
+        (None, "put" | "append") => Value::text(""),
+        // If this is a read, its answer may be in a field that the reader does not know.
+        (None, _) if has_own_fields && answer.is_missing() && version.is_none() => {
+            return Ok((Value::missing(), answer));
+        }
+        (argument, _) => argument.unwrap_or(Value::Nil),
+    };
+    let argument = versioned(argument, version);
+    // Recorders of stores write empty texts where nothing was asked.
+    let is_filler = function == "get" && !answer.is_missing() && argument.is_blank();
+    Ok((if is_filler { Value::Nil } else { argument }, answer))
+}
+
+/// The problem of an answer without a return. The time may be in one of the test's `own` fields.
+fn no_return(own: &[(String, Json)], call: i128) -> Problem {
+    let is_later = |time: f64| time * 1e9 >= call as f64;
+    match own.iter().find(|(_, value)| value.as_f64().is_some_and(is_later)) {
+        Some((name, _)) => {
+            let nearest = nearest(name, ["return"]).map(str::to_owned);
+            Problem::UnknownField { name: name.clone(), nearest }
+        }
+        None => Problem::Syntax(
+            "the call has an answer, but no `return`; give its time, or \"err\":\"Info\"".into(),
+        ),
+    }
 }
 
 /// A value with a version, as Jepsen's clients of such stores write it.

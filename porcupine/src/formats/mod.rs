@@ -30,15 +30,19 @@
 //! ```
 
 mod annotations;
+mod answers;
 mod decode;
 mod edn;
 mod error;
 mod jepsen;
+mod json;
 mod jsonl;
 mod nearest;
 mod notes;
 mod packed;
+mod readable;
 mod record;
+mod transactions;
 mod value;
 
 use std::io::BufRead;
@@ -48,14 +52,16 @@ use packed::plain;
 
 pub use annotations::annotations;
 pub use decode::{
-    Call, Readable, Rules, balances, history, history_with_notes, keyed_history,
-    keyed_history_with_notes, keys_are_inside, one_list_each,
+    Call, Readable, Rules, history, history_with_notes, keyed_history, keyed_history_with_notes,
+    keys_are_inside,
 };
 pub use error::{Error, Problem};
 pub use nearest::nearest;
 pub use notes::Notes;
 pub use packed::unpack;
-pub use record::{History, KeyedHistory, Outcome, Record, Records, Unit};
+pub use readable::balances;
+pub use record::{History, KeyedHistory, Outcome, Record, Records, Renames, Unit};
+pub use transactions::one_list_each;
 pub use value::Value;
 
 /// How a file is written.
@@ -143,13 +149,29 @@ impl Records {
         format: Format,
         notes: &mut Notes,
     ) -> Result<Records, Error> {
-        match format {
-            Format::JsonLines => jsonl::records(from, notes),
-            Format::Edn => jepsen::maps(&text(from, true)?, notes),
-            Format::Txt | Format::Log => {
-                jepsen::lines(&text(from, true)?, format == Format::Log, notes)
-            }
+        Records::read_renamed(from, format, &Renames::default(), notes)
+    }
+
+    /// Like [`Records::read_with_notes`], for a text whose functions have other names.
+    pub fn read_renamed(
+        from: impl BufRead,
+        format: Format,
+        renames: &Renames,
+        notes: &mut Notes,
+    ) -> Result<Records, Error> {
+        if format == Format::JsonLines {
+            return jsonl::records(from, renames, notes);
         }
+        let text = text(from, true)?;
+        if let Some(at) = text.find(char::REPLACEMENT_CHARACTER) {
+            notes.add("bytes that are not UTF-8", 1 + text[..at].matches('\n').count() as u32);
+        }
+        let events = match format {
+            Format::Edn => jepsen::maps(&text, notes)?,
+            _ => jepsen::lines(&text, format == Format::Log, notes)?,
+        };
+        drop(text);
+        events.records(renames, notes)
     }
 }
 

@@ -21,7 +21,9 @@ pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
         .map(|(_, known)| known)
 }
 
-/// Whether `name` is `known` with one or two typing errors.
+/// Whether `name` is `known` with a typing error. Among short names, only capitals count as one.
 pub(super) fn is_misspelt(name: &str, known: &str) -> bool {
-    name != known && known.len() > 3 && strsim::damerau_levenshtein(name, known) <= 2
+    let errors = usize::from(known.len() > 3);
+    name.len() <= known.len() + 1
+        && strsim::damerau_levenshtein(&name.to_lowercase(), known) <= errors
 }

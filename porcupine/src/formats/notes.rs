@@ -4,17 +4,22 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// What a file contains and the check does not use, by kind: how often, and the first line. Also
-/// the numbers of clients that have names in the file.
+/// the numbers of clients that have other names in the file.
 ///
 /// `Display` lists the kinds in one line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Notes {
     kinds: BTreeMap<String, (usize, u32)>,
     clients: BTreeMap<i64, String>,
+    /// For each number under which a client went on after a timeout, its first number.
+    successors: BTreeMap<i64, i64>,
 }
 
-/// The maximum number of kinds and of names. The rest is counted together.
+/// The maximum number of kinds and of names that are listed. Other kinds are counted together.
 const MOST: usize = 16;
+
+/// The kind of the values with which a call failed or timed out.
+pub(super) const UNUSED_ANSWERS: &str = "values beside errors";
 
 impl Notes {
     pub(super) fn add(&mut self, kind: &str, line: u32) {
@@ -27,9 +32,25 @@ impl Notes {
     }
 
     pub(super) fn name(&mut self, client: i64, name: String) {
-        if self.clients.len() < MOST {
-            self.clients.insert(client, name);
-        }
+        self.clients.insert(client, name);
+    }
+
+    pub(super) fn succeed(&mut self, successor: i64, client: i64) {
+        self.successors.insert(successor, client);
+    }
+
+    /// The client behind the number that an operation has.
+    ///
+    /// After a call that timed out, a client goes on under a new number, because that call stays
+    /// open. A model whose [clients go on](crate::Model::clients_go_on) takes the first numbers,
+    /// and so keeps the order of each client in the checks of weaker conditions.
+    pub fn client_of(&self, number: i64) -> i64 {
+        self.successors.get(&number).copied().unwrap_or(number)
+    }
+
+    /// The name that a client has in the file, if it is not a whole number.
+    pub fn name_of(&self, client: i64) -> Option<&str> {
+        self.clients.get(&client).map(|name| &**name)
     }
 
     /// The kinds, each with its number and the line of the first one.
@@ -40,7 +61,7 @@ impl Notes {
     /// The clients whose names in the file are not whole numbers: the number that each got, and its
     /// name. At most 16 of them.
     pub fn clients(&self) -> impl Iterator<Item = (i64, &str)> {
-        self.clients.iter().map(|(number, name)| (*number, &**name))
+        self.clients.iter().take(MOST).map(|(number, name)| (*number, &**name))
     }
 }
 

@@ -33,11 +33,14 @@ pub type KeyedHistory<I, O> = History<keyed::Input<I>, O>;
 /// One call, and its outcome as the client saw it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
+    /// The client, also after a call that timed out.
     pub process: i64,
     /// The name of the called function, such as `read`.
     pub function: Arc<str>,
     /// The key of the object, if the format has a field for it.
     pub key: Option<Value>,
+    /// The argument. An empty [`Value::Other`] if a line in JSON has neither an argument nor an
+    /// answer, but fields that the reader does not know.
     pub value: Value,
     pub call: u64,
     /// The line of the call, from 1.
@@ -45,6 +48,13 @@ pub struct Record {
     pub outcome: Outcome,
     /// A note for pictures.
     pub meta: Option<Box<str>>,
+}
+
+impl Record {
+    /// Whether the call and its answer are in one line, and not in two as in Jepsen's files.
+    pub(super) fn is_one_line(&self) -> bool {
+        matches!(self.outcome, Outcome::Ok { line, .. } if line == self.line)
+    }
 }
 
 /// The outcome of a call, as the client saw it.
@@ -91,27 +101,56 @@ impl Scale {
     }
 }
 
-/// Who made a call: the client as the file names it, and its life. A client that goes on after a
-/// call without an outcome begins a new life, because that call may still take effect.
-pub(super) type Caller = (Value, u32);
+/// Other names for the functions of a file, such as `write` for `write-set`.
+#[derive(Clone, Debug, Default)]
+pub struct Renames(BTreeMap<String, Arc<str>>);
 
-/// A number for each caller. The first life of a client whose name is a whole number keeps that
-/// number; all others get numbers that no client has.
-pub(super) fn client_numbers(callers: &[Caller], notes: &mut Notes) -> Vec<i64> {
-    let own = |(name, life): &Caller| name.as_int().filter(|_| *life == 0);
-    let used: BTreeSet<i64> = callers.iter().filter_map(own).collect();
+impl Renames {
+    /// Reads the function `name` of the file as `function`.
+    pub fn add(&mut self, name: &str, function: &str) {
+        self.0.insert(name.into(), function.into());
+    }
+
+    pub(super) fn apply(&self, name: &str) -> Arc<str> {
+        self.0.get(name).map_or_else(|| name.into(), Arc::clone)
+    }
+}
+
+/// A number for each client. A client whose name is a whole number keeps that number; all others
+/// get numbers that no client has.
+pub(super) fn client_numbers(clients: &[Value], notes: &mut Notes) -> Vec<i64> {
+    let used: BTreeSet<i64> = clients.iter().filter_map(Value::as_int).collect();
     let mut free = unused_clients(&used);
-    let mut others: BTreeMap<&Caller, i64> = BTreeMap::new();
-    let number = |caller| {
-        own(caller).unwrap_or_else(|| {
-            *others.entry(caller).or_insert_with(|| {
+    let mut others: BTreeMap<&Value, i64> = BTreeMap::new();
+    let mut numbers = Vec::with_capacity(clients.len());
+    for client in clients {
+        numbers.push(client.as_int().unwrap_or_else(|| {
+            *others.entry(client).or_insert_with(|| {
                 let number = free.next().unwrap_or_default();
-                if caller.0.as_int().is_none() {
-                    notes.name(number, caller.0.to_string());
-                }
+                notes.name(number, client.to_string());
                 number
             })
-        })
-    };
-    callers.iter().map(number).collect()
+        }));
+    }
+    numbers
+}
+
+/// Gives a client a new number after each of its calls without an outcome, as Jepsen does. That
+/// call keeps the old number, and so its place behind the client's earlier calls.
+pub(super) fn renumber<I, O>(operations: &mut [Operation<I, O>], notes: &mut Notes) {
+    if operations.iter().all(|operation| operation.returned.is_some()) {
+        return;
+    }
+    let used: BTreeSet<i64> = operations.iter().map(|operation| operation.client).collect();
+    let mut free = unused_clients(&used);
+    let mut order: Vec<&mut Operation<I, O>> = operations.iter_mut().collect();
+    order.sort_by_key(|it| (it.client, it.call, it.return_time().unwrap_or(it.call)));
+    for own in order.chunk_by_mut(|one, other| one.client == other.client) {
+        let client = own[0].client;
+        for life in own.split_inclusive_mut(|operation| operation.returned.is_none()).skip(1) {
+            let successor = free.next().unwrap_or_default();
+            notes.succeed(successor, client);
+            life.iter_mut().for_each(|operation| operation.client = successor);
+        }
+    }
 }

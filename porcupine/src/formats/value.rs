@@ -1,5 +1,6 @@
 //! Values in files of any format: JSON and EDN, the notation of Clojure.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::sync::Arc;
 
@@ -9,8 +10,8 @@ use super::record::BILLION;
 /// A value in a file. The same value in two formats is equal, except for keywords, which JSON does
 /// not have.
 ///
-/// `Display` and `Debug` print EDN.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// Numbers are ordered by size, with or without a fraction. `Display` and `Debug` print EDN.
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Value {
     Nil,
     Bool(bool),
@@ -39,6 +40,21 @@ impl Value {
     /// An answer that is not there. Readers must not take it for `nil`.
     pub(super) fn missing() -> Value {
         Value::Other("".into())
+    }
+
+    /// Whether this is [`Value::missing`].
+    pub(super) fn is_missing(&self) -> bool {
+        matches!(self, Value::Other(text) if text.is_empty())
+    }
+
+    /// Whether this is what recorders write in a field for which they have nothing: nil, or an
+    /// empty text without a version.
+    pub(super) fn is_blank(&self) -> bool {
+        match self.unversioned() {
+            (Value::Nil, 0) => true,
+            (Value::Text(text) | Value::Other(text), 0) => text.is_empty(),
+            _ => false,
+        }
     }
 
     /// A sequence.
@@ -141,33 +157,34 @@ impl Value {
         }
     }
 
-    pub(super) fn of_json(json: serde_json::Value) -> Result<Value, String> {
-        use serde_json::Value as Json;
-        Ok(match json {
-            Json::Null => Value::Nil,
-            Json::Bool(is) => Value::Bool(is),
-            Json::Number(number) => match number.as_i64() {
-                Some(number) => Value::Int(number),
-                // JSON numbers with more digits than a double has are cut by the parser.
-                None if !number.is_u64() && number.as_f64().is_some_and(|it| it.abs() >= 9e18) => {
-                    return Err(format!(
-                        "{number} does not fit into 64 bits; write it as a string"
-                    ));
+    /// The size of a number of any kind, as exactly as a double can hold it.
+    fn size(&self) -> Option<f64> {
+        match self {
+            Value::Int(number) => Some(*number as f64),
+            Value::Other(text) => match text.split_once('/') {
+                Some((above, below)) => {
+                    Some(above.parse::<f64>().ok()? / below.parse::<f64>().ok()?)
                 }
-                None => Value::Other(number.to_string().into()),
+                None => text.trim_end_matches('M').parse().ok(),
             },
-            Json::String(text) => Value::Text(text.into()),
-            // The JSON reader has a limit of depth of its own.
-            Json::Array(items) => {
-                Value::Seq(items.into_iter().map(Value::of_json).collect::<Result<_, _>>()?)
-            }
-            Json::Object(entries) => Value::map(
-                entries
-                    .into_iter()
-                    .map(|(key, value)| Ok((Value::Text(key.into()), Value::of_json(value)?)))
-                    .collect::<Result<_, String>>()?,
-            )?,
-        })
+            _ => None,
+        }
+    }
+
+    /// The place of the value's kind in the order of values.
+    fn rank(&self) -> u8 {
+        match self {
+            Value::Nil => 0,
+            Value::Bool(_) => 1,
+            Value::Int(_) => 2,
+            Value::Text(_) => 3,
+            Value::Keyword(_) => 4,
+            Value::Seq(_) => 5,
+            Value::Set(_) => 6,
+            Value::Map(_) => 7,
+            Value::Other(_) if self.size().is_some() => 2,
+            Value::Other(_) => 8,
+        }
     }
 
     pub(super) fn map(mut entries: Vec<(Value, Value)>) -> Result<Value, String> {
@@ -176,6 +193,36 @@ impl Value {
             return Err(format!("duplicate field {}", twice[0].0));
         }
         Ok(Value::Map(entries.into()))
+    }
+}
+
+impl Ord for Value {
+    fn cmp(&self, other: &Value) -> Ordering {
+        use Value::{Bool, Int, Keyword, Map, Other, Seq, Set, Text};
+        match (self, other) {
+            (Bool(one), Bool(other)) => one.cmp(other),
+            (Int(one), Int(other)) => one.cmp(other),
+            (Text(one), Text(other)) | (Keyword(one), Keyword(other)) => one.cmp(other),
+            (Seq(one), Seq(other)) | (Set(one), Set(other)) => one.cmp(other),
+            (Map(one), Map(other)) => one.cmp(other),
+            _ => {
+                let by_size = match (self.size(), other.size()) {
+                    (Some(one), Some(other)) => one.total_cmp(&other),
+                    _ => self.rank().cmp(&other.rank()),
+                };
+                // 1 is not 1.0.
+                by_size.then_with(|| match (self, other) {
+                    (Other(one), Other(other)) => one.cmp(other),
+                    _ => matches!(self, Other(_)).cmp(&matches!(other, Other(_))),
+                })
+            }
+        }
+    }
+}
+
+impl PartialOrd for Value {
+    fn partial_cmp(&self, other: &Value) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

@@ -36,7 +36,7 @@ type History<I, O> = Vec<Operation<I, O>>;
 
 /// Simulates clients that make one call after the other. Each operation takes effect at a random
 /// instant in its interval. A client whose call never returns continues under a new number.
-fn simulate<I, O>(
+pub(crate) fn simulate<I, O>(
     shape: &Shape,
     mut input: impl FnMut(&mut Rng, usize) -> I,
     mut effect: impl FnMut(&I) -> O,

@@ -16,3 +16,4 @@ mod properties;
 mod random;
 mod reference;
 mod sequential;
+mod workloads;

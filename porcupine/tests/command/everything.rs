@@ -10,6 +10,7 @@ use porcupine::models::{
     AppendKv, Bank, Counter, Lease, ListAppend, Lock, MultiRegister, Mutex, PriorityQueue, Queue,
     ReentrantLock, Register, Set,
 };
+use porcupine::workloads::{KeyValue, LeaseWithGaps};
 
 /// Reads bytes and discards the result.
 pub(crate) type Reader = fn(&[u8]);
@@ -61,6 +62,8 @@ fn every_model(records: &Records) {
     model(&Lock, records);
     model(&ReentrantLock::new(), records);
     model(&Lease, records);
+    model(&LeaseWithGaps::new(), records);
+    model(&KeyValue::new(), records);
     model(&AppendKv::new(), records);
     let _ = one_list_each(records);
 }

@@ -2,10 +2,13 @@
 #![cfg(feature = "cli")]
 
 mod everything;
+mod fields;
 mod formats;
 mod mutations;
 mod public;
 mod recorders;
+mod timeouts;
+mod workloads;
 
 use std::fs;
 use std::io::Write;

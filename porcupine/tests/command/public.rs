@@ -8,9 +8,7 @@ use crate::porcupine;
 /// The folder with some of the histories; `None` if it does not exist.
 fn folder(name: &str) -> Option<PathBuf> {
     let Some(data) = std::env::var_os("PORCUPINE_DATA") else {
-        eprintln!(
-            "skipped: PORCUPINE_DATA does not name a folder with jepsen, knossos and porcupine-kv"
-        );
+        println!("SKIPPED: PORCUPINE_DATA does not name the folder with the public histories");
         return None;
     };
     Some(PathBuf::from(data).join(name))

@@ -1,24 +1,31 @@
 //! Reads a file as the history of a model.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, Read as _};
 
 use anyhow::{Context, Result, anyhow, bail};
 use porcupine::formats::{
-    Format, Notes, Outcome, Readable, Record, Records, Rules, Value, balances, history_with_notes,
-    keyed_history_with_notes, keys_are_inside, nearest, one_list_each,
+    Format, History, KeyedHistory, Notes, Outcome, Readable, Records, Renames, Rules, Value,
+    balances, history_with_notes, keyed_history_with_notes, keys_are_inside, one_list_each,
 };
 use porcupine::models::{
     AppendKv, Bank, Counter, Keyed, Lease, ListAppend, Lock, MultiRegister, Mutex, PriorityQueue,
     Queue, ReentrantLock, Register, Set, VersionedKv,
 };
+use porcupine::workloads::{Direct, KeyValue, LeaseWithGaps};
+use porcupine::{Model, Verdict, unused_clients};
 
+use crate::arguments::{FailedCas, FormatName, How, Keys, ModelName};
+use crate::check::Check;
+use crate::detect::{looks_like, without_key};
 use crate::exit::Exit;
-use crate::{Check, FailedCas, FormatName, How, Keys, ModelName};
 
 /// The number of bytes from which the format is detected.
 const BEGINNING: usize = 1 << 16;
+/// The number of owners whose names are listed.
+const MOST_OWNERS: usize = 16;
 
+/// Reads a history, and checks it with its model.
 pub(crate) fn with_history(
     mut from: Box<dyn BufRead>,
     how: &How,
@@ -44,7 +51,9 @@ pub(crate) fn with_history(
     };
     let mut notes = Notes::default();
     let from = beginning.chain(from);
-    let records = Records::read_with_notes(from, format, &mut notes)?;
+    let mut renames = Renames::default();
+    how.rename.iter().for_each(|(old, new)| renames.add(old, new));
+    let records = Records::read_renamed(from, format, &renames, &mut notes)?;
     if records.records.is_empty() && !how.allow_empty {
         let seen = notes.to_string();
         let seen = if seen.is_empty() { seen } else { format!(", only {seen}") };
@@ -58,94 +67,25 @@ pub(crate) fn with_history(
     if how.init.is_some() && name != ModelName::Bank && !has_init.contains(&name) {
         bail!("--init: this model begins empty");
     }
-    Input { name, records: &records, how, notes: &mut notes, check }.check()
-}
-
-/// The operations by which a model is recognised. The first one that has all is chosen.
-const MODELS: [(ModelName, &[&str]); 10] = [
-    (ModelName::Register, Register::<Value>::FUNCTIONS),
-    (ModelName::AppendKv, AppendKv::FUNCTIONS),
-    (ModelName::MultiRegister, MultiRegister::<Value, Value>::FUNCTIONS),
-    (ModelName::Queue, Queue::<Value>::FUNCTIONS),
-    (ModelName::PriorityQueue, PriorityQueue::<Value>::FUNCTIONS),
-    (ModelName::Mutex, Mutex::FUNCTIONS),
-    (ModelName::Lease, Lease::FUNCTIONS),
-    (ModelName::Bank, Bank::<Value>::FUNCTIONS),
-    (ModelName::Counter, Counter::FUNCTIONS),
-    (ModelName::Set, Set::<Value>::FUNCTIONS),
-];
-
-/// The model that has all functions of the records.
-fn looks_like(records: &Records) -> Result<ModelName> {
-    let records = &records.records;
-    let mut functions: Vec<&str> = records.iter().map(|record| &*record.function).collect();
-    functions.sort_unstable();
-    functions.dedup();
-    let all =
-        |(_, known): &&(ModelName, &[&str])| functions.iter().all(|name| known.contains(name));
-    let appends = |record: &Record| {
-        let mut steps = record.value.as_seq().into_iter().flatten().filter_map(Value::as_seq);
-        steps.any(|step| step.first().and_then(Value::as_name) == Some("append"))
-    };
-    Ok(match MODELS.iter().find(all) {
-        Some((ModelName::AppendKv, _))
-            if !functions.contains(&"append") && records.iter().any(has_version) =>
-        {
-            ModelName::VersionedKv
-        }
-        Some((ModelName::MultiRegister, _)) if records.iter().any(appends) => ModelName::ListAppend,
-        Some((ModelName::Counter, _)) if !functions.contains(&"add-and-get") => {
-            let answer = |record: &Record| match &record.outcome {
-                Outcome::Ok { value, .. } if &*record.function == "read" => Some(value.clone()),
-                _ => None,
-            };
-            match records.iter().find_map(answer) {
-                Some(Value::Int(_)) => ModelName::Counter,
-                Some(Value::Set(_)) => ModelName::Set,
-                _ => bail!("adds and reads may be of --model counter or --model set: say which"),
-            }
-        }
-        Some((model, _)) => *model,
-        None => {
-            let known = || MODELS.iter().flat_map(|(_, known)| known.iter().copied());
-            let is_strange = |record: &&Record| known().all(|name| name != &*record.function);
-            if let Some(Record { function, line, .. }) = records.iter().find(is_strange) {
-                let meant = nearest(function, known());
-                let meant = meant.map_or(", which no model has".into(), |name| {
-                    format!(", did you mean {name:?}?")
-                });
-                bail!("line {line}: op {function:?}{meant}");
-            }
-            bail!("no model has all of the operations {}: say --model", functions.join(", "))
-        }
-    })
-}
-
-/// Whether an operation is one of a store with versions.
-fn has_version(record: &Record) -> bool {
-    let answer = match &record.outcome {
-        Outcome::Ok { value, .. } => value,
-        Outcome::Named { name, .. } => return name.starts_with("Err"),
-        Outcome::Failed { .. } | Outcome::Unknown => &Value::Nil,
-    };
-    [&record.value, answer].into_iter().any(|value| value.get("version").is_some())
+    Input { name, records, how, notes, check }.check()
 }
 
 /// What was read, and how to check it.
 struct Input<'a> {
     name: ModelName,
-    records: &'a Records,
+    records: Records,
     how: &'a How,
-    notes: &'a mut Notes,
+    notes: Notes,
     check: Check<'a>,
 }
 
 impl Input<'_> {
-    fn check(self) -> Result<Exit> {
-        let (records, init) = (self.records, self.how.init.as_ref());
+    fn check(mut self) -> Result<Exit> {
+        let (records, init) = (&self.records, self.how.init.as_ref());
         match self.name {
             ModelName::VersionedKv => self.store(VersionedKv),
             ModelName::AppendKv => self.store(AppendKv::new()),
+            ModelName::Kv => self.keyed(KeyValue::new()),
             ModelName::Register => {
                 self.keyed(Register::starting_at(init.cloned().unwrap_or(Value::Nil)))
             }
@@ -155,7 +95,8 @@ impl Input<'_> {
                     Some(Value::Map(entries)) => entries.iter().cloned().collect(),
                     Some(other) => bail!("--init {other}: expected a map, such as {{:x 0 :y 0}}"),
                 };
-                self.keyed(MultiRegister::starting_at(initial))
+                check_spelling(&initial, records)?;
+                self.direct(MultiRegister::starting_at(initial))
             }
             ModelName::Counter => {
                 let initial = match init {
@@ -163,7 +104,7 @@ impl Input<'_> {
                     Some(Value::Int(number)) => *number,
                     Some(other) => bail!("--init {other}: expected a whole number"),
                 };
-                self.keyed(Counter::starting_at(initial))
+                self.direct(Counter::starting_at(initial))
             }
             ModelName::Bank => {
                 let Some(init) = init else {
@@ -180,20 +121,21 @@ impl Input<'_> {
             ModelName::Queue => self.keyed(Queue::new()),
             ModelName::PriorityQueue => self.keyed(PriorityQueue::new()),
             ModelName::ListAppend if one_list_each(records) => {
-                self.keyed(ListAppend::one_list_each())
+                self.direct(ListAppend::one_list_each())
             }
-            ModelName::ListAppend => self.keyed(ListAppend::new()),
+            ModelName::ListAppend => self.direct(ListAppend::new()),
             ModelName::Mutex => self.keyed(Mutex::new()),
-            ModelName::Lock => self.keyed(Lock),
-            ModelName::ReentrantLock => self.keyed(ReentrantLock::new()),
-            ModelName::Lease => self.keyed(Lease),
+            ModelName::Lock => self.number_owners()?.keyed(Lock),
+            ModelName::ReentrantLock => self.number_owners()?.keyed(ReentrantLock::new()),
+            ModelName::Lease => self.lease(),
+            ModelName::LeaseWithGaps => self.keyed(LeaseWithGaps::new()),
         }
     }
 
     fn rules<M: Readable>(&self) -> Result<Rules> {
         let records = &self.records.records;
         let keys_inside = match self.how.keys {
-            Keys::Auto => keys_are_inside::<M>(self.records),
+            Keys::Auto => keys_are_inside::<M>(&self.records),
             Keys::Inside => true,
             Keys::Field => false,
         };
@@ -210,17 +152,120 @@ impl Input<'_> {
         Ok(Rules { failed_cas_differs: self.how.failed_cas == FailedCas::Differs, keys_inside })
     }
 
-    /// Checks the history of a store, whose model has keys of its own.
-    fn store<M: Readable<Input: Clone, Output: Clone>>(self, model: M) -> Result<Exit> {
+    /// Gives each client its own number back, which it had lost after a timeout. The records are
+    /// not needed any more.
+    fn finish<I, O>(&mut self, mut read: History<I, O>) -> History<I, O> {
+        self.records.records = Vec::new();
+        for operation in &mut read.operations {
+            operation.client = self.notes.client_of(operation.client);
+        }
+        read
+    }
+
+    fn read_keyed<M: Readable>(&mut self, model: &M) -> Result<KeyedHistory<M::Input, M::Output>> {
         let rules = self.rules::<M>()?;
-        let read = history_with_notes(&model, self.records, &rules, self.notes)?;
-        self.check.run(&model, self.name, read, self.notes)
+        let read = keyed_history_with_notes(model, &self.records, &rules, &mut self.notes)?;
+        Ok(self.finish(read))
+    }
+
+    /// Checks the history of a store, whose model has keys of its own.
+    fn store<M: Readable<Input: Clone, Output: Clone> + Clone>(
+        &mut self,
+        model: M,
+    ) -> Result<Exit> {
+        let rules = self.rules::<M>()?;
+        let read = history_with_notes(&model, &self.records, &rules, &mut self.notes)?;
+        let read = self.finish(read);
+        self.check.run(model, self.name, &read, &self.notes)
     }
 
     /// Checks the history of an object of this kind, or of several objects with keys.
-    fn keyed<M: Readable<Input: Clone, Output: Clone>>(self, model: M) -> Result<Exit> {
-        let rules = self.rules::<M>()?;
-        let read = keyed_history_with_notes(&model, self.records, &rules, self.notes)?;
-        self.check.run(&Keyed(model), self.name, read, self.notes)
+    fn keyed<M: Readable<Input: Clone, Output: Clone> + Clone>(
+        &mut self,
+        model: M,
+    ) -> Result<Exit> {
+        let read = self.read_keyed(&model)?;
+        self.check.run(Keyed(model), self.name, &read, &self.notes)
     }
+
+    /// Like [`Input::keyed`], with the procedure of a workload.
+    fn direct<M: Readable<Input: Clone, Output: Clone> + Clone>(&mut self, model: M) -> Result<Exit>
+    where
+        Direct<M>: Model<Input = M::Input, Output = M::Output>,
+    {
+        let read = self.read_keyed(&model)?;
+        self.check.run(Keyed(Direct(model)), self.name, &read, &self.notes)
+    }
+
+    /// Checks a lease. A gap between tokens is never called a violation: unless `--model` asks for
+    /// counted tokens, gaps are allowed.
+    fn lease(&mut self) -> Result<Exit> {
+        let read = self.read_keyed(&Lease)?;
+        let with_gaps = Keyed(LeaseWithGaps::new());
+        match self.check.verdict(Keyed(Lease), &read)? {
+            Verdict::Ok => {}
+            _ if self.how.model.is_none() => {
+                return self.check.run(with_gaps, ModelName::LeaseWithGaps, &read, &self.notes);
+            }
+            Verdict::Illegal if self.check.verdict(with_gaps, &read)? == Verdict::Ok => bail!(
+                "the tokens have gaps, and those of --model lease are 1, 2, 3; \
+                 with --model lease-with-gaps, the history is linearizable"
+            ),
+            _ => {}
+        }
+        self.check.run(Keyed(Lease), self.name, &read, &self.notes)
+    }
+
+    /// Replaces the names of a lock's owners by numbers that no other owner has.
+    fn number_owners(&mut self) -> Result<&mut Self> {
+        let inside = self.rules::<Lock>()?.keys_inside;
+        let records = &mut self.records.records;
+        let numbers =
+            records.iter().filter_map(|record| without_key(&record.value, inside).as_int());
+        let used: BTreeSet<i64> =
+            numbers.chain(records.iter().map(|record| record.process)).collect();
+        let (mut free, mut known) = (unused_clients(&used), BTreeMap::new());
+        for record in records {
+            let owner = without_key(&record.value, inside).clone();
+            if owner.as_name().is_none_or(str::is_empty) {
+                continue;
+            }
+            let number = *known.entry(owner.clone()).or_insert_with(|| free.next().unwrap_or(0));
+            let replace = |value: &mut Value| match value.as_pair() {
+                Some((key, own)) if inside && *own == owner => {
+                    *value = Value::seq([key.clone(), Value::Int(number)])
+                }
+                _ if *value == owner => *value = Value::Int(number),
+                _ => {}
+            };
+            replace(&mut record.value);
+            if let Outcome::Ok { value, line, .. } = &mut record.outcome {
+                replace(value);
+                let other = without_key(value, inside);
+                if *line != record.line
+                    && std::mem::discriminant(other) == std::mem::discriminant(&owner)
+                    && other.as_name() != Some("")
+                {
+                    bail!("line {line}: the owner of this answer is {other}; its call has {owner}");
+                }
+            }
+        }
+        let lines = known.iter().map(|(owner, number)| format!("owner {number} is {owner}"));
+        self.check.legend = lines.take(MOST_OWNERS).collect();
+        Ok(self)
+    }
+}
+
+/// Finds a register of `--init` that the file names with another type, such as `:x` and `"x"`.
+fn check_spelling(initial: &BTreeMap<Value, Value>, records: &Records) -> Result<()> {
+    let spelling = |key: &Value| key.as_name().map_or_else(|| key.to_string(), str::to_owned);
+    let steps = records.records.iter().filter_map(|record| record.value.as_seq()).flatten();
+    let keys: BTreeSet<&Value> = steps.filter_map(|step| step.as_seq()?.get(1)).collect();
+    let spelled: BTreeMap<String, &Value> = keys.iter().map(|key| (spelling(key), *key)).collect();
+    for unused in initial.keys().filter(|key| !keys.contains(key)) {
+        if let Some(key) = spelled.get(&spelling(unused)).filter(|key| !initial.contains_key(key)) {
+            bail!("--init has the register {unused}, and the file has {key}");
+        }
+    }
+    Ok(())
 }

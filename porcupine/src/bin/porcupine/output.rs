@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use porcupine::formats::{History, Notes, Unit};
-use porcupine::{Explanation, Model, PartitionReport, Report, Stuck, Verdict, one_line};
+use porcupine::{
+    Explanation, Limit, Model, PartitionReport, Report, Stuck, Verdict, one_line, short_line,
+};
 use serde_json::{Value, json};
 
-use crate::ModelName;
+use crate::arguments::ModelName;
 use crate::weaker::Weaker;
 
 /// All results about one history.
@@ -22,6 +24,8 @@ pub(crate) struct Summary<'a, I, O> {
     pub(crate) explanation: Option<&'a Explanation>,
     pub(crate) weaker: Option<Weaker>,
     pub(crate) notes: &'a Notes,
+    /// Lines that say for what numbers stand, besides those of clients.
+    pub(crate) legend: &'a [String],
 }
 
 /// The name of a model as in `--model`.
@@ -38,7 +42,8 @@ pub(crate) fn print(text: &str) -> std::io::Result<()> {
     }
 }
 
-pub(crate) fn text<M: Model>(model: &M, summary: &Summary<'_, M::Input, M::Output>) -> String {
+/// The verdict, where the history fails, and what the check did not use.
+pub(crate) fn verdict<M: Model>(model: &M, summary: &Summary<'_, M::Input, M::Output>) -> String {
     let Summary { file, read, report, took, .. } = summary;
     let file = file.display().to_string();
     let file = one_line(&file);
@@ -57,24 +62,39 @@ pub(crate) fn text<M: Model>(model: &M, summary: &Summary<'_, M::Input, M::Outpu
     let mut out = format!("{file}: {verdict} ({size})\n");
     for part in report.partitions() {
         if let Some(stuck) = part.stuck {
-            let name = one_line(&part.name);
+            let name = short_line(&part.name);
             let name = if name.is_empty() { String::new() } else { format!("{name}: ") };
             let _ = writeln!(out, "  {name}no order up to {}", event(model, read, stuck));
         }
     }
-    if let Some(weaker) = summary.weaker.map(Weaker::text).filter(|text| !text.is_empty()) {
-        let _ = write!(out, "  {weaker}");
-    }
     for (client, name) in summary.notes.clients() {
-        let _ = writeln!(out, "  client {client} is {}", one_line(name));
+        let _ = writeln!(out, "  client {client} is {}", short_line(name));
+    }
+    for line in summary.legend {
+        let _ = writeln!(out, "  {}", short_line(line));
     }
     if summary.notes.kinds().next().is_some() {
         let _ = writeln!(out, "  not used: {}", one_line(&summary.notes.to_string()));
     }
-    for line in summary.explanation.iter().flat_map(|explanation| explanation.text.lines()) {
-        let _ = writeln!(out, "  {line}");
-    }
     out
+}
+
+/// The lines of an addition to a verdict.
+pub(crate) fn indented(text: &str) -> String {
+    text.lines().flat_map(|line| ["  ", line, "\n"]).collect()
+}
+
+/// The result for a file whose check a limit has prevented or cut off.
+pub(crate) fn unknown(file: &Path, limit: Limit, json: bool) -> String {
+    let (file, limit) = (file.display().to_string(), limit.to_string());
+    if json {
+        format!(
+            "{}\n",
+            json!({ "file": file, "verdict": "unknown", "limit": limit, "partitions": [] })
+        )
+    } else {
+        format!("{}: unknown: {limit}\n", one_line(&file))
+    }
 }
 
 fn event<M: Model>(model: &M, read: &History<M::Input, M::Output>, stuck: Stuck) -> String {
@@ -84,7 +104,7 @@ fn event<M: Model>(model: &M, read: &History<M::Input, M::Output>, stuck: Stuck)
         if stuck.at_return { "return" } else { "call" },
         stuck.time,
         operation.client,
-        one_line(&model.describe_operation(&operation.input, operation.output())),
+        short_line(&model.describe_operation(&operation.input, operation.output())),
         read.lines[stuck.operation],
     )
 }
@@ -111,12 +131,13 @@ pub(crate) fn json<M: Model>(model: &M, summary: &Summary<'_, M::Input, M::Outpu
     let partition = |part: &PartitionReport| {
         let stuck = part.stuck.map(|stuck| {
             let operation = &read.operations[stuck.operation];
+            let text = model.describe_operation(&operation.input, operation.output());
             json!({
                 "line": read.lines[stuck.operation],
                 "client": operation.client,
                 "time": stuck.time,
                 "at_return": stuck.at_return,
-                "operation": model.describe_operation(&operation.input, operation.output()),
+                "operation": short_line(&text),
             })
         });
         let limit = part.limit.map(|limit| limit.to_string().into());

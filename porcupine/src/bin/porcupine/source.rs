@@ -39,6 +39,11 @@ impl Progress {
         self.0.enable_steady_tick(Duration::from_millis(200));
     }
 
+    /// Another handle of the line, with which it can be cleared.
+    pub(crate) fn bar(&self) -> ProgressBar {
+        self.0.clone()
+    }
+
     pub(crate) fn done(&self) {
         self.0.finish_and_clear();
     }

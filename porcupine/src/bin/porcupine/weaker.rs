@@ -1,6 +1,7 @@
 //! Finds weaker conditions that a history satisfies if it is not linearizable.
 
 use std::fmt::Write;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::Result;
 use porcupine::{
@@ -8,9 +9,13 @@ use porcupine::{
     check_sequential,
 };
 
+use crate::as_read::AsRead;
+
 /// The maximum number of steps for all conditions together. These verdicts are an addition, which
 /// must not take longer than the check.
 const STEPS: u64 = 150_000;
+/// For each condition: the maximum memory, and the maximum size of all states that it makes.
+const BYTES: usize = 32 << 20;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Weaker {
@@ -20,17 +25,28 @@ pub(crate) struct Weaker {
 }
 
 /// Checks all conditions, within the budget of the user.
-pub(crate) fn check<M: Model<Input: Clone, Output: Clone>>(
-    model: &M,
+pub(crate) fn check<M: Model<Input: Clone, Output: Clone> + Clone>(
+    model: &AsRead<'_, M>,
     history: &[Operation<M::Input, M::Output>],
     budget: &Budget<'_>,
 ) -> Result<Weaker> {
-    let steps = Some(budget.steps.unwrap_or(STEPS).min(STEPS) / 3);
-    let options = Options { budget: Budget { steps, ..*budget }, ..Options::default() };
+    let copied = AtomicUsize::new(0);
+    let model = &model.counting(&copied);
+    let stop = || copied.load(Ordering::Relaxed) > BYTES || budget.stop.is_some_and(|stop| stop());
+    let budget = Budget {
+        steps: Some(budget.steps.unwrap_or(STEPS).min(STEPS) / 3),
+        memory: Some(budget.memory.unwrap_or(BYTES).min(BYTES)),
+        stop: Some(&stop),
+    };
+    let options = Options { budget, ..Options::default() };
+    let each = |check: fn(_, _, _) -> _| {
+        copied.store(0, Ordering::Relaxed);
+        check(model, history, &options)
+    };
     Ok(Weaker {
-        sequential: check_sequential(model, history, &options)?,
-        read_your_writes: check_read_your_writes(model, history, &options)?,
-        monotonic_reads: check_monotonic_reads(model, history, &options)?,
+        sequential: each(check_sequential)?,
+        read_your_writes: each(check_read_your_writes)?,
+        monotonic_reads: each(check_monotonic_reads)?,
     })
 }
 

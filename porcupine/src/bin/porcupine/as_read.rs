@@ -1,0 +1,101 @@
+//! The model with which the command checks a file.
+
+use std::borrow::Cow;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use porcupine::{Model, Outlook, Partition, Step};
+
+/// A model for histories as files have them: a client may go on after a call that timed out.
+///
+/// It can also count its work, which the number of steps does not show: each step copies a state.
+pub(crate) struct AsRead<'a, M> {
+    model: M,
+    /// The size of all states that steps have made, in bytes, if that is counted.
+    copied: Option<&'a AtomicUsize>,
+}
+
+impl<M: Model + Clone> AsRead<'_, M> {
+    pub(crate) fn new(model: M) -> Self {
+        AsRead { model, copied: None }
+    }
+
+    /// The same model, which adds the size of each new state to `copied`.
+    pub(crate) fn counting<'a>(&self, copied: &'a AtomicUsize) -> AsRead<'a, M> {
+        AsRead { model: self.model.clone(), copied: Some(copied) }
+    }
+}
+
+impl<M: Model> Model for AsRead<'_, M> {
+    type State = M::State;
+    type Input = M::Input;
+    type Output = M::Output;
+
+    fn clients_go_on(&self) -> bool {
+        true
+    }
+
+    fn step(
+        &self,
+        state: &M::State,
+        input: &M::Input,
+        output: Option<&M::Output>,
+    ) -> Step<M::State> {
+        let step = self.model.step(state, input, output);
+        if let (Some(copied), Step::To(after)) = (self.copied, &step) {
+            copied.fetch_add(self.model.state_bytes(after), Ordering::Relaxed);
+        }
+        step
+    }
+
+    fn informed(&self, history: &[porcupine::Operation<M::Input, M::Output>]) -> Option<Self> {
+        self.model.informed(history).map(|model| AsRead { model, copied: self.copied })
+    }
+
+    fn init(&self) -> M::State {
+        self.model.init()
+    }
+
+    fn read_only(&self, input: &M::Input, output: Option<&M::Output>) -> bool {
+        self.model.read_only(input, output)
+    }
+
+    fn outlook(&self, state: &M::State, input: &M::Input, output: Option<&M::Output>) -> Outlook {
+        self.model.outlook(state, input, output)
+    }
+
+    fn independent(&self, one: &M::Input, other: &M::Input) -> bool {
+        self.model.independent(one, other)
+    }
+
+    fn decide(&self, partition: &Partition<'_, M::Input, M::Output>) -> Option<bool> {
+        self.model.decide(partition)
+    }
+
+    fn decides_with_links(&self) -> bool {
+        self.model.decides_with_links()
+    }
+
+    fn partition<'a>(&self, input: &'a M::Input) -> Cow<'a, str> {
+        self.model.partition(input)
+    }
+
+    fn state_bytes(&self, state: &M::State) -> usize {
+        self.model.state_bytes(state)
+    }
+
+    fn describe_operation(&self, input: &M::Input, output: Option<&M::Output>) -> String {
+        self.model.describe_operation(input, output)
+    }
+
+    fn describe_state(&self, state: &M::State) -> String {
+        self.model.describe_state(state)
+    }
+
+    fn describe_difference(
+        &self,
+        found: &[(&M::Input, Option<&M::Output>)],
+        all: &[&M::Input],
+    ) -> Option<String> {
+        self.model.describe_difference(found, all)
+    }
+}

@@ -1,0 +1,175 @@
+//! Checks a history that was read, and reports on it: the verdict first, then the additions.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Instant;
+
+use anyhow::{Context, Result, bail};
+use porcupine::formats::{History, Notes};
+use porcupine::{
+    Annotation, Budget, HistoryError, Model, Options, PictureOptions, Report, Verdict,
+    check_operations, check_operations_verbose, check_partitions, explain, one_line,
+    picture_with_names,
+};
+
+use crate::arguments::{ModelName, Wanted};
+use crate::as_read::AsRead;
+use crate::exit::Exit;
+use crate::output::{self, Summary};
+use crate::source::Progress;
+use crate::watch::Watch;
+use crate::weaker;
+
+/// The actions on a history once its model is known.
+pub(crate) struct Check<'a> {
+    pub(crate) file: &'a Path,
+    pub(crate) wanted: &'a Wanted,
+    pub(crate) html: Option<&'a Path>,
+    pub(crate) annotations: &'a [Annotation],
+    pub(crate) progress: Progress,
+    pub(crate) watch: &'a Watch,
+    /// Lines that say for what numbers stand.
+    pub(crate) legend: Vec<String>,
+}
+
+impl Check<'_> {
+    fn options<'a>(&self, stop: &'a (dyn Fn() -> bool + Sync)) -> Options<'a> {
+        let how = &self.wanted.how;
+        let cores = || std::thread::available_parallelism().map_or(1, |cores| cores.get());
+        // A search that ends by itself, before the process is too large, leaves the other
+        // partitions and files their verdicts.
+        let memory = how.memory.map(|memory| memory / 4 * 3);
+        let budget = Budget { steps: how.steps, memory, stop: Some(stop) };
+        Options { threads: how.threads.unwrap_or_else(cores), budget, ..Options::default() }
+    }
+
+    /// The verdict alone, of which nothing is printed.
+    pub(crate) fn verdict<M: Model + Clone>(
+        &self,
+        model: M,
+        read: &History<M::Input, M::Output>,
+    ) -> Result<Verdict> {
+        let stop = || self.watch.is_over();
+        let report = check_operations(&AsRead::new(model), &read.operations, &self.options(&stop));
+        Ok(report.map_err(|error| with_line(error, &read.lines))?.verdict())
+    }
+
+    /// Checks the history, and prints and draws all that is wanted.
+    #[expect(clippy::disallowed_methods, reason = "a command says how long it took")]
+    pub(crate) fn run<M: Model<Input: Clone, Output: Clone> + Clone>(
+        &self,
+        model: M,
+        name: ModelName,
+        read: &History<M::Input, M::Output>,
+        notes: &Notes,
+    ) -> Result<Exit> {
+        let Check { file, wanted, watch, .. } = *self;
+        let (model, operations) = (&AsRead::new(model), &read.operations);
+        let answered = operations.iter().filter(|operation| operation.returned.is_some());
+        self.refuse_empty(operations.len(), answered.count())?;
+        let far = Arc::new(porcupine::Progress::new());
+        self.progress.checking(operations.len(), &far);
+        watch.begin_check();
+        let stop = || watch.is_over();
+        let options = Options { progress: Some(&far), ..self.options(&stop) };
+        let check = if wanted.json { check_partitions } else { check_operations };
+        let begin = Instant::now();
+        let checked = check(model, operations, &options);
+        let took = begin.elapsed();
+        self.progress.done();
+        let report = &checked.map_err(|error| with_line(error, &read.lines))?;
+
+        let legend = &self.legend;
+        let mut summary = Summary {
+            file,
+            model: name,
+            read,
+            report,
+            took,
+            explanation: None,
+            weaker: None,
+            notes,
+            legend,
+        };
+        let exit = match report.verdict() {
+            Verdict::Ok if !wanted.show => Exit::Passed,
+            Verdict::Illegal if !wanted.show => Exit::Failed,
+            // Or else the page has yet to be drawn.
+            _ => Exit::Inconclusive,
+        };
+        // Text is printed piece by piece, JSON at the end.
+        let tell = |text: &str, summary: &Summary<'_, _, _>| match wanted.json {
+            true => watch.print("", exit, output::json(model, summary)),
+            false => watch.print(text, exit, String::new()),
+        };
+        tell(&output::verdict(model, &summary), &summary)?;
+        let (mut explanation, mut reason) = (None, String::new());
+        if report.verdict() == Verdict::Illegal {
+            let weaker = weaker::check(model, operations, &options.budget)?;
+            (summary.weaker, reason) = (Some(weaker), weaker.text());
+            tell(&output::indented(&reason), &summary)?;
+            if wanted.explain || self.html.is_some() {
+                explanation = explain(model, operations, &options)?;
+            }
+            if wanted.explain {
+                summary.explanation = explanation.as_ref();
+                let none = "There is no explanation: the budget was used up.";
+                tell(
+                    &output::indented(explanation.as_ref().map_or(none, |it| &it.text)),
+                    &summary,
+                )?;
+            }
+        }
+        if let Some(html) = self.html {
+            let text = explanation.as_ref().map_or(String::new(), |it| it.text.clone()) + &reason;
+            let marked = explanation.as_ref().map_or(&[][..], |found| &found.operations);
+            let title = &file.display().to_string();
+            let style =
+                PictureOptions { title, marked, text: &text, annotations: self.annotations };
+            std::fs::write(html, page(model, read, report, &options, &style, notes)?)
+                .with_context(|| format!("cannot write {}", html.display()))?;
+            let drawn = format!("{title}: drawn into {}", html.display());
+            tell(&format!("{}\n", one_line(&drawn)), &summary)?;
+        }
+        let exit = if wanted.show { Exit::Passed } else { exit };
+        let json = if wanted.json { output::json(model, &summary) } else { String::new() };
+        watch.print(&json, exit, String::new())?;
+        Ok(exit)
+    }
+
+    fn refuse_empty(&self, all: usize, answered: usize) -> Result<()> {
+        if self.wanted.how.allow_empty {
+            Ok(())
+        } else if all == 0 {
+            bail!("nothing to check: no operation happened; --allow-empty accepts that")
+        } else if answered == 0 && !self.wanted.show {
+            bail!(
+                "nothing to check: none of {all} operations was answered; --allow-empty accepts it"
+            )
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// The page of a history, with its orders if the budget is enough to find them.
+fn page<M: Model>(
+    model: &M,
+    read: &History<M::Input, M::Output>,
+    report: &Report,
+    options: &Options<'_>,
+    style: &PictureOptions<'_>,
+    notes: &Notes,
+) -> Result<String> {
+    let with_orders = check_operations_verbose(model, &read.operations, options)?;
+    let report = if with_orders.verdict() == report.verdict() { &with_orders } else { report };
+    let name_of = |client| notes.name_of(client).map(|name| name.trim_matches('"').to_owned());
+    Ok(picture_with_names(model, &read.operations, report, style, &name_of))
+}
+
+fn with_line(error: HistoryError, lines: &[u32]) -> anyhow::Error {
+    match (error.entry(), anyhow::Error::new(error)) {
+        (Some(entry), error) => error.context(format!("line {} (entry {entry})", lines[entry])),
+        (None, error) => error,
+    }
+}

@@ -1,0 +1,168 @@
+//! Makes `--timeout` and `--memory` hold for the whole command.
+//!
+//! A check stops by itself when its budget is used up. Reading a file and drawing a page do not,
+//! and a check only estimates its memory. So a thread watches the clock and the process. If a limit
+//! is passed, it prints what is known and ends the program.
+#![expect(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "a command runs in real time, outside any simulation"
+)]
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use indicatif::ProgressBar;
+use porcupine::Limit;
+
+use crate::arguments::Wanted;
+use crate::exit::Exit;
+use crate::output;
+
+/// Set by the first interrupt: the check stops, and the results so far are printed. The second
+/// interrupt ends the program.
+pub(crate) static INTERRUPTED: AtomicBool = AtomicBool::new(false);
+
+/// The time between two looks at the clock and the memory.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// How long a check may take beyond `--timeout` to stop, print its result and draw its page.
+const TIME_TO_STOP: Duration = Duration::from_secs(1);
+
+/// The limits of the command, and its results so far.
+#[derive(Clone)]
+pub(crate) struct Watch {
+    deadline: Option<Instant>,
+    state: Arc<Mutex<State>>,
+}
+
+struct State {
+    /// The files without a final result, the present one last.
+    left: Vec<PathBuf>,
+    phase: Phase,
+    worst: Exit,
+    json: bool,
+    bar: Option<ProgressBar>,
+}
+
+/// How far the present file is.
+enum Phase {
+    Reading,
+    Checking,
+    /// The verdict is known. `unprinted` is printed if the program ends before the additions do.
+    Known {
+        exit: Exit,
+        unprinted: String,
+    },
+}
+
+impl Watch {
+    /// Starts the clock, and the thread if there is a limit.
+    pub(crate) fn start(wanted: &Wanted) -> Watch {
+        let deadline = wanted.how.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        let left = wanted.files.iter().rev().cloned().collect();
+        let state = State {
+            left,
+            phase: Phase::Reading,
+            worst: Exit::Passed,
+            json: wanted.json,
+            bar: None,
+        };
+        let watch = Watch { deadline, state: Arc::new(Mutex::new(state)) };
+        // The program itself does not count.
+        let most = wanted.how.memory.map(|memory| memory.saturating_add(memory_in_use()));
+        if deadline.is_some() || most.is_some() {
+            let watch = watch.clone();
+            std::thread::spawn(move || watch.enforce(most));
+        }
+        watch
+    }
+
+    /// Whether a check must stop.
+    pub(crate) fn is_over(&self) -> bool {
+        INTERRUPTED.load(Ordering::Relaxed) || self.is_late_by(Duration::ZERO)
+    }
+
+    fn is_late_by(&self, time: Duration) -> bool {
+        self.deadline.is_some_and(|deadline| deadline.elapsed() > time)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes the progress line, which must be cleared before the program ends.
+    pub(crate) fn show(&self, bar: ProgressBar) {
+        self.state().bar = Some(bar);
+    }
+
+    /// The present file has been read.
+    pub(crate) fn begin_check(&self) {
+        self.state().phase = Phase::Checking;
+    }
+
+    /// Prints `text` about the present file, whose verdict is known. If the program ends before
+    /// the next call, `unprinted` follows, and the file counts as `exit`.
+    pub(crate) fn print(&self, text: &str, exit: Exit, unprinted: String) -> std::io::Result<()> {
+        let mut state = self.state();
+        state.phase = Phase::Known { exit, unprinted };
+        output::print(text)
+    }
+
+    /// Prints the last text about the present file, and goes on to the next one.
+    pub(crate) fn end_file(&self, exit: Exit, text: &str) {
+        let mut state = self.state();
+        // This text is a copy of an error, which has its exit status already.
+        let _ = output::print(text);
+        state.left.pop();
+        (state.phase, state.worst) = (Phase::Reading, state.worst.max(exit));
+    }
+
+    /// The exit status for the files that have ended.
+    pub(crate) fn worst(&self) -> Exit {
+        self.state().worst
+    }
+
+    fn enforce(&self, most_memory: Option<usize>) {
+        loop {
+            std::thread::sleep(POLL_INTERVAL);
+            let is_too_large = most_memory.is_some_and(|most| memory_in_use() > most);
+            let mut state = self.state();
+            let time_to_stop =
+                if let Phase::Reading = state.phase { Duration::ZERO } else { TIME_TO_STOP };
+            if state.left.is_empty() {
+                return;
+            } else if is_too_large {
+                state.end_program(Limit::Memory);
+            } else if self.is_late_by(time_to_stop) {
+                state.end_program(Limit::Stopped);
+            }
+        }
+    }
+}
+
+impl State {
+    /// Every file without a verdict is unknown.
+    fn end_program(&mut self, limit: Limit) -> ! {
+        self.bar.iter().for_each(ProgressBar::finish_and_clear);
+        let mut text = String::new();
+        if let Phase::Known { exit, unprinted } = &self.phase {
+            let file = self.left.pop().unwrap_or_default().display().to_string();
+            eprintln!("{}: only the verdict is complete: {limit}", porcupine::one_line(&file));
+            (text, self.worst) = (unprinted.clone(), self.worst.max(*exit));
+        }
+        for file in self.left.iter().rev() {
+            text += &output::unknown(file, limit, self.json);
+            self.worst = self.worst.max(Exit::Inconclusive);
+        }
+        // The exit status is all that is left to report a failure with.
+        let _ = output::print(&text);
+        std::process::exit(self.worst.code().into())
+    }
+}
+
+/// The resident memory of the process in bytes; 0 on a system that does not report it.
+fn memory_in_use() -> usize {
+    memory_stats::memory_stats().map_or(0, |stats| stats.physical_mem)
+}

@@ -1,0 +1,541 @@
+//! How the ready-made models are read from files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use porcupine_core::Model;
+use porcupine_core::models::{
+    AppendKv, Bank, Counter, Lease, Lock, Mutex, PriorityQueue, Queue, ReentrantLock, Register,
+    Set, VersionedKv, append_kv, bank, counter, lease, lock, mutex, priority_queue, queue,
+    register, set, versioned_kv,
+};
+
+use super::error::wrong;
+use super::{Call, Problem, Readable, Rules, Value};
+use crate::workloads::{KeyValue, LeaseWithGaps, key_value};
+
+type Request<M> = <M as Model>::Input;
+type Answer<M> = <M as Model>::Output;
+
+/// The names of functions are checked before the model converts a call.
+fn no_such(function: &str) -> Problem {
+    Problem::unknown_name("op", function, &[])
+}
+
+fn integer(what: &str, value: &Value) -> Result<i64, Problem> {
+    value.as_int().ok_or_else(|| wrong(what, value, "a whole number"))
+}
+
+fn natural(what: &str, value: &Value) -> Result<u64, Problem> {
+    u64::try_from(integer(what, value)?).map_err(|_| wrong(what, value, "not negative"))
+}
+
+/// The key of an operation on a store.
+fn key(call: &Call<'_>) -> Result<Arc<str>, Problem> {
+    Ok(call.key.ok_or(Problem::MissingField { name: "key" })?.plain())
+}
+
+/// The value and the version that a client of a store writes or reads.
+fn text(value: &Value) -> Result<(Arc<str>, u64), Problem> {
+    match value.unversioned() {
+        (Value::Text(text), version) if version >= 0 => Ok((text.clone(), version as u64)),
+        (Value::Nil, version) if version >= 0 => Ok(("".into(), version as u64)),
+        _ => Err(wrong("the value", value, "a string")),
+    }
+}
+
+/// The answer to an operation that changes the object. `false` means that it was refused.
+fn done<O>(answer: &Value, done: O, refused: Option<O>) -> Result<O, Problem> {
+    match (answer, refused) {
+        (Value::Bool(false), Some(refused)) => Ok(refused),
+        (Value::Bool(false), None) => {
+            Err(wrong("the answer", answer, "none; an operation that did not happen has failed"))
+        }
+        _ => Ok(done),
+    }
+}
+
+impl Readable for Register<Value> {
+    const FUNCTIONS: &'static [&'static str] = &["read", "write", "cas"];
+    const READS: &'static [&'static str] = &["read"];
+    const ECHOES: &'static [&'static str] = &["write", "cas"];
+    const NAMES: &'static [(&'static str, Value)] = &[("Differs", Value::Bool(false))];
+
+    fn is_argument(function: &str, value: &Value) -> bool {
+        function != "cas" || value.as_pair().is_some_and(|(_, new)| new.as_pair().is_none())
+    }
+
+    fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
+        let known = |value: &Value| match value {
+            // The empty register of `Register::new` is what a read of nil finds.
+            Value::Nil if self.init().is_none() => {
+                let expected = "another value, or Register::starting_at(Value::Nil)";
+                Err(wrong(format!("a value of {}", call.function), value, expected))
+            }
+            value => Ok(value.clone()),
+        };
+        Ok(match call.function {
+            "read" => register::Input::Read,
+            "write" => register::Input::Write(known(call.value)?),
+            "cas" => {
+                let (old, new) = old_and_new(call)?;
+                register::Input::Cas(known(old)?, known(new)?)
+            }
+            other => return Err(no_such(other)),
+        })
+    }
+
+    fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
+        use register::{Input, Output};
+        match input {
+            Input::Read if *answer == Value::Nil && self.init().is_none() => {
+                Ok(Output::Value(None))
+            }
+            Input::Read => Ok(Output::Value(Some(answer.clone()))),
+            Input::Write(_) => done(answer, Output::Done, None),
+            Input::Cas(..) => done(answer, Output::Done, Some(Output::Differs)),
+        }
+    }
+
+    fn failed(&self, input: &Request<Self>, rules: &Rules) -> Option<Answer<Self>> {
+        let differs = rules.failed_cas_differs && matches!(input, register::Input::Cas(..));
+        differs.then_some(register::Output::Differs)
+    }
+}
+
+/// The fields of a value with a version.
+const VERSIONED: &[(&str, &[&str])] = &[
+    ("get", &["value", "version"]),
+    ("put", &["value", "version"]),
+    ("append", &["value", "version"]),
+];
+
+impl Readable for VersionedKv {
+    const FUNCTIONS: &'static [&'static str] = &["get", "put"];
+    const READS: &'static [&'static str] = &["get"];
+    const ECHOES: &'static [&'static str] = &["put"];
+    const NAMES: &'static [(&'static str, Value)] =
+        &[("ErrNoKey", Value::Nil), ("ErrVersion", Value::Bool(false))];
+    const FIELDS: &'static [(&'static str, &'static [&'static str])] = VERSIONED;
+
+    fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
+        let key = key(call)?;
+        Ok(match call.function {
+            "get" => versioned_kv::Input::Get { key },
+            "put" => {
+                let (value, version) = text(call.value)?;
+                versioned_kv::Input::Put { key, value, version }
+            }
+            other => return Err(no_such(other)),
+        })
+    }
+
+    fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
+        match (input, answer) {
+            (versioned_kv::Input::Get { .. }, _) if answer.is_blank() => {
+                Ok(versioned_kv::Output::NoKey)
+            }
+            (versioned_kv::Input::Get { .. }, answer) => {
+                let (value, version) = text(answer)?;
+                Ok(versioned_kv::Output::Value { value, version })
+            }
+            _ => done(answer, versioned_kv::Output::Done, Some(versioned_kv::Output::Version)),
+        }
+    }
+
+    fn named(&self, input: &Request<Self>, name: &str) -> Result<Answer<Self>, Problem> {
+        match (input, name) {
+            (versioned_kv::Input::Put { .. }, "ErrNoKey") => Ok(versioned_kv::Output::NoKey),
+            (versioned_kv::Input::Put { .. }, "ErrMaybe") => Ok(versioned_kv::Output::Maybe),
+            _ => {
+                let known = ["OK", "Fail", "Info", "ErrNoKey", "ErrVersion", "ErrMaybe"];
+                Err(Problem::unknown_name("err", name, &known))
+            }
+        }
+    }
+}
+
+impl Readable for AppendKv {
+    const FUNCTIONS: &'static [&'static str] = &["get", "put", "append"];
+    const READS: &'static [&'static str] = &["get"];
+    const ECHOES: &'static [&'static str] = &["put", "append"];
+    const FIELDS: &'static [(&'static str, &'static [&'static str])] = VERSIONED;
+
+    fn is_argument(_function: &str, value: &Value) -> bool {
+        *value != Value::Nil && text(value).is_ok()
+    }
+
+    fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
+        let key = key(call)?;
+        Ok(match call.function {
+            "get" => append_kv::Input::Get { key },
+            "put" => append_kv::Input::Put { key, value: plain(call.value)? },
+            "append" => append_kv::Input::Append { key, value: plain(call.value)? },
+            other => return Err(no_such(other)),
+        })
+    }
+
+    fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
+        match (input, answer) {
+            (append_kv::Input::Get { .. }, Value::Nil) => Ok(append_kv::Output::value("")),
+            (append_kv::Input::Get { .. }, _) => Ok(append_kv::Output::Value(plain(answer)?)),
+            _ => done(answer, append_kv::Output::Done, None),
+        }
+    }
+}
+
+/// The value in a store without versions.
+fn plain(value: &Value) -> Result<Arc<str>, Problem> {
+    match text(value)? {
+        (text, 0) => Ok(text),
+        _ => Err(wrong("the value", value, "none with a version, which --model versioned-kv has")),
+    }
+}
+
+/// One key; [`keyed_history`](super::keyed_history) reads a whole store. Nil stands for no value.
+impl Readable for KeyValue<Value> {
+    const FUNCTIONS: &'static [&'static str] = &["get", "put", "delete", "cas"];
+    const READS: &'static [&'static str] = &["get"];
+    const ECHOES: &'static [&'static str] = &["put", "delete", "cas"];
+    const NAMES: &'static [(&'static str, Value)] =
+        &[("ErrNoKey", Value::Nil), ("Differs", Value::Bool(false))];
+
+    fn is_argument(function: &str, value: &Value) -> bool {
+        Register::<Value>::is_argument(function, value)
+            && (function != "delete" || value.as_pair().is_none())
+    }
+
+    fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
+        Ok(match call.function {
+            "get" => key_value::Input::Get,
+            "put" if *call.value == Value::Nil => {
+                return Err(wrong("the value of put", call.value, "not nil"));
+            }
+            "put" => key_value::Input::Put(call.value.clone()),
+            "delete" => key_value::Input::Delete,
+            "cas" => {
+                let (old, new) = old_and_new(call)?;
+                key_value::Input::Cas(some(old), some(new))
+            }
+            other => return Err(no_such(other)),
+        })
+    }
+
+    fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
+        use key_value::{Input, Output};
+        match (input, answer) {
+            (Input::Get, _) => Ok(Output::Value(some(answer))),
+            (Input::Delete, Value::Bool(found)) => Ok(Output::Found(*found)),
+            (Input::Cas(..), _) => done(answer, Output::Done, Some(Output::Differs)),
+            _ => done(answer, Output::Done, None),
+        }
+    }
+
+    fn named(&self, input: &Request<Self>, name: &str) -> Result<Answer<Self>, Problem> {
+        match (input, name) {
+            (key_value::Input::Delete, "ErrNoKey") => Ok(key_value::Output::Found(false)),
+            _ => Err(Problem::unknown_name(
+                "err",
+                name,
+                &["OK", "Fail", "Info", "ErrNoKey", "Differs"],
+            )),
+        }
+    }
+
+    fn failed(&self, input: &Request<Self>, rules: &Rules) -> Option<Answer<Self>> {
+        let differs = rules.failed_cas_differs && matches!(input, key_value::Input::Cas(..));
+        differs.then_some(key_value::Output::Differs)
+    }
+}
+
+fn some(value: &Value) -> Option<Value> {
+    (*value != Value::Nil).then(|| value.clone())
+}
+
+fn old_and_new<'a>(call: &Call<'a>) -> Result<(&'a Value, &'a Value), Problem> {
+    call.value.as_pair().ok_or_else(|| wrong("the argument of cas", call.value, "[old new]"))
+}
+
+impl Readable for Counter {
+    const FUNCTIONS: &'static [&'static str] = &["add", "add-and-get", "read"];
+    const READS: &'static [&'static str] = &["read"];
+    const ECHOES: &'static [&'static str] = &["add"];
+
+    fn is_argument(_function: &str, value: &Value) -> bool {
+        value.as_int().is_some()
+    }
+
+    fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
+        let amount = || integer("the amount", call.value);
+        Ok(match call.function {
+            "add" => counter::Input::Add(amount()?),
+            "add-and-get" => counter::Input::AddAndGet(amount()?),
+            "read" => counter::Input::Read,
+            other => return Err(no_such(other)),
+        })
+    }
+
+    fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
+        match input {
+            counter::Input::Add(_) => done(answer, counter::Output::Done, None),
+            _ => Ok(counter::Output::Value(integer("the sum", answer)?)),
+        }
+    }
+}
+
+impl Readable for Set<Value> {
+    const FUNCTIONS: &'static [&'static str] = &["add", "remove", "contains", "read", "members"];
+    const READS: &'static [&'static str] = &["read", "members"];
+    const ECHOES: &'static [&'static str] = &["add", "remove"];
+
+    fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
+        let value = call.value.clone();
+        Ok(match call.function {
+            "add" => set::Input::Add(value),
+            "remove" => set::Input::Remove(value),
+            "contains" => set::Input::Contains(value),
+            "read" | "members" => set::Input::Members,
+            other => return Err(no_such(other)),
+        })
+    }
+
+    fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
+        Ok(match (input, answer) {
+            (set::Input::Members, Value::Seq(values) | Value::Set(values)) => {
+                let members: BTreeSet<Value> = values.iter().cloned().collect();
+                if members.len() < values.len() {
+                    return Err(wrong("the answer", answer, "each member once"));
+                }
+                set::Output::Members(members)
+            }
+            (set::Input::Members, Value::Nil) => set::Output::Members(Default::default()),
+            (set::Input::Members, other) => return Err(wrong("the answer", other, "a set")),
+            (set::Input::Contains(_), Value::Bool(is)) => set::Output::Is(*is),
+            (set::Input::Contains(_), other) => {
+                return Err(wrong("the answer", other, "true or false"));
+            }
+            (_, Value::Bool(changed)) => set::Output::Changed(*changed),
+            _ => set::Output::Done,
+        })
+    }
+}
+
+impl Readable for Queue<Value> {
+    const FUNCTIONS: &'static [&'static str] = &["enqueue", "dequeue"];
+    const READS: &'static [&'static str] = &["dequeue"];
+    const ECHOES: &'static [&'static str] = &["enqueue"];
+    const NAMES: &'static [(&'static str, Value)] = &[("Empty", Value::Nil)];
+
+    fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
+        Ok(match call.function {
+            "enqueue" => queue::Input::Enqueue(member(call)?),
+            "dequeue" => queue::Input::Dequeue,
+            other => return Err(no_such(other)),
+        })
+    }
+
+    fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
+        queued(matches!(input, queue::Input::Enqueue(_)), answer)
+    }
+}
+
+/// The value that is put into a queue.
+fn member(call: &Call<'_>) -> Result<Value, Problem> {
+    some(call.value).ok_or_else(|| wrong("the value", call.value, "not nil, which means empty"))
+}
+
+/// The answer of a queue. A queue that holds nothing answers `nil`.
+fn queued(adds: bool, answer: &Value) -> Result<queue::Output<Value>, Problem> {
+    match answer {
+        _ if adds => done(answer, queue::Output::Done, None),
+        Value::Nil => Ok(queue::Output::Empty),
+        value => Ok(queue::Output::Value(value.clone())),
+    }
+}
+
+impl Readable for PriorityQueue<Value> {
+    const FUNCTIONS: &'static [&'static str] =
+        &["enqueue", "insert", "dequeue", "remove-min", "min"];
+    const READS: &'static [&'static str] = &["dequeue", "remove-min", "min"];
+    const ECHOES: &'static [&'static str] = &["enqueue", "insert"];
+    const NAMES: &'static [(&'static str, Value)] = &[("Empty", Value::Nil)];
+
+    fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
+        Ok(match call.function {
+            "enqueue" | "insert" => priority_queue::Input::Insert(member(call)?),
+            "dequeue" | "remove-min" => priority_queue::Input::RemoveMin,
+            "min" => priority_queue::Input::Min,
+            other => return Err(no_such(other)),
+        })
+    }
+
+    fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
+        queued(matches!(input, priority_queue::Input::Insert(_)), answer)
+    }
+}
+
+/// The owner in an operation on a lock: the argument if there is one, otherwise the process.
+fn owner(call: &Call<'_>) -> Result<u64, Problem> {
+    match call.value {
+        Value::Nil => natural("the owner", &Value::Int(call.process)),
+        value => natural("the owner", value),
+    }
+}
+
+const REFUSED: &[(&str, Value)] = &[("Refused", Value::Bool(false))];
+
+/// All locks have the same functions and answers.
+macro_rules! readable_locks {
+    ($($model:ty),+: $module:ident, $call:ident => $acquire:expr, $release:expr) => {$(
+        impl Readable for $model {
+            const FUNCTIONS: &'static [&'static str] = &["acquire", "release"];
+            const ECHOES: &'static [&'static str] = Self::FUNCTIONS;
+            const NAMES: &'static [(&'static str, Value)] = REFUSED;
+
+            fn is_argument(_function: &str, value: &Value) -> bool {
+                value.as_seq().is_none()
+            }
+
+            fn input(&self, $call: &Call<'_>) -> Result<$module::Input, Problem> {
+                match $call.function {
+                    "acquire" => Ok($acquire),
+                    "release" => Ok($release),
+                    other => Err(no_such(other)),
+                }
+            }
+
+            fn output(&self, _: &$module::Input, answer: &Value) -> Result<Answer<Self>, Problem> {
+                done(answer, mutex::Output::Done, Some(mutex::Output::Refused))
+            }
+        }
+    )+};
+}
+
+readable_locks!(Mutex: mutex, call => mutex::Input::Acquire, mutex::Input::Release);
+readable_locks!(
+    Lock, ReentrantLock: lock,
+    call => lock::Input::Acquire(owner(call)?), lock::Input::Release(owner(call)?)
+);
+
+impl Readable for Lease {
+    const FUNCTIONS: &'static [&'static str] = &["acquire", "renew", "release"];
+    const READS: &'static [&'static str] = &["acquire"];
+    const ECHOES: &'static [&'static str] = &["renew", "release"];
+    const NAMES: &'static [(&'static str, Value)] =
+        &[("Refused", Value::Nil), ("Refused", Value::Bool(false))];
+
+    fn is_argument(_function: &str, value: &Value) -> bool {
+        value.as_int().is_some()
+    }
+
+    fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
+        Ok(match call.function {
+            "acquire" => lease::Input::Acquire,
+            "renew" => lease::Input::Renew(natural("the token", call.value)?),
+            "release" => lease::Input::Release(natural("the token", call.value)?),
+            other => return Err(no_such(other)),
+        })
+    }
+
+    fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
+        match (input, answer) {
+            (lease::Input::Acquire, Value::Nil) => Ok(lease::Output::Refused),
+            (lease::Input::Acquire, answer) if *answer != Value::Bool(false) => {
+                Ok(lease::Output::Granted(natural("the token", answer)?))
+            }
+            _ => done(answer, lease::Output::Done, Some(lease::Output::Refused)),
+        }
+    }
+}
+
+impl Readable for LeaseWithGaps {
+    const FUNCTIONS: &'static [&'static str] = Lease::FUNCTIONS;
+    const READS: &'static [&'static str] = Lease::READS;
+    const ECHOES: &'static [&'static str] = Lease::ECHOES;
+    const NAMES: &'static [(&'static str, Value)] = Lease::NAMES;
+
+    fn is_argument(function: &str, value: &Value) -> bool {
+        Lease::is_argument(function, value)
+    }
+
+    fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
+        Lease.input(call)
+    }
+
+    fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
+        Lease.output(input, answer)
+    }
+}
+
+impl Readable for Bank<Value> {
+    const FUNCTIONS: &'static [&'static str] = &["transfer", "read"];
+    const READS: &'static [&'static str] = &["read"];
+    const ECHOES: &'static [&'static str] = &["transfer"];
+    const FIELDS: &'static [(&'static str, &'static [&'static str])] =
+        &[("transfer", &["from", "to", "amount"])];
+    const NAMES: &'static [(&'static str, Value)] = REFUSED;
+
+    fn is_argument(_function: &str, value: &Value) -> bool {
+        matches!(value, Value::Map(_))
+    }
+
+    fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
+        let part = |name| {
+            let expected = "a map with from, to and amount";
+            call.value.get(name).ok_or_else(|| wrong("the transfer", call.value, expected))
+        };
+        Ok(match call.function {
+            "read" => bank::Input::Read,
+            "transfer" => bank::Input::Transfer {
+                from: account(part("from")?),
+                to: account(part("to")?),
+                amount: integer("the amount", part("amount")?)?,
+            },
+            other => return Err(no_such(other)),
+        })
+    }
+
+    fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
+        match input {
+            bank::Input::Read => Ok(bank::Output::Balances(balances(answer)?)),
+            bank::Input::Transfer { .. } => {
+                done(answer, bank::Output::Done, Some(bank::Output::Refused))
+            }
+        }
+    }
+}
+
+/// The initial balances, from a map or from a vector. In a vector, the positions are the accounts.
+///
+/// JSON allows only strings as keys, so strings of digits are read as numbers, and keywords as
+/// strings.
+///
+/// # Errors
+///
+/// [`Problem`] if `value` is neither, if a balance is not an integer, or if two names stand for
+/// one account.
+pub fn balances(value: &Value) -> Result<BTreeMap<Value, i64>, Problem> {
+    let amount = |value: &Value| integer("a balance", value);
+    match value {
+        Value::Map(entries) => {
+            let all = entries.iter().map(|(name, value)| Ok((account(name), amount(value)?)));
+            let all: BTreeMap<Value, i64> = all.collect::<Result<_, Problem>>()?;
+            if all.len() < entries.len() {
+                return Err(wrong("the balances", value, "each account once"));
+            }
+            Ok(all)
+        }
+        Value::Seq(values) => (0..)
+            .zip(values.iter())
+            .map(|(at, value)| Ok((Value::Int(at), amount(value)?)))
+            .collect(),
+        other => Err(wrong("the balances", other, "a map")),
+    }
+}
+
+/// An account, whether it is named in a transfer, in a map of JSON, or in EDN.
+fn account(name: &Value) -> Value {
+    let Some(text) = name.as_name() else { return name.clone() };
+    let number = text.parse().ok().filter(|number: &i64| number.to_string() == text);
+    number.map_or_else(|| Value::text(text), Value::Int)
+}

@@ -1,0 +1,60 @@
+//! The beginning of an order, for procedures whose state follows from the operations that are done.
+
+/// When an operation may take effect, in positions of its partition.
+#[derive(Clone, Copy)]
+pub(super) struct Span {
+    pub(super) call: u32,
+    pub(super) end: u32,
+    /// The index of the operation that must come first although the two overlap.
+    pub(super) link: Option<usize>,
+}
+
+/// A set of operations that are done. Operations are indices of spans, in the order of the calls.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Open {
+    /// The first operation that is called only after an open one has returned.
+    pub(super) next: usize,
+    /// The operations before `next` that are not done, in the order of their returns.
+    pub(super) list: Vec<usize>,
+}
+
+impl Open {
+    /// No operation is done.
+    pub(super) fn new(spans: &[Span]) -> Open {
+        let mut open = Open { next: 0, list: Vec::new() };
+        open.admit(spans);
+        open
+    }
+
+    /// The first return of an operation that is not done. Calls before it may take effect.
+    pub(super) fn horizon(&self, spans: &[Span]) -> u32 {
+        self.list.first().map_or(u32::MAX, |first| spans[*first].end)
+    }
+
+    pub(super) fn is_done(&self, operation: usize) -> bool {
+        operation < self.next && !self.list.contains(&operation)
+    }
+
+    /// The operations that real time allows to come next, the most urgent one first.
+    pub(super) fn ready(&self, spans: &[Span]) -> impl Iterator<Item = usize> {
+        self.list.iter().copied().filter(|at| spans[*at].link.is_none_or(|link| self.is_done(link)))
+    }
+
+    pub(super) fn finish(&mut self, operation: usize, spans: &[Span]) {
+        self.list.retain(|open| *open != operation);
+        self.admit(spans);
+    }
+
+    fn admit(&mut self, spans: &[Span]) {
+        while let Some(span) = spans.get(self.next).filter(|span| span.call < self.horizon(spans)) {
+            let place = self.list.partition_point(|open| spans[*open].end <= span.end);
+            self.list.insert(place, self.next);
+            self.next += 1;
+        }
+    }
+
+    /// The approximate memory of a copy in a table, in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        2 * size_of::<Open>() + self.list.len() * size_of::<usize>()
+    }
+}

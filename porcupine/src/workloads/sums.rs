@@ -1,0 +1,243 @@
+//! Decides histories of a counter in which many adds have timed out.
+//!
+//! An add that timed out stays open for ever, and the general search tries it at every return.
+//! Here such adds are a *reserve*, in which only the amount counts. The search goes on from the
+//! order that has come furthest, and counts each add from the reserve as a setback. So it takes one
+//! only if no other order of the last operations explains a read.
+//!
+//! Before that, each read is compared with the least and the greatest sum that is possible at its
+//! time. This finds a lost or a doubled add at once, unless the reserve can make up for it.
+
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::rc::Rc;
+
+use porcupine_core::Partition;
+use porcupine_core::models::counter::{Input, Output};
+
+use super::open::{Open, Span};
+
+/// The orders that the search tries, for each operation and in addition. Then it gives up.
+const TRIES_EACH: usize = 64;
+const TRIES: usize = 100_000;
+
+/// An operation that returned.
+#[derive(Clone, Copy, PartialEq)]
+struct Change {
+    amount: i128,
+    /// The sum before it, if its answer shows that.
+    found: Option<i128>,
+}
+
+/// The operations of a partition.
+#[derive(Default)]
+struct Sums {
+    changes: Vec<Change>,
+    spans: Vec<Span>,
+    /// The adds that never returned, by amount, in the order of their calls.
+    reserve: Vec<(i128, Vec<Span>)>,
+    /// Whether no amount is negative.
+    grows: bool,
+    /// The changes for which a link waits.
+    awaited: BTreeSet<usize>,
+}
+
+pub(super) fn decide(initial: i64, partition: &Partition<'_, Input, Output>) -> Option<bool> {
+    let mut sums = Sums { grows: true, ..Sums::default() };
+    let mut reserve: BTreeMap<i128, Vec<Span>> = BTreeMap::new();
+    let (mut index, mut greatest) = (Vec::new(), i128::from(initial).abs());
+    for (interval, link) in partition.linked_intervals()? {
+        let amount = match *interval.input {
+            Input::Add(amount) | Input::AddAndGet(amount) => i128::from(amount),
+            Input::Read => 0,
+        };
+        index.push(sums.changes.len());
+        let span =
+            Span { call: interval.call, end: interval.end, link: link.map(|link| index[link]) };
+        greatest += amount.abs();
+        sums.grows &= amount >= 0;
+        sums.awaited.extend(span.link);
+        let found = match (interval.input, interval.output) {
+            (_, None) if amount == 0 => continue,
+            (_, None) => {
+                reserve.entry(amount).or_default().push(span);
+                continue;
+            }
+            (Input::Add(_), Some(Output::Done)) => None,
+            (Input::AddAndGet(_) | Input::Read, Some(Output::Value(sum))) => {
+                Some(i128::from(*sum) - amount)
+            }
+            _ => return Some(false),
+        };
+        sums.changes.push(Change { amount, found });
+        sums.spans.push(span);
+    }
+    if greatest > i64::MAX.into() {
+        return None; // the sum may wrap around
+    }
+    sums.reserve = reserve.into_iter().collect();
+    if !sums.are_within_bounds(initial.into(), partition.positions() as usize) {
+        return Some(false);
+    }
+    sums.search(initial.into(), partition)
+}
+
+/// The beginning of an order.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Order {
+    open: Open,
+    sum: i128,
+    /// How many adds it has taken from each part of the reserve.
+    taken: Rc<[usize]>,
+}
+
+impl Sums {
+    /// Whether every sum that was found lies between the least and the greatest possible one.
+    fn are_within_bounds(&self, initial: i128, positions: usize) -> bool {
+        // Sums up to each position: of the positive and of the negative amounts that were called,
+        // and of those that have returned.
+        let mut totals = vec![[0; 4]; positions + 1];
+        let returned = self.changes.iter().map(|change| change.amount).zip(&self.spans);
+        let reserve = self
+            .reserve
+            .iter()
+            .flat_map(|(amount, spans)| spans.iter().map(|span| (*amount, span)));
+        for (amount, span) in returned.chain(reserve) {
+            let sign = usize::from(amount < 0);
+            totals[span.call as usize][sign] = amount;
+            totals[(span.end as usize).min(positions)][2 + sign] = amount;
+        }
+        // The greatest sum that an answer has shown up to each position.
+        let mut shown = vec![i128::MIN; positions + 1];
+        for (change, span) in self.changes.iter().zip(&self.spans) {
+            shown[span.end as usize] =
+                change.found.map_or(i128::MIN, |found| found + change.amount);
+        }
+        for at in 1..positions {
+            totals[at] = std::array::from_fn(|kind| totals[at][kind] + totals[at - 1][kind]);
+            shown[at] = shown[at].max(shown[at - 1]);
+        }
+        self.changes.iter().zip(&self.spans).all(|(change, span)| {
+            let [.., added, subtracted] = totals[span.call as usize];
+            let [may_add, may_subtract, ..] = totals[span.end as usize];
+            change.found.is_none_or(|found| {
+                (added + may_subtract..=may_add + subtracted).contains(&(found - initial))
+                    && (!self.grows || found >= shown[span.call as usize])
+            })
+        })
+    }
+
+    /// Searches best first. `None` if it gives up.
+    fn search<I, O>(&self, initial: i128, partition: &Partition<'_, I, O>) -> Option<bool> {
+        // The least sum that is found by the operations from each one on.
+        let mut ceiling = vec![i128::MAX; self.changes.len() + 1];
+        for (at, change) in self.changes.iter().enumerate().rev() {
+            ceiling[at] = ceiling[at + 1].min(change.found.unwrap_or(i128::MAX));
+        }
+        let is_too_high = |order: &Order| {
+            let mut open = order.open.list.iter().filter_map(|at| self.changes[*at].found);
+            self.grows
+                && (ceiling[order.open.next] < order.sum || open.any(|found| found < order.sum))
+        };
+        let taken = vec![0; self.reserve.len()].into();
+        let mut reached = vec![Order { open: Open::new(&self.spans), sum: initial, taken }];
+        // Each order is in the queue twice: to go on without the reserve, and with it. The score
+        // is the number of its operations, less the setbacks. Among equals, the newest is first.
+        let mut queue: BinaryHeap<(i64, usize, bool, Rc<Order>)> = BinaryHeap::new();
+        let (mut seen, mut bytes, mut setbacks) = (BTreeSet::new(), 0, 0);
+        loop {
+            for mut order in reached.drain(..).rev() {
+                partition.count(1)?;
+                self.pass_reads(&mut order);
+                if order.open.list.is_empty() {
+                    return Some(true);
+                }
+                let order = Rc::new(order);
+                if is_too_high(&order) || !seen.insert(order.clone()) {
+                    continue;
+                }
+                bytes += order.open.bytes() + 150;
+                partition.hold(bytes)?;
+                let score = (order.open.next - order.open.list.len()) as i64 - setbacks;
+                if !self.reserve.is_empty() {
+                    queue.push((score - setback(&order), seen.len(), true, order.clone()));
+                }
+                queue.push((score, seen.len(), false, order));
+            }
+            if seen.len() > TRIES + TRIES_EACH * self.changes.len() {
+                return None;
+            }
+            let Some((score, _, from_reserve, order)) = queue.pop() else {
+                // An add of the reserve may have waited for its link, and a later one with it.
+                let mut reserve = self.reserve.iter().flat_map(|(_, spans)| spans);
+                return reserve.all(|span| span.link.is_none()).then_some(false);
+            };
+            setbacks = (order.open.next - order.open.list.len()) as i64 - score;
+            reached =
+                if from_reserve { self.with_reserve(&order) } else { self.without_reserve(&order) };
+        }
+    }
+
+    /// Puts the operations into the order that are legal now and change nothing.
+    fn pass_reads(&self, order: &mut Order) {
+        let passes = |at: &usize| {
+            let Change { amount, found } = self.changes[*at];
+            amount == 0 && found.is_none_or(|found| found == order.sum)
+        };
+        loop {
+            let Some(at) = order.open.ready(&self.spans).find(passes) else { return };
+            order.open.finish(at, &self.spans);
+        }
+    }
+
+    fn waits_for_a_sum(&self, order: &Order) -> bool {
+        order.open.list.iter().any(|at| self.changes[*at].found.is_some())
+    }
+
+    /// The orders with one more operation that returned, the most urgent one first.
+    fn without_reserve(&self, order: &Order) -> Vec<Order> {
+        let mut tried: Vec<Change> = Vec::new();
+        let mut orders = Vec::new();
+        for at in order.open.ready(&self.spans) {
+            let change = self.changes[at];
+            // Of two equal operations, the one that returns first may as well come first.
+            let is_twin = tried.contains(&change) && !self.awaited.contains(&at);
+            if is_twin || change.found.is_some_and(|found| found != order.sum) {
+                continue;
+            }
+            tried.push(change);
+            let mut after = Order { sum: order.sum + change.amount, ..order.clone() };
+            after.open.finish(at, &self.spans);
+            orders.push(after);
+            if at == order.open.list[0] && !self.waits_for_a_sum(order) {
+                break; // the order of these adds does not matter
+            }
+        }
+        orders
+    }
+
+    /// The orders with one more add from the reserve. It can always wait until a sum is needed.
+    fn with_reserve(&self, order: &Order) -> Vec<Order> {
+        if !self.waits_for_a_sum(order) {
+            return Vec::new();
+        }
+        let horizon = order.open.horizon(&self.spans);
+        let is_ready = |span: &Span| {
+            span.call < horizon && span.link.is_none_or(|link| order.open.is_done(link))
+        };
+        let parts = self.reserve.iter().enumerate();
+        let ready =
+            parts.filter(|(part, (_, spans))| spans.get(order.taken[*part]).is_some_and(is_ready));
+        let take = |(part, (amount, _)): (usize, &(i128, _))| {
+            let mut taken = order.taken.to_vec();
+            taken[part] += 1;
+            Order { open: order.open.clone(), sum: order.sum + amount, taken: taken.into() }
+        };
+        ready.map(take).collect()
+    }
+}
+
+/// The setback for an add from the reserve, in operations: about as many as can be in the wrong
+/// order before a read shows it.
+fn setback(order: &Order) -> i64 {
+    2 * order.open.list.len() as i64 + 4
+}

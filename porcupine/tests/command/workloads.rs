@@ -1,0 +1,132 @@
+//! Usual workloads get a verdict, and get it within the limits of the command.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use crate::fields::lines;
+use crate::formats::expect;
+use crate::{file, porcupine};
+
+#[test]
+fn a_store_has_deletes_and_any_values() {
+    let calls = [
+        r#""op":"put","key":"k","value":1"#,
+        r#""op":"cas","key":"k","value":[1,""]"#,
+        r#""op":"get","key":"k","out_value":"""#,
+        r#""op":"delete","key":"k","out_value":true"#,
+        r#""op":"delete","key":"k","err":"ErrNoKey""#,
+        r#""op":"get","key":"k","out_value":null"#,
+    ];
+    expect("kv.jsonl", &lines(&calls), &[], 0, "linearizable (6 operations of kv");
+    let back = lines(&[calls[0], calls[1], calls[3], calls[2]]);
+    expect("kv2.jsonl", &back, &[], 1, "client 1's k: get: \"\" (line 4)");
+    expect("kv3.jsonl", &lines(&[calls[0], calls[5]]), &[], 1, "(2 operations of kv");
+}
+
+#[test]
+fn operations_may_have_other_names() {
+    let text = "0 :invoke :write-set 1\n0 :ok :write-set 1\n0 :invoke :peek nil\n0 :ok :peek 2\n";
+    expect("rename.txt", text, &[], 2, "--rename gives it another name");
+    expect(
+        "rename.txt",
+        text,
+        &["--rename", ":write-set=write,peek=read"],
+        1,
+        "client 0's read: 2",
+    );
+    expect("rename.txt", text, &["--rename", "peek"], 2, "write-set=write");
+    let set = lines(&[r#""op":"set","key":"k","value":"a","version":0"#]);
+    expect("rename.jsonl", &set, &["--rename", "set=put"], 0, "(1 operations of versioned-kv");
+}
+
+/// Adds of the numbers below `count`, and a read that lacks 6.
+fn lost_add(count: usize) -> String {
+    let add = |at| format!("{0} :invoke :add {at}\n{0} :ok :add {at}\n", at % 10);
+    let members: Vec<String> = (0..count).filter(|at| *at != 6).map(|at| at.to_string()).collect();
+    (0..count).map(add).collect::<String>()
+        + &format!("0 :invoke :read nil\n0 :ok :read #{{{}}}\n", members.join(" "))
+}
+
+#[test]
+fn the_additions_to_a_verdict_need_little_memory() {
+    let (status, text) =
+        porcupine(&["check", "--memory", "100M", &file("lost.txt", &lost_add(3_000))]);
+    assert!(
+        text.contains("NOT linearizable") && text.contains("still holds: read your writes"),
+        "{text}"
+    );
+    assert!(!text.contains("only the verdict is complete"), "{text}");
+    assert_eq!(status, 1);
+}
+
+#[test]
+fn an_explanation_shows_the_difference() {
+    let (_, text) = porcupine(&["check", "--explain", &file("lost2.txt", &lost_add(300))]);
+    assert!(
+        text.contains("client 6: add 6: ok") && text.contains("the last read lacks 6."),
+        "{text}"
+    );
+    assert!(text.contains("11, 12, and 287 more}") && text.len() < 1_500, "{text}");
+    let phantom = lost_add(300).replace("#{", "#{6 777 ");
+    expect(
+        "phantom.txt",
+        &phantom,
+        &["--explain"],
+        1,
+        "the last read has 777, which nobody added.",
+    );
+    let long =
+        |op: &str, end: &str| format!(r#""op":"{op}","value":"{}{end}""#, "é".repeat(100_000));
+    let path = file("long.jsonl", &lines(&[&long("write", "x"), &long("read", "y")]));
+    for form in [&["--explain"][..], &["--explain", "--json"]] {
+        let (_, text) = porcupine(&[&["check", &path], form].concat());
+        assert!(
+            text.contains("more characters) …éé") && text.contains("ééy") && text.len() < 6_000,
+            "{text}"
+        );
+    }
+}
+
+/// The page cannot be written before the verdict has been read: it goes into a pipe that is full.
+#[test]
+#[cfg(unix)]
+fn the_verdict_comes_first() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_porcupine"));
+    command.args(["check", "--html", "/dev/stderr", &file("first.txt", &lost_add(1_000))]);
+    let mut child = command
+        .args(["--timeout", "60s"])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let first = BufReader::new(child.stdout.take().unwrap()).lines().next();
+    child.kill().unwrap();
+    child.wait().unwrap();
+    assert!(first.unwrap().unwrap().contains("NOT linearizable"));
+}
+
+#[test]
+fn the_limits_hold_while_a_file_is_read() {
+    // Standard input stays open, so only the limit ends the command.
+    let mut command = Command::new(env!("CARGO_BIN_EXE_porcupine"));
+    command.args(["check", "--json", "--timeout", "100ms", "-", "next.jsonl"]);
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let _input = child.stdin.take();
+    let output = child.wait_with_output().unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(text.matches(r#""verdict":"unknown""#).count(), 2, "{text}");
+    assert_eq!(output.status.code(), Some(3));
+
+    let (bad, large) = (file("small.txt", &lost_add(10)), file("large.txt", &lost_add(200_000)));
+    let (status, text) = porcupine(&["check", "--memory", "16M", &bad, &large]);
+    assert!(text.contains("large.txt: unknown: the memory budget is used up"), "{text}");
+    assert_eq!(status, 1, "{text}");
+}
+
+#[test]
+fn the_page_has_the_names_of_clients() {
+    let text = lines(&[r#""op":"write","value":1"#]).replace("\"client\":1", "\"client\":\"ada\"");
+    let page = file("named.html", "");
+    assert_eq!(porcupine(&["show", &file("named.jsonl", &text), "--html", &page]).0, 0);
+    assert!(std::fs::read_to_string(page).unwrap().contains(r#""names":["ada"]"#));
+}
