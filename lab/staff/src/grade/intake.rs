@@ -55,6 +55,15 @@ impl Submission {
     pub fn digest(&self) -> String {
         digest(self.files.iter().map(|(path, text)| (path.as_str(), text.as_str())))
     }
+
+    /// The files that lie in one of these entries of `editable.txt`, each with its path.
+    pub fn files_in<'a>(
+        &'a self,
+        places: &'a [String],
+    ) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let files = self.files.iter().map(|(path, text)| (path.as_str(), text.as_str()));
+        files.filter(|(path, _)| places.iter().any(|place| lies_in(path, place)))
+    }
 }
 
 /// The hash of files, each with its path.

@@ -11,6 +11,8 @@
 //! source, and the tests still run where a forbidden call achieves nothing. docs/STAFF.md describes
 //! the use.
 
+mod calendar;
+mod choice;
 mod gallery;
 mod intake;
 mod names;
@@ -19,6 +21,7 @@ mod report;
 mod repository;
 mod results;
 mod sandbox;
+mod scope;
 mod session;
 mod stage;
 mod term;
@@ -39,10 +42,10 @@ use lab::options::jobs_or_cores;
 use lab::seeds::Key;
 use labrt::Mutex;
 
+use choice::Assignment;
 use intake::Submission;
 use points::{Points, Scored};
 use report::{Report, Status};
-use repository::Repository;
 use results::{Counted, Results};
 use sandbox::{Kind, Limits, Sandbox};
 use session::{Graded, Wanted};
@@ -164,6 +167,7 @@ pub fn grade(args: &GradeArgs) -> Result<bool> {
         let before = before.filter(|it| !args.read_only && it.status != Status::Unfinished);
         let report = grader.submission(&tree, name, paths, args)?;
         println!("{}", report.line());
+        report.notes.iter().for_each(|note| println!("  {note}"));
         if let Some(before) = before.filter(|it| it.digest == report.digest) {
             print!("{}", report.differences(&before));
         }
@@ -219,6 +223,7 @@ impl Grader {
                 report.members.clone_from(&before.members);
                 (report.late_days, report.late_cost) = (before.late_days, before.late_cost);
                 report.late.clone_from(&before.late);
+                report.notes.clone_from(&before.notes);
                 intake::read(&paths[0], &tree.plan)
             }
             None => self.read(tree, paths, &mut report),
@@ -278,21 +283,19 @@ impl Grader {
             bail!("is there {} times: {}. Send or grade only one", names.len(), names.join(", "));
         };
         report.state = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let Some(term) = &self.term else { return intake::read(path, &tree.plan) };
-        let (title, name) = (&self.points.title, &report.name);
-        let mut time = None;
-        let submission = match Repository::of(path)? {
-            Some(repository) => {
-                let commit = term.state(&repository, title, name, &tree.plan.editable)?;
-                report.state = format!("commit {:.12} of {}", commit.id, commit.date);
-                time = Some(commit.time);
-                intake::read(&repository.archive(&commit)?, &tree.plan)?
-            }
-            None => intake::read(path, &tree.plan)?,
-        };
-        let late = term.late(title, name, time)?;
-        (report.late_days, report.late_cost, report.late) = (late.days, late.cost, late.text);
-        Ok(submission)
+        let due = self.term.as_ref().map(|term| term.due(&self.points.title, &report.name));
+        let due = due.transpose()?;
+        let arrived = due.as_ref().and_then(|due| due.arrived.clone());
+        let assignment =
+            Assignment { handout: &tree.plan, own: &tree.own, tags: &self.points.tags() };
+        // A repository with a time of arrival is graded like an archive.
+        let chosen = choice::choose(path, &assignment, due.as_ref().filter(|_| arrived.is_none()))?;
+        (report.state, report.notes) = (chosen.state, chosen.notes);
+        if let Some((due, time)) = due.zip(arrived.or(chosen.time)) {
+            let late = due.late(time.seconds);
+            (report.late_days, report.late_cost, report.late) = (late.days, late.cost, late.text);
+        }
+        Ok(chosen.submission)
     }
 
     /// The runs of a test: public seeds, then secret ones.

@@ -62,6 +62,12 @@ fn student(file: &str) -> String {
     }
 }
 
+/// The letters and digits of a name, in lower case and without accents.
+pub fn fold(name: &str) -> String {
+    let letters = name.nfkd().filter(|c| c.is_alphanumeric());
+    letters.flat_map(char::to_lowercase).collect()
+}
+
 /// macOS writes `ë` as two characters, other systems as one.
 fn safe(name: &str) -> String {
     let safe = |c: char| if c.is_alphanumeric() || "-_.@+".contains(c) { c } else { '_' };

@@ -11,6 +11,7 @@ use lab::rules::{Finding, Rule};
 use serde::{Deserialize, Serialize};
 
 use super::intake;
+use super::names::fold;
 use super::sandbox::Limits;
 use super::session::Graded;
 
@@ -28,6 +29,8 @@ pub struct Points {
     /// Parts that came with their solution.
     #[serde(default)]
     pub solved: String,
+    /// The git tag by which students name the commit to grade; see [`Points::tags`].
+    tag: Option<String>,
     /// Runs of each test under seeds that students know: 1, 2, 3, …
     #[serde(default = "some")]
     pub public: u64,
@@ -96,6 +99,10 @@ pub struct Item {
     /// For `steps`: the share of runs that must pass, and the share of the points that this gives.
     #[serde(default)]
     pub steps: Vec<(f64, f64)>,
+    /// Whether tests in a module `extra` belong to it. Later releases add their tests there, so
+    /// that a file written before keeps its points.
+    #[serde(default)]
+    pub extra: bool,
 }
 
 /// How the runs of a test become points.
@@ -137,7 +144,7 @@ impl Points {
         if points.item.is_empty() {
             bail!("there is no [[item]]");
         }
-        for Item { tests, points, rule, steps } in &points.item {
+        for Item { tests, points, rule, steps, .. } in &points.item {
             if !points.is_finite() || *points < 0.0 {
                 bail!("{tests}: points must not be negative");
             }
@@ -152,13 +159,29 @@ impl Points {
     }
 
     /// The number of the item that a test belongs to: the first that names its part, or a part of
-    /// its path.
+    /// its path. A test in a module `extra` needs its whole name, or [`Item::extra`].
     pub fn item_of(&self, test: &Test) -> Option<usize> {
         let is_part = |name: &str| PARTS.iter().any(|part| part.name == name);
-        self.item.iter().position(|Item { tests, .. }| match is_part(tests) {
+        let is_extra = test.path.split("::").any(|module| module == "extra");
+        self.item.iter().position(|Item { tests, extra, .. }| match is_part(tests) {
+            _ if is_extra && !extra => *tests == test.name() || *tests == test.path,
             true => *tests == test.part,
             false => test.path.contains(tests),
         })
+    }
+
+    /// The git tags that name the commit to grade: `tag`, or else the title up to its colon and the
+    /// whole title. Only letters and digits count, so `Lab 3: Raft` gives `lab3` and `lab3raft`.
+    pub fn tags(&self) -> Vec<String> {
+        match &self.tag {
+            Some(tag) => vec![tag.clone()],
+            None => {
+                let short = self.title.split(':').next().unwrap_or_default();
+                let mut tags = vec![fold(short), fold(&self.title)];
+                tags.dedup();
+                tags
+            }
+        }
     }
 
     /// Whether a broken rule rejects the submission.
@@ -260,6 +283,27 @@ mod tests {
     fn item(rule: &str) -> Item {
         let text = format!("title = \"x\"\n[[item]]\ntests = \"3a\"\npoints = 4\n{rule}");
         Points::parse(&text).unwrap().item.remove(0)
+    }
+
+    #[test]
+    fn extra_tests_count_only_if_an_item_asks_for_them() {
+        let counts = |item: &str, path: &str| {
+            let points = Points::parse(&format!("title = 'x'\n[[item]]\npoints = 1\n{item}"));
+            let (package, part, path) = ("kvsrv".to_owned(), "2".to_owned(), path.to_owned());
+            let test = Test { package, part, path, binary: "".into(), folder: "".into() };
+            points.unwrap().item_of(&test).is_some()
+        };
+        for path in ["extra::locks::nested_lock_2", "locks::extra::nested_lock_2"] {
+            for tests in ["2", "lock", "lock_2", "extra"] {
+                assert!(!counts(&format!("tests = '{tests}'"), path), "{tests}");
+                assert!(counts(&format!("tests = '{tests}'\nextra = true"), path), "{tests}");
+            }
+            assert!(counts("tests = 'nested_lock_2'", path));
+            assert!(counts(&format!("tests = '{path}'"), path));
+            assert!(!counts("tests = '3a'\nextra = true", path));
+        }
+        assert!(counts("tests = '2'", "extras::extra_put_2"));
+        assert!(counts("tests = '2'\nextra = true", "lock_2::one_lock_2"));
     }
 
     #[test]

@@ -77,6 +77,8 @@ pub struct Report {
     pub late_days: u64,
     pub late_cost: f64,
     pub late: String,
+    /// What the grader chose, guessed or passed over. Each note is one line.
+    pub notes: Vec<String>,
     /// The members of a team; empty for a student.
     pub members: Vec<String>,
     /// How a broken safety rule has lowered the points; empty if none was broken.
@@ -207,6 +209,11 @@ impl Report {
         text
     }
 
+    /// The notes, a line each. `grading/publish` finds them by their first word.
+    pub fn noted(&self) -> String {
+        self.notes.iter().map(|note| format!("Note: {note}\n")).collect()
+    }
+
     /// Why it has not all points, in one line: its problems, and the tests that lost some.
     fn reasons(&self) -> String {
         let problems = self.problems();
@@ -313,6 +320,7 @@ impl Report {
         };
         text += &part("<p>Graded: ", &self.state, &format!(", files {}</p>", self.digest));
         text += &part("<h2>Problems</h2>\n<pre>", &self.problems(), "</pre>");
+        text += &part("<h2>Notes</h2>\n<pre>\n", &self.noted(), "</pre>");
         text += &part("<p>What you can do: ", self.way_out(), "</p>");
         let mut rows = String::new();
         for test in &self.tests {

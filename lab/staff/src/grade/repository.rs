@@ -1,48 +1,80 @@
-//! The states of a student's git repository.
+//! Reads a student's git repository.
 //!
 //! The settings of such a repository can start programs. So git runs in a bare copy: copying is
 //! what git does safely with repositories of others (git(1), "Security").
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail};
 use tempfile::TempDir;
 
+use super::calendar::Moment;
+
+/// The newest commits of a branch that are read.
+const MAX_COMMITS: usize = 20_000;
+/// The newest branches that are searched for work that the default branch lacks.
+const MAX_BRANCHES: usize = 20;
+
+/// The addresses under which `cargo handout` commits.
+const STAFF: [&str; 2] = ["labs@localhost", "merge@localhost"];
+
 /// A bare copy, which is removed in the end.
 pub struct Repository {
     folder: TempDir,
+    /// The default branch of the repository that the submission was cloned from.
+    upstream_default: Option<String>,
+    /// Whether the submission has files beside its history.
+    pub has_work_tree: bool,
 }
 
-/// A state of a repository.
+/// A commit of a branch.
 #[derive(Clone, Debug)]
 pub struct Commit {
     pub id: String,
-    /// Seconds since 1970, as the student's machine has them.
-    pub time: u64,
-    /// The same, with the student's time zone.
-    pub date: String,
+    pub is_merge: bool,
+    /// Whether `cargo handout` made it.
+    pub is_staffs: bool,
+    /// When it was first made, by the student's clock. A rebase and `--amend` keep this time.
+    pub authored: Moment,
+    /// When it was made in its present form.
+    pub committed: Moment,
+    /// The paths that differ from the first parent, each with the hash of its new content.
+    pub changes: Vec<(String, String)>,
 }
 
 impl Repository {
     /// Copies the repository of a submission; `None` if it is none.
     pub fn of(submission: &Path) -> Result<Option<Repository>> {
-        if !submission.join(".git").exists() {
+        let has_work_tree = submission.join(".git").exists();
+        let is_bare = submission.join("HEAD").is_file() && submission.join("objects").is_dir();
+        if !has_work_tree && !is_bare {
             return Ok(None);
         }
         let folder = TempDir::new().context("cannot write to the temporary folder")?;
         // Submissions may belong to another user.
         fs::write(folder.path().join("config"), "[safe]\n\tdirectory = *\n")?;
-        let repository = Repository { folder };
+        // A copy does not keep where this reference points.
+        let upstream = submission.join(".git/refs/remotes/origin/HEAD");
+        let is_small =
+            fs::symlink_metadata(&upstream).is_ok_and(|it| it.is_file() && it.len() < 999);
+        let upstream = is_small.then(|| fs::read_to_string(upstream).ok()).flatten();
+        let upstream_default = upstream
+            .and_then(|text| Some(text.trim().strip_prefix("ref: refs/remotes/origin/")?.into()));
+        let repository = Repository { folder, upstream_default, has_work_tree };
         let from = std::path::absolute(submission)?.display().to_string();
-        repository.git(&["clone", "--quiet", "--bare", "--template=", &from, "copy"])?;
+        repository.run(&["clone", "--quiet", "--mirror", "--template=", &from, "copy"])?;
+        // The student's `.gitattributes` must not change what `git archive` writes.
+        let info = repository.folder.path().join("copy/info");
+        fs::create_dir_all(&info)?;
+        fs::write(info.join("attributes"), "* -export-ignore -export-subst\n")?;
         Ok(Some(repository))
     }
 
-    fn git(&self, arguments: &[&str]) -> Result<Vec<u8>> {
+    fn run(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new("git");
-        command.current_dir(&self.folder).args(arguments);
+        command.current_dir(&self.folder).args(arguments).stdin(Stdio::null());
         command
             .env("GIT_CONFIG_GLOBAL", self.folder.path().join("config"))
             .env("GIT_CONFIG_NOSYSTEM", "1");
@@ -55,89 +87,139 @@ impl Repository {
                 problem.trim()
             );
         }
-        Ok(done.stdout)
+        Ok(String::from_utf8_lossy(&done.stdout).into_owned())
     }
 
-    /// The newest commit that changed one of these files, up to a time.
-    pub fn newest(&self, until: Option<u64>, files: &[String]) -> Result<Option<Commit>> {
-        let until = until.map(|time| format!("--min-age={time}"));
-        let mut arguments = vec!["-C", "copy", "log", "-1", "--format=%H %ct %cI"];
-        arguments.extend(until.as_deref());
-        // The labs may be in a folder of the repository.
-        let files: Vec<String> = files
-            .iter()
-            .map(|path| format!("*{path}{}", if path.ends_with('/') { "*" } else { "" }))
-            .collect();
-        arguments.push("--");
-        arguments.extend(files.iter().map(String::as_str));
-        let text = String::from_utf8(self.git(&arguments)?)?;
-        let mut words = text.split_whitespace();
-        let (Some(id), Some(time), Some(date)) = (words.next(), words.next(), words.next()) else {
-            return Ok(None);
-        };
-        Ok(Some(Commit { id: id.to_owned(), time: time.parse()?, date: date.to_owned() }))
+    /// Runs git in the copy.
+    fn git(&self, arguments: &[&str]) -> Result<String> {
+        self.run(&[&["-C", "copy"], arguments].concat())
     }
 
-    /// The files of a commit, as an archive that this value removes.
-    pub fn archive(&self, commit: &Commit) -> Result<PathBuf> {
-        let path = self.folder.path().join("state.tar");
-        let output = format!("--output={}", path.display());
-        self.git(&["-C", "copy", "archive", &output, &commit.id])?;
-        Ok(path)
+    /// The commit that a reference names, if there is one.
+    pub fn resolve(&self, reference: &str) -> Option<String> {
+        let id =
+            self.git(&["rev-parse", "--verify", "--quiet", &format!("{reference}^{{commit}}")]);
+        id.ok().map(|id| id.trim().to_owned())
     }
-}
 
-/// The seconds since 1970 of a date with its time zone. git knows the calendar.
-pub fn seconds(date: &str) -> Result<u64> {
-    let option = format!("--since={date}");
-    let output = Command::new("git").args(["rev-parse", &option]).output();
-    let text = String::from_utf8(output.context("cannot start git")?.stdout)?;
-    let age = text.trim().strip_prefix("--max-age=").and_then(|age| age.parse().ok());
-    age.with_context(|| format!("git does not understand the date {date}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_state_at_a_time_is_found() {
-        let folder = std::env::temp_dir().join(format!("lab-states-{}", std::process::id()));
-        fs::create_dir_all(folder.join("labs/raft/src")).unwrap();
-        let git = |arguments: &[&str], day: u32| {
-            let date = format!("2026-10-{day:02}T12:00:00+0200");
-            let mut command = Command::new("git");
-            command.current_dir(&folder).args([
-                "-c",
-                "user.name=a",
-                "-c",
-                "user.email=a@localhost",
-            ]);
-            command.args(arguments).env("GIT_COMMITTER_DATE", date);
-            assert!(command.output().unwrap().status.success(), "{arguments:?}");
-        };
-        git(&["init", "--quiet"], 1);
-        for (day, file) in [(1, "raft.rs"), (5, "raft.rs"), (9, "notes.md")] {
-            fs::write(folder.join("labs/raft/src").join(file), day.to_string()).unwrap();
-            git(&["add", "--all"], day);
-            git(&["commit", "--quiet", "--message=x"], day);
+    /// The reference of the default branch; `None` if there is no commit.
+    ///
+    /// A server's `HEAD` names that branch. In a student's folder, `HEAD` is only the branch that
+    /// happens to be checked out.
+    pub fn default_branch(&self) -> Option<String> {
+        let head = self.git(&["symbolic-ref", "--quiet", "HEAD"]).unwrap_or("HEAD".to_owned());
+        let head = head.trim().to_owned();
+        let usual = ["refs/heads/main", "refs/heads/master"].map(str::to_owned);
+        let mut candidates: Vec<String> = Vec::new();
+        if let Some(name) = &self.upstream_default {
+            candidates.extend(["heads", "remotes/origin"].map(|it| format!("refs/{it}/{name}")));
         }
-        // A setting that would start a program.
-        fs::write(folder.join(".git/config"), "[core]\n\tfsmonitor = touch started\n").unwrap();
-        let repository = Repository::of(&folder).unwrap().unwrap();
-        let files = ["raft/src/raft.rs".to_owned()];
-        let at = |day: u32| {
-            let time = seconds(&format!("2026-10-{day:02}T13:00:00+0200")).unwrap();
-            repository.newest(Some(time), &files).unwrap()
+        if !self.has_work_tree || usual.contains(&head) {
+            candidates.push(head.clone());
+        }
+        candidates.extend(usual.into_iter().chain([head]));
+        candidates.into_iter().find(|reference| self.resolve(reference).is_some())
+    }
+
+    /// The branches with commits that `reference` lacks, the newest first.
+    pub fn branches_beside(&self, reference: Option<&str>) -> Result<Vec<String>> {
+        let count = format!("--count={MAX_BRANCHES}");
+        let beside = reference.map(|reference| format!("--no-merged={reference}"));
+        let mut arguments = vec!["for-each-ref", "--format=%(refname)", "--sort=-committerdate"];
+        arguments.extend(beside.as_deref().into_iter().chain([&*count]));
+        arguments.extend(["refs/heads", "refs/remotes"]);
+        let listed = self.git(&arguments)?;
+        Ok(listed.lines().filter(|it| !it.ends_with("/HEAD")).map(str::to_owned).collect())
+    }
+
+    /// The names of the tags.
+    pub fn tags(&self) -> Result<Vec<String>> {
+        Ok(self.git(&["tag", "--list"])?.lines().map(str::to_owned).collect())
+    }
+
+    /// Whether the oldest commits were left out when it was cloned.
+    pub fn is_shallow(&self) -> bool {
+        self.folder.path().join("copy/shallow").exists()
+    }
+
+    /// The states that a branch has had, the oldest first. A merge is one commit, whatever it
+    /// brings in.
+    pub fn history(&self, reference: &str) -> Result<Vec<Commit>> {
+        let text = self.git(&[
+            "log",
+            "--first-parent",
+            "--reverse",
+            &format!("--max-count={MAX_COMMITS}"),
+            "--format=%H|%P|%at|%aI|%ct|%cI|%ce",
+            "-m",
+            "--raw",
+            "--no-abbrev",
+            "--no-renames",
+            "-z",
+            reference,
+            "--",
+        ])?;
+        let mut commits: Vec<Commit> = Vec::new();
+        let mut records = text.split('\0').map(str::trim_start);
+        while let Some(record) = records.next() {
+            // `:MODE MODE OLD NEW STATUS`, and then the path.
+            if record.starts_with(':') {
+                let change = records.next().zip(record.split(' ').nth(3));
+                if let Some(((path, blob), commit)) = change.zip(commits.last_mut()) {
+                    commit.changes.push((path.to_owned(), blob.to_owned()));
+                }
+                continue;
+            }
+            let fields: Vec<&str> = record.splitn(7, '|').collect();
+            let [id, parents, authored, authored_text, committed, committed_text, by] = fields[..]
+            else {
+                continue;
+            };
+            let moment = |seconds: &str, text: &str| Moment {
+                seconds: seconds.parse().unwrap_or(0),
+                text: text.to_owned(),
+            };
+            commits.push(Commit {
+                id: id.to_owned(),
+                is_merge: parents.contains(' '),
+                is_staffs: STAFF.contains(&by),
+                authored: moment(authored, authored_text),
+                committed: moment(committed, committed_text),
+                changes: Vec::new(),
+            });
+        }
+        Ok(commits)
+    }
+
+    /// When the newest of the student's commits that a merge brings in was made. `None` if the
+    /// merge brings in only corrections of the handout.
+    pub fn newest_merged(&self, merge: &Commit) -> Result<Option<Moment>> {
+        let range = format!("{0}^..{0}", merge.id);
+        let text = self.git(&["log", "--no-merges", "--format=%ct|%cI|%ce", &range, "--"])?;
+        let moment = |line: &str| {
+            let mut fields = line.splitn(3, '|');
+            let (seconds, text) = (fields.next()?.parse().ok()?, fields.next()?.to_owned());
+            (!STAFF.contains(&fields.next()?)).then_some(Moment { seconds, text })
         };
-        assert_eq!(at(4).unwrap().date, "2026-10-01T12:00:00+02:00");
-        let last = at(20).unwrap();
-        assert_eq!(last.date, "2026-10-05T12:00:00+02:00", "other files do not count");
-        let tar = fs::read(repository.archive(&last).unwrap()).unwrap();
-        let text = String::from_utf8_lossy(&tar).into_owned();
-        assert!(text.contains("labs/raft/src/raft.rs") && !text.contains("notes.md"));
-        assert!(!folder.join("started").exists());
-        assert!(Repository::of(&folder.join("labs")).unwrap().is_none());
-        fs::remove_dir_all(&folder).unwrap();
+        Ok(text.lines().filter_map(moment).max_by_key(|moment| moment.seconds))
+    }
+
+    /// The hashes that git gives files with these contents.
+    pub fn hashes<'a>(&self, contents: impl Iterator<Item = &'a [u8]>) -> Result<Vec<String>> {
+        let mut paths = Vec::new();
+        for (number, bytes) in contents.enumerate() {
+            fs::write(self.folder.path().join(format!("file-{number}")), bytes)?;
+            paths.push(format!("../file-{number}"));
+        }
+        let mut arguments = vec!["hash-object", "--no-filters"];
+        arguments.extend(paths.iter().map(String::as_str));
+        Ok(self.git(&arguments)?.lines().map(str::to_owned).collect())
+    }
+
+    /// The files of a commit, as an archive. The next call replaces it.
+    pub fn archive(&self, commit: &str) -> Result<PathBuf> {
+        let path = self.folder.path().join("state.tar");
+        self.git(&["archive", &format!("--output={}", path.display()), commit])?;
+        Ok(path)
     }
 }

@@ -148,7 +148,7 @@ impl Results {
         self.counted.iter().filter_map(|(name, counted)| {
             let open = counted.later.as_ref().unwrap_or(&counted.report);
             let is_open = !matches!(open.status, Status::Graded | Status::Unfinished);
-            is_open.then_some((name, counted, open))
+            (is_open || !open.notes.is_empty()).then_some((name, counted, open))
         })
     }
 
@@ -163,7 +163,10 @@ impl Results {
             for line in reasons.lines().take(10).chain(ignored.map(String::as_str)) {
                 let _ = writeln!(text, "    {line}");
             }
-            let _ = writeln!(text, "  Way out: {}", open.way_out());
+            open.noted().lines().for_each(|line| _ = writeln!(text, "  {line}"));
+            if !open.way_out().is_empty() {
+                let _ = writeln!(text, "  Way out: {}", open.way_out());
+            }
             if later.is_some() {
                 let _ =
                     writeln!(text, "  Until then, an earlier grading counts: {}", report.grade());

@@ -7,10 +7,8 @@ use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 use toml::value::Datetime;
 
-use super::repository::{Commit, Repository, seconds};
+use super::calendar::{DAY, Moment};
 use super::results::read_report;
-
-const DAY: u64 = 24 * 60 * 60;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -66,7 +64,7 @@ impl Term {
             bail!("{name}: there is no [assignment.{title:?}], the title in the grade.toml");
         };
         for time in assignment.arrived.values().chain([&assignment.deadline]) {
-            if time.date.is_none() || time.time.is_none() || time.offset.is_none() {
+            if Moment::of_toml(time).is_none() {
                 bail!("{name}: {time}: write date, time and time zone: 2026-10-09T23:59:00-04:00");
             }
         }
@@ -80,8 +78,8 @@ impl Term {
         self.teams.iter().find(is_member).map_or(student, |(team, _)| team)
     }
 
-    /// The time until which a submission counts, and the late days that are left.
-    fn limits(&self, title: &str, name: &str) -> Result<(u64, u64)> {
+    /// When an assignment is due for a student or team.
+    pub fn due(&self, title: &str, name: &str) -> Result<Due> {
         let assignment = &self.assignment[title];
         let others = self.assignment.iter().filter(|(other, _)| *other != title);
         let mut used = 0;
@@ -89,49 +87,53 @@ impl Term {
             used += read_report(&other.results.join(name))?.map_or(0, |report| report.late_days);
         }
         let extension = assignment.extensions.get(name).copied().unwrap_or(0);
-        let due = seconds(&assignment.deadline.to_string())? + extension * DAY;
-        Ok((due, self.late_days.saturating_sub(used)))
+        let deadline = Moment::of_toml(&assignment.deadline).unwrap_or_default().seconds;
+        Ok(Due {
+            deadline: deadline.saturating_add(extension.saturating_mul(DAY)),
+            days_left: self.late_days.saturating_sub(used),
+            day_cost: self.late_cost,
+            arrived: assignment.arrived.get(name).and_then(Moment::of_toml),
+        })
+    }
+}
+
+/// When an assignment is due for one student or team.
+#[derive(Debug)]
+pub struct Due {
+    /// Seconds since 1970, with any extension.
+    pub deadline: u64,
+    /// The late days that other assignments have left.
+    pub days_left: u64,
+    /// The share of the points that each further day costs.
+    day_cost: f64,
+    /// When the submission arrived, if the term file has the time.
+    pub arrived: Option<Moment>,
+}
+
+impl Due {
+    /// The days, begun or whole, from the deadline to `time`.
+    pub fn days_late(&self, time: u64) -> u64 {
+        time.saturating_sub(self.deadline).div_ceil(DAY)
     }
 
-    /// The state of a repository that is graded: the newest change of the learner's files that late
-    /// days allow, or else the newest of all.
-    pub fn state(
-        &self,
-        repository: &Repository,
-        title: &str,
-        name: &str,
-        files: &[String],
-    ) -> Result<Commit> {
-        let (due, left) = self.limits(title, name)?;
-        let in_time = repository.newest(Some(due + left * DAY), files)?;
-        match in_time {
-            Some(commit) => Ok(commit),
-            None => repository.newest(None, files)?.context(
-                "has no commit of the graded files. Commit them, and send the repository again",
-            ),
-        }
+    /// The share of its points that a submission of this time loses: 0 to 1.
+    pub fn cost(&self, time: u64) -> f64 {
+        (self.days_late(time).saturating_sub(self.days_left) as f64 * self.day_cost).min(1.0)
     }
 
-    /// How late a submission is that was made at `time`, or that has arrived as the file says.
-    pub fn late(&self, title: &str, name: &str, time: Option<u64>) -> Result<Late> {
-        let (due, left) = self.limits(title, name)?;
-        let arrived = self.assignment[title].arrived.get(name);
-        let arrived = arrived.map(|time| seconds(&time.to_string())).transpose()?;
-        let Some(time) = arrived.or(time).filter(|time| *time > due) else {
-            return Ok(Late::default());
-        };
-        let days = (time - due).div_ceil(DAY);
-        let beyond = days.saturating_sub(left);
-        let cost = (beyond as f64 * self.late_cost).min(1.0);
-        let text = match beyond {
+    /// How late a submission of this time is.
+    pub fn late(&self, time: u64) -> Late {
+        let (days, left, cost) = (self.days_late(time), self.days_left, self.cost(time));
+        let text = match days.saturating_sub(left) {
+            _ if days == 0 => String::new(),
             0 => format!("{days} days late, of {left} late days that were left"),
-            _ => format!(
+            beyond => format!(
                 "{days} days late, {beyond} more than the {left} late days that were left: this \
                  costs {:.0} % of the points",
                 100.0 * cost
             ),
         };
-        Ok(Late { days: days.min(left), cost, text })
+        Late { days: days.min(left), cost, text }
     }
 }
 
@@ -162,10 +164,11 @@ mod tests {
         let path = folder.join("term.toml");
         std::fs::write(&path, FILE.replace("RESULTS", &folder.display().to_string())).unwrap();
         let term = Term::read(&path, "Lab 3").unwrap();
-        let due = seconds("2026-10-09T23:59:00-04:00").unwrap();
-        assert_eq!(due, 1_791_604_740);
+        let deadline = term.due("Lab 3", "ada").unwrap().deadline;
+        assert_eq!(deadline, 1_791_604_740);
         let late = |name: &str, after: u64| {
-            let late = term.late("Lab 3", name, Some(due + after)).unwrap();
+            let due = term.due("Lab 3", name).unwrap();
+            let late = due.late(due.arrived.as_ref().map_or(deadline + after, |it| it.seconds));
             (late.days, late.cost)
         };
         assert_eq!(late("ada", 0), (0, 0.0));

@@ -12,6 +12,7 @@ use lab::parts;
 
 use super::intake::Submission;
 use super::points::Points;
+use super::scope::Scope;
 
 /// CPU seconds of one process of the compiler, and its address space. Code can ask the compiler for
 /// endless work.
@@ -19,7 +20,10 @@ const COMPILER: [&str; 3] = ["--cpu=900", "--as=17179869184", "--core=0"];
 
 /// A handout, and where it is built.
 pub struct Tree {
+    /// Its `editable` lists only the files that this assignment takes.
     pub plan: Plan,
+    /// See [`Scope::own`].
+    pub own: Vec<String>,
     folder: PathBuf,
     target: PathBuf,
     selection: Selection,
@@ -38,7 +42,9 @@ impl Tree {
             "" => Vec::new(),
             solved => handout::names(&root, solved)?,
         };
-        let plan = Plan::new(&root, Asked { track: points.track, labs, solved })?;
+        let mut plan = Plan::new(&root, Asked { track: points.track, labs, solved })?;
+        let Scope { parts, own, taken } = Scope::new(&parts, &points.item, &plan.editable);
+        plan.editable = taken;
         // One for all tracks: what they share is built once.
         let folder = root.join("target/grade");
         let mut lock = None;
@@ -52,6 +58,7 @@ impl Tree {
         let version = Command::new("prlimit").arg("--version").output();
         Ok(Tree {
             plan,
+            own,
             folder,
             // Crates from outside are built once for both workspaces.
             target: root.join("target"),

@@ -4,14 +4,18 @@
 mod cheats;
 #[cfg(target_os = "linux")]
 mod grade;
+#[cfg(unix)]
+mod history;
+#[cfg(unix)]
+mod office;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use lab::parts::PARTS;
 
 /// `lab <arguments>`.
+#[cfg(unix)]
 fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_staff"));
     command.args(arguments).env_remove("MAKELEVEL");
@@ -25,7 +29,8 @@ fn text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
-fn temporary(name: &str) -> PathBuf {
+#[cfg(target_os = "linux")]
+fn temporary(name: &str) -> std::path::PathBuf {
     std::env::temp_dir().join(format!("lab-staff-{}-{name}", std::process::id()))
 }
 

@@ -1,0 +1,181 @@
+//! The choice of the commit, on generated git histories. Days are those of January 2040.
+
+use std::fs;
+use std::process::Command;
+
+use crate::office::{Office, SERVER};
+use crate::text;
+
+const STUB: &str = include_str!("../../../../handout/stubs/kvsrv/server.rs");
+
+/// A student's repository in the folder `in`.
+struct History<'a> {
+    office: &'a Office,
+    folder: String,
+}
+
+impl History<'_> {
+    /// Begins with a handout of day 1, whose stub differs from that of this release.
+    fn new<'a>(office: &'a Office, name: &str) -> History<'a> {
+        let history = History { office, folder: format!("in/{name}") };
+        history.write(SERVER, &format!("{STUB}// handout\n"));
+        history.write("Makefile", "of an earlier release");
+        history.git(1, "init --quiet --initial-branch=main");
+        history.git(1, "add --all");
+        history.git(1, "-c user.email=labs@localhost commit --message=handout");
+        history
+    }
+
+    fn git(&self, day: u64, words: &str) -> &Self {
+        let date = format!("2040-01-{day:02}T12:00:00Z");
+        let mut git = Command::new("git");
+        git.current_dir(self.office.path(&self.folder));
+        git.env("GIT_CONFIG_GLOBAL", "/dev/null").env("GIT_EDITOR", "true");
+        git.env("GIT_AUTHOR_DATE", &date).env("GIT_COMMITTER_DATE", &date);
+        git.args(["-c", "user.name=a", "-c", "user.email=a@localhost"]).args(words.split(' '));
+        let output = git.output().unwrap();
+        assert!(output.status.success(), "{words}: {}", text(&output));
+        self
+    }
+
+    fn write(&self, file: &str, text: &str) -> &Self {
+        self.office.write(&format!("{}/{file}", self.folder), text);
+        self
+    }
+
+    fn commit(&self, day: u64, file: &str, text: &str) -> &Self {
+        self.write(file, text).git(day, "add --all").git(day, "commit --message=x")
+    }
+
+    fn work(&self, day: u64, text: &str) -> &Self {
+        self.commit(day, SERVER, text)
+    }
+
+    /// Commits a correction of the handout to the branch `staff`. It adds a file of lab 2.
+    fn correction(&self, day: u64) -> &Self {
+        self.git(day, "checkout staff").write(&format!("kvsrv/src/new{day}.rs"), "// new");
+        self.git(day, "add --all").git(day, "-c user.email=labs@localhost commit --message=fix");
+        self.git(day, "checkout main")
+    }
+}
+
+#[test]
+fn the_right_commit_is_graded_and_every_choice_is_noted() {
+    let office = Office::new();
+    let new = |name: &str| History::new(&office, name);
+    let mut expected = Vec::new();
+    let mut expect =
+        |history: &History, work: &str, days: u64, percent: u64, note: &'static str| {
+            expected.push((history.folder[3..].to_owned(), (work.to_owned(), days, percent), note));
+        };
+    expect(new("in-time").work(10, "a").work(15, "b"), "b", 0, 0, "");
+    expect(new("late").work(20, "a"), "a", 3, 20, "");
+    expect(new("late-days").work(14, "a").work(17, "b"), "b", 2, 0, "");
+    expect(new("too-late").work(14, "a").work(20, "b"), "a", 0, 0, "passed over");
+    expect(new("worthless").work(20, "a").work(31, "b"), "a", 3, 20, "16 days late");
+    expect(new("next-lab").work(14, "a").commit(18, "raft/src/raft.rs", "unsafe"), "a", 0, 0, "");
+    expect(new("restored").work(14, "a").work(16, "b").work(17, "a"), "a", 0, 0, "");
+    let backup = format!("old/{SERVER}");
+    expect(new("backup").work(14, "a").commit(17, &backup, "x"), "a", 0, 0, "");
+    let history = new("tag");
+    expect(history.work(14, "a").git(14, "tag lab2").work(17, "b"), "a", 0, 0, "passed over");
+    let history = new("late-tag");
+    expect(history.work(14, "a").work(20, "b").git(25, "tag -m x Lab-2"), "b", 3, 20, "");
+    expect(new("empty-tag").git(1, "tag lab2").work(14, "a"), "a", 0, 0, "ignored");
+    let history = new("experiment");
+    history.work(10, "a").git(11, "checkout -b try").work(12, "b");
+    expect(&history, "a", 0, 0, "on the branch try");
+    expect(new("on-a-branch").git(2, "checkout -b mine").work(12, "a"), "a", 0, 0, "branch mine");
+    let history = new("merged-late");
+    history.work(10, "a").git(11, "checkout -b try").work(12, "b").git(17, "checkout main");
+    expect(history.git(17, "merge --no-ff try"), "b", 2, 0, "time of the merge counts");
+    for (name, how, note) in [("pulled", "merge", ""), ("rebased", "rebase", "looks rebased")] {
+        let history = new(name);
+        history.git(1, "branch staff").work(13, "a").work(14, "b").correction(10);
+        history.git(17, &format!("{how} staff"));
+        expect(&history, "b", 0, 0, note);
+    }
+    let history = new("amended");
+    history.work(14, "a").write(SERVER, "b").git(17, "commit --all --amend --no-edit");
+    expect(&history, "b", 2, 0, "looks amended");
+    let history = new("template");
+    expect(history.git(2, "commit --amend --reset-author --no-edit").work(20, "a"), "a", 3, 20, "");
+    expect(new("uncommitted").work(14, "a").write(SERVER, "b"), "a", 0, 0, "not committed");
+    expect(new("never-committed").write(SERVER, "a"), "a", 0, 0, "no date");
+    expect(&new("nothing"), "// handout", 0, 0, "No commit seems");
+    let history = new("attributes");
+    expect(history.commit(2, ".gitattributes", "*.rs export-ignore").work(9, "a"), "a", 0, 0, "");
+    // Git must not obey the settings of a submission.
+    let history = new("settings");
+    history.work(9, "a").write(".git/config", "[core]\n\tfsmonitor = touch started\n");
+    expect(&history, "a", 0, 0, "");
+    expect(new("arrived").work(10, "a").work(25, "b"), "b", 1, 0, "");
+    office.term("arrived = { arrived = 2040-01-16T12:00:00Z }");
+    office.grade("--term @/term.toml");
+    for (name, outcome, note) in expected {
+        let notes = office.notes(&name);
+        assert_eq!(office.outcome(&name), outcome, "{name}: {notes}");
+        assert!(notes.contains(note) && notes.is_empty() == note.is_empty(), "{name}: {notes}");
+    }
+    assert_eq!(office.report("next-lab")["status"], "unfinished", "lab 3 is not searched");
+    assert!(!office.path("in/settings/started").exists());
+}
+
+/// Random histories of work, other labs, merges and corrections of the handout. A model that knows
+/// only the days of the work chooses an archive, which must get the same grade.
+#[test]
+fn a_repository_and_an_archive_with_the_same_work_get_the_same_grade() {
+    let office = Office::new();
+    let (mut arrived, mut passed_over) = (Vec::new(), Vec::new());
+    for seed in 0..10_u64 {
+        let mut state = seed;
+        let mut draw = |below: u64| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(12_345);
+            (state >> 40) % below
+        };
+        let history = History::new(&office, &format!("repository{seed}"));
+        history.git(1, "branch staff");
+        let (mut day, mut works) = (9 + draw(12), Vec::new());
+        for step in 0..5 {
+            let text = format!("// day {day}");
+            let kind = if step == 0 { 0 } else { draw(5) };
+            match kind {
+                0 => history.work(day, &text),
+                1 => {
+                    history.git(day, "checkout -B side").work(day, &text).git(day, "checkout main");
+                    history.git(day, "merge --no-ff side")
+                }
+                2 => history.commit(day, "raft/src/raft.rs", &text),
+                3 => history.correction(day).git(day, "merge staff"),
+                _ => history.correction(day).git(day, "rebase staff"),
+            };
+            works.extend((kind < 2).then_some(day));
+            day += 1 + draw(2);
+        }
+        let graded = *works.iter().rfind(|day| **day <= 18).or(works.last()).unwrap();
+        office.write(&format!("in/archive{seed}/{SERVER}"), format!("// day {graded}"));
+        arrived.push(format!("archive{seed} = 2040-01-{graded:02}T12:00:00Z"));
+        passed_over.push(Some(&graded) != works.last());
+    }
+    office.term(&format!("arrived = {{ {} }}", arrived.join(", ")));
+    office.grade("--term @/term.toml");
+    assert!(passed_over.contains(&true) && passed_over.contains(&false));
+    for (seed, is_passed_over) in passed_over.into_iter().enumerate() {
+        let name = format!("repository{seed}");
+        let notes = office.notes(&name);
+        assert_eq!(office.outcome(&name), office.outcome(&format!("archive{seed}")), "{name}");
+        assert_eq!(notes.contains("passed over"), is_passed_over, "{name}: {notes}");
+    }
+}
+
+#[test]
+fn without_a_term_a_folder_is_graded_as_it_is_unless_it_has_a_tag() {
+    let office = Office::new();
+    History::new(&office, "folder").work(14, "a").write(SERVER, "b");
+    History::new(&office, "tag").work(14, "a").git(14, "tag lab2").work(20, "b");
+    History::new(&office, "broken").work(14, "a");
+    fs::remove_dir_all(office.path("in/broken/.git/objects")).unwrap();
+    office.grade("");
+    let graded = ["folder", "tag", "broken"].map(|name| office.outcome(name).0);
+    assert_eq!(graded, ["b", "a", "a"]);
+}

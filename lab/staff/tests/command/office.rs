@@ -1,0 +1,115 @@
+//! A temporary folder in which a test grades lab 2 as staff would, without building anything.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::{command, text};
+
+/// The file in which the students of these tests work.
+pub const SERVER: &str = "kvsrv/src/server.rs";
+
+/// Has `grade.toml` and `term.toml`: 3 late days, 10 % for each further day, and a deadline at the
+/// end of 15 January 2040. Results go to `out`.
+pub struct Office {
+    folder: TempDir,
+}
+
+impl Office {
+    pub fn new() -> Office {
+        let office = Office { folder: TempDir::new().unwrap() };
+        office.write("grade.toml", points("Lab 2: Server"));
+        office.term("");
+        office
+    }
+
+    /// Writes the term file, with further lines for the assignment.
+    pub fn term(&self, more: &str) {
+        let text = format!(
+            "late_days = 3\nlate_cost = 0.1\n[assignment.'Lab 2: Server']\n\
+             deadline = 2040-01-15T23:59:00Z\nresults = '@/out'\n{more}\n"
+        );
+        self.write("term.toml", text.replace("'@/", &format!("'{}/", self.path("").display())));
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    pub fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        let path = self.path(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+
+    pub fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
+    }
+
+    /// `lab grade` with these words. `@/x` is the path of `x`, and `@/x/*` those of its entries.
+    pub fn command(&self, words: &str) -> Command {
+        let mut command = command(&["grade"]);
+        for word in words.split_whitespace() {
+            match word.strip_prefix("@/").and_then(|name| name.strip_suffix("/*")) {
+                Some(folder) => command.args(entries(&self.path(folder))),
+                None => command.arg(word.replace("@/", &self.path("").display().to_string())),
+            };
+        }
+        command
+    }
+
+    /// Runs [`Office::command`], which must succeed. Returns what it printed.
+    pub fn run(&self, words: &str) -> String {
+        let output = self.command(words).output().unwrap();
+        assert!(output.status.success(), "{words}: {}", text(&output));
+        text(&output)
+    }
+
+    /// Reads everything in `in`, with further options.
+    pub fn grade(&self, more: &str) -> String {
+        self.run(&format!(
+            "--points @/grade.toml --out @/out --read-only --submission @/in/* {more}"
+        ))
+    }
+
+    pub fn report(&self, name: &str) -> Value {
+        serde_json::from_str(&self.read(&format!("out/{name}/report.json"))).unwrap()
+    }
+
+    /// The last line of the graded [`SERVER`], the late days used, and the percentage lost.
+    pub fn outcome(&self, name: &str) -> (String, u64, u64) {
+        let report = self.report(name);
+        let source = self.read(&format!("out/{name}/submission/{SERVER}"));
+        let percent = (100.0 * report["late_cost"].as_f64().unwrap()).round() as u64;
+        let last = source.lines().last().unwrap().to_owned();
+        (last, report["late_days"].as_u64().unwrap(), percent)
+    }
+
+    /// The notes of a student, which must be on the page and in the list for the staff, too.
+    pub fn notes(&self, name: &str) -> String {
+        let report = self.report(name);
+        let notes = report["notes"].as_array().unwrap().iter().map(|it| it.as_str().unwrap());
+        let notes: Vec<&str> = notes.collect();
+        let page = self.read(&format!("out/{name}/index.html")).replace("&quot;", "\"");
+        let list = self.read("out/needs-a-look.txt");
+        for note in &notes {
+            assert!(page.contains(note) && list.contains(note), "{note}\n{page}\n{list}");
+        }
+        notes.join("\n")
+    }
+}
+
+/// A `grade.toml` for lab 2.
+pub fn points(title: &str) -> String {
+    format!("title = '{title}'\nlabs = '2'\n[[item]]\ntests = '2'\npoints = 100\n")
+}
+
+fn entries(folder: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<PathBuf> =
+        fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()).collect();
+    paths.sort();
+    paths
+}
