@@ -381,7 +381,8 @@ where
         // The client may have disconnected in the meantime.
         self.backend.call(message, Box::new(move |answer| drop(done.send(answer))));
         Box::pin(async move {
-            let answer = outcome.await.map_err(|_| Status::unavailable("the server stops"))??;
+            let lost = "kvd: the server stops: the request may or may not take effect";
+            let answer = outcome.await.map_err(|_| Status::unknown(lost))??;
             Ok(tonic::Response::new(answer.try_into()?))
         })
     }

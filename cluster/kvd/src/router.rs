@@ -40,9 +40,9 @@ pub enum Failure {
     /// No leader has accepted the transaction. Nothing has changed. Try again.
     #[error("no server leads at the moment: nothing happened, try again")]
     Unavailable,
-    /// The leader was lost while the transaction waited. It was executed once or not at all, or may
-    /// still be executed.
-    #[error("the leader was lost: the request may or may not take effect")]
+    /// The leader was lost while the transaction waited, or no majority stored it in time. It was
+    /// executed once or not at all, or may still be executed.
+    #[error("the leader was lost or too slow: the request may or may not take effect")]
     Unknown,
     /// A server runs an older build, which cannot execute such a transaction, or disks are full. The
     /// text names the servers and the way out. Nothing has changed.
@@ -278,11 +278,11 @@ impl Router {
         let again = txn.clone();
         let is_read = txn.is_read();
         let decide = move |outcome: Outcome| {
-            let nothing_happened = match &outcome {
-                Err(Failure::Unavailable) => true,
-                Err(Failure::Unknown) => is_read,
-                _ => false,
+            let outcome = match outcome {
+                Err(Failure::Unknown) if is_read => Err(Failure::Unavailable), // it has no effect
+                other => other,
             };
+            let nothing_happened = matches!(outcome, Err(Failure::Unavailable));
             if nothing_happened && labrt::now() < until && !router.rsm.raft().state().is_stopped() {
                 labrt::after(PAUSE, move || router.attempt(again, until, then));
             } else {

@@ -35,7 +35,7 @@ pub enum Error {
 
 /// The time in which a server shows that it serves, before it gets a request. It is longer than an
 /// election.
-const PROBE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Calls one server after the other until one answers.
 #[derive(Debug)]
@@ -114,7 +114,8 @@ impl Client {
     /// # Errors
     /// The error of the last server.
     pub fn call(&mut self, path: &str, body: &Value) -> Result<Value, Error> {
-        let writes = matches!(path, "/v3/kv/put" | "/v3/kv/deleterange" | "/v3/kv/txn");
+        let writes =
+            !matches!(path, "/v3/kv/range" | "/v3/maintenance/status" | "/v3/cluster/member/list");
         let mut outcome = Err(Error::Unavailable("no server is given".to_owned()));
         for _ in 0..self.servers.len() {
             outcome = self.probe().and_then(|()| self.call_here(path, body));
@@ -137,7 +138,7 @@ impl Client {
         }
         let ask = || {
             let mut connection = self.connect()?;
-            connection.tcp.set_read_timeout(Some(PROBE.min(self.patience)))?;
+            connection.tcp.set_read_timeout(Some(PROBE_TIMEOUT.min(self.patience)))?;
             let answer = connection.ask("GET /health HTTP/1.1\r\nHost: kvd\r\n\r\n")?;
             connection.tcp.set_read_timeout(Some(self.patience))?;
             io::Result::Ok((connection, answer))
@@ -157,7 +158,7 @@ impl Client {
             }
             Err(error) => Err(match rustls_error(&error) {
                 Some(problem) => Error::Rejected(format!("{}: {problem}", self.server())),
-                None => Error::Unavailable(format!("{}: {error}", self.server())),
+                None => Error::Unavailable(describe(self.server(), &error)),
             }),
         }
     }
@@ -185,7 +186,7 @@ impl Client {
         let unknown = |error: io::Error| match rustls_error(&error) {
             // The handshake has failed, or the server has rejected the certificate after it.
             Some(problem) => Error::Rejected(format!("{server}: {problem}")),
-            None => Error::Unknown(format!("{server}: {error}")),
+            None => Error::Unknown(describe(&server, &error)),
         };
         let Answer { status, body, closes } = connection.ask(&request).map_err(unknown)?;
         self.connection = Some(connection).filter(|_| !closes);
@@ -217,6 +218,16 @@ impl Client {
             ClientConnection::new(Arc::clone(&credentials.tls), name.map_err(io::Error::other)?);
         let stream = StreamOwned::new(tls.map_err(io::Error::other)?, copy);
         Ok(Connection { tcp, stream: BufReader::new(Box::new(stream)) })
+    }
+}
+
+/// The text for the error of a connection. The system's own text for a timeout is misleading.
+fn describe(server: &str, error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
+            format!("{server}: no answer in time: the server hangs, or no server leads")
+        }
+        _ => format!("{server}: {error}"),
     }
 }
 

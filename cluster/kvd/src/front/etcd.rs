@@ -65,10 +65,15 @@ impl grpc::Backend for Calls {
             | Request::AddMember(_)
             | Request::RemoveMember(_)
             | Request::UpdateMember(_)
-            | Request::PromoteMember(_) => return members::call(service, request, then),
+            | Request::PromoteMember(_) => {
+                return members::call(service, request, self.are_grpc, then);
+            }
             Request::Authenticate(request) => {
                 return then(match &service.access {
-                    None => Err(Status::failed_precondition("authentication is not enabled")),
+                    // After this text, etcd's Go client continues without a token.
+                    None => Err(Status::failed_precondition(
+                        "etcdserver: authentication is not enabled",
+                    )),
                     Some(access) if access.accepts(request.password.as_bytes()) => {
                         let token = request.password;
                         Ok(Response::Authenticate(AuthenticateResponse { header: None, token }))
@@ -83,10 +88,10 @@ impl grpc::Backend for Calls {
             Ok(call) => call,
             Err(problem) => return then(Err(problem)),
         };
-        let header = header(service, 0);
+        let (header, are_grpc) = (header(service, 0), self.are_grpc);
         let answer = move |outcome: Outcome| match outcome {
             Ok(reply) => then(answer(branches, is_txn, reply, header)),
-            Err(failure) => then(Err(problem(&failure))),
+            Err(failure) => then(Err(problem(&failure, are_grpc))),
         };
         service.router.anywhere(txn, Box::new(answer));
     }
@@ -118,11 +123,14 @@ impl Call {
     }
 }
 
-fn problem(failure: &Failure) -> Status {
+fn problem(failure: &Failure, is_grpc: bool) -> Status {
     let text = format!("kvd: {failure}");
     match failure {
         Failure::Rejected(_) => Status::invalid_argument(text),
         Failure::Unavailable => Status::unavailable(text),
+        // etcd's Go client repeats every call after `DeadlineExceeded`, also a write, and other
+        // libraries do so after `Unavailable`. The gateway needs `DeadlineExceeded` for its 504.
+        Failure::Unknown if is_grpc => Status::unknown(text),
         Failure::Unknown => Status::deadline_exceeded(text),
         Failure::NotYet(_) => Status::failed_precondition(text),
     }

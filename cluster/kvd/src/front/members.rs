@@ -15,9 +15,12 @@ use super::etcd::{header, invalid};
 use crate::members::{Cluster, Problem, Wish};
 use crate::service::{self, Service};
 
+/// etcd's text for a change that may or may not take effect.
+const UNHEALTHY: &str = "etcdserver: unhealthy cluster";
+
 /// Executes one of these calls. Only the list is answered at once: a change waits for the leader on
 /// a thread of its own.
-pub(super) fn call(service: &Arc<Service>, request: Request, then: grpc::Then) {
+pub(super) fn call(service: &Arc<Service>, request: Request, is_grpc: bool, then: grpc::Then) {
     let wish = match wish(&request) {
         Ok(Some(wish)) => wish,
         Ok(None) => {
@@ -36,6 +39,8 @@ pub(super) fn call(service: &Arc<Service>, request: Request, then: grpc::Then) {
                 let members = members(&service, present.map(service::Member::from).collect());
                 Ok(answer(&wish, Some(header(&service, 0)), members))
             }
+            // Over gRPC, `Unavailable` would invite the client to repeat the change.
+            Err(Problem::Unknown) if is_grpc => Err(Status::unknown(UNHEALTHY)),
             Err(problem) => Err(status(&problem)),
         });
     });
@@ -113,6 +118,6 @@ fn status(problem: &Problem) -> Status {
         Problem::OlderBuild(_) | Problem::Rejected(_) => {
             Status::failed_precondition(format!("kvd: {problem}"))
         }
-        Problem::Unknown => Status::unavailable("etcdserver: unhealthy cluster"),
+        Problem::Unknown => Status::unavailable(UNHEALTHY),
     }
 }
