@@ -76,6 +76,10 @@ enum Command {
 
 /// Executes a command. Returns the text to print.
 fn execute(command: Command) -> anyhow::Result<String> {
+    // Files with data are private, like those of a server. Certificates have modes of their own.
+    if !matches!(command, Command::Certs { .. }) {
+        rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
+    }
     match command {
         Command::Local(options) => kvd::local::run(&options).map(|()| String::new()),
         Command::Backup { file, settings } => backup::fetch(settings.client()?, &file),
