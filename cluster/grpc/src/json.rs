@@ -1,10 +1,11 @@
 //! The messages as JSON, as etcd's gateway reads and writes them.
 //!
-//! Bytes are in base64. Numbers of 64 bits are strings, but can also be read as numbers. A field
-//! with its default value is left out. Names can be read in snake case and in camel case.
+//! Bytes are in base64, which can also be read without padding or in its form for URLs. Numbers
+//! of 64 bits are strings, but can also be read as numbers. A field with its default value is left
+//! out. Names can be read in snake case and in camel case.
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
+use base64::engine::general_purpose::{STANDARD as BASE64, STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use serde_json::{Map, Value};
 use tonic::Status;
 
@@ -15,12 +16,36 @@ pub trait Json: Sized {
     fn from_json(value: Value) -> Result<Self, String>;
 
     fn to_json(&self) -> Value;
+
+    /// Appends the text of [`to_json`](Json::to_json). Messages write it without the [`Value`],
+    /// which needs a kilobyte for each key of a range.
+    fn write_json(&self, to: &mut Vec<u8>) {
+        let _ = serde_json::to_writer(to, &self.to_json()); // a Vec takes everything
+    }
 }
 
 pub(crate) trait Field: Sized {
     fn take(name: &str, from: &mut Fields) -> Result<Self, String>;
 
     fn put(&self, name: &str, to: &mut Map<String, Value>);
+
+    /// Appends the field to the text of an unfinished object.
+    fn write(&self, name: &str, to: &mut Vec<u8>) {
+        let mut fields = Map::new();
+        self.put(name, &mut fields);
+        for (name, value) in fields {
+            begin_field(&name, to);
+            let _ = serde_json::to_writer(&mut *to, &value); // a Vec takes everything
+        }
+    }
+}
+
+/// Appends a name, which needs no escapes, to the text of an unfinished object.
+pub(crate) fn begin_field(name: &str, to: &mut Vec<u8>) {
+    let comma: &[u8] = if to.last() == Some(&b'{') { b"" } else { b"," };
+    for part in [comma, b"\"", name.as_bytes(), b"\":"] {
+        to.extend_from_slice(part);
+    }
 }
 
 /// The fields of an object that were not read yet.
@@ -45,7 +70,7 @@ impl Fields {
                 || matches!(value.as_str(), Some("" | "0"))
         };
         match self.0.into_iter().find(|(_, value)| !is_default(value)) {
-            Some((name, _)) => Err(format!("there is no field {name}")),
+            Some((name, _)) => Err(format!("there is no field {name:.100}")),
             None => Ok(()),
         }
     }
@@ -64,12 +89,20 @@ fn snake(name: &str) -> String {
 
 impl Json for Vec<u8> {
     fn from_json(value: Value) -> Result<Vec<u8>, String> {
-        let bytes = value.as_str().and_then(|text| BASE64.decode(text).ok());
+        let bytes = value.as_str().map(|text| text.trim_end_matches('=')).and_then(|text| {
+            STANDARD_NO_PAD.decode(text).or_else(|_| URL_SAFE_NO_PAD.decode(text)).ok()
+        });
         bytes.ok_or_else(|| "must be a string in base64".to_owned())
     }
 
     fn to_json(&self) -> Value {
         BASE64.encode(self).into()
+    }
+
+    fn write_json(&self, to: &mut Vec<u8>) {
+        for part in ["\"", &BASE64.encode(self), "\""] {
+            to.extend_from_slice(part.as_bytes());
+        }
     }
 }
 
@@ -121,6 +154,13 @@ impl<T: Json + Default + PartialEq> Field for T {
             to.insert(name.to_owned(), self.to_json());
         }
     }
+
+    fn write(&self, name: &str, to: &mut Vec<u8>) {
+        if *self != T::default() {
+            begin_field(name, to);
+            self.write_json(to);
+        }
+    }
 }
 
 impl<T: Json> Field for Option<T> {
@@ -132,6 +172,13 @@ impl<T: Json> Field for Option<T> {
     fn put(&self, name: &str, to: &mut Map<String, Value>) {
         if let Some(value) = self {
             to.insert(name.to_owned(), value.to_json());
+        }
+    }
+
+    fn write(&self, name: &str, to: &mut Vec<u8>) {
+        if let Some(value) = self {
+            begin_field(name, to);
+            value.write_json(to);
         }
     }
 }
@@ -149,6 +196,17 @@ impl<T: Json> Field for Vec<T> {
     fn put(&self, name: &str, to: &mut Map<String, Value>) {
         if !self.is_empty() {
             to.insert(name.to_owned(), self.iter().map(T::to_json).collect());
+        }
+    }
+
+    fn write(&self, name: &str, to: &mut Vec<u8>) {
+        if !self.is_empty() {
+            begin_field(name, to);
+            for (at, element) in self.iter().enumerate() {
+                to.push(if at == 0 { b'[' } else { b',' });
+                element.write_json(to);
+            }
+            to.push(b']');
         }
     }
 }
@@ -223,6 +281,13 @@ macro_rules! messages {
                     &self.$field, $crate::json::name!($field $($name)?), &mut to);)*
                 to.into()
             }
+
+            fn write_json(&self, to: &mut Vec<u8>) {
+                to.push(b'{');
+                $($crate::json::Field::write(
+                    &self.$field, $crate::json::name!($field $($name)?), to);)*
+                to.push(b'}');
+            }
         }
     )*};
 }
@@ -268,6 +333,16 @@ macro_rules! oneofs {
                 match self {
                     $(Some($choice::$variant(value)) => {
                         to.insert($name.to_owned(), $crate::json::Json::to_json(value));
+                    })*
+                    None => {}
+                }
+            }
+
+            fn write(&self, _: &str, to: &mut Vec<u8>) {
+                match self {
+                    $(Some($choice::$variant(value)) => {
+                        $crate::json::begin_field($name, to);
+                        $crate::json::Json::write_json(value, to);
                     })*
                     None => {}
                 }

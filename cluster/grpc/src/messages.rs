@@ -212,6 +212,35 @@ oneofs! {
     }
 }
 
+/// A further field of [`StatusResponse`], which the server appends to it.
+#[derive(prost::Message)]
+pub(crate) struct Learner {
+    #[prost(bool, tag = 10)]
+    pub(crate) is_learner: bool,
+}
+
+/// The fields of etcd's `WatchResponse` with which a server refuses a watch.
+#[derive(prost::Message)]
+pub(crate) struct WatchRefusal {
+    #[prost(message, optional, tag = 1)]
+    header: Option<ResponseHeader>,
+    #[prost(int64, tag = 2)]
+    watch_id: i64,
+    #[prost(bool, tag = 3)]
+    created: bool,
+    #[prost(bool, tag = 4)]
+    canceled: bool,
+    #[prost(string, tag = 6)]
+    cancel_reason: String,
+}
+
+impl WatchRefusal {
+    pub(crate) fn new(reason: &str) -> WatchRefusal {
+        let (header, cancel_reason) = (Some(ResponseHeader::default()), reason.to_owned());
+        WatchRefusal { header, watch_id: -1, created: true, canceled: true, cancel_reason }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Enumeration)]
 #[repr(i32)]
 pub enum CompareResult {
@@ -253,6 +282,16 @@ mod tests {
         let deleted = serde_json::json!({ "header": { "revision": "5" }, "deleted": "1" });
         let responses = serde_json::json!([{ "response_delete_range": deleted }]);
         assert_eq!(answer.to_json(), serde_json::json!({ "responses": responses }));
+        // The text is the same JSON.
+        let (mut request, mut response) = (Vec::new(), Vec::new());
+        txn.write_json(&mut request);
+        answer.write_json(&mut response);
+        let parse = |text| serde_json::from_slice::<serde_json::Value>(text).unwrap();
+        assert_eq!((parse(&request), parse(&response)), (txn.to_json(), answer.to_json()));
+        for key in ["+/8=", "+/8", "-_8=", "-_8"] {
+            let put: PutRequest = read(format!(r#"{{"key": "{key}"}}"#).as_bytes()).unwrap();
+            assert_eq!(put.key, [0xfb, 0xff], "{key}");
+        }
     }
 
     /// An error names the field and its form.

@@ -7,8 +7,9 @@
 //! A backup is a state of the leader that includes everything that was acknowledged before. Files
 //! of this size are also what `etcdctl snapshot save` expects.
 
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::Write as _;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,19 +30,22 @@ const SECTOR: usize = 512;
 const CHECKSUM: usize = 32;
 
 /// The longest wait for the leader's majority and for the copy of the store.
-const PATIENCE: Duration = Duration::from_secs(60);
+const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A client looks for a leader for this time.
-const ELECTION: Duration = Duration::from_secs(10);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause before the next attempt to find the leader.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The number of bytes in one reply.
 const PART: usize = 16 << 20;
 
 /// A server keeps a backup for this time after the last request for a part of it.
 const KEPT: Duration = Duration::from_secs(30);
+
+/// The permissions of a backup: its owner can read and write it.
+const PRIVATE: u32 = 0o600;
 
 const FIRST_WORDS: &str = "kvd backup 1, ";
 
@@ -114,11 +118,11 @@ pub fn check(path: &Path) -> anyhow::Result<String> {
 /// # Errors
 /// If this server does not lead.
 pub fn take(rsm: &Rsm<Store>, cluster: &str) -> Result<Vec<u8>, ReadError> {
-    let read = || rsm.read(PATIENCE, Store::clone); // the copy shares the entries
+    let read = || rsm.read(COPY_TIMEOUT, Store::clone); // the copy shares the entries
     let copy = match read() {
         // A new leader first needs an entry of its own.
         Err(ReadError::NothingCommitted) => {
-            let _ = rsm.submit_within(PATIENCE, Txn::default()); // the second attempt has the error
+            let _ = rsm.submit_within(COPY_TIMEOUT, Txn::default()); // the second attempt has the error
             read()
         }
         outcome => outcome,
@@ -156,10 +160,10 @@ impl Method for Part {
 
 /// The name of the RPC, and the longest time that it may take.
 pub fn deadline() -> (String, Duration) {
-    (format!("{}.{}", Part::SERVICE, Part::METHOD), 3 * PATIENCE)
+    (format!("{}.{}", Part::SERVICE, Part::METHOD), 3 * COPY_TIMEOUT)
 }
 
-/// The last backup, while a client fetches it.
+/// The last backup, while a client fetches it. A new one replaces it.
 struct Kept {
     number: u64,
     file: Arc<Vec<u8>>,
@@ -175,6 +179,7 @@ pub struct Backups {
 }
 
 impl Backups {
+    /// Backups of the store behind `router`. Their titles contain the name `cluster`.
     pub fn new(router: &Router, cluster: &str) -> Backups {
         Backups { router: router.clone(), cluster: cluster.to_owned(), kept: Arc::default() }
     }
@@ -189,16 +194,15 @@ impl Backups {
     fn part(&self, wanted: &Wanted) -> Result<Found, String> {
         let mut last = self.kept.lock();
         if wanted.backup.is_none() {
-            if last.is_some() {
-                return Err("another backup is being made: try again later".to_owned());
-            }
+            // Its client may be gone, and there may be no memory for two.
+            *last = None;
             let file = take(self.router.rsm(), &self.cluster).map_err(|it| it.to_string())?;
             let (number, used) = (labrt::random_u64(), labrt::now());
             *last = Some(Kept { number, file: Arc::new(file), used });
         }
         let Some(found) = last.as_mut().filter(|it| wanted.backup.is_none_or(|at| at == it.number))
         else {
-            return Err("the backup took too long".to_owned());
+            return Err("the backup took too long, or a newer one has replaced it".to_owned());
         };
         found.used = labrt::now();
         let later = Arc::clone(&self.kept);
@@ -251,7 +255,8 @@ fn each_part<E>(
     }
 }
 
-/// Fetches a backup from the leader and writes it to `path`, which must not exist.
+/// Fetches a backup from the leader and writes it to `path`, which must not exist. Only its owner
+/// can read the file. When this function returns, the file survives a power cut.
 ///
 /// # Errors
 /// If no server leads, or if the file cannot be written.
@@ -265,26 +270,39 @@ pub fn fetch(mut options: wire::Options, path: &Path) -> anyhow::Result<String> 
         let first = match ask(&Wanted::NEW) {
             Ok(found) => found,
             // The leader may have just been lost.
-            Err(_) if begun.elapsed() < ELECTION => {
-                labrt::sleep(PAUSE);
+            Err(_) if begun.elapsed() < SEARCH_TIMEOUT => {
+                labrt::sleep(RETRY_PAUSE);
                 continue;
             }
             Err(refusal) => return Err(refusal.context("no server has made a backup")),
         };
-        let partial = path.with_added_extension("part");
-        let name = || partial.display().to_string();
-        let open = File::options().write(true).create(true).truncate(false).to_owned();
-        let mut file = open.open(&partial).with_context(name)?;
-        file.try_lock().with_context(|| format!("another backup writes to {}", name()))?;
-        file.set_len(0)?;
-        each_part(first, ask, |part, _| {
-            file.write_all(part.as_slice()).with_context(name)?;
-            Ok(true)
-        })?;
-        file.sync_all()?;
-        let (title, _) = read_any(&partial)?;
-        std::fs::rename(&partial, path)?;
-        return Ok(title);
+        return save(path, |file| {
+            each_part(first, ask, |part, _| Ok(file.write_all(part.as_slice()).map(|()| true)?))
+        });
     }
     bail!("there are no servers")
+}
+
+/// Lets `write` fill a file beside `path`, checks the backup in it, and renames it. Returns its title.
+fn save(
+    path: &Path,
+    write: impl FnOnce(&mut File) -> anyhow::Result<()>,
+) -> anyhow::Result<String> {
+    let partial = path.with_added_extension("part");
+    let name = || partial.display().to_string();
+    let open = File::options().write(true).create(true).truncate(false).mode(PRIVATE).to_owned();
+    let mut file = open.open(&partial).with_context(name)?;
+    file.try_lock().with_context(|| format!("another backup writes to {}", name()))?;
+    // An interrupted backup may have left the file. Some file systems have no permissions.
+    let _ = file.set_permissions(Permissions::from_mode(PRIVATE));
+    file.set_len(0).with_context(name)?;
+    write(&mut file).with_context(name)?;
+    file.sync_all().with_context(name)?;
+    let (title, _) = read_any(&partial)?;
+    std::fs::rename(&partial, path).with_context(name)?;
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+    let folder = folder.unwrap_or(Path::new("."));
+    let synced = File::open(folder).and_then(|folder| folder.sync_all());
+    synced.with_context(|| format!("the folder {} cannot be synced", folder.display()))?;
+    Ok(title)
 }

@@ -1,13 +1,16 @@
 //! Sends transactions to the leader and returns their answers.
 //!
 //! ```text
-//!   RESP ────────▶ here ──▶ rsm: log, or ReadIndex          (this server leads)
-//!   HTTP ─▶ anywhere ──┴──▶ wire: RPC Store.Txn ──▶ here    (another one does)
+//!   anywhere ─┬─▶ here ──▶ rsm: log, or ReadIndex       (this server leads)
+//!             └─▶ wire: RPC Store.Txn ──▶ here          (another one does)
 //! ```
-//! No task waits: a closure holds the right to answer the caller.
+//! No task waits: a closure holds the right to answer the caller. Clients' reads take the same way
+//! through the module `queries`, which also limits the memory of their replies.
 //!
 //! The two servers may run different builds. An older leader gets the transaction in the definition
 //! that it knows, and an older caller gets its reply like this.
+
+mod queries;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,15 +24,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::stats::{AskRoom, Stats};
 use crate::store::{self, Compare, Op, Rejected, Reply, Store, Txn};
+pub(crate) use queries::{Queries, Seen, ThenSeen};
 
 /// The longest time that this server waits for its majority. It is longer than an election.
-const PATIENCE: Duration = Duration::from_secs(1);
+const MAJORITY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The longest time that a transaction looks for a leader.
 pub const SEARCH: Duration = Duration::from_secs(3);
 
 /// The pause before the next attempt to find the leader.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The reason why a transaction has no reply.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
@@ -50,6 +54,7 @@ pub enum Failure {
     NotYet(String),
 }
 
+/// The reply to a transaction, or the reason why there is none.
 pub type Outcome = Result<Reply, Failure>;
 
 /// Receives the outcome. Called once, on any thread. Must not block.
@@ -62,6 +67,13 @@ pub struct Reads {
     /// [`store::MAX_RANGE_BYTES`] together, the last transactions are not executed, and their
     /// outcomes are missing.
     pub then: Box<dyn FnOnce(Vec<Outcome>) + Send>,
+}
+
+impl Reads {
+    fn one(txn: Txn, then: Then) -> Reads {
+        let then = Box::new(|mut outcomes: Vec<Outcome>| then(outcomes.swap_remove(0)));
+        Reads { txns: vec![txn], then }
+    }
 }
 
 /// The RPC `Store.Txn`: executes a transaction if the called server leads.
@@ -126,6 +138,7 @@ pub struct Router {
 }
 
 impl Router {
+    /// A router for the server with the index `me` inside Raft.
     pub fn new(rsm: Rsm<Store>, me: usize, stats: Arc<Stats>) -> Router {
         Router { rsm, me, stats, is_connected: Arc::new(|_| true) }
     }
@@ -136,6 +149,7 @@ impl Router {
         Router { is_connected: Arc::new(endpoint.connections()), ..self }
     }
 
+    /// The replicated store.
     pub fn rsm(&self) -> &Rsm<Store> {
         &self.rsm
     }
@@ -149,6 +163,7 @@ impl Router {
         self.others().find(|(other, _)| *other == index).map(|(_, end)| end)
     }
 
+    /// The leader, as far as this server knows. Takes Raft's lock.
     pub fn leader(&self) -> Leader {
         let leader = self.rsm.raft().inspect(|node| node.leader());
         let state = self.rsm.raft().state();
@@ -171,7 +186,7 @@ impl Router {
             room => room,
         };
         let service = Service::new(Forward::SERVICE).method::<AskRoom>(room);
-        service.deferred_method::<Forward>(move |call, caller| {
+        self.with_queries(service).deferred_method::<Forward>(move |call, caller| {
             let Forwarded { compares, then, otherwise, outcome: known } = call;
             let respond = move |outcome| caller.respond_as(&outcome, known.unwrap_or(first));
             if router.leader() == Leader::Me {
@@ -185,8 +200,7 @@ impl Router {
     /// Executes a transaction on this server, which must lead.
     pub fn here(&self, txn: Txn, then: Then) {
         if txn.is_read() {
-            let then = Box::new(|mut outcomes: Vec<Outcome>| then(outcomes.swap_remove(0)));
-            return self.read_together(vec![Reads { txns: vec![txn], then }]);
+            return self.read_together(vec![Reads::one(txn, then)]);
         }
         let checked = store::check(&txn).map_err(Failure::from);
         if let Err(problem) = checked.and_then(|()| self.stats.check_room(&txn, &self.rsm)) {
@@ -210,7 +224,7 @@ impl Router {
         let look = move |store: &Store| {
             txns.iter().map(|txns| read_some(store, txns)).collect::<Vec<Vec<Outcome>>>()
         };
-        self.rsm.read_then(PATIENCE, look, move |seen| {
+        self.rsm.read_then(MAJORITY_TIMEOUT, look, move |seen| {
             let replies: Vec<Vec<Outcome>> = match seen {
                 Ok(replies) => replies,
                 // This happens on a new leader that has committed nothing yet.
@@ -232,6 +246,12 @@ impl Router {
         });
     }
 
+    /// Executes each of these read-only transactions on this server, which must lead.
+    #[deprecated(note = "use `read_together`")]
+    pub fn read_here(&self, reads: Vec<(Txn, Then)>) {
+        self.read_together(reads.into_iter().map(|(txn, then)| Reads::one(txn, then)).collect());
+    }
+
     /// Executes one read as a log entry.
     fn read_in_log(&self, txn: Txn, began: Instant, then: Box<dyn FnOnce(Vec<Outcome>) + Send>) {
         let stats = Arc::clone(&self.stats);
@@ -250,7 +270,7 @@ impl Router {
     }
 
     fn submit(&self, txn: Txn, then: Then) {
-        self.rsm.submit_then(Some(PATIENCE), txn, move |outcome| {
+        self.rsm.submit_then(Some(MAJORITY_TIMEOUT), txn, move |outcome| {
             then(match outcome {
                 Ok(executed) => executed.map_err(Failure::from),
                 Err(SubmitError::Overloaded | SubmitError::Transferring) => {
@@ -283,22 +303,35 @@ impl Router {
                 other => other,
             };
             let nothing_happened = matches!(outcome, Err(Failure::Unavailable));
-            if nothing_happened && labrt::now() < until && !router.rsm.raft().state().is_stopped() {
-                labrt::after(PAUSE, move || router.attempt(again, until, then));
+            if nothing_happened && router.may_search(until) {
+                labrt::after(RETRY_PAUSE, move || router.attempt(again, until, then));
             } else {
                 then(outcome);
             }
         };
         match self.leader() {
             Leader::Me => self.here(txn, Box::new(decide)),
-            Leader::Other(index) => match self.end(index) {
-                Some(end) if end.server_id().is_none_or(|id| (self.is_connected)(id)) => {
-                    forward(&end, txn, decide);
-                }
-                _ => decide(Err(Failure::Unavailable)),
+            leader => match self.connected_end(leader) {
+                Some(end) => forward(&end, txn, decide),
+                None => decide(Err(Failure::Unavailable)),
             },
-            Leader::Nobody => decide(Err(Failure::Unavailable)),
         }
+    }
+
+    /// Whether there is time left to look for a leader, and this server still runs.
+    fn may_search(&self, until: Instant) -> bool {
+        labrt::now() < until && !self.rsm.raft().state().is_stopped()
+    }
+
+    /// An end to the leader, if it is another server and there is a connection to it.
+    fn connected_end(&self, leader: Leader) -> Option<ClientEnd> {
+        let Leader::Other(index) = leader else { return None };
+        self.end(index).filter(|end| end.server_id().is_none_or(|id| self.is_connected_to(id)))
+    }
+
+    /// Whether there is a connection to the server with this id.
+    pub(crate) fn is_connected_to(&self, id: u32) -> bool {
+        (self.is_connected)(id)
     }
 }
 

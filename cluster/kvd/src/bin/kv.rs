@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail};
 use clap::{Parser, Subcommand};
 use kvd::backup;
 use kvd::client::bench::{self, Load};
-use kvd::client::{Client, Credentials, base64, bytes, members, number};
+use kvd::client::{Client, Credentials, Error, base64, bytes, members, number};
 use kvd::members::options_for_client;
 use kvd::store::Keys;
 use serde_json::{Value, json};
@@ -159,23 +159,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
             writeln!(out, "{} deleted", number(&answer["deleted"]))?;
         }
         Command::Txn { compares, then, otherwise } => {
-            let each = |texts: &[String], parse: fn(&str) -> anyhow::Result<Value>| {
-                texts.iter().map(|text| parse(text)).collect::<anyhow::Result<Vec<Value>>>()
-            };
-            let txn = json!({
-                "compare": each(&compares, compare)?,
-                "success": each(&then, operation)?,
-                "failure": each(&otherwise, operation)?,
-            });
-            let answer = client.call("/v3/kv/txn", &txn)?;
-            let succeeded = answer["succeeded"] == true;
-            writeln!(out, "{}", if succeeded { "then" } else { "else" })?;
-            for response in list(&answer["responses"]) {
-                for entry in list(&response["response_range"]["kvs"]) {
-                    print_entry(entry, true)?;
-                }
-            }
-            if !succeeded {
+            if !txn(&mut client, &compares, &then, &otherwise)? {
                 return Ok(ExitCode::FAILURE);
             }
         }
@@ -191,31 +175,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
             eprintln!("kv: none of these servers leads");
             return Ok(ExitCode::FAILURE);
         }
-        Command::Status => {
-            writeln!(
-                out,
-                "{:24} {:>3} {:>6} {:>6} {:>10} {:>10} {:>10}",
-                "server", "id", "leader", "term", "index", "revision", "bytes"
-            )?;
-            for server in &servers {
-                match status(server) {
-                    Ok(status) => writeln!(
-                        out,
-                        "{server:24} {:>3} {:>6} {:>6} {:>10} {:>10} {:>10}",
-                        number(&status["header"]["member_id"]),
-                        number(&status["leader"]),
-                        number(&status["raftTerm"]),
-                        number(&status["raftIndex"]),
-                        number(&status["header"]["revision"]),
-                        number(&status["dbSize"]),
-                    )?,
-                    Err(problem) => {
-                        let problem = problem.to_string().replacen(&format!("{server}: "), "", 1);
-                        writeln!(out, "{server:24} {problem}")?;
-                    }
-                }
-            }
-        }
+        Command::Status => print_status(&servers, status)?,
         Command::Bench { clients, seconds, reads, size } => {
             let time = Duration::from_secs(seconds);
             let load = Load {
@@ -230,6 +190,65 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Executes a transaction, and prints its branch and the keys that it has read. Returns whether the
+/// comparisons held.
+fn txn(
+    client: &mut Client,
+    compares: &[String],
+    then: &[String],
+    otherwise: &[String],
+) -> anyhow::Result<bool> {
+    let each = |texts: &[String], parse: fn(&str) -> anyhow::Result<Value>| {
+        texts.iter().map(|text| parse(text)).collect::<anyhow::Result<Vec<Value>>>()
+    };
+    let txn = json!({
+        "compare": each(compares, compare)?,
+        "success": each(then, operation)?,
+        "failure": each(otherwise, operation)?,
+    });
+    let answer = client.call("/v3/kv/txn", &txn)?;
+    let succeeded = answer["succeeded"] == true;
+    writeln!(io::stdout(), "{}", if succeeded { "then" } else { "else" })?;
+    for response in list(&answer["responses"]) {
+        for entry in list(&response["response_range"]["kvs"]) {
+            print_entry(entry, true)?;
+        }
+    }
+    Ok(succeeded)
+}
+
+/// Prints a table with the answer of each server to `status`.
+fn print_status(
+    servers: &[String],
+    status: impl Fn(&str) -> Result<Value, Error>,
+) -> io::Result<()> {
+    let mut out = io::stdout();
+    writeln!(
+        out,
+        "{:24} {:>3} {:>6} {:>6} {:>10} {:>10} {:>10}",
+        "server", "id", "leader", "term", "index", "revision", "bytes"
+    )?;
+    for server in servers {
+        match status(server) {
+            Ok(status) => writeln!(
+                out,
+                "{server:24} {:>3} {:>6} {:>6} {:>10} {:>10} {:>10}",
+                number(&status["header"]["member_id"]),
+                number(&status["leader"]),
+                number(&status["raftTerm"]),
+                number(&status["raftIndex"]),
+                number(&status["header"]["revision"]),
+                number(&status["dbSize"]),
+            )?,
+            Err(problem) => {
+                let problem = problem.to_string().replacen(&format!("{server}: "), "", 1);
+                writeln!(out, "{server:24} {problem}")?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Prints a range. Returns whether it has a key.

@@ -86,9 +86,9 @@ struct Connection {
     stream: BufReader<Box<dyn Stream>>,
 }
 
-trait Stream: Read + Write + Send + Debug {}
+trait Stream: Read + Write + Send + Sync + Debug {}
 
-impl<T: Read + Write + Send + Debug> Stream for T {}
+impl<T: Read + Write + Send + Sync + Debug> Stream for T {}
 
 impl Client {
     /// A client of these servers (`host:port`). It waits for an answer for at most `patience`.

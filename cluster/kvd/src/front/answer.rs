@@ -45,7 +45,7 @@ impl Answers {
 
     pub(crate) fn wake(&self) {
         if !self.woken.swap(true, Ordering::AcqRel) {
-            let _ = self.waker.wake(); // the front looks every second, too
+            let _ = self.waker.wake(); // the front also wakes up by itself
         }
     }
 
@@ -67,6 +67,7 @@ impl Answer {
         Answer { place, answers: Some(Arc::clone(answers)) }
     }
 
+    /// Sends the answer.
     pub fn give(mut self, output: impl Into<Output>) {
         self.end(output.into());
     }

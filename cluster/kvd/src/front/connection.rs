@@ -1,7 +1,12 @@
 //! One connection of a client: its buffers, and its way from bytes to answers.
+//!
+//! The connection enlarges its share of the budget before it enlarges its input. If the budget has
+//! no room, it reads nothing, so TCP slows the client down. While a request is under way, the share
+//! belongs to that request.
 
 use std::io::{self, ErrorKind, Read, Write};
 
+use grpc::Share;
 use labrt::Instant;
 use log::info;
 use mio::net::TcpStream;
@@ -9,11 +14,15 @@ use mio::net::TcpStream;
 use super::answer::Output;
 use super::http;
 use super::protocol::{Context, Parsed};
+use super::reading::ROOM_TIMEOUT;
 use super::resp::{self, Session};
 use super::stream::{Beginning, Stream};
 
 /// The number of bytes that one connection may read before the others get their turn.
 pub(super) const TURN: usize = 64 << 10;
+
+/// The bytes of a request that are read even if the budget has no room, so that monitoring works.
+const ALWAYS_READ: usize = 1024;
 
 /// A client, from its first byte on.
 pub(super) struct Connection {
@@ -28,8 +37,7 @@ pub(super) struct Connection {
     pub(super) parting: bool,
     /// There was no place for this client. It can only use monitoring, once.
     pub(super) is_crowded: bool,
-    /// A client that sends its request in two parts was asked for the second one.
-    continued: bool,
+    progress: http::Progress,
     session: Session,
     input: Vec<u8>,
     output: Vec<u8>,
@@ -41,8 +49,9 @@ pub(super) struct Connection {
     /// A request is under way.
     pub(super) busy: bool,
     close: bool,
-    /// The number of bytes that this connection contributes to `Front::buffered`.
-    pub(super) counted: usize,
+    pub(super) share: Share,
+    /// The size of the share for which the connection waits, and the time since when it waits.
+    needs: Option<(usize, Instant)>,
     /// The time since when a request is incomplete, or since when the client has not read its
     /// answer.
     pub(super) waits_since: Option<Instant>,
@@ -64,6 +73,8 @@ pub(super) enum Fate {
     Stays,
     /// The connection can continue, but others have their turn first.
     GoesOn,
+    /// The connection waits for room in the budget.
+    Waits,
     Ends,
     /// The connection belongs to another server.
     Peer,
@@ -71,7 +82,12 @@ pub(super) enum Fate {
 }
 
 impl Connection {
-    pub(super) fn new(stream: TcpStream, serial: u64, monitoring: bool) -> Connection {
+    pub(super) fn new(
+        stream: TcpStream,
+        serial: u64,
+        monitoring: bool,
+        share: Share,
+    ) -> Connection {
         Connection {
             stream: Stream::new(stream),
             serial,
@@ -80,7 +96,7 @@ impl Connection {
             knows_token: false,
             parting: false,
             is_crowded: false,
-            continued: false,
+            progress: http::Progress::default(),
             session: Session::default(),
             input: Vec::new(),
             output: Vec::new(),
@@ -89,7 +105,8 @@ impl Connection {
             ends: false,
             busy: false,
             close: false,
-            counted: 0,
+            share,
+            needs: None,
             waits_since: None,
         }
     }
@@ -99,7 +116,22 @@ impl Connection {
         self.protocol == Protocol::Unknown || self.parting || self.is_crowded
     }
 
+    /// Whether a request is under way, or its answer is not sent yet.
+    pub(super) fn is_busy(&self) -> bool {
+        self.busy || !self.output.is_empty()
+    }
+
+    /// Sends, receives and executes as much as is possible in one turn.
     pub(super) fn advance(&mut self, context: &Context<'_>) -> Fate {
+        let fate = self.take_turn(context);
+        if !self.busy {
+            // A request that is still incomplete has no transaction yet.
+            self.share.set(self.held() - self.input.capacity() + self.progress.held());
+        }
+        fate
+    }
+
+    fn take_turn(&mut self, context: &Context<'_>) -> Fate {
         for _ in 0..16 {
             if self.parting {
                 return self.drain();
@@ -128,30 +160,60 @@ impl Connection {
                     Err(_) => return Fate::Ends,
                 }
             }
-            match self.parse(context) {
-                Parsed::Done(used, output) => {
-                    self.used(used);
-                    self.add(output);
-                }
-                Parsed::Later(used) => {
-                    self.used(used);
-                    self.busy = true;
-                }
-                Parsed::Incomplete if self.input.len() > context.limits.request_bytes => {
-                    let limit = context.limits.request_bytes;
-                    self.input = Vec::new();
-                    self.add(refusal(&format!(
-                        "the request is too long: it has more than {limit} bytes"
-                    )));
-                }
-                Parsed::Incomplete => match self.receive(context) {
-                    Ok(true) => {}
-                    Ok(false) => return Fate::Stays,
-                    Err(problem) => return self.fail(&problem),
-                },
+            if let Some(fate) = self.wait_for_room(context).or_else(|| self.next(context)) {
+                return fate;
             }
         }
         Fate::GoesOn
+    }
+
+    /// Takes the share that the connection needs, if any. `None`: the connection can continue.
+    fn wait_for_room(&mut self, context: &Context<'_>) -> Option<Fate> {
+        let (bytes, since) = self.needs?;
+        if self.share.grow_to(bytes) {
+            self.needs = None;
+            return None;
+        }
+        if since.elapsed() <= ROOM_TIMEOUT {
+            return Some(Fate::Waits);
+        }
+        context.service.stats.refused.add(1);
+        self.needs = None;
+        self.add(if self.protocol == Protocol::Http { http::no_room() } else { resp::no_room() });
+        Some(Fate::GoesOn)
+    }
+
+    /// Serves the next request, or receives more of it. `None`: the connection can continue.
+    fn next(&mut self, context: &Context<'_>) -> Option<Fate> {
+        context.held.set(self.held());
+        // A transaction grows with each command, also with those that have already arrived.
+        let more = self.held() + resp::STEP_BYTES;
+        let is_full =
+            self.session.held() > 0 && !self.input.is_empty() && !self.share.grow_to(more);
+        match if is_full { Parsed::Needs(more) } else { self.parse(context) } {
+            Parsed::Done(used, output) => {
+                self.used(used);
+                self.add(output);
+            }
+            Parsed::Later(used) => {
+                self.used(used);
+                self.busy = true;
+            }
+            Parsed::Needs(bytes) => self.needs = Some((bytes, labrt::now())),
+            Parsed::Incomplete if self.input.len() > context.limits.request_bytes => {
+                let limit = context.limits.request_bytes;
+                self.input = Vec::new();
+                self.add(refusal(&format!(
+                    "the request is too long: it has more than {limit} bytes"
+                )));
+            }
+            Parsed::Incomplete => match self.receive(context) {
+                Ok(true) => {}
+                Ok(false) => return Some(Fate::Stays),
+                Err(problem) => return Some(self.fail(&problem)),
+            },
+        }
+        None
     }
 
     /// Ends a connection that has failed. If its TLS has failed, the client first gets the reason.
@@ -167,7 +229,7 @@ impl Connection {
     fn part(&mut self) -> Fate {
         self.stream.finish();
         self.parting = true;
-        self.input = Vec::new();
+        (self.input, self.progress, self.session) = Default::default();
         self.waits_since = Some(labrt::now());
         self.drain()
     }
@@ -184,21 +246,33 @@ impl Connection {
         Fate::GoesOn
     }
 
-    /// The size of its buffers in bytes.
-    pub(super) fn held(&self) -> usize {
-        self.input.capacity() + self.output.capacity() + self.session.held()
+    /// The memory of its buffers and its state, in bytes.
+    fn held(&self) -> usize {
+        self.held_with(self.input.capacity())
     }
 
-    pub(super) fn used(&mut self, bytes: usize) {
+    /// The same with an input of this size. A request is also in memory as a transaction.
+    fn held_with(&self, input: usize) -> usize {
+        2 * input + self.output.capacity() + self.session.held()
+    }
+
+    /// Takes the answer to the request that was under way.
+    pub(super) fn finish(&mut self, output: Output) {
+        self.busy = false;
+        self.used(output.used);
+        self.add(output);
+        self.share.set(self.held());
+    }
+
+    fn used(&mut self, bytes: usize) {
         self.waits_since = None;
-        if bytes == self.input.len() && self.input.capacity() > TURN {
-            self.input = Vec::new();
-        } else {
-            self.input.drain(..bytes);
+        self.input.drain(..bytes);
+        if bytes > 0 && self.input.capacity() > 2 * TURN {
+            self.input.shrink_to_fit();
         }
     }
 
-    pub(super) fn add(&mut self, output: Output) {
+    fn add(&mut self, output: Output) {
         if self.output.is_empty() {
             self.output = output.bytes;
         } else {
@@ -235,7 +309,7 @@ impl Connection {
         Ok(true)
     }
 
-    /// Reads some bytes. Returns `false` if there are none.
+    /// Reads some bytes, or notes that this needs a larger share. Returns `false` if there are none.
     fn receive(&mut self, context: &Context<'_>) -> io::Result<bool> {
         if !self.readable {
             if self.input.is_empty() {
@@ -243,13 +317,27 @@ impl Connection {
             }
             return Ok(false);
         }
+        // The input grows by half, which copies each byte only a few times.
+        let (length, capacity) = (self.input.len(), self.input.capacity());
+        let capacity =
+            if length + TURN <= capacity { capacity } else { length + length / 2 + TURN };
+        let most = match self.share.grow_to(self.held_with(capacity)) {
+            true => TURN,
+            false if length < ALWAYS_READ => ALWAYS_READ - length,
+            false => {
+                self.needs = Some((self.held_with(capacity), labrt::now()));
+                return Ok(true);
+            }
+        };
         let mut received = context.gathered.received.borrow_mut();
-        match self.stream.read(&mut received) {
+        match self.stream.read(&mut received[..most]) {
             Ok(0) => Err(ErrorKind::UnexpectedEof.into()),
             Ok(bytes) => {
+                self.input.reserve_exact(if length < TURN { bytes } else { capacity - length });
                 self.input.extend_from_slice(&received[..bytes]);
+                self.share.set(self.held());
                 // All input has been read. More bytes, or the end, cause a new event.
-                if bytes < received.len() && !self.ends && !self.stream.is_secure() {
+                if bytes < most && !self.ends && !self.stream.is_secure() {
                     self.readable = false;
                 }
                 self.waits_since.get_or_insert_with(labrt::now);
@@ -307,14 +395,15 @@ impl Connection {
         if needs_tls && !self.stream.is_secure() {
             let text = "this port accepts TLS only, and this is plain text";
             let is_http = self.protocol == Protocol::Http;
-            let output = if is_http { http::refuse(text) } else { refusal(text) };
+            let output =
+                if is_http { http::refuse("400 Bad Request", text) } else { refusal(text) };
             return Parsed::Done(self.input.len(), output);
         }
         context.trusted.set(!needs_tls || self.knows_token || self.stream.is_certified());
         match self.protocol {
             Protocol::Http => {
                 let monitoring = self.monitoring || self.is_crowded;
-                http::parse(&self.input, monitoring, &mut self.continued, context)
+                http::parse(&self.input, monitoring, &mut self.progress, context)
             }
             _ if self.monitoring || self.is_crowded => {
                 let reason = match self.monitoring {

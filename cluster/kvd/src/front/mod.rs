@@ -10,24 +10,28 @@
 //! With TLS, the protocols that the client offers in its handshake decide in the same way.
 //!
 //! A connection handles one request, or one batch of requests, at a time, so its answers are in
-//! order. An idle connection costs some hundred bytes and no thread.
+//! order. An idle connection costs some hundred bytes and no thread. The requests and answers of
+//! all connections, also those of gRPC, share one [`Budget`] of memory.
 
 mod answer;
 mod connection;
+mod cursors;
 mod etcd;
 mod http;
-mod members;
 mod protocol;
+mod reading;
 mod resp;
 mod stream;
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use grpc::Budget;
 use labrt::Instant;
 use log::{info, warn};
 use mio::net::TcpListener;
@@ -42,20 +46,25 @@ use connection::{Connection, Fate, TURN};
 use etcd::Calls;
 pub use protocol::Limits;
 use protocol::{Context, Gathered};
+use reading::{ROOM_INTERVAL, Reading};
 use stream::Stream;
 
 const WAKE: Token = Token(usize::MAX);
 const LISTENERS: Token = Token(usize::MAX - 1);
 
 /// The interval at which the front checks conditions for which it is not woken.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A front that ends still serves its connections for this time. So clients learn of the end from
 /// an answer, and not from a connection that breaks during a request.
 const FAREWELL: Duration = Duration::from_millis(200);
 
-/// The longest wait for requests that are under way after that.
-const LAST_ANSWERS: Duration = Duration::from_secs(1);
+/// The longest time from the stop to the end. A request that was forwarded has an outcome by then.
+const LAST_ANSWERS: Duration = Duration::from_millis(2500);
+
+/// The front ends when no request was under way for this time. gRPC sends the status of a call
+/// shortly after its message.
+const QUIET: Duration = Duration::from_millis(50);
 
 /// The number of further connections beyond the limit that are accepted until their type is known.
 /// Clients are then rejected, but servers are not. Another connection beyond this number closes the
@@ -66,6 +75,7 @@ const SPARE: usize = 100;
 /// the connections of machines that lost their power would stay for ever.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 
+/// The listeners and the connections of clients.
 pub struct Front {
     service: Arc<Service>,
     limits: Limits,
@@ -79,13 +89,18 @@ pub struct Front {
     answers: Arc<Answers>,
     /// Connections that have had their last answer. They do not count as clients.
     parting: usize,
-    buffered: usize,
+    budget: Budget,
+    /// Connections that wait for room in the budget, and the time at which they ask again.
+    waiting: BTreeSet<usize>,
+    next_room: Instant,
     /// Connections that can continue without a new event.
     again: Vec<usize>,
     gathered: Gathered,
-    next_look: Instant,
+    next_poll: Instant,
     stop: Arc<AtomicBool>,
     ends: Option<Instant>,
+    /// After the stop: the last time at which a request was under way.
+    was_busy: Instant,
 }
 
 /// Ends a front from another thread.
@@ -103,8 +118,7 @@ impl Stopper {
     }
 }
 
-/// The number of connections whose reads are executed together. Their answers are in memory at the
-/// same time, with at most 16 MiB each.
+/// The number of connections whose reads are executed together. The store is locked meanwhile.
 const READS: usize = 16;
 
 impl Front {
@@ -125,7 +139,12 @@ impl Front {
         }
         let answers = Arc::new(Answers::new(Waker::new(poll.registry(), WAKE)?));
         let calls = Calls { service: Arc::clone(&service), are_grpc: true };
-        let grpc = grpc::Server::start(calls, limits.connections)?;
+        let budget = Budget::new(limits.buffered_bytes);
+        let mut for_grpc = grpc::Limits::new(limits.connections);
+        for_grpc.budget = budget.clone();
+        for_grpc.request_bytes = limits.request_bytes;
+        for_grpc.timeout = limits.patience;
+        let grpc = grpc::Server::start_within(calls, for_grpc)?;
         Ok(Front {
             service,
             limits,
@@ -136,19 +155,27 @@ impl Front {
             last_serial: 0,
             answers,
             parting: 0,
-            buffered: 0,
+            budget,
+            waiting: BTreeSet::new(),
+            next_room: labrt::now(),
             again: Vec::new(),
             gathered: Gathered { received: RefCell::new(vec![0; TURN]), ..Gathered::default() },
-            next_look: labrt::now(),
+            next_poll: labrt::now(),
             stop: Arc::new(AtomicBool::new(false)),
             ends: None,
+            was_busy: labrt::now(),
         })
     }
 
+    /// The address at which clients are served.
+    ///
+    /// # Errors
+    /// If the system reports an error.
     pub fn address(&self) -> io::Result<SocketAddr> {
         self.listeners.first().ok_or(ErrorKind::NotConnected)?.0.local_addr()
     }
 
+    /// A handle with which another thread ends this front.
     pub fn stopper(&self) -> Stopper {
         Stopper { stop: Arc::clone(&self.stop), answers: Arc::clone(&self.answers) }
     }
@@ -160,7 +187,8 @@ impl Front {
     pub fn run(mut self) -> io::Result<()> {
         let mut events = Events::with_capacity(1024);
         while !self.is_over() {
-            let idle = if self.ends.is_some() { FAREWELL / 20 } else { LOOK };
+            let is_watchful = self.ends.is_some() || !self.waiting.is_empty();
+            let idle = if is_watchful { ROOM_INTERVAL } else { POLL_INTERVAL };
             let patience = if self.again.is_empty() { idle } else { Duration::ZERO };
             match self.poll.poll(&mut events, Some(patience)) {
                 Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error),
@@ -183,9 +211,10 @@ impl Front {
                 }
             }
             self.take_answers();
+            self.offer_room();
             self.begin_reads();
-            if labrt::now() >= self.next_look {
-                self.next_look = labrt::now() + LOOK;
+            if labrt::now() >= self.next_poll {
+                self.next_poll = labrt::now() + POLL_INTERVAL;
                 if self.service.router.rsm().raft().state().is_stopped() {
                     self.stop.store(true, Ordering::Release);
                 }
@@ -207,17 +236,29 @@ impl Front {
         if self.ends.is_none() && self.stop.load(Ordering::Acquire) {
             self.ends = Some(labrt::now());
             self.listeners = Vec::new();
+            self.grpc.send_away();
         }
         let Some(since) = self.ends.map(|since| since.elapsed()) else { return false };
-        let is_busy = || self.connections.iter().any(|(_, connection)| connection.busy);
-        since > LAST_ANSWERS || since > FAREWELL && !is_busy()
+        if self.grpc.calls() > 0 || self.connections.iter().any(|(_, it)| it.is_busy()) {
+            self.was_busy = labrt::now();
+        }
+        since > LAST_ANSWERS || since > FAREWELL && self.was_busy.elapsed() > QUIET
+    }
+
+    fn offer_room(&mut self) {
+        if !self.waiting.is_empty() && labrt::now() >= self.next_room {
+            self.next_room = labrt::now() + ROOM_INTERVAL;
+            for slot in std::mem::take(&mut self.waiting) {
+                self.drive(slot);
+            }
+        }
     }
 
     fn begin_reads(&mut self) {
         self.gathered.leader.set(None);
         let mut reads = std::mem::take(self.gathered.reads.get_mut()).into_iter();
         while reads.len() > 0 {
-            self.service.router.read_together(reads.by_ref().take(READS).collect());
+            self.service.router.query_here(reads.by_ref().take(READS).map(Reading::here).collect());
         }
     }
 
@@ -225,9 +266,7 @@ impl Front {
         for (place, output) in self.answers.take() {
             let Some(connection) = self.connections.get_mut(place.slot) else { continue };
             if connection.serial == place.serial {
-                connection.busy = false;
-                connection.used(output.used);
-                connection.add(output);
+                connection.finish(output);
                 self.drive(place.slot);
             }
         }
@@ -258,7 +297,7 @@ impl Front {
             }
             self.last_serial += 1;
             self.service.stats.accepted.add(1);
-            slot.insert(Connection::new(stream, self.last_serial, monitoring));
+            slot.insert(Connection::new(stream, self.last_serial, monitoring, self.budget.share()));
         }
     }
 
@@ -286,20 +325,16 @@ impl Front {
             gathered: &self.gathered,
             answers: &self.answers,
             place: Place { slot, serial: connection.serial },
+            share: connection.share.clone(),
+            held: Cell::new(0),
         };
         let was_parting = connection.parting;
-        let mut fate = connection.advance(&context);
+        let fate = connection.advance(&context);
         self.parting += usize::from(connection.parting && !was_parting);
-        let held = connection.held();
-        self.buffered = self.buffered + held - connection.counted;
-        connection.counted = held;
-        if self.buffered > self.limits.buffered_bytes && held > TURN {
-            self.service.stats.refused.add(1);
-            fate = Fate::Ends;
-        }
         match fate {
             Fate::Stays => {}
             Fate::GoesOn => self.again.push(slot),
+            Fate::Waits => _ = self.waiting.insert(slot),
             Fate::Ends => drop(self.remove(slot)),
             Fate::Peer | Fate::Grpc => {
                 if let Err(error) = self.pass_on(slot, fate) {
@@ -322,7 +357,6 @@ impl Front {
 
     fn remove(&mut self, slot: usize) -> Stream {
         let connection = self.connections.remove(slot);
-        self.buffered -= connection.counted;
         self.parting -= usize::from(connection.parting);
         connection.stream
     }

@@ -4,18 +4,22 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
+use grpc::Share;
+
 use super::answer::{Answer, Answers, Output, Place};
-use super::resp::Cursors;
-use crate::router::{Leader, Reads};
+use super::cursors::Cursors;
+use super::reading::Reading;
+use crate::router::Leader;
 use crate::service::Service;
 
 /// The limits of the front. A connection that exceeds one is closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
+    /// The number of clients of all protocols.
     pub connections: usize,
     /// The size of one request in bytes.
     pub request_bytes: usize,
-    /// The total size of all requests and answers in memory, in bytes.
+    /// The [budget](grpc::Budget) for the requests and answers of all connections, in bytes.
     pub buffered_bytes: usize,
     /// The longest time for a request to arrive, and for a client to read a part of its answer.
     pub patience: Duration,
@@ -26,7 +30,7 @@ impl Default for Limits {
         Limits {
             connections: 10_000,
             request_bytes: 16 << 20,
-            buffered_bytes: 256 << 20,
+            buffered_bytes: 128 << 20,
             patience: Duration::from_secs(30),
         }
     }
@@ -39,7 +43,7 @@ pub(super) struct Gathered {
     /// largest number of bytes that are received at once.
     pub(super) received: RefCell<Vec<u8>>,
     /// Reads of this server. They start together at the end of the turn.
-    pub(super) reads: RefCell<Vec<Reads>>,
+    pub(super) reads: RefCell<Vec<Reading>>,
     /// The leader, once it has been determined in this turn. Determining it takes Raft's lock.
     pub(super) leader: Cell<Option<Leader>>,
     pub(super) cursors: Arc<Cursors>,
@@ -57,6 +61,10 @@ pub(crate) struct Context<'a> {
     pub(super) gathered: &'a Gathered,
     pub(super) answers: &'a Arc<Answers>,
     pub(super) place: Place,
+    /// The memory of this connection. A request may enlarge it until it is answered.
+    pub(super) share: Share,
+    /// The part of the share that is for the connection's buffers and state, in bytes.
+    pub(super) held: Cell<usize>,
 }
 
 impl Context<'_> {
@@ -72,8 +80,8 @@ impl Context<'_> {
     }
 
     /// Reads from the store of this server, which must lead.
-    pub(crate) fn read(&self, reads: Reads) {
-        self.gathered.reads.borrow_mut().push(reads);
+    pub(super) fn read(&self, reading: Reading) {
+        self.gathered.reads.borrow_mut().push(reading);
     }
 }
 
@@ -85,4 +93,6 @@ pub(crate) enum Parsed {
     /// This many bytes were consumed. The answer comes through [`Context::answer`], and may consume
     /// more.
     Later(usize),
+    /// Nothing was consumed, because the request needs a share of this many bytes.
+    Needs(usize),
 }

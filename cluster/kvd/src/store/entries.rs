@@ -103,8 +103,21 @@ impl Entries {
     /// The entries between two keys, in order.
     pub(super) fn range<'a>(
         &'a self,
-        (from, to): (Bound<&'a [u8]>, Bound<&'a [u8]>),
+        bounds: (Bound<&'a [u8]>, Bound<&'a [u8]>),
     ) -> impl Iterator<Item = (&'a Bytes, &'a Entry)> {
+        self.slices(bounds).flatten().map(|(key, entry)| (key, entry))
+    }
+
+    /// The number of entries between two keys. It takes one step for each chunk.
+    pub(super) fn count(&self, bounds: (Bound<&[u8]>, Bound<&[u8]>)) -> usize {
+        self.slices(bounds).map(<[_]>::len).sum()
+    }
+
+    /// The part of each chunk that is between two keys.
+    fn slices<'a>(
+        &'a self,
+        (from, to): (Bound<&'a [u8]>, Bound<&'a [u8]>),
+    ) -> impl Iterator<Item = &'a [(Bytes, Entry)]> {
         let first = match from {
             Included(key) | Excluded(key) => {
                 self.chunk(key).map_or(Unbounded, |(bound, _)| Included(bound.as_slice()))
@@ -121,11 +134,18 @@ impl Entries {
             Excluded(to) => key.as_slice() < to,
             Unbounded => true,
         };
-        // Only the first chunk has entries before the range.
         let chunks = self.chunks.range::<[u8], _>((first, Unbounded));
-        let entries = chunks
-            .flat_map(move |(_, chunk)| &chunk[chunk.partition_point(|(key, _)| is_before(key))..]);
-        entries.map(|(key, entry)| (key, entry)).take_while(move |(key, _)| is_within(key))
+        chunks.take_while(move |(bound, _)| is_within(bound)).map(move |(bound, chunk)| {
+            // Only the first chunk has entries before the range, and only the last one after it.
+            let before = |(key, _): &(Bytes, Entry)| is_before(key);
+            let rest = &chunk[if is_before(bound) { chunk.partition_point(before) } else { 0 }..];
+            match rest.last() {
+                Some((last, _)) if !is_within(last) => {
+                    &rest[..rest.iter().take_while(|(key, _)| is_within(key)).count()]
+                }
+                _ => rest,
+            }
+        })
     }
 
     fn iter(&self) -> impl Iterator<Item = (&Bytes, &Entry)> {
@@ -213,6 +233,7 @@ mod tests {
                 let from = format!("{from:04}");
                 let range = (Excluded(from.as_bytes()), Included(to.as_bytes()));
                 assert!(entries.range(range).eq(model.range::<[u8], _>(range)), "{range:?}");
+                assert_eq!(entries.count(range), model.range::<[u8], _>(range).count());
             }
         }
         copies.push((entries, model));

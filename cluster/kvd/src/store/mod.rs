@@ -11,6 +11,7 @@
 //! configured, because all servers must decide in the same way.
 
 mod entries;
+mod query;
 mod txn;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,8 @@ use rsm::StateMachine;
 use serde::{Deserialize, Serialize};
 
 use entries::Entries;
+use query::Space;
+pub(crate) use query::{Choice, Choices, Order, Query};
 pub use txn::{
     Bytes, Compare, Entry, Found, Keys, Op, OpResult, Operand, Range, Rejected, Relation, Reply,
     Txn,
@@ -83,6 +86,7 @@ impl Store {
         }
     }
 
+    /// The revision of the last transaction that has changed something.
     pub fn revision(&self) -> u64 {
         self.revision
     }
@@ -97,6 +101,7 @@ impl Store {
         self.entries.len()
     }
 
+    /// Whether the store has no key.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -113,10 +118,10 @@ impl Store {
         let succeeded = txn.compares.iter().all(|compare| self.holds(compare));
         let steps = if succeeded { txn.then } else { txn.otherwise };
         let (mut results, mut undo) = (Vec::with_capacity(steps.len()), Undo::new());
-        let mut left = MAX_RANGE_BYTES;
+        let mut space = Space::new(usize::MAX);
         let revision = self.revision + 1;
         for step in steps {
-            match self.step(step, revision, &mut undo, &mut left) {
+            match self.step(step, revision, &mut undo, &mut space) {
                 Ok(result) => results.push(result),
                 Err(rejected) => {
                     self.undo(undo);
@@ -141,15 +146,7 @@ impl Store {
 
     /// Executes a [read-only](Txn::is_read) transaction. Other steps are skipped.
     pub fn read(&self, txn: &Txn) -> Reply {
-        let succeeded = txn.compares.iter().all(|compare| self.holds(compare));
-        let steps = if succeeded { &txn.then } else { &txn.otherwise };
-        let mut left = MAX_RANGE_BYTES;
-        let result = |step: &Op| match step {
-            Op::Range(range) => Some(OpResult::Range(self.range(range, &mut left))),
-            _ => None,
-        };
-        let results = steps.iter().filter_map(result).collect();
-        Reply { revision: self.revision, succeeded, results }
+        self.query(txn, &Choices::default(), usize::MAX).expect("no reply is that heavy")
     }
 
     fn holds(&self, compare: &Compare) -> bool {
@@ -172,33 +169,12 @@ impl Store {
         }
     }
 
-    /// `left` is the number of bytes that the transaction may still return.
-    fn range(&self, range: &Range, left: &mut usize) -> Found {
-        let mut found = Found::default();
-        let limit = if range.limit == 0 { u64::MAX } else { range.limit };
-        for (key, entry) in self.entries.range(bounds(&range.keys)) {
-            found.count += 1;
-            if range.count_only || found.more {
-                continue;
-            }
-            let bytes = key.len() + if range.keys_only { 0 } else { entry.value.len() };
-            if found.count > limit || bytes > *left {
-                found.more = true;
-                continue;
-            }
-            *left -= bytes;
-            let value = if range.keys_only { Bytes::default() } else { entry.value.clone() };
-            found.entries.push((key.clone(), Entry { value, ..*entry }));
-        }
-        found
-    }
-
     fn step(
         &mut self,
         step: Op,
         revision: u64,
         undo: &mut Undo,
-        left: &mut usize,
+        space: &mut Space,
     ) -> Result<OpResult, Rejected> {
         match step {
             Op::Put { key, value } => {
@@ -234,7 +210,7 @@ impl Store {
                 }
                 Ok(OpResult::Deleted(count))
             }
-            Op::Range(range) => Ok(OpResult::Range(self.range(&range, left))),
+            Op::Range(range) => Ok(OpResult::Range(self.range(&range, space))),
             #[cfg(test)]
             Op::Lease { key, lease } => {
                 let leased =

@@ -3,6 +3,7 @@
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::ops::RangeBounds;
 use std::sync::Arc;
 
@@ -84,6 +85,12 @@ impl PartialEq for Bytes {
 }
 
 impl Eq for Bytes {}
+
+impl Hash for Bytes {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.as_slice().hash(state);
+    }
+}
 
 impl PartialOrd for Bytes {
     fn partial_cmp(&self, other: &Bytes) -> Option<Ordering> {
@@ -228,6 +235,7 @@ impl Keys {
         Keys::Span(prefix.into(), end.into())
     }
 
+    /// Whether the key belongs to the set.
     pub fn contains(&self, key: &[u8]) -> bool {
         RangeBounds::<[u8]>::contains(&super::bounds(self), key)
     }
@@ -247,10 +255,12 @@ pub struct Range {
 }
 
 impl Range {
+    /// The keys with their values, without a limit.
     pub fn all(keys: Keys) -> Range {
         Range { keys, limit: 0, keys_only: false, count_only: false }
     }
 
+    /// One key with its value.
     pub fn one(key: Bytes) -> Range {
         Range::all(Keys::One(key))
     }

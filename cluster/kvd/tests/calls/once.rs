@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::servers::{Servers, etcdctl, is_installed, printed};
+use crate::http2::{self, field};
+use crate::servers::{Servers, etcdctl, is_installed, printed, until_closed, wait_for};
 
 /// The leader has both writes in its log, and cannot tell their outcome.
 #[test]
@@ -44,4 +45,32 @@ fn a_password_does_not_disturb_a_cluster_without_a_token() {
     let put = etcdctl(&servers.addresses[0], &["--user", "app:secret", "put", "k", "v"], "");
     assert!(printed(put).starts_with("OK"));
     assert_eq!(servers.version("k"), 1);
+}
+
+/// A follower is stopped while its call waits for a slow leader.
+#[test]
+fn an_orderly_stop_finishes_open_grpc_calls() {
+    let servers = Servers::start(3);
+    let leader = servers.leader();
+    let follower = (leader + 1) % 3;
+    servers.signal(leader, "STOP");
+    let stream = servers.send(follower, http2::calls("KV/Put", &field(1, b"k"), 1));
+    wait_for("the call", || {
+        let metrics = until_closed(servers.send(follower, "GET /metrics HTTP/1.0\r\n\r\n"));
+        metrics.contains("kvd_grpc_calls_total 1").then_some(())
+    });
+    servers.signal(follower, "TERM");
+    labrt::sleep(Duration::from_millis(400));
+    servers.signal(leader, "CONT");
+    assert_eq!(http2::answers(stream, 1).len(), 1, "the connection has ended before the call");
+}
+
+#[test]
+fn etcdctl_reports_a_refused_watch() {
+    if !is_installed("etcdctl") {
+        return;
+    }
+    let servers = Servers::start(1);
+    let watch = printed(etcdctl(&servers.addresses[0], &["watch", "k"], ""));
+    assert!(watch.contains("kvd does not support etcdserverpb.Watch/Watch"), "{watch}");
 }

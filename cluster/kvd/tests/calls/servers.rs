@@ -1,8 +1,8 @@
 //! Servers as processes that keep their addresses, and the programs that call them.
 
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, ErrorKind, Write as _};
-use std::net::TcpListener;
+use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -89,6 +89,20 @@ impl Servers {
         })
     }
 
+    /// Sends `request` on a new connection.
+    pub fn send(&self, server: usize, request: impl AsRef<[u8]>) -> TcpStream {
+        let mut stream = TcpStream::connect(&self.addresses[server]).unwrap();
+        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        let _ = stream.write_all(request.as_ref()); // the server may refuse it before its end
+        stream
+    }
+
+    /// The answers to commands of Redis.
+    pub fn redis(&self, server: usize, commands: &str) -> String {
+        let answers = until_closed(self.send(server, format!("{commands}\r\nQUIT\r\n")));
+        answers.strip_suffix("+OK\r\n").unwrap_or(&answers).to_owned()
+    }
+
     pub fn process_id(&self, server: usize) -> u32 {
         self.processes[server].id()
     }
@@ -153,4 +167,11 @@ pub fn etcdctl(address: &str, words: &[&str], input: &str) -> Child {
 pub fn printed(process: Child) -> String {
     let output = process.wait_with_output().unwrap();
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+/// Everything that arrives until the server closes the connection.
+pub fn until_closed(mut stream: TcpStream) -> String {
+    let mut bytes = Vec::new();
+    stream.read_to_end(&mut bytes).unwrap();
+    String::from_utf8_lossy(&bytes).into_owned()
 }

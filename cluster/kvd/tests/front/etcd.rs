@@ -37,7 +37,19 @@ fn no_range_is_cut_in_silence() {
     let (key, end) = (base64("bulk/"), base64("bulk0"));
     let all = json!({ "key": key, "range_end": end });
     assert!(refused(client.call("/v3/kv/range", &all)).contains("set a limit"));
-    let sorted = json!({ "key": key, "range_end": end, "limit": 1, "sort_order": "DESCEND" });
+    // Filters, orders and limits come before the limit of bytes.
+    for (choice, expected) in [
+        (json!({ "limit": 1, "sort_order": "DESCEND" }), vec!["bulk/21"]),
+        (json!({ "min_mod_revision": 12 }), vec!["bulk/20", "bulk/21"]),
+        (json!({ "sort_target": "VALUE", "keys_only": true, "limit": 1 }), vec!["bulk/10"]),
+    ] {
+        let mut range = all.clone();
+        range.as_object_mut().unwrap().extend(choice.as_object().unwrap().clone());
+        let answer = client.call("/v3/kv/range", &range).unwrap();
+        assert_eq!(keys(&answer), expected, "{choice}");
+        assert_eq!(number(&answer["count"]), 12);
+    }
+    let sorted = json!({ "key": key, "range_end": end, "sort_order": "DESCEND" });
     assert!(refused(client.call("/v3/kv/range", &sorted)).contains("set a limit"));
     let limited = json!({ "key": key, "range_end": end, "limit": 100 });
     let part = client.call("/v3/kv/range", &limited).unwrap();
@@ -149,6 +161,11 @@ fn ranges_are_sorted_and_chosen() {
         let answer = client.call("/v3/kv/range", &range).unwrap();
         assert_eq!(keys(&answer).concat(), expected, "{choice}");
         assert_eq!(number(&answer["count"]), 3, "the count has no limit");
+        // A transaction that writes takes another way.
+        let write = json!({ "request_delete_range": { "key": base64("none"), "prev_kv": true } });
+        let txn = json!({ "success": [write, { "request_range": range }] });
+        let both = client.call("/v3/kv/txn", &txn).unwrap();
+        assert_eq!(both["responses"][1]["response_range"]["kvs"], answer["kvs"], "{choice}");
     }
 }
 
@@ -161,7 +178,7 @@ fn unsupported_calls_and_fields_are_refused_by_name() {
         ("/v3/watch", json!({}), "/v3/watch"),
         ("/v3/lease/grant", json!({}), "/v3/lease/grant"),
         ("/v3/kv/put", json!({ "key": "Zm9v", "lease": "7" }), "the field lease of put"),
-        ("/v3/kv/range", json!({ "key": "Zm9v", "revision": 4 }), "the field revision of range"),
+        ("/v3/maintenance/alarm", json!({ "action": "ACTIVATE" }), "the action ACTIVATE of alarm"),
     ] {
         let expected = format!("kvd does not support {name}");
         assert_eq!(refused(client.call(path, &body)), expected);
@@ -170,5 +187,39 @@ fn unsupported_calls_and_fields_are_refused_by_name() {
     for path in ["/v3/maintenance/alarm", "/v3/maintenance/defragment"] {
         let answer = client.call(path, &json!({})).unwrap();
         assert!(number(&answer["header"]["member_id"]) == 1 && answer["alarms"].is_null());
+    }
+}
+
+/// Clients read page by page at the revision of the first page.
+#[test]
+fn only_the_present_revision_is_served() {
+    let server = Server::start(Limits::default());
+    let mut client = connect(&server);
+    let put = json!({ "key": base64("k") });
+    let now = number(&client.call("/v3/kv/put", &put).unwrap()["header"]["revision"]) as i64;
+    let at = |revision: i64| json!({ "key": base64("k"), "revision": revision });
+    for revision in [now, 0, -1] {
+        assert_eq!(keys(&client.call("/v3beta/kv/range", &at(revision)).unwrap()), ["k"]);
+    }
+    for (revision, problem) in [(now - 1, "has been compacted"), (now + 1, "is a future revision")]
+    {
+        let expected = format!("etcdserver: mvcc: required revision {problem}");
+        assert_eq!(refused(client.call("/v3/kv/range", &at(revision))), expected);
+    }
+    let both = json!({ "success": [{ "request_put": put }, { "request_range": at(now) }] });
+    assert!(refused(client.call("/v3/kv/txn", &both)).contains("the field revision"));
+    assert_eq!(keys(&client.call("/v3/kv/range", &at(now)).unwrap()), ["k"], "nothing is written");
+}
+
+#[test]
+fn each_number_of_a_key_is_above_a_negative_one() {
+    let server = Server::start(Limits::default());
+    let mut client = connect(&server);
+    for (result, holds) in
+        [("GREATER", true), ("NOT_EQUAL", true), ("LESS", false), ("EQUAL", false)]
+    {
+        let compare = json!({ "key": base64("k"), "result": result, "version": -1 });
+        let answer = client.call("/v3/kv/txn", &json!({ "compare": [compare] })).unwrap();
+        assert_eq!(answer["succeeded"] == true, holds, "{result}");
     }
 }

@@ -64,3 +64,34 @@ fn a_client_that_asks_may_send_its_body() {
         "POST /v3/kv/put HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 99999999\r\n\r\n";
     assert!(server.ask(long).starts_with("HTTP/1.1 413"), "before it is sent");
 }
+
+#[test]
+fn a_body_may_come_in_chunks() {
+    let server = Server::start(Limits { request_bytes: 100_000, ..Limits::default() });
+    let head = "POST /v3/kv/put HTTP/1.1\r\nTransfer-Encoding: Chunked\r\n";
+    let put =
+        format!("{head}\r\n3;x=y\r\n{{\"k\r\nB\r\ney\":\"Zm9v\"}}\r\n0\r\nTrailer: z\r\n\r\n");
+    let range = "POST /v3/kv/range HTTP/1.0\r\nContent-Length: 14\r\n\r\n{\"key\":\"Zm9v\"}";
+    // Once byte by byte, then whole.
+    let mut stream = server.connect();
+    stream.set_nodelay(true).unwrap();
+    for byte in put.bytes() {
+        stream.write_all(&[byte]).unwrap();
+        labrt::sleep(std::time::Duration::from_millis(1));
+    }
+    stream.write_all(format!("{put}{range}").as_bytes()).unwrap();
+    let answers = crate::until_closed(&mut stream);
+    assert!(answers.contains(r#""version":"2""#), "{answers}");
+    for (rest, status) in [
+        ("\r\nx\r\n", "400"),
+        ("\r\n\r\n\r\n", "400"),
+        ("\r\n1\r\n{}\r\n0\r\n\r\n", "400"),
+        ("Content-Length: 5\r\n\r\n0\r\n\r\n", "400"),
+        ("Transfer-Encoding: gzip\r\n\r\n", "501"),
+        ("\r\nffffffffffffffff\r\n", "413"),
+        (&format!("\r\n{}", "1\r\n \r\n".repeat(20_000)), "413"),
+    ] {
+        let answer = server.ask(format!("{head}{rest}"));
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{rest:.40?}: {answer}");
+    }
+}

@@ -3,6 +3,8 @@
 mod client;
 mod etcd;
 mod http;
+#[path = "../calls/http2.rs"]
+mod http2;
 mod resp;
 
 use std::collections::BTreeMap;
@@ -178,6 +180,57 @@ fn silent_clients_are_asked_whether_they_exist() {
     // The timer 02 is that of keepalive, in ticks of 10 ms.
     let ticks = columns[5].strip_prefix("02:").map(|time| u64::from_str_radix(time, 16).unwrap());
     assert!(ticks.is_some_and(|ticks| (28_000..=30_000).contains(&ticks)), "{columns:?}");
+}
+
+/// The budget has room for one of these requests at a time. The others wait.
+#[test]
+fn large_requests_take_turns() {
+    let server = Server::start(Limits { buffered_bytes: 2 << 20, ..Limits::default() });
+    let value = format!("$1000000\r\n{}\r\n", "x".repeat(1_000_000));
+    let clients = (0..6).map(|key| {
+        let mut stream = server.connect();
+        let commands = format!("*3\r\n$3\r\nSET\r\n$1\r\n{key}\r\n{value}GET {key}\r\nQUIT\r\n");
+        labrt::spawn(move || {
+            stream.write_all(commands.as_bytes()).unwrap();
+            until_closed(&mut stream)
+        })
+    });
+    for client in clients.collect::<Vec<_>>() {
+        let answer = client.join().unwrap();
+        assert!(answer == format!("+OK\r\n{value}+OK\r\n"), "{answer:.200}");
+    }
+}
+
+/// Unfinished requests use up the budget. Monitoring works, and other requests get the reason.
+#[test]
+fn a_request_without_room_is_refused() {
+    let server = Server::start(Limits { buffered_bytes: 8000, ..Limits::default() });
+    let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5000\r\n{}\r\n", "x".repeat(5000));
+    let mut stalled = server.connect();
+    stalled.write_all(&set.as_bytes()[..4000]).unwrap();
+    assert!(server.ask("GET /readyz HTTP/1.0\r\n\r\n").starts_with("HTTP/1.1 200"));
+    let put = format!("POST /v3/kv/put HTTP/1.1\r\nContent-Length: 5000\r\n\r\n{:5000}", "{}");
+    let refused = [(set, "-TRYAGAIN"), (put, "HTTP/1.1 503")].map(|(request, kind)| {
+        let mut stream = server.connect();
+        stream.write_all(request.as_bytes()).unwrap();
+        (stream, kind)
+    });
+    for (mut stream, kind) in refused {
+        let answer = until_closed(&mut stream);
+        assert!(answer.starts_with(kind) && answer.contains("is used up"), "{answer}");
+    }
+}
+
+/// The client's window stays closed, so its answers would hold their memory for ever.
+#[test]
+fn a_client_of_grpc_that_does_not_read_is_disconnected() {
+    let server = Server::start(Limits { patience: Duration::from_secs(1), ..Limits::default() });
+    let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$99999\r\n{}\r\nQUIT\r\n", "x".repeat(99_999));
+    assert_eq!(server.ask(set), "+OK\r\n+OK\r\n");
+    let mut stream = server.connect();
+    stream.write_all(&http2::calls("KV/Range", &http2::field(1, b"k"), 1)).unwrap();
+    assert_eq!(http2::answers(stream.try_clone().unwrap(), 1), [true]);
+    until_closed(&mut stream);
 }
 
 /// Many clients request much data and do not read it. The answers in memory must stay below the

@@ -104,16 +104,20 @@ fn a_watched_key_stops_a_transaction() {
 fn version_3_has_its_own_forms() {
     let server = Server::start(Limits::default());
     let stream = &mut server.connect();
-    let hello = "%6\r\n$6\r\nserver\r\n$3\r\nkvd\r\n$7\r\nversion\r\n$5\r\n7.0.0\r\n$4\r\nmode\r\n\
-                 $7\r\ncluster\r\n$5\r\nproto\r\n:3\r\n$2\r\nid\r\n:";
-    exchange(stream, "HELLO 3 SETNAME me\r\n", hello);
-    let mut rest = [0; 1];
-    while rest != *b"*" {
-        stream.read_exact(&mut rest).unwrap();
-    }
-    exchange(stream, "", "0\r\n");
+    let hello = "%7\r\n$6\r\nserver\r\n$3\r\nkvd\r\n$7\r\nversion\r\n$5\r\n7.0.0\r\n$5\r\nproto\r\n:3\r\n\
+                 $2\r\nid\r\n:1\r\n$4\r\nmode\r\n$7\r\ncluster\r\n$4\r\nrole\r\n$6\r\nmaster\r\n\
+                 $7\r\nmodules\r\n*0\r\n";
+    exchange(stream, "HELLO 3 AUTH default any SETNAME me\r\n", hello);
+    exchange(stream, "INFO cluster\r\n", "=34\r\ntxt:# Cluster\r\ncluster_enabled:1\r\n\r\n");
+    // Redis' answer, with fewer flags and categories.
+    let get = "*10\r\n$3\r\nget\r\n:2\r\n~1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n~1\r\n+@read\r\n~0\r\n~1\r\n\
+               %3\r\n$5\r\nflags\r\n~1\r\n+RO\r\n$12\r\nbegin_search\r\n%2\r\n$4\r\ntype\r\n$5\r\nindex\r\n\
+               $4\r\nspec\r\n%1\r\n$5\r\nindex\r\n:1\r\n$9\r\nfind_keys\r\n%2\r\n$4\r\ntype\r\n\
+               $5\r\nrange\r\n$4\r\nspec\r\n%3\r\n$7\r\nlastkey\r\n:0\r\n$7\r\nkeystep\r\n:1\r\n\
+               $5\r\nlimit\r\n:0\r\n~0\r\n";
+    exchange(stream, "COMMAND INFO get none\r\n", &format!("*2\r\n{get}_\r\n"));
     exchange(stream, "GET none\r\nCLIENT GETNAME\r\n", "_\r\n$2\r\nme\r\n");
-    exchange(stream, "CONFIG GET save\r\nHELLO 4\r\n", "%0\r\n-NOPROTO ");
+    exchange(stream, "CONFIG GET save\r\nHELLO 4\r\n", "%1\r\n$4\r\nsave\r\n$0\r\n\r\n-NOPROTO ");
 }
 
 /// A command that changes how a server works must not be answered as if it had.
@@ -126,6 +130,8 @@ fn unsupported_commands_are_refused() {
         "CLIENT REPLY OFF",
         "CLIENT KILL TYPE normal",
         "CLIENT PAUSE 1000",
+        "CLIENT SETINFO colour red",
+        "CLIENT SETNAME 'a b'",
         "SELECT 1",
         "EXPIRE k 10",
         "SET k v EX 10",
@@ -153,6 +159,16 @@ fn small_commands() {
         ("SCAN 0 MATCH c* COUNT 10\r\n", "*2\r\n$1\r\n0\r\n*1\r\n$1\r\nc\r\n"),
         ("INCRBY a +5\r\n", "-ERR value is not an integer or out of range\r\n"),
         ("FLUSHALL\r\nDBSIZE\r\n", "+OK\r\n:0\r\n"),
+        ("COMMAND GETKEYS mset a 1 b 2\r\n", "*2\r\n$1\r\na\r\n$1\r\nb\r\n"),
+        ("INFO keyspace\r\n", "$12\r\n# Keyspace\r\n\r\n"),
+        (
+            "MULTI\r\nSET k v\r\nUNWATCH\r\nEXEC\r\n",
+            "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n+OK\r\n",
+        ),
+        (
+            "MULTI\r\nCLIENT SETNAME me\r\nDISCARD\r\nCLIENT GETNAME\r\n",
+            "+OK\r\n-ERR Command not allowed inside a transaction\r\n+OK\r\n$-1\r\n",
+        ),
         ("COMMAND COUNT\r\n", ":41\r\n"),
     ] {
         exchange(stream, commands, answers);
@@ -183,4 +199,71 @@ fn a_scan_is_complete() {
     }
     assert_eq!(keys.len(), 3000);
     assert!(server.ask("SCAN 77\r\nQUIT\r\n").contains("begin again with 0"));
+}
+
+fn fill(stream: &mut TcpStream, count: usize) {
+    for first in (0..count).step_by(100) {
+        let pairs: String = (first..first + 100).map(|n| format!(" key:{n} v")).collect();
+        exchange(stream, &format!("MSET{pairs}\r\n"), "+OK\r\n");
+    }
+}
+
+/// The next cursor, and the keys.
+fn scan(server: &Server, arguments: &str) -> (String, Vec<String>) {
+    let answer = server.ask(format!("SCAN {arguments}\r\nQUIT\r\n"));
+    let mut words = answer.lines().filter(|line| !line.starts_with(['$', '*', '+']));
+    (words.next().unwrap().to_owned(), words.map(str::to_owned).collect())
+}
+
+/// As the function `clear` of many libraries does it.
+#[test]
+fn each_page_of_a_scan_can_be_deleted() {
+    let server = Server::start(Limits::default());
+    let stream = &mut server.connect();
+    for (option, size) in [("", 100), ("COUNT 50", 50), ("COUNT 300", 300)] {
+        fill(stream, 600);
+        let mut cursor = "0".to_owned();
+        for _ in 0..600 / size {
+            let keys;
+            (cursor, keys) = scan(&server, &format!("{cursor} {option}"));
+            exchange(stream, &format!("DEL none {}\r\n", keys.join(" ")), &format!(":{size}\r\n"));
+        }
+        assert_eq!(cursor, "0");
+        exchange(stream, "DBSIZE\r\n", ":0\r\n");
+    }
+}
+
+/// A key that is too long must not end a long DEL in the middle.
+#[test]
+fn a_long_deletion_is_refused_before_its_first_part() {
+    let server = Server::start(Limits::default());
+    let stream = &mut server.connect();
+    fill(stream, 200);
+    let keys = (0..200).map(|n| format!("key:{n}")).chain(["k".repeat(70_000)]);
+    let words: String = keys.map(|key| format!("${}\r\n{key}\r\n", key.len())).collect();
+    let answers = "-ERR a key has 70000 bytes: 1 to 65536 are allowed\r\n:200\r\n";
+    exchange(stream, &format!("*202\r\n$3\r\nDEL\r\n{words}DBSIZE\r\n"), answers);
+}
+
+#[test]
+fn the_cursor_of_another_server_is_refused() {
+    let servers = [(); 2].map(|()| Server::start(Limits::default()));
+    let [cursor, _] = servers.each_ref().map(|server| {
+        fill(&mut server.connect(), 1100);
+        scan(server, "0").0
+    });
+    assert!(cursor.parse::<u64>().is_ok_and(|cursor| (1..1 << 53).contains(&cursor)), "{cursor}");
+    assert!(scan(&servers[1], &cursor).0.contains("begin again with 0"));
+}
+
+/// Neither needs the store, and both stay in memory.
+#[test]
+fn watches_and_transactions_are_limited() {
+    let server = Server::start(Limits { request_bytes: 100_000, ..Limits::default() });
+    for (commands, problem) in [
+        ("WATCH k\r\n".repeat(300), "-ERR the watched keys would need more than 100000 bytes"),
+        (format!("MULTI\r\n{}", "PING\r\n".repeat(300)), "-ERR a transaction has at most"),
+    ] {
+        assert!(server.ask(format!("{commands}QUIT\r\n")).contains(problem), "{problem}");
+    }
 }

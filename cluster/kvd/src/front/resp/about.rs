@@ -1,44 +1,135 @@
-//! Facts about the server and the cluster, in Redis' forms: INFO, CLUSTER and COMMAND.
+//! Facts about the server and the cluster, in the forms of Redis 7.0: HELLO, INFO, CONFIG GET and
+//! CLUSTER. Fields about parts of Redis that kvd does not have are left out.
 
-use super::commands::{Kind, commands};
+use super::glob;
+use super::shapes::wrong_number;
 use super::writer::Writer;
 use crate::front::protocol::Context;
 use crate::router::Leader;
-use crate::service::Service;
+use crate::service::{Member, Service};
+use crate::store::MAX_STORE_BYTES;
 
-pub(super) fn info(context: &Context<'_>) -> String {
-    let service = context.service;
-    let leads = service.router.leader() == Leader::Me;
-    let leader = service.leader().map_or_else(|| "none".to_owned(), |member| member.address);
-    format!(
-        "# Server\r\nredis_version:7.0.0\r\nkvd_version:{}\r\nredis_mode:cluster\r\n\
-         uptime_in_seconds:{}\r\n\r\n# Clients\r\nconnected_clients:{}\r\n\r\n\
-         # Replication\r\nrole:{}\r\nleader:{leader}\r\nterm:{}\r\n\r\n\
-         # Cluster\r\ncluster_enabled:1\r\n",
-        env!("CARGO_PKG_VERSION"),
-        service.started.elapsed().as_secs(),
-        context.clients,
-        if leads { "master" } else { "slave" },
-        service.term(),
-    )
+/// The version of Redis whose protocol this is.
+const VERSION: &str = "7.0.0";
+
+const SLOTS: i64 = 16384;
+
+pub(super) fn hello(to: &mut Writer, context: &Context<'_>) {
+    to.map(7);
+    to.text_field("server", "kvd");
+    to.text_field("version", VERSION);
+    to.number_field("proto", if to.is_v3 { 3 } else { 2 });
+    to.number_field("id", context.place.serial as i64);
+    to.text_field("mode", "cluster");
+    to.text_field("role", if context.leader() == Leader::Me { "master" } else { "replica" });
+    to.bulk(b"modules");
+    to.list(0);
 }
 
-pub(super) fn shapes(to: &mut Writer) {
-    to.list(commands().count());
-    for (name, kind, words, last_key) in commands() {
-        to.list(6);
-        to.bulk(name.to_lowercase().as_bytes());
-        to.number(words);
-        to.list(1);
-        to.line(match kind {
-            Kind::Connection => "+fast",
-            Kind::Read => "+readonly",
-            Kind::Write => "+write",
-        });
-        to.number(last_key.abs());
-        to.number(last_key);
-        to.number(if name.starts_with("MSET") { 2 } else { last_key.abs() });
+/// The sections of INFO with these names, or all of them.
+pub(super) fn info(wanted: &[&[u8]], context: &Context<'_>) -> String {
+    let service = context.service;
+    let (keys, bytes) = service.router.rsm().with_machine(|store| (store.len(), store.bytes()));
+    let server = format!(
+        "redis_version:{VERSION}\nkvd_version:{}\nredis_mode:cluster\nprocess_id:{}\n\
+         uptime_in_seconds:{}\n",
+        env!("CARGO_PKG_VERSION"),
+        std::process::id(),
+        service.started.elapsed().as_secs(),
+    );
+    let (clients, most) = (context.clients, context.limits.connections);
+    let memory =
+        format!("used_memory:{bytes}\nmaxmemory:{MAX_STORE_BYTES}\nmaxmemory_policy:noeviction\n");
+    let (accepted, commands) = (service.stats.accepted.get(), service.stats.resp.get());
+    let stats =
+        format!("total_connections_received:{accepted}\ntotal_commands_processed:{commands}\n");
+    let keyspace = (keys > 0).then(|| format!("db0:keys={keys},expires=0,avg_ttl=0\n"));
+    let sections = [
+        ("Server", server),
+        ("Clients", format!("connected_clients:{clients}\nmaxclients:{most}\n")),
+        ("Memory", memory),
+        ("Persistence", "loading:0\n".to_owned()),
+        ("Stats", stats),
+        ("Replication", replication(service)),
+        ("Cluster", "cluster_enabled:1\n".to_owned()),
+        ("Keyspace", keyspace.unwrap_or_default()),
+    ];
+    let is_named =
+        |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
+    let is_all = wanted.is_empty() || ["all", "default", "everything"].into_iter().any(is_named);
+    let chosen = sections.into_iter().filter(|(name, _)| is_all || is_named(name));
+    let texts: Vec<String> = chosen.map(|(name, fields)| format!("# {name}\n{fields}")).collect();
+    texts.join("\n").replace('\n', "\r\n")
+}
+
+fn replication(service: &Service) -> String {
+    let nodes = nodes(service);
+    let leader = nodes.iter().find(|node| node.leads);
+    let role = match leader {
+        Some(leader) if leader.member.id == service.id => {
+            let others = nodes.iter().filter(|node| node.is_up).count() - 1;
+            format!("role:master\nconnected_slaves:{others}\n")
+        }
+        Some(Node { member, is_up, .. }) => {
+            let (host, port) = host_and_port(&member.address);
+            let link = if *is_up { "up" } else { "down" };
+            format!(
+                "role:slave\nmaster_host:{host}\nmaster_port:{port}\nmaster_link_status:{link}\n"
+            )
+        }
+        None => "role:slave\nmaster_link_status:down\n".to_owned(),
+    };
+    let leader = leader.map_or("none", |leader| &leader.member.address);
+    format!("{role}leader:{leader}\nterm:{}\n", service.term())
+}
+
+/// Answers CONFIG GET with the settings of Redis that describe kvd.
+pub(super) fn config(
+    to: &mut Writer,
+    patterns: &[&[u8]],
+    context: &Context<'_>,
+) -> Result<(), String> {
+    if patterns.is_empty() {
+        return Err(wrong_number("config|get"));
     }
+    let (clients, memory) = (context.limits.connections.to_string(), MAX_STORE_BYTES.to_string());
+    let mut settings = vec![
+        ("appendfsync", "always"),
+        ("appendonly", "yes"),
+        ("cluster-enabled", "yes"),
+        ("databases", "1"),
+        ("maxclients", &clients),
+        ("maxmemory", &memory),
+        ("maxmemory-policy", "noeviction"),
+        ("save", ""),
+        ("timeout", "0"),
+    ];
+    let patterns: Vec<Vec<u8>> = patterns.iter().map(|it| it.to_ascii_lowercase()).collect();
+    settings.retain(|(name, _)| patterns.iter().any(|it| glob::matches(it, name.as_bytes())));
+    to.map(settings.len());
+    settings.iter().for_each(|(name, value)| to.text_field(name, value));
+    Ok(())
+}
+
+/// A member, as this server sees it.
+struct Node {
+    member: Member,
+    leads: bool,
+    /// It is this server, or this server has a connection to it.
+    is_up: bool,
+}
+
+/// All members, the leader first.
+fn nodes(service: &Service) -> Vec<Node> {
+    let leader = service.leader().map(|leader| leader.id);
+    let node = |member: Member| Node {
+        leads: Some(member.id) == leader,
+        is_up: member.id == service.id || service.router.is_connected_to(member.id),
+        member,
+    };
+    let mut nodes: Vec<Node> = service.members().into_iter().map(node).collect();
+    nodes.sort_by_key(|node| !node.leads);
+    nodes
 }
 
 /// The ids of Redis' nodes have 40 digits.
@@ -47,69 +138,93 @@ fn node_id(id: u32) -> String {
 }
 
 pub(super) fn cluster(to: &mut Writer, words: &[&[u8]], service: &Service) -> Result<(), String> {
-    let (what, key) = (words.first().map(|word| word.to_ascii_uppercase()), words.get(1));
-    let (leader, members) = (service.leader(), service.members());
-    match (what.as_deref(), key) {
-        (Some(b"KEYSLOT"), Some(key)) => to.number(slot(key).into()),
-        (Some(b"MYID"), _) => to.bulk(node_id(service.id).as_bytes()),
-        (Some(b"INFO"), _) => {
-            let state = if leader.is_some() { "ok" } else { "fail" };
-            let nodes = members.len();
-            let text = format!(
-                "cluster_state:{state}\r\ncluster_slots_assigned:16384\r\n\
-                 cluster_known_nodes:{nodes}\r\ncluster_size:1\r\n"
-            );
-            to.bulk(text.as_bytes());
+    let nodes = nodes(service);
+    let is_served = nodes.first().is_some_and(|first| first.leads && first.is_up);
+    // Some clients wait until they are connected to each server that is named.
+    let serving: Vec<&Node> = nodes.iter().filter(|node| is_served && node.is_up).collect();
+    match (words[0].to_ascii_uppercase().as_slice(), &words[1..]) {
+        (b"KEYSLOT", [key]) => to.number(slot(key).into()),
+        (b"MYID", []) => to.bulk(node_id(service.id).as_bytes()),
+        (b"INFO", []) => to.text(&cluster_info(is_served, nodes.len(), service.term())),
+        (b"NODES", []) => {
+            to.text(&nodes.iter().map(|it| line(it, &nodes[0], service)).collect::<String>())
         }
-        (Some(b"SLOTS"), _) => {
-            let Some(leader) = leader else {
-                to.list(0);
-                return Ok(());
-            };
-            let others = members.iter().filter(|member| member.id != leader.id);
-            to.list(1);
-            to.list(2 + members.len());
-            to.number(0);
-            to.number(16383);
-            for member in std::iter::once(&leader).chain(others) {
-                let (host, port) = host_and_port(&member.address);
-                to.list(3);
-                to.bulk(host.as_bytes());
-                to.line(format_args!(":{port}"));
-                to.bulk(node_id(member.id).as_bytes());
-            }
-        }
-        (Some(b"NODES"), _) => {
-            let mut text = String::new();
-            for member in &members {
-                let (host, port) = host_and_port(&member.address);
-                let myself = if member.id == service.id { "myself," } else { "" };
-                let (role, slots) = match &leader {
-                    Some(leader) if leader.id == member.id => ("master -".to_owned(), " 0-16383"),
-                    Some(leader) => (format!("slave {}", node_id(leader.id)), ""),
-                    None => ("slave -".to_owned(), ""),
-                };
-                text += &format!(
-                    "{} {host}:{port}@{port} {myself}{role} 0 0 {} connected{slots}\n",
-                    node_id(member.id),
-                    service.term(),
-                );
-            }
-            to.bulk(text.as_bytes());
-        }
-        _ => return Err("CLUSTER knows SLOTS, NODES, INFO, MYID and KEYSLOT".to_owned()),
+        (b"SLOTS" | b"SHARDS", []) if serving.is_empty() => to.list(0),
+        (b"SLOTS", []) => slots(to, &serving),
+        (b"SHARDS", []) => shards(to, &serving),
+        _ => return Err("CLUSTER knows SLOTS, SHARDS, NODES, INFO, MYID and KEYSLOT".to_owned()),
     }
     Ok(())
 }
 
+fn cluster_info(is_served: bool, nodes: usize, term: u64) -> String {
+    let (state, ok) = if is_served { ("ok", SLOTS) } else { ("fail", 0) };
+    format!(
+        "cluster_state:{state}\r\ncluster_slots_assigned:{SLOTS}\r\ncluster_slots_ok:{ok}\r\n\
+         cluster_slots_pfail:0\r\ncluster_slots_fail:{}\r\ncluster_known_nodes:{nodes}\r\n\
+         cluster_size:1\r\ncluster_current_epoch:{term}\r\ncluster_my_epoch:{term}\r\n\
+         cluster_stats_messages_sent:0\r\ncluster_stats_messages_received:0\r\n\
+         total_cluster_links_buffer_limit_exceeded:0\r\n",
+        SLOTS - ok
+    )
+}
+
+/// A line of CLUSTER NODES. `first`: the leader, if there is one.
+fn line(node: &Node, first: &Node, service: &Service) -> String {
+    let (host, port) = host_and_port(&node.member.address);
+    let myself = if node.member.id == service.id { "myself," } else { "" };
+    let (role, slots) = if node.leads { ("master", " 0-16383") } else { ("slave", "") };
+    let (fail, link) = if node.is_up { ("", "connected") } else { (",fail", "disconnected") };
+    let master = if first.leads && !node.leads { node_id(first.member.id) } else { "-".to_owned() };
+    let (id, term) = (node_id(node.member.id), service.term());
+    format!("{id} {host}:{port}@{port} {myself}{role}{fail} {master} 0 0 {term} {link}{slots}\n")
+}
+
+fn slots(to: &mut Writer, nodes: &[&Node]) {
+    to.list(1);
+    to.list(2 + nodes.len());
+    to.number(0);
+    to.number(SLOTS - 1);
+    for Node { member, .. } in nodes {
+        let (host, port) = host_and_port(&member.address);
+        to.list(4);
+        to.bulk(host.as_bytes());
+        to.number(port.parse().unwrap_or(0));
+        to.bulk(node_id(member.id).as_bytes());
+        to.map(0); // further names of the host
+    }
+}
+
+fn shards(to: &mut Writer, nodes: &[&Node]) {
+    to.list(1);
+    to.map(2);
+    to.bulk(b"slots");
+    to.list(2);
+    to.number(0);
+    to.number(SLOTS - 1);
+    to.bulk(b"nodes");
+    to.list(nodes.len());
+    for Node { member, leads, .. } in nodes {
+        let (host, port) = host_and_port(&member.address);
+        to.map(7);
+        to.text_field("id", &node_id(member.id));
+        to.number_field("port", port.parse().unwrap_or(0));
+        to.text_field("ip", host);
+        to.text_field("endpoint", host);
+        to.text_field("role", if *leads { "master" } else { "replica" });
+        to.number_field("replication-offset", 0); // no server answers with older data
+        to.text_field("health", "online");
+    }
+}
+
 /// The parts of an address. Redis writes IPv6 addresses without brackets.
-pub(super) fn host_and_port(address: &str) -> (&str, &str) {
+fn host_and_port(address: &str) -> (&str, &str) {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "0"));
     (host.trim_matches(['[', ']']), port)
 }
 
 /// The slot of a key: CRC-16 (XMODEM) modulo 16384, of the part in braces if there is one.
-pub(super) fn slot(key: &[u8]) -> u16 {
+fn slot(key: &[u8]) -> u16 {
     let tag = key.iter().position(|byte| *byte == b'{').and_then(|open| {
         let rest = &key[open + 1..];
         let close = rest.iter().position(|byte| *byte == b'}')?;
@@ -134,7 +249,7 @@ mod tests {
     fn slots_are_those_of_redis() {
         assert_eq!(slot(b"123456789"), 0x31c3);
         assert_eq!(slot(b"{user1000}.following"), slot(b"user1000"));
-        assert_eq!(slot(b"foo{}{bar}"), slot(b"foo{}{bar}"));
+        assert_ne!(slot(b"foo{}{bar}"), slot(b"bar"), "only the first braces count");
     }
 
     #[test]

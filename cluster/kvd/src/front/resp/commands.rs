@@ -5,62 +5,34 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::glob;
+use super::shapes::wrong_number;
 use super::writer::Writer;
+use crate::front::cursors::Cursors;
 use crate::store::{
     Bytes, Compare, Entry, Found, Keys, Op, OpResult, Operand, Range, Relation, Txn, number,
 };
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
-    /// Does not need the store, or changes the state of the connection.
-    Connection,
-    Read,
-    Write,
-}
-
-/// All commands by their form:
-/// * the number of words, including the name. If negative: the smallest number of words.
-/// * the position of the last key; the first argument has position 1. 0: there is no key. -1: all
-///   other words are keys, or in MSET every second one.
-const SHAPES: [(Kind, i64, i64, &str); 16] = [
-    (Kind::Read, 2, 1, "GET STRLEN TYPE"),
-    (Kind::Write, -3, 1, "SET"),
-    (Kind::Write, 2, 1, "INCR DECR GETDEL"),
-    (Kind::Write, 3, 1, "APPEND DECRBY GETSET INCRBY SETNX"),
-    (Kind::Read, -2, -1, "MGET EXISTS"),
-    (Kind::Write, -2, -1, "DEL UNLINK"),
-    (Kind::Write, -3, -1, "MSET MSETNX"),
-    (Kind::Read, -2, 0, "SCAN"),
-    (Kind::Read, 2, 0, "KEYS"),
-    (Kind::Read, 1, 0, "DBSIZE"),
-    (Kind::Write, -1, 0, "FLUSHALL FLUSHDB"),
-    (Kind::Connection, 1, 0, "DISCARD EXEC MULTI READONLY READWRITE UNWATCH"),
-    (Kind::Connection, 2, 0, "ECHO SELECT"),
-    (Kind::Connection, -1, 0, "COMMAND HELLO INFO PING QUIT"),
-    (Kind::Connection, -2, 0, "AUTH CLIENT CLUSTER CONFIG"),
-    (Kind::Connection, -2, -1, "WATCH"),
-];
-
-/// All commands: name, kind, number of words, last key.
-pub(super) fn commands() -> impl Iterator<Item = (&'static str, Kind, i64, i64)> {
-    let of = |(kind, words, key, names): (Kind, i64, i64, &'static str)| {
-        names.split(' ').map(move |name| (name, kind, words, key))
-    };
-    SHAPES.into_iter().flat_map(of)
-}
-
-/// The kind and the number of words of a command.
-pub(super) fn find(name: &str) -> Option<(Kind, i64)> {
-    commands().find(|(known, ..)| *known == name).map(|(_, kind, words, _)| (kind, words))
-}
-
+/// A command as a transaction, with the form of its answer.
 pub(super) struct Step {
     pub(super) txn: Txn,
     pub(super) form: Form,
 }
 
-/// The keys that a connection watches, as comparisons with their present revisions.
-pub(super) type Watched = Arc<Mutex<Vec<Compare>>>;
+/// The keys that a connection watches, as comparisons with their revisions at that time, and their
+/// memory in bytes. Clones are handles to the same keys.
+#[derive(Clone, Default)]
+pub(super) struct Watched(Arc<Mutex<(Vec<Compare>, usize)>>);
+
+impl Watched {
+    pub(super) fn bytes(&self) -> usize {
+        self.0.lock().1
+    }
+
+    /// Ends the watch.
+    pub(super) fn take(&self) -> Vec<Compare> {
+        std::mem::take(&mut *self.0.lock()).0
+    }
+}
 
 pub(super) enum Form {
     /// An answer that needs nothing from the store.
@@ -84,38 +56,20 @@ pub(super) enum Form {
     },
     Watch {
         keys: Vec<Bytes>,
+        bytes: usize,
         watched: Watched,
     },
 }
 
-/// The positions of SCAN, by number. Redis' clients expect a number, and a position is a key.
-#[derive(Default)]
-pub(in crate::front) struct Cursors(Mutex<(u64, std::collections::VecDeque<Bytes>)>);
-
-/// The number of positions that a server keeps. The oldest ones are forgotten.
-const CURSORS: usize = 10_000;
-
-/// SCAN returns at least this many keys at once, if there are as many. Each call counts the rest.
-const SCANNED: u64 = 1000;
-
-impl Cursors {
-    /// Keeps a position. Returns its number, from 1.
-    fn add(&self, next: Bytes) -> u64 {
-        let (last, kept) = &mut *self.0.lock();
-        *last += 1;
-        kept.push_back(next);
-        if kept.len() > CURSORS {
-            kept.pop_front();
-        }
-        *last
-    }
-
-    fn get(&self, number: u64) -> Option<Bytes> {
-        let (last, kept) = &*self.0.lock();
-        let age = usize::try_from(last.checked_sub(number)?).ok()?;
-        kept.get(kept.len().checked_sub(age + 1)?).cloned()
+impl Form {
+    /// Whether the answer contains keys or values of the store.
+    pub(super) fn returns_values(&self) -> bool {
+        matches!(self, Form::Value | Form::Values | Form::Keys(_) | Form::Scan { .. })
     }
 }
+
+/// The number of keys that SCAN examines without the option COUNT.
+const SCAN_COUNT: u64 = 100;
 
 /// A key that is read or deleted. There is no empty key, so it is a range without keys.
 pub(super) fn one(key: &[u8]) -> Keys {
@@ -141,7 +95,7 @@ pub(super) fn step(name: &str, words: &[&[u8]], cursors: &Arc<Cursors>) -> Resul
     let put = |pair: &[&[u8]]| Op::Put { key: pair[0].into(), value: pair[1].into() };
     let pairs = || match words.len().is_multiple_of(2) {
         true => Ok(words.chunks(2).map(put).collect()),
-        false => Err(format!("wrong number of arguments for '{}' command", name.to_lowercase())),
+        false => Err(wrong_number(name)),
     };
     match name {
         "GET" => all(read(false), Form::Value),
@@ -191,7 +145,7 @@ fn set(words: &[&[u8]]) -> Result<Step, String> {
             b"GET" => get = true,
             b"KEEPTTL" => {} // no key expires
             other => {
-                let option = String::from_utf8_lossy(other).escape_default().to_string();
+                let option = other[..other.len().min(40)].escape_ascii();
                 return Err(format!(
                     "SET does not know the option {option}: only NX, XX and GET. No key expires"
                 ));
@@ -213,14 +167,15 @@ fn set(words: &[&[u8]]) -> Result<Step, String> {
 }
 
 fn scan(words: &[&[u8]], cursors: &Arc<Cursors>) -> Result<Step, String> {
-    let (mut pattern, mut count) = (b"*".to_vec(), SCANNED);
+    let (mut pattern, mut count) = (b"*".to_vec(), SCAN_COUNT);
     for option in words[1..].chunks(2) {
         let [name, value] = option else { return Err("syntax error".to_owned()) };
         match name.to_ascii_uppercase().as_slice() {
             b"MATCH" => pattern = value.to_vec(),
             b"COUNT" => match number(value) {
-                Some(wish @ 1..) => count = count.max(wish as u64),
-                _ => return Err("value is not an integer or out of range".to_owned()),
+                Some(wish @ 1..) => count = wish as u64,
+                Some(_) => return Err("syntax error".to_owned()),
+                None => return Err("value is not an integer or out of range".to_owned()),
             },
             b"TYPE" if value.eq_ignore_ascii_case(b"string") => {}
             // All values are strings.
@@ -235,7 +190,7 @@ fn scan(words: &[&[u8]], cursors: &Arc<Cursors>) -> Result<Step, String> {
         }
     }
     let keys = Keys::prefix(&glob::prefix(&pattern));
-    let cursor = number(words[0]).and_then(|number| u64::try_from(number).ok());
+    let cursor = std::str::from_utf8(words[0]).ok().and_then(|digits| digits.parse().ok());
     let keys = match cursor.ok_or("invalid cursor")? {
         0 => keys,
         number => {
@@ -252,10 +207,13 @@ fn scan(words: &[&[u8]], cursors: &Arc<Cursors>) -> Result<Step, String> {
     Ok(Step { txn: Txn::of(Op::Range(range)), form })
 }
 
+const TOO_LARGE: &str = "the reply would be too large: ask for fewer keys at once, or use SCAN";
+
+/// Writes the answer to a command that was executed.
 pub(super) fn answer(to: &mut Writer, form: Form, succeeded: bool, results: Vec<OpResult>) {
     let is_cut = |result: &OpResult| matches!(result, OpResult::Range(found) if found.more);
     if !matches!(form, Form::Scan { .. } | Form::Number) && results.iter().any(is_cut) {
-        return to.error("the reply would be too large: ask for fewer keys at once, or use SCAN");
+        return to.error(TOO_LARGE);
     }
     match form {
         Form::Known(bytes) => to.bytes.extend(bytes),
@@ -293,6 +251,10 @@ pub(super) fn answer(to: &mut Writer, form: Form, succeeded: bool, results: Vec<
         Form::Keys(pattern) => write_keys(to, &keys(results).0, &pattern),
         Form::Scan { pattern, cursors } => {
             let (keys, more) = keys(results);
+            // Earlier commands of a transaction have left no room. 0 would end the iteration.
+            if more && keys.is_empty() {
+                return to.error(TOO_LARGE);
+            }
             let next = keys.last().filter(|_| more).map(|last| {
                 let next = [last.as_slice(), &[0]].concat(); // the first key after it
                 cursors.add(next.into())
@@ -301,12 +263,14 @@ pub(super) fn answer(to: &mut Writer, form: Form, succeeded: bool, results: Vec<
             to.bulk(next.unwrap_or(0).to_string().as_bytes());
             write_keys(to, &keys, &pattern);
         }
-        Form::Watch { keys, watched } => {
+        Form::Watch { keys, bytes, watched } => {
             let unchanged = |(key, result): (Bytes, OpResult)| {
                 let revision = entry(result).map_or(0, |entry| entry.mod_revision);
                 Compare { key, is: Relation::Equal, to: Operand::ModRevision(revision) }
             };
-            watched.lock().extend(keys.into_iter().zip(results).map(unchanged));
+            let (compares, total) = &mut *watched.0.lock();
+            compares.extend(keys.into_iter().zip(results).map(unchanged));
+            *total += bytes;
             to.line("+OK");
         }
     }
@@ -335,23 +299,4 @@ fn write_keys(to: &mut Writer, keys: &[Bytes], pattern: &[u8]) {
     let chosen: Vec<&Bytes> = keys.iter().filter(matches).collect();
     to.list(chosen.len());
     chosen.iter().for_each(|key| to.bulk(key.as_slice()));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A position stays valid while newer ones are added.
-    #[test]
-    fn cursors_are_kept_for_a_while() {
-        let cursors = Cursors::default();
-        let first = cursors.add("a".into());
-        for _ in 1..CURSORS {
-            cursors.add("b".into());
-        }
-        assert_eq!((first, cursors.get(1)), (1, Some("a".into())));
-        let last = cursors.add("c".into());
-        assert_eq!((cursors.get(1), cursors.get(last)), (None, Some("c".into())));
-        assert_eq!((cursors.get(last + 1), cursors.get(0)), (None, None));
-    }
 }

@@ -1,132 +1,150 @@
 //! The state of a connection, and the commands that use it.
 
-use super::commands::{Form, Kind, Step, Watched, commands, find, one, step};
+use super::about;
+use super::batch::{Misled, STEP_BYTES};
+use super::commands::{Form, Step, Watched, one, step};
+use super::shapes::{self, Kind, wrong_number};
 use super::transaction::Queue;
 use super::writer::Writer;
-use super::{about, elsewhere};
 use crate::front::protocol::Context;
-use crate::store::{Compare, Op, Range, Txn};
+use crate::store::{Compare, Op, Range, Txn, number};
+
+/// The longest name of a client or of its library, in bytes.
+const MAX_NAME: usize = 1024;
 
 #[derive(Default)]
 pub(in crate::front) struct Session {
     /// After `HELLO 3`.
     pub(super) is_v3: bool,
-    /// After `READONLY`: a server that does not lead answers reads, too.
-    pub(super) reads_anywhere: bool,
-    name: Vec<u8>,
-    pub(super) queue: Option<Queue>,
+    pub(super) misled: Misled,
+    name: String,
+    library: String,
+    library_version: String,
+    queue: Option<Queue>,
     watched: Watched,
 }
 
 /// The error is a text for the client.
 type Done = Result<(), String>;
 
-/// The effect of a command that is not executed together with others.
+/// What remains to be done for a command.
 pub(super) enum Effect {
     Done,
     Quit,
+    /// The command needs the store. The session has not changed, so it can be parsed again.
     Store(Step),
     Exec(Queue, Vec<Compare>),
 }
 
 impl Session {
+    /// The memory of the transaction and of the watched keys, in bytes.
     pub(in crate::front) fn held(&self) -> usize {
-        self.queue.as_ref().map_or(0, |queue| queue.bytes)
+        self.queue.as_ref().map_or(0, |queue| queue.bytes) + self.watched.bytes()
     }
 
-    /// Executes a command of the connection, or adds a command to a transaction.
-    ///
-    /// # Errors
-    /// A text for the client. The command had no effect.
+    /// Executes a command of the connection, adds a command to a transaction, or translates a
+    /// command of the store. `words`: the words after its name.
     pub(super) fn execute(
         &mut self,
         name: &str,
         words: &[&[u8]],
         output: &mut Writer,
         context: &Context<'_>,
+    ) -> Effect {
+        self.try_execute(name, words, output, context).unwrap_or_else(|problem| {
+            output.error(&problem);
+            self.queue.iter_mut().for_each(Queue::refuse);
+            Effect::Done
+        })
+    }
+
+    fn try_execute(
+        &mut self,
+        name: &str,
+        words: &[&[u8]],
+        output: &mut Writer,
+        context: &Context<'_>,
     ) -> Result<Effect, String> {
+        let kind = shapes::check(name, words.len() + 1)?;
+        let is_for_store = kind.is_some_and(|kind| kind != Kind::Connection);
+        let is_queueing = self.queue.is_some();
         match name {
-            "QUIT" => return Ok(Effect::Quit),
-            "AUTH" | "HELLO" if self.queue.is_some() => {
-                return Err("Command not allowed inside a transaction".to_owned());
+            "QUIT" => {
+                output.line("+OK");
+                return Ok(Effect::Quit);
             }
-            // The command may have a user name before the token.
-            "AUTH" => authenticate(words.last().copied().unwrap_or_default(), output, context)?,
+            "AUTH" | "HELLO" if is_queueing => return Err(NOT_IN_TRANSACTION.to_owned()),
+            "AUTH" if authenticate(words, output, context)? => output.line("+OK"),
+            "AUTH" => {}
             "HELLO" => self.hello(words, output, context)?,
-            _ if !context.trusted.get() => {
-                output.line("-NOAUTH connect with a certificate, or send AUTH and the token");
-            }
-            "MULTI" if self.queue.is_some() => output.error("MULTI calls can not be nested"),
+            _ if !context.trusted.get() => output.line(NOAUTH),
+            "MULTI" if is_queueing => output.error("MULTI calls can not be nested"),
             "MULTI" => {
                 self.queue = Some(Queue::default());
                 output.line("+OK");
             }
-            "WATCH" if self.queue.is_some() => {
-                output.error("WATCH inside MULTI is not allowed");
+            "WATCH" if is_queueing => output.error("WATCH inside MULTI is not allowed"),
+            "WATCH" => return self.watch(words, context).map(Effect::Store),
+            "DISCARD" | "EXEC" => return self.end_transaction(name, output),
+            _ if is_queueing => {
+                self.enqueue(name, words, is_for_store, context)?;
+                output.line("+QUEUED");
             }
-            "WATCH" => {
-                let range =
-                    |key: &&[u8]| Op::Range(Range { keys_only: true, ..Range::all(one(key)) });
-                let txn = Txn { then: words.iter().map(range).collect(), ..Txn::default() };
-                let keys = words.iter().map(|key| (*key).into()).collect();
-                let form = Form::Watch { keys, watched: self.watched.clone() };
-                return Ok(Effect::Store(Step { txn, form }));
+            _ if is_for_store => {
+                return step(name, words, &context.gathered.cursors).map(Effect::Store);
             }
-            "UNWATCH" if self.queue.is_none() => {
-                self.watched.lock().clear();
-                output.line("+OK");
-            }
-            "DISCARD" | "EXEC" => {
-                let Some(queue) = self.queue.take() else {
-                    return Err(format!("{name} without MULTI"));
-                };
-                let watched = std::mem::take(&mut *self.watched.lock());
-                if name == "EXEC" && !queue.is_refused {
-                    return Ok(Effect::Exec(queue, watched));
-                }
-                output.line(if name == "EXEC" {
-                    "-EXECABORT Transaction discarded because of previous errors."
-                } else {
-                    "+OK"
-                });
-            }
-            _ => match self.queue.take() {
-                None => self.simple(name, words, output, context)?,
-                Some(mut queue) => {
-                    let bytes = words.iter().map(|word| word.len()).sum();
-                    let added = self
-                        .command(name, words, context)
-                        .and_then(|step| queue.add(step, bytes, context.limits.request_bytes));
-                    match (added, elsewhere(words.first(), context)) {
-                        (Err(problem), _) => {
-                            queue.refuse();
-                            output.error(&problem);
-                        }
-                        (Ok(()), Some(moved)) => {
-                            queue.refuse();
-                            output.line(moved);
-                        }
-                        (Ok(()), None) => output.line("+QUEUED"),
-                    }
-                    self.queue = Some(queue);
-                }
-            },
+            _ => self.simple(name, words, output, context)?,
         }
         Ok(Effect::Done)
     }
 
-    fn command(
+    fn watch(&self, keys: &[&[u8]], context: &Context<'_>) -> Result<Step, String> {
+        let bytes: usize = keys.iter().map(|key| key.len() + STEP_BYTES).sum();
+        let limit = context.limits.request_bytes;
+        if self.watched.bytes() + bytes > limit {
+            return Err(format!("the watched keys would need more than {limit} bytes"));
+        }
+        let range = |key: &&[u8]| Op::Range(Range { keys_only: true, ..Range::all(one(key)) });
+        let txn = Txn { then: keys.iter().map(range).collect(), ..Txn::default() };
+        let keys = keys.iter().map(|key| (*key).into()).collect();
+        Ok(Step { txn, form: Form::Watch { keys, bytes, watched: self.watched.clone() } })
+    }
+
+    fn enqueue(
         &mut self,
         name: &str,
         words: &[&[u8]],
+        is_for_store: bool,
         context: &Context<'_>,
-    ) -> Result<Step, String> {
-        if find(name).is_some_and(|(kind, _)| kind != Kind::Connection) {
-            return step(name, words, &context.gathered.cursors);
-        }
+    ) -> Done {
         let mut known = Writer { is_v3: self.is_v3, ..Writer::default() };
-        self.simple(name, words, &mut known, context)?;
-        Ok(Step { txn: Txn::default(), form: Form::Known(known.bytes) })
+        let step = if is_for_store {
+            step(name, words, &context.gathered.cursors)?
+        } else {
+            // The answer is made now, so the command must change nothing: DISCARD may follow.
+            match (name, words) {
+                ("UNWATCH", _) => known.line("+OK"), // EXEC ends the watch anyway
+                ("CLIENT", [_, _, ..]) => return Err(NOT_IN_TRANSACTION.to_owned()),
+                _ => self.simple(name, words, &mut known, context)?,
+            }
+            Step { txn: Txn::default(), form: Form::Known(known.bytes) }
+        };
+        let bytes = words.iter().map(|word| word.len()).sum();
+        self.queue.get_or_insert_default().add(step, bytes, context.limits.request_bytes)
+    }
+
+    /// `name`: EXEC or DISCARD.
+    fn end_transaction(&mut self, name: &str, output: &mut Writer) -> Result<Effect, String> {
+        let queue = self.queue.take().ok_or_else(|| format!("{name} without MULTI"))?;
+        let watched = self.watched.take();
+        match name {
+            "DISCARD" => output.line("+OK"),
+            _ if queue.is_refused => {
+                output.line("-EXECABORT Transaction discarded because of previous errors.");
+            }
+            _ => return Ok(Effect::Exec(queue, watched)),
+        }
+        Ok(Effect::Done)
     }
 
     /// A command that is answered without the store.
@@ -137,35 +155,30 @@ impl Session {
         output: &mut Writer,
         context: &Context<'_>,
     ) -> Done {
-        match name {
-            "PING" => match words {
-                [] => output.line("+PONG"),
-                [word] => output.bulk(word),
-                _ => return Err("wrong number of arguments for 'ping' command".to_owned()),
-            },
-            "ECHO" => output.bulk(words[0]),
-            "INFO" => output.bulk(about::info(context).as_bytes()),
-            "CLUSTER" => about::cluster(output, words, context.service)?,
-            "COMMAND" => match words {
-                [] => about::shapes(output),
-                [what] if what.eq_ignore_ascii_case(b"COUNT") => {
-                    output.number(commands().count() as i64)
-                }
-                [what, ..] if what.eq_ignore_ascii_case(b"DOCS") => output.map(0),
-                _ => return Err("COMMAND knows COUNT and DOCS".to_owned()),
-            },
-            "CLIENT" => self.client(words, output, context)?,
-            // There is nothing to configure.
-            "CONFIG" if words[0].eq_ignore_ascii_case(b"GET") => output.map(0),
-            "CONFIG" => return Err("CONFIG knows GET alone: see kvd --help".to_owned()),
-            "READONLY" | "READWRITE" => {
-                self.reads_anywhere = name == "READONLY";
+        match (name, words) {
+            ("PING", []) => output.line("+PONG"),
+            ("PING" | "ECHO", [word]) => output.bulk(word),
+            ("PING", _) => return Err(wrong_number(name)),
+            ("INFO", _) => output.text(&about::info(words, context)),
+            ("CLUSTER", _) => about::cluster(output, words, context.service)?,
+            ("COMMAND", _) => shapes::command(output, words)?,
+            ("CLIENT", _) => self.client(words, output, context)?,
+            ("CONFIG", [what, patterns @ ..]) if what.eq_ignore_ascii_case(b"GET") => {
+                about::config(output, patterns, context)?;
+            }
+            ("CONFIG", _) => return Err("CONFIG knows GET alone: see kvd --help".to_owned()),
+            // Every server answers reads in any case.
+            ("READONLY" | "READWRITE", _) => output.line("+OK"),
+            ("UNWATCH", _) => {
+                self.watched.take();
                 output.line("+OK");
             }
-            "SELECT" if words[0] == b"0" => output.line("+OK"),
-            "SELECT" => return Err("there is one database, 0".to_owned()),
+            ("SELECT", [word]) => match number(word) {
+                Some(0) => output.line("+OK"),
+                Some(_) => return Err("there is one database, 0".to_owned()),
+                None => return Err("value is not an integer or out of range".to_owned()),
+            },
             _ => {
-                let name = name.chars().take(40).collect::<String>();
                 let name = name.escape_default();
                 return Err(format!(
                     "unknown command '{name}': docs/CLIENTS.md lists the commands of this server"
@@ -176,19 +189,36 @@ impl Session {
     }
 
     fn client(&mut self, words: &[&[u8]], output: &mut Writer, context: &Context<'_>) -> Done {
-        match (words[0].to_ascii_uppercase().as_slice(), &words[1..]) {
-            (b"ID", []) => output.number(context.place.serial as i64),
-            (b"GETNAME", []) => {
-                output.value(Some(&self.name).filter(|name| !name.is_empty()).map(Vec::as_slice))
+        let id = context.place.serial;
+        let (field, text) = match (words[0].to_ascii_uppercase().as_slice(), &words[1..]) {
+            (b"SETNAME", [text]) => (&mut self.name, text),
+            (b"SETINFO", [what, text]) if what.eq_ignore_ascii_case(b"LIB-NAME") => {
+                (&mut self.library, text)
             }
-            (b"SETNAME", [name]) => {
-                self.name = name.to_vec();
-                output.line("+OK");
+            (b"SETINFO", [what, text]) if what.eq_ignore_ascii_case(b"LIB-VER") => {
+                (&mut self.library_version, text)
             }
-            // The name and the version of a library are for the server's log.
-            (b"SETINFO", [_, _]) => output.line("+OK"),
-            _ => return Err("CLIENT knows ID, GETNAME, SETNAME and SETINFO".to_owned()),
-        }
+            (what, rest) => {
+                let Session { name, library, library_version, .. } = &*self;
+                match (what, rest) {
+                    (b"ID", []) => output.number(id as i64),
+                    (b"GETNAME", []) => output.value((!name.is_empty()).then_some(name.as_bytes())),
+                    (b"INFO", []) => output.text(&format!(
+                        "id={id} name={name} db=0 user=default resp={} lib-name={library} \
+                         lib-ver={library_version}\n",
+                        if self.is_v3 { 3 } else { 2 }
+                    )),
+                    _ => {
+                        return Err(
+                            "CLIENT knows ID, INFO, GETNAME, SETNAME and SETINFO".to_owned()
+                        );
+                    }
+                }
+                return Ok(());
+            }
+        };
+        *field = client_name(text)?;
+        output.line("+OK");
         Ok(())
     }
 
@@ -207,47 +237,65 @@ impl Session {
         let mut name = None;
         while let [option, rest @ ..] = options {
             options = match (option.to_ascii_uppercase().as_slice(), rest) {
-                (b"AUTH", [_, token, rest @ ..]) => {
-                    let mut refused = Writer::default();
-                    authenticate(token, &mut refused, context)?;
-                    if !context.trusted.get() {
-                        output.bytes.extend(refused.bytes);
+                (b"AUTH", [user, token, rest @ ..]) => {
+                    if !authenticate(&[user, token], output, context)? {
                         return Ok(());
                     }
                     rest
                 }
                 (b"SETNAME", [wish, rest @ ..]) => {
-                    name = Some(wish.to_vec());
+                    name = Some(client_name(wish)?);
                     rest
                 }
                 _ => return Err("syntax error in HELLO".to_owned()),
             };
         }
+        if !context.trusted.get() {
+            output.line(NOAUTH);
+            return Ok(());
+        }
         self.name = name.unwrap_or_else(|| std::mem::take(&mut self.name));
         (self.is_v3, output.is_v3) = (is_v3, is_v3);
-        output.map(6);
-        for (name, value) in [("server", "kvd"), ("version", "7.0.0"), ("mode", "cluster")] {
-            output.bulk(name.as_bytes());
-            output.bulk(value.as_bytes());
-        }
-        output.bulk(b"proto");
-        output.number(if is_v3 { 3 } else { 2 });
-        output.bulk(b"id");
-        output.number(context.place.serial as i64);
-        output.bulk(b"modules");
-        output.list(0);
+        about::hello(output, context);
         Ok(())
     }
 }
 
-fn authenticate(token: &[u8], output: &mut Writer, context: &Context<'_>) -> Done {
-    match &context.service.access {
-        None => return Err("AUTH: this server has no token".to_owned()),
-        Some(access) if access.accepts(token) => {
-            context.trusted.set(true);
-            output.line("+OK");
-        }
-        Some(_) => output.line("-WRONGPASS this is not the token"),
+const NOAUTH: &str = "-NOAUTH connect with a certificate, or send AUTH and the token";
+
+const NOT_IN_TRANSACTION: &str = "Command not allowed inside a transaction";
+
+fn client_name(word: &[u8]) -> Result<String, String> {
+    if word.len() > MAX_NAME {
+        return Err(format!("a name has at most {MAX_NAME} bytes"));
     }
-    Ok(())
+    match word.iter().all(u8::is_ascii_graphic) {
+        true => Ok(String::from_utf8_lossy(word).into_owned()),
+        false => Err("Client names cannot contain spaces, newlines or special characters.".into()),
+    }
+}
+
+/// Checks `[user] token`. Returns `false` after it has written the refusal.
+fn authenticate(
+    words: &[&[u8]],
+    output: &mut Writer,
+    context: &Context<'_>,
+) -> Result<bool, String> {
+    let is_accepted = match (&context.service.access, words) {
+        (Some(access), [token] | [_, token]) => access.accepts(token),
+        (None, [user, _]) => *user == b"default",
+        // Libraries recognise these words of Redis, and continue.
+        (None, [_]) => {
+            let text =
+                "AUTH <password> called without any password configured for the default user";
+            return Err(format!("{text}: this server has no token"));
+        }
+        _ => return Err("syntax error".to_owned()),
+    };
+    if is_accepted {
+        context.trusted.set(true);
+    } else {
+        output.line("-WRONGPASS this is not the token");
+    }
+    Ok(is_accepted)
 }

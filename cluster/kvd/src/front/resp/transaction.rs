@@ -3,8 +3,9 @@
 //! A command that is refused before EXEC refuses the whole transaction. If one fails at EXEC, such
 //! as INCR of a text, nothing takes effect.
 
+use super::batch::STEP_BYTES;
 use super::commands::{Form, Step, answer};
-use super::writer::Writer;
+use super::writer::{Writer, no_room};
 use crate::front::protocol::Context;
 use crate::router::{Failure, Outcome};
 use crate::store::{self, Compare, MAX_STEPS, Op, Txn};
@@ -15,7 +16,7 @@ pub(super) struct Queue {
     steps: Vec<Op>,
     /// For each command, the number of its steps and the form of its answer.
     forms: Vec<(usize, Form)>,
-    /// The size of the commands, in bytes.
+    /// The memory of the commands and of the answers that are already known, in bytes.
     pub(super) bytes: usize,
     /// A command was refused, so the transaction will be.
     pub(super) is_refused: bool,
@@ -39,7 +40,8 @@ impl Queue {
         if !txn.compares.is_empty() {
             return Err("a transaction cannot contain NX and XX: use WATCH".to_owned());
         }
-        self.bytes += bytes;
+        let known = if let Form::Known(answer) = &form { answer.capacity() } else { 0 };
+        self.bytes += bytes.max(known) + STEP_BYTES * txn.then.len().max(1);
         self.forms.push((txn.then.len(), form));
         self.steps.extend(txn.then);
         if self.steps.len() > MAX_STEPS || self.bytes > max_bytes {
@@ -51,10 +53,16 @@ impl Queue {
 
     /// Executes the transaction if the watched keys have not changed.
     pub(super) fn execute(self, watched: Vec<Compare>, mut output: Writer, context: &Context<'_>) {
-        let right = context.answer();
+        let (right, share) = (context.answer(), context.share.clone());
+        let returns_values = self.forms.iter().any(|(_, form)| form.returns_values());
         let txn = Txn { compares: watched, then: self.steps, otherwise: Vec::new() };
+        let is_read = txn.is_read();
         let then = Box::new(move |outcome: Outcome| {
             match outcome {
+                Ok(reply) if returns_values && !output.make_room(&reply, &share) => match is_read {
+                    true => return right.give(no_room()),
+                    false => output.no_room_after_write(),
+                },
                 Ok(reply) if reply.succeeded => {
                     output.list(self.forms.len());
                     let mut results = reply.results.into_iter();
@@ -66,10 +74,11 @@ impl Queue {
                 Err(problem @ (Failure::Rejected(_) | Failure::NotYet(_))) => {
                     output.line(format_args!("-EXECABORT nothing took effect: {problem}"));
                 }
+                Err(Failure::Unavailable) => output.no_leader(),
                 Err(problem) => output.failure(&problem),
             }
             right.give(output.bytes);
         });
-        context.service.router.here(txn, then);
+        context.service.router.anywhere(txn, then);
     }
 }

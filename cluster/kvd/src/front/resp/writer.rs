@@ -3,7 +3,11 @@
 use std::fmt::Display;
 use std::io::Write as _;
 
+use grpc::Share;
+
+use crate::front::answer::Output;
 use crate::router::Failure;
+use crate::store::Reply;
 
 /// An answer, or a part of it.
 #[derive(Default)]
@@ -13,7 +17,19 @@ pub(super) struct Writer {
     pub(super) is_v3: bool,
 }
 
+/// The last answer to a client for whose command the budget of memory has no room.
+pub(in crate::front) fn no_room() -> Output {
+    let mut output = Writer::default();
+    output.line(format_args!("-TRYAGAIN {}", grpc::no_room().message()));
+    output.into_last()
+}
+
 impl Writer {
+    /// The answer, after which the connection is closed.
+    pub(super) fn into_last(self) -> Output {
+        Output { bytes: self.bytes, close: true, used: 0 }
+    }
+
     /// A line with its type, such as `+OK`.
     pub(super) fn line(&mut self, line: impl Display) {
         let _ = write!(self.bytes, "{line}\r\n"); // a Vec takes everything
@@ -30,6 +46,26 @@ impl Writer {
             Failure::Unknown => "UNKNOWN",
         };
         self.line(format_args!("-{kind} {problem}"));
+    }
+
+    /// The answer after a vain search for the leader. A cluster client then asks for the slots again.
+    pub(super) fn no_leader(&mut self) {
+        self.line(format_args!("-CLUSTERDOWN {}", Failure::Unavailable));
+    }
+
+    /// Makes room for the values of a reply. Returns `false` if the budget has none, which happens
+    /// only after a write: a read has enlarged the share before.
+    pub(super) fn make_room(&mut self, reply: &Reply, share: &Share) -> bool {
+        let weight = reply.weight();
+        let has_room = share.grow_to(2 * weight);
+        if has_room {
+            self.bytes.reserve(weight);
+        }
+        has_room
+    }
+
+    pub(super) fn no_room_after_write(&mut self) {
+        self.line("-UNKNOWN the command was executed, but there is no memory for its answer");
     }
 
     pub(super) fn number(&mut self, number: i64) {
@@ -51,6 +87,30 @@ impl Writer {
 
     pub(super) fn list(&mut self, length: usize) {
         self.line(format_args!("*{length}"));
+    }
+
+    /// The beginning of a set. Version 2 has a list.
+    pub(super) fn set(&mut self, length: usize) {
+        self.line(format_args!("{}{length}", if self.is_v3 { '~' } else { '*' }));
+    }
+
+    /// A text for people. Version 3 has a form for it, and version 2 has a value.
+    pub(super) fn text(&mut self, text: &str) {
+        if self.is_v3 {
+            self.line(format_args!("={}\r\ntxt:{text}", text.len() + 4));
+        } else {
+            self.bulk(text.as_bytes());
+        }
+    }
+
+    pub(super) fn text_field(&mut self, name: &str, value: &str) {
+        self.bulk(name.as_bytes());
+        self.bulk(value.as_bytes());
+    }
+
+    pub(super) fn number_field(&mut self, name: &str, value: i64) {
+        self.bulk(name.as_bytes());
+        self.number(value);
     }
 
     /// The beginning of a map. Version 2 has a list of keys and values.

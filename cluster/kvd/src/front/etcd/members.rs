@@ -11,7 +11,8 @@ use grpc::messages::{
 };
 use grpc::{Request, Response, Status};
 
-use super::etcd::{header, invalid};
+use super::header;
+use super::requests::invalid;
 use crate::members::{Cluster, Problem, Wish};
 use crate::service::{self, Service};
 

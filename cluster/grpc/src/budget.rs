@@ -1,0 +1,132 @@
+//! The memory that the requests and answers of all connections may use together.
+//!
+//! Each request, or each connection, has a [`Share`] of one [`Budget`]. It enlarges the share before
+//! it allocates. Three quarters of the budget are for large shares and one quarter is for small
+//! ones, so clients that do not read their large answers cannot stop small requests.
+//!
+//! A share may grow while the *other* shares of its class are within their part. So the share that
+//! grew last can always grow again, requests never wait for each other in a circle, and each part is
+//! exceeded by at most one share.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The largest share that counts as small, in bytes.
+const SMALL_BYTES: usize = 256 << 10;
+
+/// A number of bytes for requests and answers. Clones are handles to the same budget.
+#[derive(Clone, Debug)]
+pub struct Budget(Arc<[Part; 2]>);
+
+/// The part of a budget for small shares, or for large ones.
+#[derive(Debug)]
+struct Part {
+    limit: usize,
+    used: AtomicUsize,
+}
+
+impl Budget {
+    /// A budget of this many bytes.
+    pub fn new(bytes: usize) -> Budget {
+        let part = |limit| Part { limit, used: AtomicUsize::new(0) };
+        Budget(Arc::new([part(bytes / 4), part(bytes - bytes / 4)]))
+    }
+
+    /// A new share of 0 bytes.
+    pub fn share(&self) -> Share {
+        Share(Arc::new(Taken { budget: self.clone(), bytes: AtomicUsize::new(0) }))
+    }
+
+    fn part(&self, bytes: usize) -> &Part {
+        &self.0[usize::from(bytes > SMALL_BYTES)]
+    }
+}
+
+/// Bytes of a [`Budget`]. Clones are handles to the same share, which is returned when the last one
+/// is dropped. Only one handle at a time may change the size.
+#[derive(Clone, Debug)]
+pub struct Share(Arc<Taken>);
+
+#[derive(Debug)]
+struct Taken {
+    budget: Budget,
+    bytes: AtomicUsize,
+}
+
+impl Share {
+    /// The present size.
+    pub fn bytes(&self) -> usize {
+        self.0.bytes.load(Relaxed)
+    }
+
+    /// Enlarges the share to at least `bytes`. Returns `false`, and changes nothing, if the budget
+    /// has no room.
+    #[must_use]
+    pub fn grow_to(&self, bytes: usize) -> bool {
+        let before = self.bytes();
+        if bytes <= before {
+            return true;
+        }
+        let (from, to) = (self.0.budget.part(before), self.0.budget.part(bytes));
+        let own = if std::ptr::eq(from, to) { before } else { 0 };
+        let add = |used: usize| (used.saturating_sub(own) <= to.limit).then_some(used + bytes);
+        let has_room = to.used.fetch_update(Relaxed, Relaxed, add).is_ok();
+        if has_room {
+            self.0.replace(bytes);
+        }
+        has_room
+    }
+
+    /// Sets the size to that of memory which is already allocated.
+    pub fn set(&self, bytes: usize) {
+        if bytes != self.bytes() {
+            self.0.budget.part(bytes).used.fetch_add(bytes, Relaxed);
+            self.0.replace(bytes);
+        }
+    }
+}
+
+impl Taken {
+    /// Returns the previous size to the budget, which already counts the new one.
+    fn replace(&self, bytes: usize) {
+        let before = self.bytes.swap(bytes, Relaxed);
+        self.budget.part(before).used.fetch_sub(before, Relaxed);
+    }
+}
+
+impl Drop for Taken {
+    fn drop(&mut self) {
+        self.replace(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_share_may_exceed_the_budget() {
+        let budget = Budget::new(4 << 20);
+        let [first, last, late, small] = [(); 4].map(|()| budget.share());
+        assert!(first.grow_to(2 << 20) && last.grow_to(10 << 20));
+        assert!(!late.grow_to(1 << 20) && !first.grow_to(3 << 20));
+        assert_eq!((late.bytes(), first.bytes()), (0, 2 << 20));
+        assert!(last.grow_to(20 << 20), "it must be able to finish");
+        assert!(small.grow_to(SMALL_BYTES), "small shares have their own part");
+        let clone = last.clone();
+        drop(last);
+        assert!(!late.grow_to(1 << 20), "a handle is left");
+        clone.set(1000);
+        assert!(late.grow_to(1 << 20));
+        drop((first, clone, late, small));
+        assert_eq!(budget.0.each_ref().map(|part| part.used.load(Relaxed)), [0, 0]);
+    }
+
+    #[test]
+    fn small_shares_are_limited_too() {
+        let budget = Budget::new(4000);
+        let shares: Vec<Share> = (0..20).map(|_| budget.share()).collect();
+        assert_eq!(shares.iter().filter(|share| share.grow_to(100)).count(), 11);
+    }
+}

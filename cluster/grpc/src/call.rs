@@ -1,0 +1,309 @@
+//! One call: reads its message, executes it and writes the answer.
+//!
+//! ```text
+//!   a message:   compressed? (1 byte)   length (4 bytes)   protobuf
+//!   an answer:   headers   messages   trailers with the status
+//! ```
+//! The call has a share of the budget from the length of its request until HTTP/2 has sent the last
+//! byte of its answer.
+
+use std::convert::Infallible;
+use std::future::{Ready, poll_fn, ready};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use hyper::body::{Body as _, Bytes, Frame, Incoming};
+use prost::Message;
+use tokio::sync::{mpsc, oneshot};
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::http::{self, HeaderMap, HeaderValue};
+use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
+use tonic::server::{Grpc, ServerStreamingService};
+use tonic_prost::ProstCodec;
+
+use crate::budget::Share;
+use crate::limits::Limits;
+use crate::messages::{Learner, SnapshotRequest, SnapshotResponse, WatchRefusal};
+use crate::{Backend, Request, Response, no_room, request_of, size, unsupported};
+
+/// The bytes before each message.
+const PREFIX: usize = 5;
+
+/// The memory of a call beside its messages, in bytes: its task, its stream and its headers.
+const CALL_BYTES: usize = 4 << 10;
+
+/// The memory of a backup on its way to the client, in bytes.
+const BACKUP_BYTES: usize = 20 << 20;
+
+/// The state of one connection.
+pub(crate) struct Caller<B> {
+    pub(crate) backend: Arc<B>,
+    pub(crate) limits: Limits,
+    /// The client has a certificate, or the server has no TLS.
+    pub(crate) is_trusted: bool,
+    pub(crate) progress: Arc<Progress>,
+}
+
+/// Counts the calls and answers of a connection.
+pub(crate) struct Progress {
+    /// The open calls of all connections.
+    calls: Arc<AtomicUsize>,
+    /// The answers that were made, and those of them that were sent or dropped.
+    made: AtomicUsize,
+    sent: AtomicUsize,
+}
+
+impl Progress {
+    pub(crate) fn new(calls: &Arc<AtomicUsize>) -> Progress {
+        Progress { calls: Arc::clone(calls), made: 0.into(), sent: 0.into() }
+    }
+
+    /// Returns when answers have waited for `timeout`, and none was sent in this time.
+    pub(crate) async fn until_stuck(&self, timeout: Duration) {
+        loop {
+            let (made, sent) = (self.made.load(Relaxed), self.sent.load(Relaxed));
+            tokio::time::sleep(timeout).await;
+            if made != sent && self.sent.load(Relaxed) == sent {
+                return;
+            }
+        }
+    }
+}
+
+/// Counts a call as open while it exists.
+struct Open {
+    progress: Arc<Progress>,
+    has_answer: bool,
+}
+
+impl Open {
+    fn new(progress: &Arc<Progress>) -> Open {
+        progress.calls.fetch_add(1, Relaxed);
+        Open { progress: Arc::clone(progress), has_answer: false }
+    }
+
+    /// From now on, the call waits for its client.
+    fn answered(mut self) -> Open {
+        self.progress.made.fetch_add(1, Relaxed);
+        self.has_answer = true;
+        self
+    }
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        self.progress.calls.fetch_sub(1, Relaxed);
+        self.progress.sent.fetch_add(self.has_answer.into(), Relaxed);
+    }
+}
+
+/// An answer that HTTP/2 drops after its last byte.
+struct Unsent {
+    bytes: Vec<u8>,
+    _counted: (Share, Open),
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl<B: Backend> Caller<B> {
+    /// Whether the client may call: it has a certificate, or sends the token.
+    fn check(&self, headers: &HeaderMap) -> Result<(), Status> {
+        let token = headers.get("token").or_else(|| headers.get("authorization"));
+        let token = token.map(HeaderValue::as_bytes);
+        let token = token.map(|token| token.strip_prefix(b"Bearer ").unwrap_or(token));
+        match self.is_trusted || token.is_some_and(|token| self.backend.accepts(token)) {
+            true => Ok(()),
+            false => Err(Status::unauthenticated("connect with a certificate, or send the token")),
+        }
+    }
+
+    /// Serves a call with one message in each direction.
+    pub(crate) async fn unary<Q, A>(&self, request: http::Request<Incoming>) -> http::Response<Body>
+    where
+        Q: Message + Default + Into<Request> + 'static,
+        A: Message + TryFrom<Response, Error = Status>,
+    {
+        let (open, share) = (Open::new(&self.progress), self.limits.budget.share());
+        let is_status = request.uri().path() == crate::STATUS;
+        let decode = |bytes: &[u8]| match Q::decode(bytes) {
+            Ok(message) => request_of(message),
+            Err(problem) => Err(Status::invalid_argument(format!("kvd: {problem}"))),
+        };
+        let answer = match self.execute(request, &share, decode).await.and_then(A::try_from) {
+            Ok(answer) => answer,
+            Err(problem) => return problem.into_http(),
+        };
+        let bytes =
+            framed(&answer, &Learner { is_learner: is_status && self.backend.is_learner() });
+        share.set(CALL_BYTES + bytes.capacity());
+        let bytes = Bytes::from_owner(Unsent { bytes, _counted: (share, open.answered()) });
+        let mut trailers = HeaderMap::new();
+        trailers.insert("grpc-status", HeaderValue::from_static("0"));
+        respond(bytes, trailers)
+    }
+
+    async fn execute(
+        &self,
+        request: http::Request<Incoming>,
+        share: &Share,
+        decode: fn(&[u8]) -> Result<Request, Status>,
+    ) -> Result<Response, Status> {
+        let (head, mut body) = request.into_parts();
+        let path = head.uri.path();
+        if path != crate::AUTHENTICATE {
+            self.check(&head.headers)?;
+        }
+        let max_bytes = size::max_bytes(path).min(self.limits.request_bytes);
+        let bytes = self.receive(&mut body, max_bytes, share).await?;
+        size::check_protobuf(path, &bytes[PREFIX..])?;
+        let request = decode(&bytes[PREFIX..])?;
+        drop(bytes);
+        let (done, outcome) = oneshot::channel();
+        // The client may have disconnected in the meantime. The share lasts as long as the answer.
+        let kept = share.clone();
+        let then = Box::new(move |answer| drop(done.send((answer, kept))));
+        self.backend.call_within(request, share, then);
+        let lost = "kvd: the server stops: the request may or may not take effect";
+        outcome.await.map_err(|_| Status::unknown(lost))?.0
+    }
+
+    /// Reads the first message of a call, with its prefix. Its length is checked before it is read.
+    async fn receive(
+        &self,
+        body: &mut Incoming,
+        max_bytes: usize,
+        share: &Share,
+    ) -> Result<Vec<u8>, Status> {
+        let read = async {
+            let (mut bytes, mut length) = (Vec::new(), None);
+            while length.is_none_or(|length| bytes.len() < length) {
+                let frame = poll_fn(|task| Pin::new(&mut *body).poll_frame(task)).await;
+                let data = frame.and_then(Result::ok).and_then(|frame| frame.into_data().ok());
+                let incomplete = || Status::invalid_argument("kvd: the request is incomplete");
+                bytes.extend_from_slice(&data.ok_or_else(incomplete)?);
+                if length.is_none()
+                    && let Some(prefix) = bytes.first_chunk()
+                {
+                    let whole = PREFIX + message_length(*prefix, max_bytes)?;
+                    share.grow_to(CALL_BYTES + whole).then_some(()).ok_or_else(no_room)?;
+                    bytes.reserve_exact(whole.saturating_sub(bytes.len()));
+                    length = Some(whole);
+                }
+            }
+            bytes.truncate(length.unwrap_or(PREFIX));
+            Ok(bytes)
+        };
+        let late = |_| Status::unavailable("kvd: the request arrives too slowly: nothing happened");
+        tokio::time::timeout(self.limits.timeout, read).await.map_err(late)?
+    }
+
+    /// Refuses a watch with the status of the call. The library for Node.js takes every status for a
+    /// lost connection, and tries again for ever. So it first gets a watch that is canceled at its
+    /// creation. Other libraries would take that message for a success.
+    pub(crate) async fn refuse_watch(
+        &self,
+        request: http::Request<Incoming>,
+    ) -> http::Response<Body> {
+        let (head, mut body) = request.into_parts();
+        let problem = unsupported(head.uri.path().trim_start_matches('/'));
+        let share = self.limits.budget.share();
+        let agent = head.headers.get(http::header::USER_AGENT).and_then(|it| it.to_str().ok());
+        let is_node = agent.is_some_and(|agent| agent.contains("grpc-node"));
+        if !is_node || self.receive(&mut body, size::OTHER_BYTES, &share).await.is_err() {
+            return problem.into_http();
+        }
+        let mut trailers = HeaderMap::new();
+        let _ = problem.add_header(&mut trailers); // its text is a valid header
+        respond(framed(&WatchRefusal::new(problem.message()), &()).into(), trailers)
+    }
+
+    /// Serves the only call whose answer has several parts: `etcdctl snapshot save`.
+    pub(crate) async fn back_up(&self, request: http::Request<Incoming>) -> http::Response<Body> {
+        if let Err(refused) = self.check(request.headers()) {
+            return refused.into_http();
+        }
+        let codec = ProstCodec::<SnapshotResponse, SnapshotRequest>::default();
+        let mut grpc = Grpc::new(codec).max_decoding_message_size(CALL_BYTES);
+        grpc.server_streaming(self, request).await
+    }
+}
+
+type Parts = ReceiverStream<Result<SnapshotResponse, Status>>;
+
+impl<B: Backend> ServerStreamingService<SnapshotRequest> for &Caller<B> {
+    type Response = SnapshotResponse;
+    type ResponseStream = Parts;
+    type Future = Ready<Result<tonic::Response<Parts>, Status>>;
+
+    fn call(&mut self, _: tonic::Request<SnapshotRequest>) -> Self::Future {
+        let share = self.limits.budget.share();
+        if !share.grow_to(BACKUP_BYTES) {
+            return ready(Err(no_room()));
+        }
+        let (parts, stream) = mpsc::channel(1);
+        let (backend, progress) = (Arc::clone(&self.backend), Arc::clone(&self.progress));
+        let send = move || {
+            let _counted = (share, Open::new(&progress));
+            backend.back_up(&mut |part| {
+                let _unsent = Open::new(&progress).answered();
+                parts.blocking_send(part).is_ok()
+            });
+        };
+        let started = std::thread::Builder::new().name("grpc-backup".to_owned()).spawn(send);
+        ready(match started {
+            Ok(_) => Ok(tonic::Response::new(ReceiverStream::new(stream))),
+            Err(problem) => Err(Status::unavailable(format!("kvd: {problem}"))),
+        })
+    }
+}
+
+fn message_length(prefix: [u8; PREFIX], max_bytes: usize) -> Result<usize, Status> {
+    let [is_compressed, length @ ..] = prefix;
+    match u32::from_be_bytes(length) as usize {
+        _ if is_compressed != 0 => Err(unsupported("compressed requests")),
+        length if length > max_bytes => Err(size::too_long(max_bytes)),
+        length => Ok(length),
+    }
+}
+
+/// The prefix, and one message with the fields of both arguments.
+fn framed(message: &impl Message, more: &impl Message) -> Vec<u8> {
+    let length = message.encoded_len() + more.encoded_len();
+    let mut bytes = Vec::with_capacity(PREFIX + length);
+    bytes.push(0);
+    bytes.extend_from_slice(&(length as u32).to_be_bytes());
+    let _ = message.encode(&mut bytes).and_then(|()| more.encode(&mut bytes)); // a Vec has room
+    bytes
+}
+
+/// The message and the trailers of an answer.
+struct Frames(std::array::IntoIter<Frame<Bytes>, 2>);
+
+impl hyper::body::Body for Frames {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        Poll::Ready(self.get_mut().0.next().map(Ok))
+    }
+}
+
+fn respond(message: Bytes, trailers: HeaderMap) -> http::Response<Body> {
+    let frames = Frames([Frame::data(message), Frame::trailers(trailers)].into_iter());
+    let mut response = http::Response::new(Body::new(frames));
+    let kind = HeaderValue::from_static("application/grpc");
+    response.headers_mut().insert(http::header::CONTENT_TYPE, kind);
+    response
+}

@@ -1,0 +1,28 @@
+//! The limits of a server.
+
+use std::time::Duration;
+
+use crate::budget::Budget;
+
+/// The limits of a [`Server`](crate::Server).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Limits {
+    /// The largest number of connections.
+    pub connections: usize,
+    /// The memory for requests and answers. Default: 128 MiB.
+    pub budget: Budget,
+    /// The largest request, in bytes. Default: 16 MiB.
+    pub request_bytes: usize,
+    /// The longest time for a request to arrive. A connection whose client reads none of its answers
+    /// is closed after one to two times as long. Default: 30 s.
+    pub timeout: Duration,
+}
+
+impl Limits {
+    /// The default limits for this number of connections.
+    pub fn new(connections: usize) -> Limits {
+        let (budget, timeout) = (Budget::new(128 << 20), Duration::from_secs(30));
+        Limits { connections, budget, request_bytes: 16 << 20, timeout }
+    }
+}

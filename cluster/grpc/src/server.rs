@@ -1,0 +1,166 @@
+//! Connections: TLS, HTTP/2, and their end.
+
+use std::convert::Infallible;
+use std::future::{Future as _, poll_fn};
+use std::io;
+use std::net::TcpStream;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+
+use hyper::server::conn::http2;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use rustls::ServerConfig;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::{oneshot, watch};
+use tokio_rustls::TlsAcceptor;
+
+use crate::call::{Caller, Progress};
+use crate::limits::Limits;
+use crate::{Backend, route};
+
+/// A TLS handshake may take this long.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A silent connection is pinged after this time, and closed if it does not answer.
+const PING_INTERVAL: Duration = Duration::from_secs(20);
+
+/// The largest number of simultaneous calls on one connection.
+const MAX_CALLS: u32 = 256;
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// Serves connections that were accepted elsewhere.
+pub struct Server<B> {
+    backend: Arc<B>,
+    runtime: Handle,
+    /// Dropping it ends the thread.
+    _stop: oneshot::Sender<Infallible>,
+    /// Each open connection has a receiver. A change asks it to end.
+    farewell: watch::Sender<()>,
+    calls: Arc<AtomicUsize>,
+    limits: Limits,
+}
+
+impl<B: Backend> Server<B> {
+    /// Starts a server for at most `limit` connections.
+    ///
+    /// # Errors
+    /// If the thread cannot be started.
+    pub fn start(backend: B, limit: usize) -> io::Result<Server<B>> {
+        Server::start_within(backend, Limits::new(limit))
+    }
+
+    /// Starts a server with these limits.
+    ///
+    /// # Errors
+    /// If the thread cannot be started.
+    pub fn start_within(backend: B, limits: Limits) -> io::Result<Server<B>> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let handle = runtime.handle().clone();
+        let (stop, stopped) = oneshot::channel::<Infallible>();
+        // Connections end with the runtime.
+        let run = move || drop(runtime.block_on(stopped));
+        std::thread::Builder::new().name("grpc".to_owned()).spawn(run)?;
+        let (backend, farewell) = (Arc::new(backend), watch::Sender::new(()));
+        Ok(Server {
+            backend,
+            runtime: handle,
+            _stop: stop,
+            farewell,
+            calls: Arc::default(),
+            limits,
+        })
+    }
+
+    /// Serves a connection from which nothing has been read. With `tls`, it begins with a
+    /// handshake. A connection beyond the limit is closed.
+    ///
+    /// # Errors
+    /// If the system reports an error.
+    pub fn accept(&self, stream: TcpStream, tls: Option<Arc<ServerConfig>>) -> io::Result<()> {
+        if self.connections() >= self.limits.connections {
+            return Err(io::Error::other("too many connections over gRPC"));
+        }
+        stream.set_nonblocking(true)?;
+        let caller = Caller {
+            backend: Arc::clone(&self.backend),
+            limits: self.limits.clone(),
+            is_trusted: true,
+            progress: Arc::new(Progress::new(&self.calls)),
+        };
+        let farewell = self.farewell.subscribe();
+        self.runtime.spawn(async move {
+            if let Err(problem) = greet(stream, tls, caller, farewell).await {
+                log::info!(target: "grpc", "a connection has ended: {problem}");
+            }
+        });
+        Ok(())
+    }
+
+    /// Open connections.
+    pub fn connections(&self) -> usize {
+        self.farewell.receiver_count()
+    }
+
+    /// The number of calls whose answer has not been sent yet.
+    pub fn calls(&self) -> usize {
+        self.calls.load(Ordering::Relaxed)
+    }
+
+    /// Asks the present clients to send further calls elsewhere (GOAWAY). Each connection ends after
+    /// its open calls.
+    pub fn send_away(&self) {
+        self.farewell.send_replace(());
+    }
+}
+
+async fn greet<B: Backend>(
+    stream: TcpStream,
+    tls: Option<Arc<ServerConfig>>,
+    caller: Caller<B>,
+    farewell: watch::Receiver<()>,
+) -> Result<(), Error> {
+    let stream = tokio::net::TcpStream::from_std(stream)?;
+    let Some(tls) = tls else { return serve(stream, caller, farewell).await };
+    let stream = TlsAcceptor::from(tls).accept(stream);
+    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, stream).await??;
+    let is_trusted = stream.get_ref().1.peer_certificates().is_some();
+    serve(stream, Caller { is_trusted, ..caller }, farewell).await
+}
+
+async fn serve<B: Backend>(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    caller: Caller<B>,
+    mut farewell: watch::Receiver<()>,
+) -> Result<(), Error> {
+    let mut http = http2::Builder::new(TokioExecutor::new());
+    http.timer(TokioTimer::new())
+        .keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_INTERVAL)
+        .max_concurrent_streams(MAX_CALLS);
+    let caller = Arc::new(caller);
+    let answer = service_fn(|request| {
+        let caller = Arc::clone(&caller);
+        async move { Ok::<_, Infallible>(route(&caller, request).await) }
+    });
+    let mut connection = pin!(http.serve_connection(TokioIo::new(stream), answer));
+    let mut is_stuck = pin!(caller.progress.until_stuck(caller.limits.timeout));
+    let mut is_sent_away = pin!(farewell.changed());
+    let mut is_ending = false;
+    poll_fn(|task| {
+        if !is_ending && is_sent_away.as_mut().poll(task).is_ready() {
+            is_ending = true;
+            connection.as_mut().graceful_shutdown();
+        }
+        if is_stuck.as_mut().poll(task).is_ready() {
+            return Poll::Ready(Err("the client does not read its answers".into()));
+        }
+        connection.as_mut().poll(task).map_err(Error::from)
+    })
+    .await
+}

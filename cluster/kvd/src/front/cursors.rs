@@ -1,0 +1,100 @@
+//! The positions of SCAN. Redis' clients expect a number, and a position is a key.
+//!
+//! Each process numbers its positions from a random start. So it recognises the cursor of another
+//! server, or of its own earlier run, and does not take it for the position of another client.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+
+use crate::store::Bytes;
+
+/// The most positions of each kind that a server keeps, and the most bytes in their keys.
+const MAX_POSITIONS: usize = 10_000;
+const MAX_BYTES: usize = 4 << 20;
+
+pub(super) struct Cursors(Mutex<Known>);
+
+struct Known {
+    last: u64,
+    /// One position for each iteration that is under way or was given up.
+    fresh: Positions,
+    /// A client needs such a position only to repeat a call. They are kept apart, so that a long
+    /// iteration does not displace the others.
+    used: Positions,
+}
+
+/// Keys by their cursors. The oldest ones are forgotten.
+#[derive(Default)]
+struct Positions {
+    keys: BTreeMap<u64, Bytes>,
+    bytes: usize,
+}
+
+impl Positions {
+    fn insert(&mut self, cursor: u64, key: Bytes) {
+        self.bytes += key.len();
+        self.keys.insert(cursor, key);
+        while (self.keys.len() > MAX_POSITIONS || self.bytes > MAX_BYTES)
+            && let Some((_, oldest)) = self.keys.pop_first()
+        {
+            self.bytes -= oldest.len();
+        }
+    }
+}
+
+impl Default for Cursors {
+    fn default() -> Cursors {
+        // JavaScript's numbers are exact up to 2^53.
+        let last = (1 << 32) + (labrt::random_u64() >> 12);
+        Cursors(Mutex::new(Known { last, fresh: Positions::default(), used: Positions::default() }))
+    }
+}
+
+impl Cursors {
+    /// Keeps a position. Returns its cursor, which is not 0.
+    pub(super) fn add(&self, next: Bytes) -> u64 {
+        let known = &mut *self.0.lock();
+        known.last += 1;
+        known.fresh.insert(known.last, next);
+        known.last
+    }
+
+    pub(super) fn get(&self, cursor: u64) -> Option<Bytes> {
+        let known = &mut *self.0.lock();
+        let Some(key) = known.fresh.keys.remove(&cursor) else {
+            return known.used.keys.get(&cursor).cloned();
+        };
+        known.fresh.bytes -= key.len();
+        known.used.insert(cursor, key.clone());
+        Some(key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_iteration_does_not_displace_a_slow_one() {
+        let cursors = Cursors::default();
+        let slow = cursors.add("a".into());
+        for _ in 0..2 * MAX_POSITIONS {
+            let cursor = cursors.add("b".into());
+            assert_eq!(
+                [cursors.get(cursor), cursors.get(cursor)],
+                [(); 2].map(|()| Some("b".into()))
+            );
+        }
+        assert_eq!((cursors.get(slow), cursors.get(slow + 1)), (Some("a".into()), None));
+    }
+
+    #[test]
+    fn positions_are_limited() {
+        for (length, kept) in [(1, MAX_POSITIONS), (64 << 10, 64)] {
+            let (cursors, key) = (Cursors::default(), Bytes::from(vec![0; length]));
+            let all: Vec<u64> = (0..=kept).map(|_| cursors.add(key.clone())).collect();
+            assert!(cursors.get(all[0]).is_none() && cursors.get(all[1]).is_some());
+        }
+    }
+}

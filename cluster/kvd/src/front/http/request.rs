@@ -1,0 +1,171 @@
+//! Finds a request in the input: its head, and its body with a length or in chunks (RFC 9112).
+
+use std::borrow::Cow;
+
+use httparse::{Header, Status};
+
+pub(super) const MAX_HEADERS: usize = 64;
+
+/// The most bytes before the body.
+pub(super) const MAX_HEAD: usize = 32 << 10;
+
+/// The reason why the input has no complete request.
+pub(super) enum Missing {
+    Bytes,
+    /// The client waits for `100 Continue` before it sends the body.
+    Consent,
+    /// The input is no request. The status and the text of the answer.
+    Refused(&'static str, String),
+}
+
+fn bad(text: impl Into<String>) -> Missing {
+    Missing::Refused("400 Bad Request", text.into())
+}
+
+fn too_large(max_bytes: usize) -> Missing {
+    let text = format!("the request has more than {max_bytes} bytes");
+    Missing::Refused("413 Content Too Large", text)
+}
+
+/// The request line and the headers.
+pub(super) struct Head<'a> {
+    pub(super) method: &'a str,
+    /// Without the host and the query.
+    pub(super) path: &'a str,
+    /// The request is in HTTP/1.0.
+    pub(super) is_old: bool,
+    headers: &'a [Header<'a>],
+    bytes: usize,
+}
+
+/// What is known about a request whose body is incomplete.
+#[derive(Default)]
+pub(in crate::front) struct Progress {
+    has_consent: bool,
+    /// The content of the complete chunks, and the number of bytes that they have in the input.
+    chunks: Vec<u8>,
+    chunked_bytes: usize,
+}
+
+impl<'a> Head<'a> {
+    pub(super) fn parse(input: &'a [u8], room: &'a mut [Header<'a>]) -> Result<Head<'a>, Missing> {
+        let mut request = httparse::Request::new(room);
+        let bytes = match request.parse(input) {
+            Ok(Status::Complete(bytes)) => bytes,
+            Ok(Status::Partial) if input.len() <= MAX_HEAD => return Err(Missing::Bytes),
+            Ok(Status::Partial) => {
+                let text = format!("the headers have more than {MAX_HEAD} bytes");
+                return Err(Missing::Refused("431 Request Header Fields Too Large", text));
+            }
+            Err(problem) => return Err(bad(problem.to_string())),
+        };
+        let path = request.path.unwrap_or_default().split('?').next().unwrap_or_default();
+        // The absolute form, as proxies send it.
+        let path = match path.split_once("://") {
+            Some((_, rest)) => rest.find('/').map_or("/", |slash| &rest[slash..]),
+            None => path,
+        };
+        let (method, is_old) = (request.method.unwrap_or_default(), request.version == Some(0));
+        Ok(Head { method, path, is_old, headers: request.headers, bytes })
+    }
+
+    /// The values of the headers with this name.
+    pub(super) fn all(&self, name: &'static str) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let found = self.headers.iter().filter(move |it| it.name.eq_ignore_ascii_case(name));
+        found.map(|header| header.value.trim_ascii())
+    }
+
+    /// The elements of the lists in the headers with this name.
+    fn list(&self, name: &'static str) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        self.all(name).flat_map(|list| list.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
+    }
+
+    pub(super) fn has(&self, name: &'static str, element: &str) -> bool {
+        self.list(name).any(|found| found.eq_ignore_ascii_case(element.as_bytes()))
+    }
+
+    /// The body, and the size of the whole request in `input`. The body may take `max_bytes` there.
+    pub(super) fn body<'b>(
+        &self,
+        input: &'b [u8],
+        max_bytes: usize,
+        progress: &mut Progress,
+    ) -> Result<(Cow<'b, [u8]>, usize), Missing> {
+        let rest = &input[self.bytes..];
+        let body = if self.is_chunked()? {
+            let bytes = progress.read_chunks(rest, max_bytes)?;
+            bytes.map(|bytes| (std::mem::take(&mut progress.chunks).into(), bytes))
+        } else {
+            rest.get(..self.length(max_bytes)?).map(|body| (body.into(), body.len()))
+        };
+        let Some((body, bytes)) = body else {
+            let waits = !progress.has_consent && self.has("expect", "100-continue");
+            progress.has_consent = true;
+            return Err(if waits { Missing::Consent } else { Missing::Bytes });
+        };
+        *progress = Progress::default();
+        Ok((body, self.bytes + bytes))
+    }
+
+    fn is_chunked(&self) -> Result<bool, Missing> {
+        match self.list("transfer-encoding").count() {
+            0 => Ok(false),
+            // A proxy might see another end of the request.
+            _ if self.is_old || self.all("content-length").next().is_some() => {
+                Err(bad("Transfer-Encoding needs HTTP/1.1, and excludes Content-Length"))
+            }
+            1 if self.has("transfer-encoding", "chunked") => Ok(true),
+            _ => {
+                let text = "kvd supports only the Transfer-Encoding chunked".to_owned();
+                Err(Missing::Refused("501 Not Implemented", text))
+            }
+        }
+    }
+
+    fn length(&self, max_bytes: usize) -> Result<usize, Missing> {
+        let digits = self.all("content-length").next().unwrap_or(b"0");
+        let is_number = !digits.is_empty() && digits.iter().all(u8::is_ascii_digit);
+        if !is_number || self.all("content-length").any(|other| other != digits) {
+            return Err(bad("Content-Length must be one number"));
+        }
+        let length = String::from_utf8_lossy(digits).parse().ok();
+        length.filter(|length| *length <= max_bytes).ok_or_else(|| too_large(max_bytes))
+    }
+}
+
+impl Progress {
+    /// Its memory, in bytes.
+    pub(in crate::front) fn held(&self) -> usize {
+        self.chunks.capacity()
+    }
+
+    /// Continues to read the chunks at the start of `input`. Returns their size once all are there.
+    fn read_chunks(&mut self, input: &[u8], max_bytes: usize) -> Result<Option<usize>, Missing> {
+        let incomplete =
+            || if input.len() > max_bytes { Err(too_large(max_bytes)) } else { Ok(None) };
+        loop {
+            let rest = &input[self.chunked_bytes..];
+            let (line, length) = match httparse::parse_chunk_size(rest) {
+                Ok(Status::Partial) => return incomplete(),
+                Ok(Status::Complete(found)) if rest[0].is_ascii_hexdigit() => found,
+                _ => return Err(bad("a chunk does not begin with its length")),
+            };
+            if length > max_bytes.saturating_sub(self.chunked_bytes + line) as u64 {
+                return Err(too_large(max_bytes));
+            }
+            if length == 0 {
+                let mut trailers = [httparse::EMPTY_HEADER; MAX_HEADERS];
+                return match httparse::parse_headers(&rest[line..], &mut trailers) {
+                    Ok(Status::Complete((end, _))) => Ok(Some(self.chunked_bytes + line + end)),
+                    Ok(Status::Partial) => incomplete(),
+                    Err(problem) => Err(bad(format!("after the last chunk: {problem}"))),
+                };
+            }
+            let Some(chunk) = rest.get(line..line + length as usize + 2) else { return Ok(None) };
+            let content = chunk.strip_suffix(b"\r\n");
+            self.chunks
+                .extend(content.ok_or_else(|| bad("a chunk does not end after its length"))?);
+            self.chunked_bytes += line + chunk.len();
+        }
+    }
+}

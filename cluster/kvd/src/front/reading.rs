@@ -1,0 +1,112 @@
+//! Reads for a client, within the budget of memory.
+//!
+//! ```text
+//!   ask for a light reply ─┬─▶ it is light, and the budget has room ─▶ answer
+//!              ▲           └─▶ wait until the budget has room for its weight ─┬─▶ no room: refuse
+//!              └─────────────────── ask again for that weight ◀───────────────┘
+//! ```
+//! So no large reply is made, on this server or on the leader, before there is memory for it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use grpc::Share;
+use labrt::Instant;
+
+use crate::router::{Outcome, Queries, Router, SEARCH, Seen, ThenSeen};
+use crate::store::{Query, Reply};
+
+/// The weight of replies that are made without asking the budget first.
+const LIGHT: u64 = 64 << 10;
+
+/// An answer needs this multiple of its weight while it is made: as the reply of the store, as a
+/// message, and as bytes.
+pub(super) const COPIES: usize = 3;
+
+/// The longest wait for room in the budget. Many clients give up after 5 s.
+pub(super) const ROOM_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The interval at which a waiting request asks the budget again.
+pub(super) const ROOM_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The reason why no query was answered.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Unread {
+    NoLeader,
+    NoRoom,
+}
+
+/// Receives the outcomes of the first queries, at least one. The share has room for their answers.
+type Then = Box<dyn FnOnce(Result<Vec<Outcome>, Unread>) + Send>;
+
+/// Queries of one client on their way.
+pub(super) struct Reading {
+    router: Router,
+    queries: Arc<Queries>,
+    share: Share,
+    /// The part of the share that is for the request.
+    request_bytes: usize,
+    began: Instant,
+    then: Then,
+}
+
+impl Reading {
+    pub(super) fn new(router: &Router, queries: Vec<Query>, share: &Share, then: Then) -> Reading {
+        Reading {
+            router: router.clone(),
+            queries: Arc::new(Queries { queries, max_weight: LIGHT }),
+            share: share.clone(),
+            request_bytes: share.bytes(),
+            began: labrt::now(),
+            then,
+        }
+    }
+
+    /// Asks the leader, wherever it is.
+    pub(super) fn begin(self) {
+        let (router, queries) = (self.router.clone(), Arc::clone(&self.queries));
+        router.query(queries, labrt::now() + SEARCH, Box::new(|seen| self.finish(seen)));
+    }
+
+    /// An argument for [`Router::query_here`]. If this server no longer leads, the leader is asked.
+    pub(super) fn here(self) -> (Arc<Queries>, ThenSeen) {
+        let queries = Arc::clone(&self.queries);
+        let then = Box::new(|seen| match seen {
+            Seen::Unavailable => self.begin(),
+            seen => self.finish(seen),
+        });
+        (queries, then)
+    }
+
+    fn finish(self, seen: Seen) {
+        let weight = match seen {
+            Seen::Unavailable => return (self.then)(Err(Unread::NoLeader)),
+            Seen::TooHeavy(weight) => weight as usize,
+            Seen::Outcomes(outcomes) => {
+                let weight = outcomes.iter().flatten().map(Reply::weight).sum();
+                if self.make_room(weight) {
+                    return (self.then)(Ok(outcomes));
+                }
+                weight
+            }
+        };
+        self.share.set(self.request_bytes);
+        // The range may grow until it is read again.
+        self.wait_for_room(weight + weight / 8);
+    }
+
+    fn make_room(&self, weight: usize) -> bool {
+        self.share.grow_to(self.request_bytes + COPIES * weight)
+    }
+
+    fn wait_for_room(mut self, weight: usize) {
+        if self.began.elapsed() > ROOM_TIMEOUT {
+            (self.then)(Err(Unread::NoRoom));
+        } else if self.make_room(weight) {
+            Arc::make_mut(&mut self.queries).max_weight = weight as u64;
+            self.begin();
+        } else {
+            labrt::after(ROOM_INTERVAL, move || self.wait_for_room(weight));
+        }
+    }
+}

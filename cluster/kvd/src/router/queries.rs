@@ -1,0 +1,134 @@
+//! Reads whose replies have a limit of memory: the RPC `Store.Query`.
+//!
+//! The caller names the [weight](crate::store::Reply::weight) for which it has room. If the reply
+//! would be heavier, the leader does not make it, and returns its weight instead.
+
+use std::sync::Arc;
+
+use labrpc::{CallError, ClientEnd, Method, Service};
+use labrt::Instant;
+use rsm::ReadError;
+use serde::{Deserialize, Serialize};
+
+use super::{Failure, Leader, MAJORITY_TIMEOUT, Outcome, RETRY_PAUSE, Router, forward};
+use crate::store::{self, Query, Store, Txn};
+
+/// Read-only transactions of one client. They are executed in order and at one instant.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Queries {
+    pub(crate) queries: Vec<Query>,
+    /// The largest weight of all replies together.
+    pub(crate) max_weight: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Seen {
+    /// The outcomes of the first queries, at least one. The others did not fit.
+    Outcomes(Vec<Outcome>),
+    /// The reply to the first query would have this weight.
+    TooHeavy(u64),
+    /// No leader has answered.
+    Unavailable,
+}
+
+/// Called once, on any thread. Must not block.
+pub(crate) type ThenSeen = Box<dyn FnOnce(Seen) + Send>;
+
+#[derive(Debug)]
+struct Ask;
+
+impl Method for Ask {
+    const SERVICE: &'static str = "Store";
+    const METHOD: &'static str = "Query";
+    type Args = Queries;
+    type Reply = Seen;
+}
+
+impl Router {
+    /// Adds the RPC to the service for the other servers.
+    pub(super) fn with_queries(&self, service: Service) -> Service {
+        let router = self.clone();
+        service.deferred_method::<Ask>(move |queries, caller| {
+            let respond = Box::new(move |seen: Seen| caller.respond(&seen));
+            router.query_here(vec![(Arc::new(queries), respond)]);
+        })
+    }
+
+    /// Executes queries on this server. A majority confirms once, for all of them, that it leads.
+    pub(crate) fn query_here(&self, clients: Vec<(Arc<Queries>, ThenSeen)>) {
+        let (all, callers): (Vec<Arc<Queries>>, Vec<ThenSeen>) = clients.into_iter().unzip();
+        let (began, router) = (labrt::now(), self.clone());
+        let look = move |store: &Store| all.iter().map(|it| see(store, it)).collect::<Vec<Seen>>();
+        self.rsm.read_then(MAJORITY_TIMEOUT, look, move |all| {
+            // A new leader first needs an entry of its own. The callers ask again.
+            if matches!(all, Err(ReadError::NothingCommitted)) {
+                router.submit(Txn::default(), Box::new(|_| ()));
+            }
+            let (stats, mut all) = (&router.stats, all.unwrap_or_default().into_iter());
+            for then in callers {
+                let seen = all.next().unwrap_or(Seen::Unavailable);
+                match &seen {
+                    Seen::Outcomes(outcomes) => {
+                        outcomes.iter().for_each(|it| stats.count(&stats.reads, began, it));
+                    }
+                    Seen::Unavailable => stats.failures.add(1),
+                    Seen::TooHeavy(_) => {}
+                }
+                then(seen);
+            }
+        });
+    }
+
+    /// Executes queries on the leader, wherever it is. Looks for a leader until `until`.
+    pub(crate) fn query(&self, queries: Arc<Queries>, until: Instant, then: ThenSeen) {
+        let (router, again) = (self.clone(), Arc::clone(&queries));
+        let decide: ThenSeen = Box::new(move |seen| match seen {
+            Seen::Unavailable if router.may_search(until) => {
+                labrt::after(RETRY_PAUSE, move || router.query(again, until, then));
+            }
+            seen => then(seen),
+        });
+        match self.leader() {
+            Leader::Me => self.query_here(vec![(queries, decide)]),
+            leader => match self.connected_end(leader) {
+                Some(end) => ask(&end, queries, decide),
+                None => decide(Seen::Unavailable),
+            },
+        }
+    }
+}
+
+fn see(store: &Store, queries: &Queries) -> Seen {
+    let mut room = usize::try_from(queries.max_weight).unwrap_or(usize::MAX);
+    let mut outcomes = Vec::with_capacity(queries.queries.len());
+    for Query { txn, choices } in &queries.queries {
+        match store::check(txn).map(|()| store.query(txn, choices, room)) {
+            Ok(Ok(reply)) => {
+                room -= reply.weight();
+                outcomes.push(Ok(reply));
+            }
+            Ok(Err(weight)) if outcomes.is_empty() => return Seen::TooHeavy(weight as u64),
+            Ok(Err(_)) => break,
+            Err(rejected) => outcomes.push(Err(rejected.into())),
+        }
+    }
+    Seen::Outcomes(outcomes)
+}
+
+/// Sends queries to the leader. A leader of another build gets the first one as a transaction.
+fn ask(leader: &ClientEnd, queries: Arc<Queries>, then: ThenSeen) {
+    let (end, kept) = (leader.clone(), Arc::clone(&queries));
+    leader.call_then::<Ask>(&queries, move |seen| match seen {
+        Ok(seen) => then(seen),
+        Err(CallError::NoReply) => then(Seen::Unavailable),
+        Err(_) => {
+            let Query { txn, choices } = kept.queries.first().cloned().unwrap_or_default();
+            forward(&end, txn, move |outcome| {
+                then(match outcome {
+                    Err(Failure::Unavailable | Failure::Unknown) => Seen::Unavailable,
+                    outcome => Seen::Outcomes(vec![outcome.map(|reply| choices.apply(reply))]),
+                });
+            });
+        }
+    });
+}

@@ -1,0 +1,73 @@
+//! Clients of Redis on servers that do not lead.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+
+use kvd::client::{base64, bytes};
+use serde_json::json;
+
+use crate::servers::{Servers, wait_for};
+
+/// A busy machine may hold an election in between, so each attempt begins with an empty store.
+#[test]
+fn every_server_answers_a_plain_client() {
+    let servers = Servers::start(3);
+    let appends: String = (0..10).map(|n| format!("APPEND a {n}\r\n")).collect();
+    let commands = format!(
+        "FLUSHALL\r\n{appends}GET a\r\nWATCH a\r\nMULTI\r\nINCR n\r\nGETDEL a\r\nEXEC\r\nKEYS n"
+    );
+    let lengths: String = (1..=10).map(|length| format!(":{length}\r\n")).collect();
+    let value = "$10\r\n0123456789\r\n";
+    let expected = format!(
+        "+OK\r\n{lengths}{value}+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:1\r\n{value}*1\r\n$1\r\nn\r\n"
+    );
+    for server in 0..3 {
+        let is_calm =
+            |answers: &String| !answers.contains("-UNKNOWN") && !answers.contains("-CLUSTER");
+        let answers =
+            wait_for("answers", || Some(servers.redis(server, &commands)).filter(is_calm));
+        assert_eq!(answers, expected);
+    }
+}
+
+/// The leader filters and sorts, and the other server gets only the result.
+#[test]
+fn every_server_chooses_from_a_large_range() {
+    let servers = Servers::start(2);
+    let value = base64(vec![b'x'; 1_000_000]);
+    for key in 0..9 {
+        servers.call("/v3/kv/put", &json!({ "key": base64(key.to_string()), "value": value }));
+    }
+    let last = json!({ "key": base64("0"), "range_end": base64("9"), "sort_order": 2, "limit": 1 });
+    for address in &servers.addresses {
+        let patience = std::time::Duration::from_secs(10);
+        let mut client = kvd::client::Client::new(vec![address.clone()], patience);
+        let answer = wait_for("an answer", || client.call("/v3/kv/range", &last).ok());
+        assert_eq!(bytes(&answer["kvs"][0]["key"]), b"8");
+    }
+}
+
+#[test]
+fn a_connection_outlives_the_leader() {
+    let servers = Servers::start(3);
+    let leader = servers.leader();
+    let other = (leader + 1) % 3;
+    let listed = || {
+        let slots = servers.redis(other, "CLUSTER SLOTS");
+        let is_listed =
+            |at: &String| slots.contains(&format!("{}\r\n", &at[at.find(':').unwrap()..]));
+        servers.addresses.iter().map(is_listed).collect::<Vec<bool>>()
+    };
+    wait_for("all servers in the slots", || (listed() == [true; 3]).then_some(()));
+    let mut stream = servers.send(other, "");
+    let mut answers = BufReader::new(stream.try_clone().unwrap()).lines();
+    let mut increment = || {
+        stream.write_all(b"INCR n\r\n").unwrap();
+        answers.next().unwrap().unwrap().strip_prefix(':').map(|n| n.parse::<u64>().unwrap())
+    };
+    let before = wait_for("a write", &mut increment);
+    servers.signal(leader, "KILL");
+    assert!(wait_for("a write with the next leader", &mut increment) > before);
+    let alive = [0, 1, 2].map(|server| server != leader);
+    wait_for("slots without the dead server", || (listed() == alive).then_some(()));
+    assert!(servers.redis(other, "CLUSTER NODES").contains("slave,fail"));
+}

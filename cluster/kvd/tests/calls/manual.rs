@@ -1,0 +1,73 @@
+//! Runs the commands of docs/CLIENTS.md, and compares their output with the page.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::servers::{Servers, is_installed, wait_for};
+
+const PAGE: &str = include_str!("../../../../docs/CLIENTS.md");
+
+/// The commands of the `console` blocks in a section, each with its output.
+fn commands(section: &str) -> Vec<(String, String)> {
+    let (_, text) = PAGE.split_once(&format!("\n## {section}\n")).expect("the page has it");
+    let text = text.split("\n## ").next().unwrap();
+    let blocks = text.split("```console").skip(1).map(|rest| rest.split("```").next().unwrap());
+    let blocks = blocks.collect::<String>().replace("\\\n", "");
+    let command = |text: &str| {
+        let (command, output) = text.split_once('\n').unwrap_or((text, ""));
+        (command.to_owned(), output.trim().to_owned())
+    };
+    blocks.split("\n$ ").skip(1).map(command).collect()
+}
+
+/// The output of a command of the page, whose servers have the ports from 7001 on. `None`: it has
+/// failed.
+fn run(servers: &Servers, command: &str) -> Option<String> {
+    let mut command = command.to_owned();
+    if command.starts_with("kv ") && !command.contains("--servers") {
+        command += " --servers 127.0.0.1:7001";
+    }
+    let address = &servers.addresses[0];
+    let port = address.rsplit(':').next().unwrap();
+    let programs = Path::new(env!("CARGO_BIN_EXE_kv")).parent().unwrap().display();
+    let output = Command::new("sh")
+        .args(["-c", &command.replace("7001", port)])
+        .env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()))
+        .current_dir(&servers.folder)
+        .output()
+        .unwrap();
+    eprint!("{}", String::from_utf8_lossy(&output.stderr));
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+/// Of an output with `…` in it, only the parts between these signs are compared.
+fn check(servers: &Servers, section: &str, count: usize) {
+    let commands = commands(section);
+    assert_eq!(commands.len(), count, "commands in the section {section}");
+    for (command, expected) in commands {
+        let program =
+            command.split(' ').find(|word| ["redis-cli", "etcdctl", "curl"].contains(word));
+        if program.is_none_or(is_installed) {
+            let output = run(servers, &command).unwrap_or_else(|| panic!("{command}: it fails"));
+            let has_parts = || expected.split('…').all(|part| output.contains(part));
+            let is_right = output == expected || expected.contains('…') && has_parts();
+            assert!(is_right, "{command}: {output:?} instead of {expected:?}");
+        }
+    }
+}
+
+#[test]
+fn clients_connect_with_tls_and_a_token() {
+    let servers = Servers::start_with(1, |servers| {
+        run(servers, &format!("kvd certs certs --cluster {}", servers.members())).unwrap();
+        std::fs::write(servers.folder.join("token"), "a-token-for-the-manual\n").unwrap();
+        ["--tls", "certs", "--token-file", "token"].map(str::to_owned).to_vec()
+    });
+    wait_for("a leader", || run(&servers, "kv --tls certs put ready yes"));
+    check(&servers, "Connect with TLS and a token", 8);
+}
+
+#[test]
+fn kv_works_as_described() {
+    check(&Servers::start(1), "The command kv", 5);
+}

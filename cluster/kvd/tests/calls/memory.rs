@@ -1,0 +1,80 @@
+//! Many large requests at once, and single requests that grow when they are decoded.
+
+use std::io::Read as _;
+use std::net::TcpStream;
+
+use kvd::client::base64;
+use serde_json::json;
+
+use crate::http2::{self, field};
+use crate::servers::{Servers, until_closed, wait_for};
+
+/// The budget of 128 MiB, one request beyond it, the store, its log, and the program.
+const MAX_MIB: u64 = 256;
+
+fn assert_little_memory(servers: &Servers) {
+    for server in 0..servers.addresses.len() {
+        let status = format!("/proc/{}/status", servers.process_id(server));
+        let status = std::fs::read_to_string(status).unwrap();
+        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+        let peak = peak.trim_end_matches("kB").trim().parse::<u64>().unwrap() >> 10;
+        println!("server {server} has used {peak} MiB");
+        assert!(peak < MAX_MIB);
+    }
+}
+
+fn post(path: &str, body: &str) -> String {
+    format!("POST {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+}
+
+fn beginning(stream: &mut TcpStream) -> String {
+    let mut bytes = [0; 12];
+    stream.read_exact(&mut bytes).unwrap();
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// Each protocol asks 200 times for a store of 8 MB, and nobody reads the answers. Two of them ask
+/// the leader, and JSON asks the other server.
+#[test]
+fn large_reads_are_answered_or_refused() {
+    let servers = Servers::start(2);
+    let value = base64(vec![b'x'; 1_000_000]);
+    for key in 0..8 {
+        servers.call("/v3/kv/put", &json!({ "key": base64(key.to_string()), "value": value }));
+    }
+    let leader = servers.leader();
+    let range = post("/v3/kv/range", &json!({ "key": "MA==", "range_end": "OA==" }).to_string());
+    let many = |server, request: &str| (0..200).map(|_| servers.send(server, request)).collect();
+    let mut redis: Vec<TcpStream> = many(leader, "MGET 0 1 2 3 4 5 6 7\r\n");
+    let mut json: Vec<TcpStream> = many(1 - leader, &range);
+    let range = [field(1, b"0"), field(2, b"8")].concat();
+    let grpc = servers.send(leader, http2::calls("KV/Range", &range, 200));
+    assert_eq!(http2::answers(grpc.try_clone().unwrap(), 200).len(), 200);
+    for (streams, known) in [
+        (&mut redis, ["*8\r\n$1000000", "-TRYAGAIN kv", "-CLUSTERDOWN"].as_slice()),
+        (&mut json, &["HTTP/1.1 200", "HTTP/1.1 503"]),
+    ] {
+        let answers: Vec<String> = streams.iter_mut().map(beginning).collect();
+        assert!(answers.iter().all(|answer| known.contains(&answer.as_str())), "{answers:?}");
+    }
+    assert!(servers.version("ready") > 0, "small reads go on");
+    assert_little_memory(&servers);
+    // The memory returns with the connections.
+    drop((redis, json, grpc));
+    wait_for("a large answer", || {
+        (servers.redis(leader, "MGET 0 1 2 3 4 5 6 7").len() > 8_000_000).then_some(())
+    });
+}
+
+#[test]
+fn a_request_beyond_a_limit_is_refused_before_it_is_decoded() {
+    let servers = Servers::start(1);
+    let steps = vec![r#"{"request_range":{"key":"YQ=="}}"#; 480_000].join(",");
+    let txn = post("/v3/kv/txn", &format!(r#"{{"success":[{steps}]}}"#));
+    let answer = until_closed(servers.send(0, txn));
+    assert!(answer.contains("too many operations in txn request"), "{answer}");
+    // Only the prefix of a message of 4 GB.
+    let long = servers.send(0, http2::calls_with_prefix("KV/Put", &[0, 255, 0, 0, 0], 1));
+    assert_eq!(http2::answers(long, 1), [false]);
+    assert_little_memory(&servers);
+}
