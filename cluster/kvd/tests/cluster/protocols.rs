@@ -62,11 +62,11 @@ fn redis_clients_are_answered() {
     // Requests that libraries send when they connect: the protocol version, and the location of
     // keys.
     exchange(&mut stream, "HELLO 4\r\n", "-NOPROTO unsupported protocol version");
-    let first = "*41\r\n*6\r\n$3\r\nget\r\n:2\r\n*1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n";
+    let first = "*41\r\n*10\r\n$3\r\nget\r\n:2\r\n*1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n";
     exchange(&mut connect(address), "COMMAND\r\n", first);
-    // A server that does not lead names the leader. (Here this is the address of a link.)
+    // A server that does not lead forwards the command.
     let other = cluster.address((leader + 1) % 3);
-    exchange(&mut connect(other), "GET foo\r\n", "-MOVED 12182 127.0.0.1:");
+    exchange(&mut connect(other), "GET foo\r\n", "$-1\r\n");
     let (host, port) = (address.ip().to_string(), address.port().to_string());
     let cli = |words: &[&str]| {
         let arguments = [&["-h", &host, "-p", &port], words].concat();
@@ -137,7 +137,7 @@ fn etcdctl_is_answered() {
     answered(&["member", "list"], "3, started, 3, http://127.0.0.1:");
     answered(&["lease", "grant", "10"], "does not support etcdserverpb.Lease/LeaseGrant");
     answered(&["compaction", "1"], "does not support etcdserverpb.KV/Compact");
-    answered(&["get", "foo", "--rev", "1"], "does not support the field revision of range");
+    answered(&["get", "foo", "--rev", "1"], "required revision has been compacted");
     // Comparisons, then two branches, each followed by an empty line.
     let script = "val(\"foo\") = \"new\"\n\nput foo newest\nget foo\n\nget foo\n\n";
     let mut txn = Command::new("etcdctl")
