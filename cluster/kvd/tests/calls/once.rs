@@ -1,0 +1,76 @@
+//! One call of a client is executed at most once, whatever its library repeats.
+
+use std::time::Duration;
+
+use crate::http2::{self, field};
+use crate::servers::{Servers, etcdctl, is_installed, printed, until_closed, wait_for};
+
+/// The leader has both writes in its log, and cannot tell their outcome.
+#[test]
+fn etcdctl_repeats_no_write_with_an_unknown_outcome() {
+    if !is_installed("etcdctl") {
+        return;
+    }
+    let servers = Servers::start(3);
+    // On a busy machine, the leader may resign before the calls arrive.
+    for round in 0..10 {
+        let leader = servers.leader();
+        let (address, followers) = (&servers.addresses[leader], [1, 2].map(|n| (leader + n) % 3));
+        let (key, lock) = (format!("key-{round}"), format!("lock-{round}"));
+        followers.iter().for_each(|follower| servers.signal(*follower, "STOP"));
+        let put = etcdctl(address, &["put", &key, "x"], "");
+        let take = format!("create(\"{lock}\") = \"0\"\n\nput {lock} me\n\n\n");
+        let take = etcdctl(address, &["txn"], &take);
+        labrt::sleep(Duration::from_millis(1500));
+        followers.iter().for_each(|follower| servers.signal(*follower, "CONT"));
+        let (put, take) = (printed(put), printed(take));
+        servers.leader();
+        assert!(servers.version(&key) <= 1, "written twice: {put}");
+        assert!(!take.contains("FAILURE"), "nobody else has taken the lock: {take}");
+        if put.contains("may or may not take effect") {
+            assert!(put.contains("code = Unknown") && !put.contains("OK"), "{put}");
+            return;
+        }
+    }
+    panic!("no outcome was unknown");
+}
+
+/// Programs send their password also to a cluster for development.
+#[test]
+fn a_password_does_not_disturb_a_cluster_without_a_token() {
+    if !is_installed("etcdctl") {
+        return;
+    }
+    let servers = Servers::start(1);
+    let put = etcdctl(&servers.addresses[0], &["--user", "app:secret", "put", "k", "v"], "");
+    assert!(printed(put).starts_with("OK"));
+    assert_eq!(servers.version("k"), 1);
+}
+
+/// A follower is stopped while its call waits for a slow leader.
+#[test]
+fn an_orderly_stop_finishes_open_grpc_calls() {
+    let servers = Servers::start(3);
+    let leader = servers.leader();
+    let follower = (leader + 1) % 3;
+    servers.signal(leader, "STOP");
+    let stream = servers.send(follower, http2::calls("KV/Put", &field(1, b"k"), 1));
+    wait_for("the call", || {
+        let metrics = until_closed(servers.send(follower, "GET /metrics HTTP/1.0\r\n\r\n"));
+        metrics.contains("kvd_grpc_calls_total 1").then_some(())
+    });
+    servers.signal(follower, "TERM");
+    labrt::sleep(Duration::from_millis(400));
+    servers.signal(leader, "CONT");
+    assert_eq!(http2::answers(stream, 1).len(), 1, "the connection has ended before the call");
+}
+
+#[test]
+fn etcdctl_reports_a_refused_watch() {
+    if !is_installed("etcdctl") {
+        return;
+    }
+    let servers = Servers::start(1);
+    let watch = printed(etcdctl(&servers.addresses[0], &["watch", "k"], ""));
+    assert!(watch.contains("kvd does not support etcdserverpb.Watch/Watch"), "{watch}");
+}
