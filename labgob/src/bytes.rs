@@ -103,6 +103,7 @@ impl Writer for Sink<'_> {
 }
 
 /// The source of decoding: a slice, and the position in it.
+#[derive(Clone)]
 pub(crate) struct Source<'de> {
     bytes: &'de [u8],
     /// At most `bytes.len()`.

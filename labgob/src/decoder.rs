@@ -7,6 +7,7 @@ use crate::bytes::{SINGLE_BYTE_END, Source};
 use crate::deserialize::Reading;
 use crate::encoder::LARGE;
 use crate::error::{Cause, Error, Stop};
+use crate::evolution::Older;
 use crate::fingerprint::{self, Fingerprint, Known};
 
 /// Decodes the values that [`encode_into`](crate::encode_into) has written, in the same order.
@@ -92,8 +93,8 @@ impl<'a> Decoder<'a> {
         Ok(found)
     }
 
-    /// Decodes a value that was encoded with an older definition of its type. Returns `error` if it
-    /// has another type.
+    /// Decodes a value that has a witness, or that was encoded with an older definition of its type.
+    /// Returns `error` if it has another type.
     #[cold]
     #[inline(never)]
     fn decode_older<T: DeserializeOwned + 'static>(
@@ -105,8 +106,14 @@ impl<'a> Decoder<'a> {
         let Some(older) = known.older(found) else { return Err(error) };
         let (body, end) = self.frame(self.at + Fingerprint::BYTES)?;
         let body = Source::new(&self.input[..end], body);
-        let (value, offset) = older.read::<T>(body, self.limit, known.depth_max);
-        self.finish(value, offset, end, known)
+        let mut read = |older: &Older| {
+            let (value, offset) = older.read::<T>(known, body.clone(), self.limit);
+            self.finish(value, offset, end, known)
+        };
+        read(&older).or_else(|error| {
+            let mut alike = known.alike(found).into_iter();
+            alike.find_map(|older| read(&older).ok()).ok_or(error)
+        })
     }
 
     /// Checks that the value ends with its frame, at `end`.
@@ -139,7 +146,7 @@ impl<'a> Decoder<'a> {
     #[inline]
     fn short_body(&self, known: &Known) -> Option<(usize, usize)> {
         let (&[a, b, c, d, length], rest) = self.input[self.at..].split_first_chunk()?;
-        let fits = Fingerprint::from_bytes([a, b, c, d]) == known.fingerprint
+        let fits = known.is_plain(Fingerprint::from_bytes([a, b, c, d]))
             && length < SINGLE_BYTE_END
             && usize::from(length) <= rest.len().min(self.limit);
         let start = self.at + Fingerprint::BYTES + 1;
@@ -153,12 +160,12 @@ impl<'a> Decoder<'a> {
             return Err(Error::Truncated { offset: self.input.len(), missing: missing as u64 });
         };
         let found = Fingerprint::from_bytes(*found);
-        if found != known.fingerprint {
+        if !known.is_plain(found) {
             return Err(Error::WrongType {
                 offset: self.at,
                 expected: known.fingerprint,
                 found,
-                name: fingerprint::name_of(known.walk),
+                name: known.name.clone(),
             });
         }
         self.frame(self.at + Fingerprint::BYTES)
@@ -170,13 +177,16 @@ impl<'a> Decoder<'a> {
         match stop.into_cause() {
             Cause::OverLimit => Error::OverLimit { offset, limit: self.limit },
             Cause::TooDeep => Error::TooDeep { limit: known.depth_max },
-            Cause::Unsupported(what) => {
-                Error::Unsupported { name: fingerprint::name_of(known.walk), what }
-            }
+            Cause::Unsupported(what) => Error::Unsupported { name: known.name.clone(), what },
             Cause::Corrupt(what) | Cause::Length(_, what) => Error::Corrupt { offset, what },
             Cause::NoDefault { of: name, field } => Error::NoDefault { offset, name, field },
             Cause::New { of, variant } => {
                 Error::Corrupt { offset, what: format!("{of} had no `{variant}` then") }
+            }
+            Cause::Changed => {
+                let (expected, name) = (known.fingerprint, known.name.clone());
+                let found = Fingerprint::of_value(&self.input[self.at..]).unwrap_or(expected);
+                Error::WrongType { offset: self.at, expected, found, name }
             }
             Cause::EndOfValue => {
                 Error::Corrupt { offset, what: "runs past the end of its frame".into() }

@@ -16,7 +16,7 @@ use serde::de::{
 
 use crate::bytes::Source;
 use crate::error::{Cause, Name, Names, Result, Stop};
-use crate::older::{Definition, Past};
+use crate::evolution::{Definition, Past};
 use crate::trace::NOT_SELF_DESCRIBING;
 
 /// Memory is allocated for at most this many elements before the first of them is decoded. A larger
@@ -349,8 +349,8 @@ impl<'de> EnumAccess<'de> for Choice<'_, 'de> {
     fn variant_seed<S: DeserializeSeed<'de>>(mut self, seed: S) -> Result<(S::Value, Self)> {
         let index: u32 = self.reading.source.take_unsigned()?;
         self.number = index as usize;
-        if let Some(past) = &self.reading.past {
-            past.check_variant(self.definition, self.number)?;
+        if let Some(past) = &mut self.reading.past {
+            past.check_variant(self.definition, self.number, self.reading.source.position())?;
         }
         let index: U32Deserializer<Stop> = index.into_deserializer();
         Ok((seed.deserialize(index)?, self))

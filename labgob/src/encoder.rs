@@ -6,8 +6,10 @@ use serde::de::DeserializeOwned;
 use crate::LIMIT;
 use crate::bytes::{SINGLE_BYTE_END, Sink, length_prefix};
 use crate::error::{Cause, Error, Stop};
-use crate::fingerprint::{self, Fingerprint, Known};
+use crate::evolution::Older;
+use crate::fingerprint::{self, Fingerprint, Known, Peculiarity};
 use crate::serialize::Writing;
+use crate::trace::witness;
 
 /// The largest capacity that is reserved for a value before it is encoded, in bytes.
 const CAPACITY_MAX: usize = 4096;
@@ -86,9 +88,10 @@ fn write_frame<T: Serialize + DeserializeOwned + 'static>(
     out: &mut Vec<u8>,
 ) -> Result<(), Error> {
     let frame = Frame::begin(known, out);
-    let written = match known.unsupported {
+    let written = match known.peculiarity {
         None => value.serialize(&mut Writing::new(Sink::new(out, limit), limit, known.depth_max)),
-        Some(what) => Err(Cause::Unsupported(what).into()),
+        Some(Peculiarity::Unsupported(what)) => Err(Cause::Unsupported(what).into()),
+        Some(Peculiarity::HiddenParts) => write_with_witness(value, known, limit, out),
     };
     match written {
         Ok(()) if out.len() - frame.body_start <= limit => {
@@ -98,6 +101,22 @@ fn write_frame<T: Serialize + DeserializeOwned + 'static>(
         Ok(()) => Err(frame.undo(Cause::OverLimit.into(), limit, out)),
         Err(stop) => Err(frame.undo(stop, limit, out)),
     }
+}
+
+/// Writes the body of a value whose type has hidden parts.
+#[cold]
+#[inline(never)]
+fn write_with_witness<T: Serialize>(
+    value: &T,
+    known: &Known,
+    limit: usize,
+    out: &mut Vec<u8>,
+) -> Result<(), Stop> {
+    let start = out.len();
+    value.serialize(&mut Writing::new(Sink::new(out, limit), limit, known.depth_max))?;
+    let witness = witness::of(known.walk, &Older::default(), &out[start..], known.depth_max)?;
+    out.splice(start..start, witness);
+    Ok(())
 }
 
 /// The frame around a value that is being written.
@@ -145,12 +164,11 @@ impl Frame {
         match stop.into_cause() {
             Cause::TooDeep => Error::TooDeep { limit: self.known.depth_max },
             Cause::OverLimit => Error::TooLarge { limit },
-            Cause::Unsupported(what) => {
-                Error::Unsupported { name: fingerprint::name_of(self.known.walk), what }
-            }
+            Cause::Unsupported(what) => Error::Unsupported { name: self.known.name.clone(), what },
             Cause::Corrupt(what) | Cause::Length(_, what) => Error::Refused { what },
-            Cause::EndOfValue | Cause::NoDefault { .. } | Cause::New { .. } => {
-                unreachable!("the encoder reads nothing")
+            // Only the walk for a witness reads.
+            Cause::EndOfValue | Cause::Changed | Cause::NoDefault { .. } | Cause::New { .. } => {
+                Error::Refused { what: "its Deserialize rejects it".to_owned() }
             }
         }
     }

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::de::Expected;
 
 use crate::Fingerprint;
-use crate::older::Definition;
+use crate::evolution::Definition;
 
 /// The reason why a value could not be encoded or decoded.
 ///
@@ -84,13 +84,15 @@ pub(crate) struct Stop(Box<Cause>);
 
 /// serde's `custom` errors are `Corrupt`, too. When encoding, such an error means that the value
 /// refuses to be encoded. `Length`: a visitor got this number of parts, and needs more. `NoDefault`,
-/// `New`: an older definition lacks a field that has no default, or a variant.
+/// `New`: an older definition lacks a field that has no default, or a variant. `Changed`: the type
+/// does not fit the witness of the value.
 #[derive(Debug)]
 pub(crate) enum Cause {
     Corrupt(String),
     Length(usize, String),
     NoDefault { of: &'static str, field: &'static str },
     New { of: &'static str, variant: &'static str },
+    Changed,
     EndOfValue,
     OverLimit,
     TooDeep,
@@ -124,12 +126,21 @@ impl Stop {
             return self;
         }
         Stop::from(match *self.0 {
-            Cause::Length(given, _) if given < fields.len() => {
+            Cause::Length(given, _) if (kept..fields.len()).contains(&given) => {
                 Cause::NoDefault { of, field: fields[given] }
             }
             Cause::NoDefault { of: "", field } => Cause::NoDefault { of, field },
             other => other,
         })
+    }
+
+    /// The error of a part, for the value around it. A wrong length is that of the part.
+    #[cold]
+    pub(crate) fn of_part(self) -> Stop {
+        match *self.0 {
+            Cause::Length(_, what) => Stop::corrupt(what),
+            _ => self,
+        }
     }
 
     pub(crate) fn lacks_default(&self) -> bool {
@@ -147,6 +158,7 @@ impl fmt::Display for Stop {
             Cause::Corrupt(what) | Cause::Length(_, what) => f.write_str(what),
             Cause::NoDefault { field, .. } => write!(f, "missing field `{field}`"),
             Cause::New { of, variant } => write!(f, "`{variant}` is new in {of}"),
+            Cause::Changed => f.write_str("a part has another type"),
             Cause::EndOfValue => f.write_str("runs past the end of the value"),
             Cause::OverLimit => f.write_str("over the limit"),
             Cause::TooDeep => f.write_str("nested too deep"),

@@ -7,14 +7,14 @@ use std::fmt;
 use std::hash::{Hash as _, Hasher};
 use std::num::ParseIntError;
 use std::str::FromStr;
+use std::sync::PoisonError;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{OnceLock, PoisonError};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::bytes::SINGLE_BYTE_END;
-use crate::older::{Older, older};
+use crate::evolution::Search;
 use crate::trace::{Walk, trace, walk};
 
 /// Four bytes that identify a type: a hash over its name, fields and variants, and over their
@@ -89,27 +89,34 @@ impl fmt::Debug for Fingerprint {
 /// The cached facts about a type.
 pub(crate) struct Known {
     pub(crate) fingerprint: Fingerprint,
-    /// The reason why the format does not support this type, if it does not.
-    pub(crate) unsupported: Option<&'static str>,
+    /// The fingerprint of values that are read without any further check. It is too large for a
+    /// fingerprint if values have a witness. So the decoder needs one comparison.
+    plain: u64,
+    /// serde's name of the type, for messages.
+    pub(crate) name: String,
+    pub(crate) peculiarity: Option<Peculiarity>,
     pub(crate) depth_max: usize,
     /// A guess of the next body's length. It decides only how much memory is reserved.
     room: AtomicUsize,
     pub(crate) walk: Walk,
-    /// The older definitions of the type, once a value of another type was found.
-    older: OnceLock<BTreeMap<Fingerprint, Older>>,
+    /// The older definitions of the type that were found so far.
+    pub(crate) search: Search,
+}
+
+/// The reason why values of a type are not encoded in the usual way.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Peculiarity {
+    /// The format does not support the type, for this reason.
+    Unsupported(&'static str),
+    /// The fingerprint does not cover all parts, so each value has a witness.
+    HiddenParts,
 }
 
 impl Known {
-    /// The older definition of this type with this fingerprint.
-    #[cold]
-    pub(crate) fn older(&self, fingerprint: Fingerprint) -> Option<&Older> {
-        self.older.get_or_init(|| older(self.walk)).get(&fingerprint)
-    }
-
-    /// Whether values with this fingerprint can be decoded as this type.
-    pub(crate) fn reads(&self, fingerprint: Fingerprint) -> bool {
-        let older = || self.older(fingerprint).is_some_and(|older| !older.lacks_default);
-        fingerprint == self.fingerprint || older()
+    /// Whether a value with this fingerprint has today's definition, and no witness.
+    #[inline]
+    pub(crate) fn is_plain(&self, fingerprint: Fingerprint) -> bool {
+        u64::from(fingerprint.0) == self.plain
     }
 
     #[inline]
@@ -177,22 +184,27 @@ fn recall(id: TypeId, walk: Walk) -> &'static Known {
     known
 }
 
+/// Forgets all types, for a test whose types change their definitions.
+#[cfg(test)]
+pub(crate) fn forget_types() {
+    KNOWN.lock().unwrap().clear();
+    RECENT.with(|recent| recent.iter().for_each(|known| known.set(None)));
+}
+
 fn find_out(walk: Walk) -> Known {
     let traced = trace(walk);
+    let hidden = traced.has_hidden_parts.then_some(Peculiarity::HiddenParts);
+    let peculiarity = traced.unsupported.map(Peculiarity::Unsupported).or(hidden);
     Known {
         fingerprint: traced.fingerprint,
-        unsupported: traced.unsupported,
+        plain: if hidden.is_some() { u64::MAX } else { traced.fingerprint.0.into() },
+        name: traced.name,
+        peculiarity,
         depth_max: traced.depth_max,
         room: AtomicUsize::new(0),
         walk,
-        older: OnceLock::new(),
+        search: Search::default(),
     }
-}
-
-/// serde's name of the type that `walk` describes, for messages.
-#[cold]
-pub(crate) fn name_of(walk: Walk) -> String {
-    trace(walk).name
 }
 
 /// A `TypeId` is a hash already.

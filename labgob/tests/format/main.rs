@@ -1,5 +1,6 @@
 //! The format: round trips, exact bytes, types that must not be confused, and damaged input.
 
+mod checked;
 mod fingerprints;
 mod known_bytes;
 mod limits;

@@ -320,3 +320,82 @@ fn all_instances_of_a_generic_type_grow_together() {
     let read: (Pair<u8>, Pair<String>) = decode(&bytes).unwrap();
     assert_eq!(read, (Pair { a: 1, b: 0 }, Pair { a: "x".to_owned(), b: 0 }));
 }
+
+/// An enum in two builds.
+macro_rules! grows {
+    ($($name:ident [$($old:ident)*] [$($new:ident)*])*) => {
+        mod old {
+            use super::*;
+            $(#[derive(Default, Serialize, Deserialize)] pub enum $name { #[default] $($old),* })*
+            pub type All = ($($name,)*);
+        }
+        $(#[derive(Default, PartialEq, Debug, Serialize, Deserialize)]
+        enum $name { #[default] $($old,)* $($new),* })*
+        type All = ($($name,)*);
+    };
+}
+
+#[test]
+fn four_enums_grow_at_once() {
+    grows! {
+        Kind [A B C D E F G H I J K] [L]
+        Colour [A B C D E F] [G H]
+        Size [A B C D] [E]
+        Day [A B C D E F] [G]
+    }
+    let bytes = encode(&old::All::default()).unwrap();
+    assert_eq!(decode::<All>(&bytes), Ok(All::default()));
+}
+
+/// These are 6^8 combinations, and the right one is the last.
+#[test]
+fn a_description_opens_any_growth() {
+    grows! {
+        E1 [A] [B C D E F] E2 [A] [B C D E F] E3 [A] [B C D E F] E4 [A] [B C D E F]
+        E5 [A] [B C D E F] E6 [A] [B C D E F] E7 [A] [B C D E F] E8 [A] [B C D E F]
+    }
+    let then = decode(&encode(&Description::of::<old::All>()).unwrap()).unwrap();
+    assert_eq!(Description::of::<All>().check(&then), Ok(()));
+    let bytes = encode(&old::All::default()).unwrap();
+    assert_eq!(decode::<All>(&bytes), Ok(All::default()));
+    assert_eq!(encode_like(&All::default(), &bytes, NewFields::Refuse), Ok(bytes));
+    // A message around the type needs no description of its own.
+    let message = encode(&Some(old::All::default())).unwrap();
+    assert_eq!(decode::<Option<All>>(&message), Ok(Some(All::default())));
+}
+
+#[test]
+fn a_new_variant_in_a_new_field_is_dropped_with_it() {
+    let taken = vec![third::Request::Reset];
+    let state = third::State { counts: BTreeMap::new(), taken, resets: 0 };
+    let sample = encode(&first::State { counts: BTreeMap::new() }).unwrap();
+    assert_eq!(encode_like(&state, &sample, NewFields::Drop), Ok(sample));
+
+    mod old {
+        use super::*;
+        #[derive(Serialize, Deserialize)]
+        pub enum Mode {
+            Slow,
+        }
+        #[derive(Serialize, Deserialize)]
+        pub struct Engine {
+            pub first: Mode,
+        }
+    }
+    #[derive(Default, Serialize, Deserialize)]
+    enum Mode {
+        #[default]
+        Slow,
+        Fast,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Engine {
+        first: Mode,
+        #[serde(default)]
+        second: Mode,
+    }
+    let sample = encode(&old::Engine { first: old::Mode::Slow }).unwrap();
+    let encode = |first, second| encode_like(&Engine { first, second }, &sample, NewFields::Drop);
+    assert_eq!(encode(Mode::Slow, Mode::Fast).as_ref(), Ok(&sample));
+    assert!(matches!(encode(Mode::Fast, Mode::Fast), Err(Error::New { .. })));
+}

@@ -1,11 +1,17 @@
 //! Older definitions of a type, whose values can still be read and written.
 //!
 //! A type grows when an enum gets further variants or a struct gets further fields, at the end.
-//! Values that were encoded before have the fingerprint of the older definition. This fingerprint is
-//! found without any record of the past: the type is described as if one of its definitions had only
-//! its first parts ([`trace_older`]).
+//! Values that were encoded before have the fingerprint of the older definition. To check a guess,
+//! the type is described as if its definitions had only their first parts ([`Older`]). The guesses
+//! come from a [`Description`] that was kept with the data, or from a [`search`].
+//!
+//! The labs need nothing in this folder.
 
-use std::collections::{BTreeMap, VecDeque};
+mod description;
+#[cfg(test)]
+mod random_types;
+mod search;
+
 use std::ops::Range;
 
 use serde::Serialize;
@@ -15,12 +21,11 @@ use crate::bytes::{Source, length_prefix};
 use crate::decoder::Decoder;
 use crate::deserialize::Reading;
 use crate::error::{Cause, Stop};
-use crate::fingerprint::{self, Fingerprint, Known};
-use crate::trace::{Walk, trace, trace_older};
+use crate::fingerprint::{self, Fingerprint, Known, Peculiarity};
+use crate::trace::witness;
 use crate::{Error, NO_LIMIT, decode_with_limit, encode_with_limit};
-
-/// The number of combinations of two or more changed definitions that are tried.
-const COMBINATIONS_MAX: usize = 500;
+pub use description::{Change, Description};
+pub(crate) use search::Search;
 
 /// A struct, an enum, or a variant with named fields, as serde describes it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -39,18 +44,19 @@ pub(crate) struct Definition {
 pub(crate) struct Older {
     grown: Vec<(Definition, usize)>,
     /// Whether a new field has no default. Such values cannot be read, but the error names the field.
-    pub(crate) lacks_default: bool,
+    lacks_default: bool,
+    /// Whether values begin with a witness.
+    has_witness: bool,
 }
 
 impl Older {
-    fn with(&self, definition: Definition, parts: usize) -> Older {
-        let mut older = self.clone();
-        older.grown.push((definition, parts));
-        older
-    }
-
-    fn has(&self, definition: Definition) -> bool {
-        self.grown.iter().any(|(of, _)| *of == definition)
+    /// The same, but `definition` had its first `parts`.
+    pub(crate) fn with(mut self, definition: Definition, parts: usize) -> Older {
+        self.grown.retain(|(of, _)| *of != definition);
+        if parts < definition.parts.len() {
+            self.grown.push((definition, parts));
+        }
+        self
     }
 
     /// The number of the first parts that the definition had.
@@ -63,28 +69,48 @@ impl Older {
     /// the value ends, or at which the error was found.
     pub(crate) fn read<T: DeserializeOwned>(
         &self,
-        body: Source<'_>,
+        known: &Known,
+        mut body: Source<'_>,
         limit: usize,
-        depth_max: usize,
     ) -> (Result<T, Stop>, usize) {
-        let mut past = Past { older: self.clone(), cuts: None };
-        let mut reading = Reading::new(body, limit, depth_max);
+        let older = match self.has_witness {
+            true => witness::check(known.walk, self, &mut body, known.depth_max),
+            false => Ok(self.clone()),
+        };
+        let mut past = match older {
+            Ok(older) => Past { older, cuts: None, new_variants: Vec::new() },
+            Err(stop) => return (Err(stop), body.position()),
+        };
+        let mut reading = Reading::new(body, limit, known.depth_max);
         reading.past = Some(&mut past);
         (T::deserialize(&mut reading), reading.position())
     }
 
     /// Removes from a body of today's definition the parts that the older definition lacks.
-    fn shorten(&self, read: Read, body: &[u8], depth_max: usize) -> Result<Vec<u8>, Stop> {
-        let mut past = Past { older: self.clone(), cuts: Some(Vec::new()) };
-        let mut reading = Reading::new(Source::new(body, 0), NO_LIMIT, depth_max);
+    fn shorten(&self, known: &Known, read: Read, body: &[u8]) -> Result<Vec<u8>, Stop> {
+        let mut source = Source::new(body, 0);
+        if known.peculiarity == Some(Peculiarity::HiddenParts) {
+            witness::take(&mut source)?;
+        }
+        let body = &body[source.position()..];
+        let (cuts, new_variants) = (Some(Vec::new()), Vec::new());
+        let mut past = Past { older: self.clone(), cuts, new_variants };
+        let mut reading = Reading::new(Source::new(body, 0), NO_LIMIT, known.depth_max);
         reading.past = Some(&mut past);
         read(&mut reading)?;
+        if let Some((_, new)) = past.new_variants.into_iter().next() {
+            return Err(new.into());
+        }
         let (mut shorter, mut from) = (Vec::with_capacity(body.len()), 0);
         for cut in past.cuts.into_iter().flatten() {
             shorter.extend_from_slice(&body[from..cut.start]);
             from = cut.end;
         }
         shorter.extend_from_slice(&body[from..]);
+        if self.has_witness {
+            let witness = witness::of(known.walk, self, &shorter, known.depth_max)?;
+            shorter.splice(0..0, witness);
+        }
         Ok(shorter)
     }
 }
@@ -98,6 +124,9 @@ pub(crate) struct Past {
     /// Set if the value has all parts of today's definition: the positions of the parts that the
     /// older definition lacks, in order.
     cuts: Option<Vec<Range<usize>>>,
+    /// With `cuts`: the variants outside of them that the older definition lacks, each with the
+    /// position after its index.
+    new_variants: Vec<(usize, Cause)>,
 }
 
 impl Past {
@@ -107,20 +136,30 @@ impl Past {
         (kept, if self.cuts.is_some() { definition.parts.len() - kept } else { 0 })
     }
 
-    /// Checks that the enum had this variant.
-    pub(crate) fn check_variant(&self, of: Definition, number: usize) -> Result<(), Stop> {
-        match of.parts.get(number) {
-            Some(new) if number >= self.older.kept(of) => {
-                Err(Cause::New { of: of.name, variant: new }.into())
-            }
-            _ => Ok(()),
+    /// Checks that the enum had this variant, whose index ends at the position `at`.
+    pub(crate) fn check_variant(
+        &mut self,
+        of: Definition,
+        number: usize,
+        at: usize,
+    ) -> Result<(), Stop> {
+        let Some(variant) = of.parts.get(number).filter(|_| number >= self.older.kept(of)) else {
+            return Ok(());
+        };
+        let new = Cause::New { of: of.name, variant };
+        if self.cuts.is_none() {
+            return Err(new.into());
         }
+        // It does no harm inside a field that is cut later.
+        self.new_variants.push((at, new));
+        Ok(())
     }
 
     /// Records the position of a part that the older definition lacks.
     pub(crate) fn cut(&mut self, part: Range<usize>) {
         if let Some(cuts) = &mut self.cuts {
             while cuts.pop_if(|inner| inner.start >= part.start).is_some() {}
+            while self.new_variants.pop_if(|(at, _)| *at > part.start).is_some() {}
             cuts.push(part);
         }
     }
@@ -175,7 +214,7 @@ pub fn encode_as<T: Serialize + DeserializeOwned + 'static>(
     if new_fields == NewFields::Refuse {
         let read: T = decode_with_limit(&older, limit)?;
         if encode_with_limit(&read, limit)? != bytes {
-            let name = fingerprint::name_of(known.walk);
+            let name = known.name.clone();
             return Err(Error::New { name, part: "the value of a field".to_owned() });
         }
     }
@@ -192,7 +231,7 @@ impl Known {
         limit: usize,
     ) -> Result<Vec<u8>, Error> {
         let Some(older) = self.older(to) else {
-            let (expected, name) = (self.fingerprint, fingerprint::name_of(self.walk));
+            let (expected, name) = (self.fingerprint, self.name.clone());
             return Err(Error::WrongType { offset: 0, expected, found: to, name });
         };
         let body = Decoder::with_limit(value, limit).frame(Fingerprint::BYTES)?.0;
@@ -202,58 +241,11 @@ impl Known {
             }
             _ => Error::Refused { what: "its Deserialize rejects it".to_owned() },
         };
-        let body = older.shorten(read, &value[body..], self.depth_max).map_err(error)?;
+        let body = older.shorten(self, read, &value[body..]).map_err(error)?;
         let mut shorter = to.to_bytes().to_vec();
         let (length, width) = length_prefix(body.len());
         shorter.extend_from_slice(&length[..width]);
         shorter.extend_from_slice(&body);
         Ok(shorter)
     }
-}
-
-/// The older definitions of the type that `walk` describes, by fingerprint: those in which one
-/// struct or enum has grown, then two, and so on. A field without a default is found if nothing else
-/// has changed, so that an error can name it.
-#[cold]
-pub(crate) fn older(walk: Walk) -> BTreeMap<Fingerprint, Older> {
-    let mut found = BTreeMap::new();
-    // Returns whether all new fields have defaults.
-    let mut try_out = |older: &Older| {
-        let traced = trace_older(walk, older.clone());
-        let lacks_default = traced.lacks_default;
-        let older = Older { lacks_default, ..older.clone() };
-        found.entry(traced.fingerprint).or_insert(older);
-        !lacks_default
-    };
-    let mut changes = Vec::new();
-    for definition in trace(walk).definitions.into_keys() {
-        for parts in (1..definition.parts.len()).rev() {
-            if try_out(&Older::default().with(definition, parts)) {
-                changes.push((definition, parts));
-            }
-        }
-    }
-
-    // Each combination with the position after its last change, so that none is tried twice.
-    let single = |(at, (definition, parts)): (usize, &(Definition, usize))| {
-        (Older::default().with(*definition, *parts), at + 1)
-    };
-    let mut combinations: VecDeque<(Older, usize)> =
-        changes.iter().enumerate().map(single).collect();
-    let mut left = COMBINATIONS_MAX;
-    while let Some((older, next)) = combinations.pop_front() {
-        for (at, change) in changes.iter().enumerate().skip(next) {
-            if older.has(change.0) {
-                continue;
-            }
-            if left == 0 {
-                return found;
-            }
-            left -= 1;
-            let older = older.with(change.0, change.1);
-            try_out(&older);
-            combinations.push_back((older, at + 1));
-        }
-    }
-    found
 }

@@ -1,12 +1,18 @@
-//! Descriptions of types that are kept with the data, so that a later build can name a change.
+//! Descriptions of types that are kept with the data, so that a later build knows what has grown
+//! and can name other changes.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::{Definition, Older};
 use crate::fingerprint::{self, Fingerprint, Known};
 use crate::trace::trace;
+
+/// The largest number of ways to pair definitions of two builds that have equal names.
+const PAIRINGS_MAX: usize = 256;
 
 /// The definition of a type in one build of a program: its fingerprint, and the names and types of
 /// all parts. A program that keeps values for later builds can keep this with them.
@@ -70,10 +76,8 @@ impl Description {
     pub fn of<T: DeserializeOwned + 'static>() -> Description {
         let known = fingerprint::known::<T>();
         let definitions = trace(known.walk).definitions.into_iter().map(|(definition, types)| {
-            let variant = definition.variant.map(|variant| format!("::{variant}"));
-            let name = format!("{}{}", definition.name, variant.unwrap_or_default());
             let part = |(name, of): (&&str, String)| Part { name: (*name).to_owned(), of };
-            (name, definition.parts.iter().zip(types).map(part).collect())
+            (name_of(definition), definition.parts.iter().zip(types).map(part).collect())
         });
         let (fingerprint, definitions) = (known.fingerprint, definitions.collect());
         Description { fingerprint, definitions, known: Some(known) }
@@ -82,13 +86,46 @@ impl Description {
     /// Checks that values that another build has encoded with the definition `then` can be decoded
     /// as this type. The type must have been described by this process.
     ///
+    /// After a successful check, this process reads and writes the definition `then`, however many
+    /// of its structs and enums have grown.
+    ///
     /// # Errors
     /// The first difference that prevents it.
     pub fn check(&self, then: &Description) -> Result<(), Change> {
-        match self.known.is_some_and(|known| known.reads(then.fingerprint)) {
+        let reads = |known: &Known| {
+            then.fingerprint == known.fingerprint
+                || known.reads_by(then.fingerprint, then.guesses(known))
+        };
+        match self.known.is_some_and(reads) {
             true => Ok(()),
             false => Err(self.change_since(then)),
         }
+    }
+
+    /// The older definitions of the type `now` that this description may stand for.
+    fn guesses(&self, now: &Known) -> Vec<Older> {
+        let (mut guesses, mut absent) = (vec![Older::default()], Vec::new());
+        for definition in trace(now.walk).definitions.into_keys() {
+            let name = name_of(definition);
+            let has_grown_from = |(of, parts): &&(String, Vec<Part>)| {
+                let first = definition.parts.iter().take(parts.len()).copied();
+                *of == name && parts.iter().map(|part| part.name.as_str()).eq(first)
+            };
+            let then = self.definitions.iter().filter(has_grown_from);
+            let counts: BTreeSet<usize> = then.map(|(_, parts)| parts.len()).collect();
+            if counts.is_empty() {
+                absent.push(definition);
+                continue;
+            }
+            let with_each = |guess: &Older| -> Vec<Older> {
+                counts.iter().rev().map(|parts| guess.clone().with(definition, *parts)).collect()
+            };
+            guesses = guesses.iter().flat_map(with_each).take(PAIRINGS_MAX).collect();
+        }
+        // A definition is absent if it is new, if it was hidden, or if it had no parts.
+        let emptied = |guess: &Older| absent.iter().fold(guess.clone(), |it, of| it.with(*of, 0));
+        let emptied: Vec<Older> = guesses.iter().map(emptied).collect();
+        [guesses, emptied].concat()
     }
 
     fn change_since(&self, then: &Description) -> Change {
@@ -117,4 +154,10 @@ impl Description {
         let other = "a part has another type, or a new field has no `#[serde(default)]`";
         Change::Other(other.to_owned())
     }
+}
+
+/// `Name`, or `Name::Variant`.
+fn name_of(definition: Definition) -> String {
+    let variant = definition.variant.map(|variant| format!("::{variant}"));
+    format!("{}{}", definition.name, variant.unwrap_or_default())
 }

@@ -1,0 +1,241 @@
+//! Finds the older definition that has a fingerprint.
+//!
+//! A fingerprint does not show what has grown since, so definitions are guessed and traced: first
+//! those that a [`Description`](super::Description) has shown, then those in which one struct or
+//! enum has grown, then combinations. Each guess may match a foreign fingerprint by chance, so their
+//! number is limited.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+use super::{Definition, Older};
+use crate::fingerprint::{Fingerprint, Known};
+use crate::trace::{Walk, trace, trace_older};
+
+/// The number of combinations of two or more grown definitions that are tried.
+const COMBINATIONS_MAX: usize = 10_000;
+
+/// So many of them are those with the fewest grown definitions, however much each has grown.
+const COMBINATIONS_OF_FEW: usize = 500;
+
+/// The largest number of definitions that are kept for one shallow fingerprint.
+const ALIKE_MAX: usize = 64;
+
+/// The largest length of [`SHOWN`]. Each release adds one element for each type that has grown.
+const SHOWN_MAX: usize = 256;
+
+#[expect(clippy::disallowed_types, reason = "never held across a switch point")]
+type Mutex<T> = std::sync::Mutex<T>;
+
+/// The growth that descriptions have shown. It also helps with other types that contain the same
+/// definitions, such as the message that carries the request of a log entry.
+static SHOWN: Mutex<Vec<Older>> = Mutex::new(Vec::new());
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Forgets what descriptions have shown.
+#[cfg(test)]
+pub(super) fn forget_descriptions() {
+    lock(&SHOWN).clear();
+}
+
+/// The search over one type. It stops at a match, and continues for the next fingerprint.
+#[derive(Default)]
+pub(crate) struct Search(Mutex<Progress>);
+
+#[derive(Default)]
+struct Progress {
+    /// The definitions by fingerprint. A shallow fingerprint may have several, which differ in the
+    /// structs that it does not cover.
+    found: BTreeMap<Fingerprint, Vec<Arc<Older>>>,
+    shallow: BTreeSet<Fingerprint>,
+    /// The number of elements of [`SHOWN`] that were tried.
+    shown: usize,
+    /// The combinations that are still to try. `None` before single definitions were tried.
+    combinations: Option<VecDeque<Older>>,
+}
+
+/// A definition, and the number of parts that it may have had.
+type Growth = (Definition, usize);
+
+impl Known {
+    /// The definition of this type with this fingerprint.
+    #[cold]
+    pub(crate) fn older(&self, fingerprint: Fingerprint) -> Option<Arc<Older>> {
+        let mut progress = lock(&self.search.0);
+        while !progress.found.contains_key(&fingerprint) && progress.advance(self.walk) {}
+        progress.found.get(&fingerprint).map(|alike| Arc::clone(&alike[0]))
+    }
+
+    /// The further definitions with this fingerprint. Only a shallow one has any.
+    #[cold]
+    pub(crate) fn alike(&self, fingerprint: Fingerprint) -> Vec<Arc<Older>> {
+        let mut progress = lock(&self.search.0);
+        if !progress.shallow.contains(&fingerprint) {
+            return Vec::new();
+        }
+        while progress.advance(self.walk) {}
+        progress.found[&fingerprint][1..].to_vec()
+    }
+
+    /// Whether values with this fingerprint can be decoded as this type.
+    pub(crate) fn reads(&self, fingerprint: Fingerprint) -> bool {
+        let older = || self.older(fingerprint).is_some_and(|older| !older.lacks_default);
+        fingerprint == self.fingerprint || older()
+    }
+
+    /// [`reads`](Known::reads), if the definition is among these guesses. It is then remembered.
+    pub(super) fn reads_by(&self, fingerprint: Fingerprint, guesses: Vec<Older>) -> bool {
+        let mut progress = lock(&self.search.0);
+        progress.begin(self.walk);
+        let mut guesses = guesses.into_iter();
+        while !progress.found.contains_key(&fingerprint) {
+            let Some(guess) = guesses.next() else { return false };
+            progress.try_out(self.walk, guess);
+        }
+        let (older, mut shown) = (&*progress.found[&fingerprint][0], lock(&SHOWN));
+        if shown.len() < SHOWN_MAX && !shown.contains(older) {
+            shown.push(older.clone());
+        }
+        !older.lacks_default
+    }
+}
+
+impl Progress {
+    /// Records today's definition, unless the search has begun. Returns whether it did.
+    fn begin(&mut self, walk: Walk) -> bool {
+        let is_new = self.found.is_empty();
+        if is_new {
+            self.try_out(walk, Older::default());
+        }
+        is_new
+    }
+
+    /// Tries further guesses. Returns `false` if none is left.
+    fn advance(&mut self, walk: Walk) -> bool {
+        if self.begin(walk) {
+            return true;
+        }
+        let shown = lock(&SHOWN).get(self.shown).cloned();
+        if let Some(shown) = shown {
+            self.shown += 1;
+            self.try_out(walk, shown);
+        } else if let Some(combinations) = &mut self.combinations {
+            let Some(next) = combinations.pop_front() else { return false };
+            self.try_out(walk, next);
+        } else {
+            self.combinations = Some(combinations(&self.try_single_definitions(walk)));
+        }
+        true
+    }
+
+    /// Returns the growth that the rules allow. A field without a default is found here, if nothing
+    /// else has changed, so that an error can name it.
+    fn try_single_definitions(&mut self, walk: Walk) -> Vec<Growth> {
+        let mut allowed = Vec::new();
+        for definition in trace(walk).definitions.into_keys() {
+            // An enum without variants had no values.
+            for parts in (usize::from(definition.is_enum)..definition.parts.len()).rev() {
+                if self.try_out(walk, Older::default().with(definition, parts)) {
+                    allowed.push((definition, parts));
+                }
+            }
+        }
+        allowed
+    }
+
+    /// Records the fingerprints of a guess. Returns whether all new fields have defaults.
+    fn try_out(&mut self, walk: Walk, guess: Older) -> bool {
+        let traced = trace_older(walk, guess.clone());
+        let (lacks_default, has_witness) = (traced.lacks_default, traced.has_hidden_parts);
+        let older = Older { lacks_default, has_witness, ..guess };
+        if traced.shallow != traced.fingerprint {
+            self.add_shallow(traced.shallow, Older { has_witness: false, ..older.clone() });
+        }
+        self.found.entry(traced.fingerprint).or_insert_with(|| vec![Arc::new(older)]);
+        !lacks_default
+    }
+
+    fn add_shallow(&mut self, fingerprint: Fingerprint, older: Older) {
+        let structs = |older: &Older| -> BTreeSet<Growth> {
+            older.grown.iter().copied().filter(|(definition, _)| !definition.is_enum).collect()
+        };
+        self.shallow.insert(fingerprint);
+        let alike = self.found.entry(fingerprint).or_default();
+        if alike.len() < ALIKE_MAX && alike.iter().all(|other| structs(other) != structs(&older)) {
+            alike.push(Arc::new(older));
+        }
+    }
+}
+
+/// The most likely combinations of this growth, in which each definition stands together.
+fn combinations(growth: &[Growth]) -> VecDeque<Older> {
+    let mut list = Combinations { growth, seen: BTreeSet::new(), guesses: VecDeque::new() };
+    list.add_those_of_few();
+    let mut weight_max = 4_usize;
+    while list.add_light_ones(&mut Vec::new(), weight_max) && list.seen.len() < COMBINATIONS_MAX {
+        weight_max = weight_max.saturating_mul(2);
+    }
+    list.guesses
+}
+
+/// A combination is a list of ascending positions in `growth`.
+struct Combinations<'g> {
+    growth: &'g [Growth],
+    seen: BTreeSet<Vec<usize>>,
+    guesses: VecDeque<Older>,
+}
+
+impl Combinations<'_> {
+    fn add(&mut self, combination: &[usize]) {
+        if combination.len() > 1 && self.seen.insert(combination.to_vec()) {
+            let growth = combination.iter().map(|at| self.growth[*at]);
+            let guess = growth.fold(Older::default(), |older, (of, parts)| older.with(of, parts));
+            self.guesses.push_back(guess);
+        }
+    }
+
+    /// The positions that may follow a combination: those of later definitions.
+    fn after(&self, combination: &[usize]) -> std::ops::Range<usize> {
+        let first = combination.last().map_or(0, |last| {
+            self.growth.partition_point(|(definition, _)| *definition <= self.growth[*last].0)
+        });
+        first..self.growth.len()
+    }
+
+    /// Adds all pairs, then all triples, and so on, up to [`COMBINATIONS_OF_FEW`].
+    fn add_those_of_few(&mut self) {
+        let mut shorter = VecDeque::from([Vec::new()]);
+        while let Some(combination) = shorter.pop_front() {
+            for at in self.after(&combination) {
+                if self.seen.len() == COMBINATIONS_OF_FEW {
+                    return;
+                }
+                let longer = [&combination[..], &[at]].concat();
+                self.add(&longer);
+                shorter.push_back(longer);
+            }
+        }
+    }
+
+    /// Adds the continuations of a combination up to a weight. A definition with `n` new parts
+    /// multiplies the weight by `n + 1`. Returns whether heavier ones were left out.
+    fn add_light_ones(&mut self, combination: &mut Vec<usize>, weight_max: usize) -> bool {
+        let mut has_heavier = false;
+        for at in self.after(combination) {
+            let (definition, parts) = self.growth[at];
+            let weight = definition.parts.len() - parts + 1;
+            if weight > weight_max || self.seen.len() >= COMBINATIONS_MAX {
+                has_heavier = true;
+                continue;
+            }
+            combination.push(at);
+            self.add(combination);
+            has_heavier |= self.add_light_ones(combination, weight_max / weight);
+            combination.pop();
+        }
+        has_heavier
+    }
+}

@@ -1,0 +1,39 @@
+//! The strings and bytes that are offered to a type, one after the other, until it accepts one.
+//!
+//! They decide which parts enter a fingerprint, so these lists must never change.
+
+/// The number of fillers for one position.
+pub(super) const COUNT: usize = TEXTS.len();
+
+/// The first one is not empty, not zero, and a valid number.
+const TEXTS: [&str; 16] = [
+    "1",
+    "a",
+    "2001-01-01T01:01:01Z",
+    "2001-01-01T01:01:01",
+    "2001-01-01",
+    "01:01:01",
+    "2001-01-01T01:01:01+00:00[UTC]",
+    "PT1S",
+    "https://example.org/",
+    "a@example.org",
+    "11111111-1111-4111-8111-111111111111",
+    "11111111111111111111111111",
+    "192.0.2.1",
+    "192.0.2.1:1",
+    "192.0.2.0/24",
+    "1.1.1",
+];
+
+/// The lengths of ids, addresses, hashes and keys.
+const LENGTHS: [usize; 10] = [0, 16, 32, 64, 20, 12, 8, 6, 4, 1];
+
+/// The string with this number, which is less than [`COUNT`].
+pub(super) fn text(number: usize) -> &'static [u8] {
+    TEXTS[number].as_bytes()
+}
+
+/// The bytes with this number.
+pub(super) fn bytes(number: usize) -> &'static [u8] {
+    &[1; 64][..LENGTHS[number % LENGTHS.len()]]
+}

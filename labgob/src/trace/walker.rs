@@ -1,0 +1,672 @@
+//! The deserializer that records the requests of a type, and answers them.
+
+use std::any::type_name;
+
+use serde::de::value::{StrDeserializer, U32Deserializer};
+use serde::de::{
+    DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer, MapAccess, SeqAccess,
+    VariantAccess, Visitor,
+};
+
+use super::hash::Hash;
+use super::notes::{Container, Notes, Path, Step};
+use super::{DEPTH_MAX, NOT_SELF_DESCRIBING, QUESTIONS_MAX, fillers};
+use crate::bytes::Source;
+use crate::error::{Name, Names, Result, Stop};
+use crate::evolution::Definition;
+
+/// A deserializer at one path. It makes values up, unless its notes have an input.
+///
+/// Its generic functions are compiled for every type, and run once for each. They are not inlined,
+/// which would cost builds more than it saves runs.
+pub(crate) struct Walker<'n, 'de> {
+    notes: &'n mut Notes<'de>,
+    path: Path,
+    /// False while filling: nothing is recorded, and the shortest value is made up.
+    exploring: bool,
+    depth: usize,
+}
+
+/// An enum variant that is being made up.
+struct Attempt {
+    variant: u32,
+    path: Path,
+    /// The variant that was known to end before.
+    ending: Option<u32>,
+    /// `Notes::edits` before.
+    edits_before: u64,
+}
+
+impl<'n, 'de> Walker<'n, 'de> {
+    pub(super) fn root(notes: &'n mut Notes<'de>) -> Walker<'n, 'de> {
+        let exploring = notes.input.is_none();
+        Walker { notes, path: Path::ROOT, exploring, depth: 0 }
+    }
+
+    fn at(&mut self, path: Path) -> Walker<'_, 'de> {
+        if self.exploring {
+            self.notes.visited.insert(path);
+        }
+        Walker { notes: self.notes, path, exploring: self.exploring, depth: self.depth + 1 }
+    }
+
+    /// Records that the value at this path has `count` parts.
+    fn expect(&mut self, step: Step, count: usize) {
+        if self.exploring {
+            self.notes.expected.entry((self.path, step)).or_insert(count);
+        }
+    }
+
+    /// Records that the struct or tuple at this path was made up, so it has no further parts.
+    fn expect_no_more(&mut self, step: Step) {
+        if self.exploring {
+            self.notes.expected.insert((self.path, step), 0);
+        }
+    }
+
+    /// Records a request for a number or the like. Returns the next one of the input, or `filler`.
+    fn primitive<P>(
+        &mut self,
+        kind: Name,
+        filler: P,
+        take: fn(&mut Source<'de>) -> Result<P>,
+    ) -> Result<P> {
+        self.note(kind, 0)?;
+        self.notes.input.as_mut().map_or(Ok(filler), |input| take(&mut input.source))
+    }
+
+    /// The same for bytes, or for those of a string.
+    fn slice(&mut self, kind: Name, filler: fn(usize) -> &'static [u8]) -> Result<&'de [u8]> {
+        self.note(kind, 0)?;
+        let Some(input) = &mut self.notes.input else {
+            return Ok(filler(self.notes.offer(self.path)));
+        };
+        let length = input.source.take_unsigned()?;
+        input.source.take_bytes(length)
+    }
+
+    fn text(&mut self) -> Result<&'de str> {
+        let bytes = self.slice("string", fillers::text)?;
+        std::str::from_utf8(bytes)
+            .map_err(|error| Stop::corrupt(format!("a string is not UTF-8: {error}")))
+    }
+
+    /// Records a sequence or a map. Returns the number of its elements.
+    fn length(&mut self, kind: Name) -> Result<u64> {
+        self.note(kind, 0)?;
+        self.notes.input.as_mut().map_or(Ok(1), |input| input.take_length())
+    }
+
+    /// The number of fields that the value has.
+    fn kept(&mut self, definition: Definition) -> usize {
+        match &mut self.notes.input {
+            Some(input) => input.fields_of(definition, &self.notes.older),
+            None => self.notes.older.kept(definition),
+        }
+    }
+
+    /// Makes up the part at `path`.
+    #[inline(never)]
+    fn part<S: DeserializeSeed<'de>>(&mut self, path: Path, seed: S) -> Result<S::Value> {
+        let value = seed.deserialize(self.at(path));
+        if value.is_ok() {
+            self.notes.offered = None;
+        }
+        value.map_err(Stop::of_part)
+    }
+
+    fn note(&mut self, kind: Name, detail: u64) -> Result<()> {
+        self.note_named(kind, detail, kind)
+    }
+
+    fn note_named(&mut self, kind: Name, detail: u64, name: Name) -> Result<()> {
+        if let Some(input) = &mut self.notes.input {
+            return input.note(kind, detail, self.depth);
+        }
+        self.notes.offered = None;
+        self.notes.questions += 1;
+        self.notes.recursive |= self.depth > DEPTH_MAX;
+        if self.exploring {
+            self.notes.depth = self.notes.depth.max(self.depth);
+            self.notes.is_too_deep |= self.depth > DEPTH_MAX;
+        }
+        if self.depth > DEPTH_MAX || self.notes.questions > QUESTIONS_MAX {
+            return Err(Stop::end_of_walk());
+        }
+        if self.exploring && !self.notes.facts.contains_key(&self.path) {
+            let fact = Hash::new().text(kind).number(detail).finish();
+            self.notes.facts.insert(self.path, (fact, name));
+            self.notes.gain += 1;
+            self.notes.edits += 1;
+        }
+        if self.notes.name.is_none() {
+            self.notes.name = Some(kind.to_owned());
+        }
+        Ok(())
+    }
+
+    /// Records a named container. `body` makes up a value of it, with a walker at the start of the
+    /// container.
+    #[inline(never)]
+    fn container<V: Visitor<'de>>(
+        &mut self,
+        kind: Name,
+        name: Name,
+        parts: Names,
+        visitor: V,
+        body: impl FnOnce(Walker<'_, 'de>, V) -> Result<V::Value>,
+    ) -> Result<V::Value> {
+        let size = size_of::<V::Value>();
+        let definition = Definition { name, parts, variant: None, is_enum: kind == "enum" };
+        let (number, exploring) = self.open(kind, definition, type_name::<V>(), size)?;
+        let path = Path::inside(number);
+        let inside = Walker { notes: self.notes, path, exploring, depth: self.depth + 1 };
+        let value = body(inside, visitor);
+        self.close(number);
+        value
+    }
+
+    fn close(&mut self, number: u32) {
+        if self.notes.input.is_none() {
+            self.notes.container(number).open -= 1;
+        }
+    }
+
+    /// Records a named container, whose value takes `size` bytes in memory. Returns its number, and
+    /// whether the walk explores it.
+    fn open(
+        &mut self,
+        kind: Name,
+        definition: Definition,
+        visitor: Name,
+        size: usize,
+    ) -> Result<(u32, bool)> {
+        let name = definition.name;
+        if self.notes.input.is_some() {
+            self.note(kind, Hash::new().text(name).finish())?;
+            return Ok((0, false));
+        }
+        let parts = &definition.parts[..self.notes.older.kept(definition)];
+        if self.notes.name.is_none() {
+            self.notes.name = Some(name.to_owned());
+        }
+        let description = Hash::new().text(name).names(parts).finish();
+        let next = self.notes.containers.len() as u32 + 1;
+        let number = *self.notes.numbers.entry((visitor, name, description)).or_insert(next);
+        if number == next {
+            self.notes.containers.push(Container::default());
+        }
+        let fact = Hash::new().number(description).number(u64::from(number));
+        self.note_named(kind, fact.finish(), name)?;
+
+        self.notes.largest = self.notes.largest.max(size);
+        let walk = self.notes.walk;
+        let container = self.notes.container(number);
+        let inside_itself = container.open > 0;
+        let first_in_walk = container.walk != walk && container.open == 0;
+        container.open += 1;
+        if self.exploring {
+            container.walk = walk;
+        }
+        self.notes.recursive |= inside_itself;
+        Ok((number, self.exploring && first_in_walk))
+    }
+
+    /// Records the definition whose parts are at this path.
+    fn note_definition(&mut self, definition: Definition) {
+        if self.exploring && !definition.parts.is_empty() {
+            self.notes.definitions.entry(definition).or_insert(self.path);
+        }
+    }
+
+    /// Makes up the fields of a struct or variant, in order. If a field has rejected its value, the
+    /// fields are passed by name, and this field comes last.
+    #[inline(never)]
+    fn fields<V: Visitor<'de>>(mut self, definition: Definition, visitor: V) -> Result<V::Value> {
+        self.note_definition(definition);
+        let count = self.kept(definition);
+        self.expect(Step::Field, count);
+        let edits_before = self.notes.edits;
+        let value = if let Some(order) = self.order_by_name(count) {
+            let (walker, fields) = (Walker { notes: self.notes, ..self }, definition.parts);
+            visitor.visit_map(ByName { walker, fields, order, next: 0 })
+        } else {
+            let walker = self.at(self.path);
+            visitor.visit_seq(InOrder { walker, step: Step::Field, next: 0, count })
+        };
+        if value.is_ok() {
+            self.expect_no_more(Step::Field);
+        }
+        value.map_err(|stop| self.note_rejection(stop, definition, edits_before))
+    }
+
+    /// Records that a field has rejected its value. If the attempt has found no new facts, the next
+    /// one passes the fields by name.
+    fn note_rejection(&mut self, stop: Stop, definition: Definition, edits_before: u64) -> Stop {
+        let count = self.kept(definition);
+        let notes = &mut *self.notes;
+        if self.exploring && notes.edits == edits_before && notes.by_name.insert(self.path) {
+            notes.edits += 1;
+        }
+        let stop = stop.of_older(definition, count);
+        notes.lacks_default |= count < definition.parts.len() && stop.lacks_default();
+        stop
+    }
+
+    /// The order of a struct's fields, if they are passed by name.
+    fn order_by_name(&self, count: usize) -> Option<Vec<usize>> {
+        let refused =
+            |field: &usize| self.notes.refused.contains_key(&self.path.step(Step::Field, *field));
+        self.notes.by_name.contains(&self.path).then(|| {
+            let (last, first): (Vec<usize>, Vec<usize>) = (0..count).partition(refused);
+            first.into_iter().chain(last).collect()
+        })
+    }
+
+    /// Chooses one of the variants of the current enum.
+    fn choose_variant(&mut self, definition: Definition) -> Result<Attempt> {
+        if let Some(input) = &mut self.notes.input {
+            let variant = input.take_variant(definition)?;
+            return Ok(Attempt { variant, path: self.path, ending: None, edits_before: 0 });
+        }
+        let count = self.notes.older.kept(definition);
+        let number = self.path.container;
+        let path = |variant: u32| Path::inside(number).step(Step::Variant, variant as usize);
+        let ending = self.notes.container(number).ending;
+        let alone = self.notes.container(number).open == 1;
+
+        let mut choice = ending;
+        if self.exploring || (ending.is_none() && alone) {
+            self.exploring = true;
+            self.note_definition(definition);
+            self.expect(Step::Variant, count);
+            let notes = &self.notes;
+            let open = (0..count as u32)
+                .find(|&v| !notes.done.contains(&path(v)) && !notes.refused_lately(path(v)));
+            choice = open.or(ending);
+        }
+        let variant = choice.ok_or_else(Stop::end_of_walk)?;
+        let edits_before = self.notes.edits;
+        Ok(Attempt { variant, path: path(variant), ending, edits_before })
+    }
+
+    /// Records whether a value of the chosen variant could be made up.
+    fn note_variant(&mut self, attempt: &Attempt, made: bool) {
+        let Attempt { variant, path, ending, edits_before } = *attempt;
+        let notes = &mut *self.notes;
+        if notes.input.is_some() {
+            return;
+        }
+        if !made {
+            if self.exploring {
+                notes.note_refusal(path, edits_before);
+            }
+            return;
+        }
+        let container = self.path.container;
+        if ending.is_none() && notes.container(container).ending.is_none() {
+            notes.container(container).ending = Some(variant);
+            notes.gain += 1;
+            notes.edits += 1;
+        }
+        if self.exploring && notes.edits == edits_before && notes.done.insert(path) {
+            notes.edits += 1;
+        }
+    }
+
+    /// Makes up the optional content at `path`.
+    #[inline(never)]
+    fn dispensable<T>(
+        &mut self,
+        path: Path,
+        body: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let edits_before = self.notes.edits;
+        let value = body(self);
+        if value.is_err() {
+            self.notes.note_refusal(path, edits_before);
+        }
+        value
+    }
+
+    /// Whether to make up an optional part.
+    fn wants(&self, path: Path) -> bool {
+        self.notes.input.is_some() || (self.exploring && !self.notes.refused_lately(path))
+    }
+
+    /// Records an option. Returns whether it has a content.
+    fn is_some(&mut self, content: Path) -> Result<bool> {
+        let is_some = self.primitive("option", true, Source::take)?;
+        self.expect(Step::Some, 1);
+        Ok(is_some && self.wants(content))
+    }
+
+    /// Passes the elements of a tuple.
+    fn elements<V: Visitor<'de>>(mut self, count: usize, visitor: V) -> Result<V::Value> {
+        self.expect(Step::Element, count);
+        let walker = Walker { notes: self.notes, ..self };
+        let value = visitor.visit_seq(InOrder { walker, step: Step::Element, next: 0, count });
+        if value.is_ok() {
+            self.expect_no_more(Step::Element);
+        }
+        value
+    }
+}
+
+/// Made-up numbers are 1: many types reject 0.
+macro_rules! primitives {
+    ($($method:ident $kind:literal $visit:ident($value:expr)),* $(,)?) => {
+        $(
+            fn $method<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+                visitor.$visit(self.primitive($kind, $value, Source::take)?)
+            }
+        )*
+    };
+}
+
+impl<'de> Deserializer<'de> for Walker<'_, 'de> {
+    type Error = Stop;
+
+    primitives! {
+        deserialize_bool "bool" visit_bool(false),
+        deserialize_char "char" visit_char('1'),
+        deserialize_f32 "f32" visit_f32(1.0),
+        deserialize_f64 "f64" visit_f64(1.0),
+        deserialize_u8 "u8" visit_u8(1),
+        deserialize_u16 "u16" visit_u16(1),
+        deserialize_u32 "u32" visit_u32(1),
+        deserialize_u64 "u64" visit_u64(1),
+        deserialize_u128 "u128" visit_u128(1),
+        deserialize_i8 "i8" visit_i8(1),
+        deserialize_i16 "i16" visit_i16(1),
+        deserialize_i32 "i32" visit_i32(1),
+        deserialize_i64 "i64" visit_i64(1),
+        deserialize_i128 "i128" visit_i128(1),
+    }
+
+    fn deserialize_str<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        visitor.visit_borrowed_str(self.text()?)
+    }
+
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        self.deserialize_str(visitor)
+    }
+
+    fn deserialize_bytes<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        visitor.visit_borrowed_bytes(self.slice("bytes", fillers::bytes)?)
+    }
+
+    fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        self.deserialize_bytes(visitor)
+    }
+
+    fn deserialize_unit<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        self.note("unit", 0)?;
+        visitor.visit_unit()
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        let path = self.path.step(Step::Some, 0);
+        if self.is_some(path)? {
+            self.dispensable(path, |walker| visitor.visit_some(walker.at(path)))
+        } else {
+            visitor.visit_none()
+        }
+    }
+
+    fn deserialize_unit_struct<V: Visitor<'de>>(
+        mut self,
+        name: Name,
+        visitor: V,
+    ) -> Result<V::Value> {
+        self.container("unit struct", name, &[], visitor, |_, visitor| visitor.visit_unit())
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        mut self,
+        name: Name,
+        visitor: V,
+    ) -> Result<V::Value> {
+        self.container("newtype struct", name, &[], visitor, |mut walker, visitor| {
+            let path = walker.path.step(Step::Content, 0);
+            visitor.visit_newtype_struct(walker.at(path))
+        })
+    }
+
+    fn deserialize_seq<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        let left = self.length("sequence")?;
+        visitor.visit_seq(Elements { walker: self, left })
+    }
+
+    fn deserialize_tuple<V: Visitor<'de>>(mut self, count: usize, visitor: V) -> Result<V::Value> {
+        self.note("tuple", count as u64)?;
+        self.elements(count, visitor)
+    }
+
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        mut self,
+        name: Name,
+        count: usize,
+        visitor: V,
+    ) -> Result<V::Value> {
+        self.container("tuple struct", name, &[], visitor, |mut walker, visitor| {
+            let path = walker.path;
+            walker.note("tuple", count as u64)?;
+            walker.at(path).elements(count, visitor)
+        })
+    }
+
+    fn deserialize_map<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
+        let left = self.length("map")?;
+        visitor.visit_map(Elements { walker: self, left })
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        mut self,
+        name: Name,
+        fields: Names,
+        visitor: V,
+    ) -> Result<V::Value> {
+        let definition = Definition { name, parts: fields, variant: None, is_enum: false };
+        self.container("struct", name, fields, visitor, |walker, visitor| {
+            walker.fields(definition, visitor)
+        })
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        mut self,
+        name: Name,
+        variants: Names,
+        visitor: V,
+    ) -> Result<V::Value> {
+        let definition = Definition { name, parts: variants, variant: None, is_enum: true };
+        self.container("enum", name, variants, visitor, |mut walker, visitor| {
+            let attempt = walker.choose_variant(definition)?;
+            let variant = attempt.variant;
+            let choice = Choice { walker: walker.at(attempt.path), definition, variant };
+            let value = visitor.visit_enum(choice);
+            walker.note_variant(&attempt, value.is_ok());
+            value
+        })
+    }
+
+    fn deserialize_any<V: Visitor<'de>>(mut self, _visitor: V) -> Result<V::Value> {
+        self.note("anything", 0)?;
+        self.notes.unsupported = Some(NOT_SELF_DESCRIBING);
+        Err(Stop::end_of_walk())
+    }
+
+    serde::forward_to_deserialize_any! { identifier ignored_any }
+
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+}
+
+/// The parts of a tuple, or the fields of a struct by position.
+struct InOrder<'n, 'de> {
+    walker: Walker<'n, 'de>,
+    step: Step,
+    next: usize,
+    count: usize,
+}
+
+impl<'de> SeqAccess<'de> for InOrder<'_, 'de> {
+    type Error = Stop;
+
+    #[inline(never)]
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        if self.next == self.count {
+            return Ok(None);
+        }
+        let path = self.walker.path.step(self.step, self.next);
+        self.next += 1;
+        self.walker.part(path, seed).map(Some)
+    }
+}
+
+/// A struct's fields by name.
+struct ByName<'n, 'de> {
+    walker: Walker<'n, 'de>,
+    fields: Names,
+    order: Vec<usize>,
+    /// Position in `order`.
+    next: usize,
+}
+
+impl<'de> MapAccess<'de> for ByName<'_, 'de> {
+    type Error = Stop;
+
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        let Some(&field) = self.order.get(self.next) else { return Ok(None) };
+        let name: StrDeserializer<'_, Stop> = self.fields[field].into_deserializer();
+        seed.deserialize(name).map(Some)
+    }
+
+    #[inline(never)]
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
+        let field = *self.order.get(self.next).ok_or_else(Stop::end_of_walk)?;
+        self.next += 1;
+        let path = self.walker.path.step(Step::Field, field);
+        if self.walker.exploring {
+            self.walker.dispensable(path, |walker| walker.part(path, seed))
+        } else {
+            self.walker.part(path, seed)
+        }
+    }
+}
+
+/// The elements of a sequence or the entries of a map: those of the input; else one, or none while
+/// filling.
+struct Elements<'n, 'de> {
+    walker: Walker<'n, 'de>,
+    left: u64,
+}
+
+impl Elements<'_, '_> {
+    /// Whether another element follows. It has one part for each step.
+    fn has_next(&mut self, steps: &[Step]) -> bool {
+        steps.iter().for_each(|step| self.walker.expect(*step, 1));
+        let left = self.left;
+        self.left = left.saturating_sub(1);
+        left > 0 && steps.iter().all(|step| self.walker.wants(self.walker.path.step(*step, 0)))
+    }
+
+    /// Whether the key of a map hides its value, so that the value is made up alone.
+    fn skips_key(&self) -> bool {
+        let notes = &self.walker.notes;
+        notes.is_thorough && notes.refused_lately(self.walker.path.step(Step::Key, 0))
+    }
+}
+
+impl<'de> SeqAccess<'de> for Elements<'_, 'de> {
+    type Error = Stop;
+
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        let path = self.walker.path.step(Step::Element, 0);
+        if !self.has_next(&[Step::Element]) {
+            return Ok(None);
+        }
+        self.walker.dispensable(path, |walker| walker.part(path, seed)).map(Some)
+    }
+}
+
+impl<'de> MapAccess<'de> for Elements<'_, 'de> {
+    type Error = Stop;
+
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
+        let key = self.walker.path.step(Step::Key, 0);
+        if !self.has_next(&[Step::Key, Step::Value]) {
+            return Ok(None);
+        }
+        self.walker.dispensable(key, |walker| walker.part(key, seed)).map(Some)
+    }
+
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
+        let path = self.walker.path.step(Step::Value, 0);
+        self.walker.dispensable(path, |walker| walker.part(path, seed))
+    }
+
+    fn next_entry_seed<K: DeserializeSeed<'de>, V: DeserializeSeed<'de>>(
+        &mut self,
+        key: K,
+        value: V,
+    ) -> Result<Option<(K::Value, V::Value)>> {
+        if !self.skips_key() {
+            let Some(key) = self.next_key_seed(key)? else { return Ok(None) };
+            return self.next_value_seed(value).map(|value| Some((key, value)));
+        }
+        if self.has_next(&[Step::Value]) {
+            self.next_value_seed(value)?;
+        }
+        Ok(None)
+    }
+}
+
+/// One variant of an enum, and then its content.
+struct Choice<'n, 'de> {
+    walker: Walker<'n, 'de>,
+    /// Of the enum.
+    definition: Definition,
+    variant: u32,
+}
+
+impl<'de> EnumAccess<'de> for Choice<'_, 'de> {
+    type Error = Stop;
+    type Variant = Self;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self)> {
+        let index: U32Deserializer<Stop> = self.variant.into_deserializer();
+        Ok((seed.deserialize(index)?, self))
+    }
+}
+
+impl<'de> VariantAccess<'de> for Choice<'_, 'de> {
+    type Error = Stop;
+
+    fn unit_variant(mut self) -> Result<()> {
+        self.walker.note("unit variant", 0)
+    }
+
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value> {
+        let mut walker = self.walker;
+        walker.note("newtype variant", 0)?;
+        let path = walker.path.step(Step::Content, 0);
+        walker.part(path, seed)
+    }
+
+    fn tuple_variant<V: Visitor<'de>>(mut self, count: usize, visitor: V) -> Result<V::Value> {
+        self.walker.note("tuple variant", count as u64)?;
+        self.walker.elements(count, visitor)
+    }
+
+    fn struct_variant<V: Visitor<'de>>(mut self, fields: Names, visitor: V) -> Result<V::Value> {
+        let Definition { name, parts, .. } = self.definition;
+        let variant = parts.get(self.variant as usize).copied();
+        let definition = Definition { name, parts: fields, variant, is_enum: false };
+        let kept = self.walker.kept(definition);
+        let names = Hash::new().names(&fields[..kept]);
+        self.walker.note("struct variant", names.finish())?;
+        self.walker.fields(definition, visitor)
+    }
+}

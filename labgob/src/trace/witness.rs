@@ -1,0 +1,137 @@
+//! The witness of a value whose type has parts that no walk reaches.
+//!
+//! In `Put(Id, T)`, an `Id` that rejects all made-up values hides `T` from the fingerprint. But a
+//! real value has a real `Id`. So the encoder walks over the type once more, with the value as the
+//! input, and writes a hash of all requests before the value:
+//!
+//! ```text
+//!   ┌───────────────────┬────────────────────────────────┬──────────────────┬───────┐
+//!   │ number of structs │ for each: hash of its name and │ hash of requests │ value │
+//!   │                   │ of its fields, 4 bytes         │ 8 bytes          │       │
+//!   └───────────────────┴────────────────────────────────┴──────────────────┴───────┘
+//! ```
+//! The decoder repeats the walk, and refuses the value if its requests differ. The list of structs
+//! shows how many fields each had, so hidden structs can grow. Of an enum, only the variants that
+//! the value uses enter the hash, so hidden enums can grow, too.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::hash::Hash;
+use super::notes::Notes;
+use super::walker::Walker;
+use super::{DEPTH_MAX, Walk};
+use crate::LIMIT;
+use crate::bytes::{Source, length_prefix};
+use crate::error::{Cause, Name, Result, Stop};
+use crate::evolution::{Definition, Older};
+
+/// An encoded value that a walk follows.
+pub(super) struct Input<'de> {
+    pub(super) source: Source<'de>,
+    /// Of the requests so far.
+    hash: Hash,
+    /// The structs so far, each with its number of fields and its hash.
+    structs: BTreeMap<Definition, (usize, u32)>,
+    /// The hashes of the structs in the witness, if one is checked.
+    witnessed: Option<BTreeSet<u32>>,
+    depth_max: usize,
+    /// The number of further elements that sequences may claim beyond the bytes that are left.
+    empty_elements: u64,
+}
+
+impl Input<'_> {
+    /// Records a request at this depth of the walk.
+    pub(super) fn note(&mut self, kind: Name, detail: u64, depth: usize) -> Result<()> {
+        if depth > self.depth_max + DEPTH_MAX {
+            return Err(Cause::TooDeep.into());
+        }
+        self.hash = self.hash.text(kind).number(detail);
+        Ok(())
+    }
+
+    /// The number of elements of a sequence or a map.
+    pub(super) fn take_length(&mut self) -> Result<u64> {
+        let length: u64 = self.source.take_unsigned()?;
+        let empty = length.saturating_sub(self.source.left() as u64);
+        self.empty_elements = self.empty_elements.checked_sub(empty).ok_or(Cause::OverLimit)?;
+        Ok(length)
+    }
+
+    /// The index of the next variant of this enum. Its name is recorded.
+    pub(super) fn take_variant(&mut self, of: Definition) -> Result<u32> {
+        let index: u32 = self.source.take_unsigned()?;
+        self.hash = self.hash.text(of.parts.get(index as usize).ok_or(Cause::Changed)?);
+        Ok(index)
+    }
+
+    /// The number of fields that this struct has in the value. Their names are recorded.
+    pub(super) fn fields_of(&mut self, definition: Definition, older: &Older) -> usize {
+        let with = |count: usize| {
+            let name = Hash::new().text(definition.name).text(definition.variant.unwrap_or(""));
+            (count, name.names(&definition.parts[..count]).short())
+        };
+        let witnessed = || {
+            let witnessed = self.witnessed.as_ref()?;
+            (0..=definition.parts.len()).rev().map(with).find(|(_, hash)| witnessed.contains(hash))
+        };
+        let find = || witnessed().unwrap_or_else(|| with(older.kept(definition)));
+        let (count, hash) = *self.structs.entry(definition).or_insert_with(find);
+        self.hash = self.hash.number(u64::from(hash));
+        count
+    }
+}
+
+/// Walks over the value in `source`. Also returns whether the type has accepted it.
+fn follow<'de>(
+    walk: Walk,
+    older: &Older,
+    source: Source<'de>,
+    witnessed: Option<BTreeSet<u32>>,
+    depth_max: usize,
+) -> (Input<'de>, Result<()>) {
+    let (hash, structs, empty_elements) = (Hash::new(), BTreeMap::new(), LIMIT as u64);
+    let mut notes = Notes::new(older.clone());
+    notes.input = Some(Input { source, hash, structs, witnessed, depth_max, empty_elements });
+    let accepted = walk(Walker::root(&mut notes));
+    (notes.input.expect("a walk keeps its input"), accepted)
+}
+
+/// The witness of `value`, which is encoded with the definition `older` of the type.
+pub(crate) fn of(walk: Walk, older: &Older, value: &[u8], depth_max: usize) -> Result<Vec<u8>> {
+    let (input, accepted) = follow(walk, older, Source::new(value, 0), None, depth_max);
+    accepted?;
+    let (count, width) = length_prefix(input.structs.len());
+    let mut witness = count[..width].to_vec();
+    witness.extend(input.structs.values().flat_map(|(_, hash)| hash.to_le_bytes()));
+    witness.extend(input.hash.finish().to_le_bytes());
+    Ok(witness)
+}
+
+/// Takes a witness from `body`. Returns the hashes of its structs, and that of its requests.
+pub(crate) fn take(body: &mut Source<'_>) -> Result<(BTreeSet<u32>, u64)> {
+    let count: u64 = body.take_unsigned()?;
+    let (structs, _) = body.take_bytes(count.saturating_mul(4))?.as_chunks();
+    let requests = body.take_bytes(8)?.try_into().expect("eight bytes were taken");
+    Ok((structs.iter().copied().map(u32::from_le_bytes).collect(), u64::from_le_bytes(requests)))
+}
+
+/// Takes the witness from `body`, and checks the value behind it. Returns `older` with the number
+/// of fields of each struct in the value.
+pub(crate) fn check(
+    walk: Walk,
+    older: &Older,
+    body: &mut Source<'_>,
+    depth_max: usize,
+) -> Result<Older> {
+    let (structs, requests) = take(body)?;
+    let (input, accepted) = follow(walk, older, body.clone(), Some(structs), depth_max);
+    accepted.map_err(|stop| match stop.into_cause() {
+        cause @ (Cause::NoDefault { .. } | Cause::TooDeep) => Stop::from(cause),
+        _ => Cause::Changed.into(),
+    })?;
+    if input.hash.finish() != requests {
+        return Err(Cause::Changed.into());
+    }
+    let structs = input.structs.into_iter();
+    Ok(structs.fold(older.clone(), |older, (definition, (count, _))| older.with(definition, count)))
+}
