@@ -11,13 +11,11 @@ pub(crate) struct Compaction {
     /// Bytes of state that the machine has dropped since the last snapshot. The snapshot on the
     /// disk still contains them.
     freed: usize,
-    /// The machine has made a copy for a snapshot.
-    pub(crate) copies: bool,
 }
 
 impl Compaction {
     pub(crate) fn new(limit: Option<usize>) -> Compaction {
-        Compaction { limit, reclaimable: 0, freed: 0, copies: false }
+        Compaction { limit, reclaimable: 0, freed: 0 }
     }
 
     /// Records that a command of `bytes` was executed, and that the machine has dropped `freed`

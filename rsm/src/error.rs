@@ -22,9 +22,8 @@ pub enum SubmitError {
     /// accepted the request, it may still take effect.
     #[error("this server is not the leader: ask another one")]
     WrongLeader,
-    /// The request was not executed within the limit of
-    /// [`Rsm::submit_within`](crate::Rsm::submit_within). It may still take effect. This server may
-    /// lead without reaching a majority, so ask another server.
+    /// The request was not executed within the caller's limit. It may still take effect. This
+    /// server may lead without reaching a majority, so ask another server.
     #[error("the request was not executed in time: ask another server")]
     TimedOut,
     /// This server leads, but a majority cannot keep up with the requests. Nothing has changed.

@@ -54,18 +54,20 @@
 #![forbid(unsafe_code)]
 
 mod compaction;
+mod copies;
 mod error;
 pub mod exactly_once;
+mod format;
 mod marks;
 mod operation;
 mod pending;
 mod reader;
-mod releases;
 mod request;
 mod serve;
 pub mod sessions;
 mod shared;
 mod state_machine;
+mod upgrade;
 
 use std::fmt;
 use std::sync::Arc;
@@ -79,16 +81,16 @@ use raft::Raft;
 
 pub use error::{Error, SubmitError};
 pub use raft::ReadError;
-pub use releases::check;
 pub use request::{Accepts, Query, Request};
 pub use serve::Reads;
 pub use state_machine::{RestoreError, Snapshot, StateMachine};
+pub use upgrade::check;
 
 use compaction::Compaction;
+use format::Format;
 use marks::Mark;
 use operation::{IdSource, Operation, OperationId};
 use pending::Pending;
-use releases::Releases;
 use shared::Shared;
 
 /// The settings of one server.
@@ -159,46 +161,33 @@ impl<M: StateMachine> Rsm<M> {
     ) -> Result<Rsm<M>, Error> {
         let Options { peers, me, persister, max_raft_state, tuning } = options;
         Mark::declare();
-        let releases = M::ANNOUNCES.then(|| Arc::new(Releases::new::<M>()));
-        let mut unreadable = None;
+        let format = Format::new();
         // Raft has checked the bytes, so the machine may trust them.
         if let Some(snapshot) = raft::read_snapshot(&persister).map_err(raft::Error::from)? {
-            let restored = reader::guarded(|| match &releases {
-                Some(releases) => releases.restore(&mut machine, &snapshot),
-                None => machine.restore(&snapshot),
-            });
+            let restored = reader::guarded(|| format.restore(&mut machine, &snapshot));
             let restored = restored.unwrap_or_else(|panic| Err(RestoreError { reason: panic }));
-            let restored = match (restored, &releases) {
-                // The log may name the reason.
-                (Err(error), Some(_)) => {
-                    unreadable = Some(error);
-                    Ok(())
-                }
-                (restored, _) => restored,
-            };
+            let restored = format.postpone_error(restored);
             restored?;
             Mark::RestoredAtStart.reach();
         }
         let options = raft::Options { peers, me, persister, tuning };
-        let check = |log: &mut dyn Iterator<Item = &raft::Command>| match &releases {
-            Some(releases) => releases.check_log::<M>(log, unreadable),
-            None => Ok(()),
-        };
         let (raft, applied) = match directory {
-            Some(directory) => Raft::start_changing(options, directory, check),
-            None => Raft::start_if(options, check),
+            Some(directory) => Raft::start_changing(options, directory, |log| format.check(log)),
+            None => Raft::start_if(options, |log| format.check(log)),
         }?;
+        let mut pending = Pending::new();
+        // A read must not wait for the entries in the snapshot: they are never delivered.
+        pending.covered(raft.inspect(|node| node.base().index)).call();
         let shared = Arc::new(Shared {
             raft,
             machine: labrt::Mutex::new(machine),
-            pending: labrt::Mutex::new(Pending::new()),
+            pending: labrt::Mutex::new(pending),
             ids: IdSource::new(),
             node: labrt::Node::current(),
             patience: shared::patience(&tuning),
-            ends: AtomicBool::new(false),
-            wants_snapshot: AtomicBool::new(false),
-            writes_copy: AtomicBool::new(false),
-            releases,
+            is_stopping: AtomicBool::new(false),
+            format,
+            copies: copies::Copies::default(),
         });
         let compaction = Compaction::new(max_raft_state);
         let to_reader = Arc::clone(&shared);
@@ -235,19 +224,10 @@ impl<M: StateMachine> Rsm<M> {
         }
         let id = shared.ids.next();
         let operation = Operation { id, request };
-        if let Some(releases) = shared.releases().filter(|releases| releases.may_differ()) {
-            // Later requests do not overtake those that wait for an announcement.
-            let command = match releases.are_waiting() {
-                true => Ok(None),
-                false => self.encode_for_all(releases, &operation),
-            };
-            return match command {
-                Ok(Some(command)) => self.propose_then(id, patience, command, then),
-                Ok(None) => self.upgrade_and_submit(releases, patience, operation, then),
-                Err(error) => then(Err(error)),
-            };
+        if shared.format.is_upgrading() {
+            return self.submit_during_upgrade(patience, operation, then);
         }
-        match labgob::encode_with_limit(&operation, labgob::NO_LIMIT) {
+        match shared.format.encode(&operation) {
             Ok(command) => self.propose_then(id, patience, command, then),
             Err(error) => then(Err(error.into())),
         }
@@ -295,7 +275,7 @@ impl<M: StateMachine> Rsm<M> {
     /// Checks without a lock whether this server leads, because clients ask all servers in turn.
     fn leads(&self) -> Result<(), SubmitError> {
         match self.shared.raft.state() {
-            status if status.is_leader() => match self.shared.ends.load(Ordering::Relaxed) {
+            status if status.is_leader() => match self.shared.is_stopping.load(Ordering::Relaxed) {
                 true => Err(SubmitError::Transferring),
                 false => Ok(()),
             },
@@ -409,10 +389,7 @@ impl<M: StateMachine> Rsm<M> {
     /// All services to register under this server's name: the service's own, and Raft's.
     pub fn services(&self, own: Service) -> [Service; 2] {
         let raft = self.shared.raft.service();
-        let raft = match self.shared.releases() {
-            Some(releases) => releases.serve(raft),
-            None => raft,
-        };
+        let raft = self.shared.format.serve(raft);
         [own, raft]
     }
 
@@ -423,12 +400,6 @@ impl<M: StateMachine> Rsm<M> {
     /// Reads the machine's present state on this server. Other servers may be ahead.
     pub fn with_machine<R>(&self, look: impl FnOnce(&M) -> R) -> R {
         look(&self.shared.machine.lock())
-    }
-
-    /// Takes a snapshot after the next entry, whatever the size of the log. The disk then drops what
-    /// the machine has dropped since the last snapshot.
-    pub fn take_snapshot(&self) {
-        self.shared.wants_snapshot.store(true, Ordering::Release);
     }
 
     /// Transfers leadership to `target`, or to the server with the most complete log, and waits

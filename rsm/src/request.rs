@@ -71,6 +71,8 @@ pub trait Accepts<Q: Request<Self>>: StateMachine + Sized {
 /// assert_eq!(counter.do_op(Request::Add(Add(2))), Reply::Add(2));
 /// assert_eq!(counter.do_op(Request::IsZero(IsZero)), Reply::IsZero(false));
 /// ```
+///
+/// Further items of [`StateMachine`] may follow the enum, in a block `impl { … }`.
 #[macro_export]
 macro_rules! requests {
     (
@@ -78,6 +80,7 @@ macro_rules! requests {
         $vis:vis enum $request:ident for $machine:ty => $reply:ident {
             $($(#[$doc:meta])* $kind:ident($args:ty)),+ $(,)?
         }
+        $(impl { $($item:tt)* })?
     ) => {
         $(#[$meta])*
         #[derive(Clone, PartialEq, Debug, ::serde::Serialize, ::serde::Deserialize)]
@@ -94,6 +97,8 @@ macro_rules! requests {
         impl $crate::StateMachine for $machine {
             type Request = $request;
             type Reply = $reply;
+
+            $($($item)*)?
 
             fn do_op(&mut self, request: $request) -> $reply {
                 match request {

@@ -199,15 +199,17 @@ impl<R> Sessions<R> {
         }
     }
 
+    /// The present time, counted in requests.
     pub fn now(&self) -> Stamp {
         self.now
     }
 
+    /// The number of sessions.
     pub fn len(&self) -> usize {
         self.recent.len() + self.older.len()
     }
 
-    /// Whether none is.
+    /// Whether there is no session.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -265,7 +267,7 @@ pub struct Client {
 /// After a pause of this length, the client renews its session, which costs a round trip. The value
 /// estimates the shortest time that a period of requests takes. If it is too long, requests may end
 /// with an unknown result.
-const PAUSE: Duration = Duration::from_millis(100);
+const RENEWAL_AFTER: Duration = Duration::from_millis(100);
 
 impl Client {
     /// A client with a session of its own.
@@ -277,7 +279,7 @@ impl Client {
 
     /// Whether the session must be opened or renewed before the next request.
     pub fn is_stale(&self) -> bool {
-        self.known.is_none_or(|known| known.elapsed() > PAUSE)
+        self.known.is_none_or(|known| known.elapsed() > RENEWAL_AFTER)
     }
 
     /// Opens or renews the session. `now` is a present or past time of the service.

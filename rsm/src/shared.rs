@@ -7,12 +7,13 @@ use std::time::Duration;
 use raft::{Raft, ReadError};
 
 use crate::StateMachine;
+use crate::copies::Copies;
+use crate::format::Format;
 use crate::operation::IdSource;
 use crate::pending::Pending;
-use crate::releases::Releases;
 
-/// The time between two looks for replies that are still missing.
-const BETWEEN_LOOKS: Duration = Duration::from_millis(1);
+/// The time between two checks of a stopping server for requests that are still under way.
+const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The state that callers and reader share. No task holds two of these locks at the same time, or
 /// any of them while a caller's closure runs.
@@ -25,23 +26,13 @@ pub(crate) struct Shared<M: StateMachine> {
     pub(crate) node: labrt::Node,
     /// The longest time that a client's request may wait here.
     pub(crate) patience: Duration,
-    /// The server ends, and accepts no more requests.
-    pub(crate) ends: AtomicBool,
-    /// See [`Rsm::take_snapshot`](crate::Rsm::take_snapshot).
-    pub(crate) wants_snapshot: AtomicBool,
-    /// Whether a copy of the machine is being written.
-    pub(crate) writes_copy: AtomicBool,
-    /// `None` if the machine announces no releases.
-    pub(crate) releases: Option<Arc<Releases>>,
+    /// The server is shutting down, and accepts no more requests.
+    pub(crate) is_stopping: AtomicBool,
+    pub(crate) format: Format<M>,
+    pub(crate) copies: Copies,
 }
 
 impl<M: StateMachine> Shared<M> {
-    /// The releases of the group, if the machine announces any. Otherwise, the callers' code for them
-    /// is not compiled.
-    pub(crate) fn releases(&self) -> Option<&Arc<Releases>> {
-        if M::ANNOUNCES { self.releases.as_ref() } else { None }
-    }
-
     /// Calls `then` when the machine has executed `index`, or when the server was shut down.
     pub(crate) fn when_executed(
         &self,
@@ -63,10 +54,10 @@ impl<M: StateMachine> Shared<M> {
     /// Accepts no more requests, and waits until those under way have their replies. If leadership
     /// were transferred earlier, their callers would not learn whether they took effect.
     pub(crate) fn finish_requests(&self) {
-        self.ends.store(true, Ordering::Relaxed);
+        self.is_stopping.store(true, Ordering::Relaxed);
         let until = labrt::now() + self.patience;
         while self.pending.lock().has_callers() && labrt::now() < until {
-            labrt::sleep(BETWEEN_LOOKS);
+            labrt::sleep(SHUTDOWN_POLL_INTERVAL);
         }
     }
 
@@ -99,12 +90,12 @@ impl<M: StateMachine> Shared<M> {
 /// The longest wait of a request for its entry, or of a read for its confirmation. It is longer
 /// than an election. A leader that is cut off does not notice it at once, so its clients must be
 /// able to ask other servers.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The same limit for distant servers. The heartbeat interval is at least the time of one message.
 /// An entry takes two messages. A read that arrives during a round of confirmation waits for that
 /// round and for the next one.
 pub(crate) fn patience(tuning: &raft::Tuning) -> Duration {
     let heartbeat = tuning.timing.heartbeat;
-    PATIENCE.max(raft::timing::TICK * u32::try_from(5 * heartbeat).unwrap_or(u32::MAX))
+    REQUEST_TIMEOUT.max(raft::timing::TICK * u32::try_from(5 * heartbeat).unwrap_or(u32::MAX))
 }

@@ -131,8 +131,12 @@ impl<S: Serialize + DeserializeOwned + 'static> Snapshot for S {
 
     fn snapshot_as(&self, definitions: &[labgob::Fingerprint]) -> Vec<u8> {
         let [definition] = definitions else { return self.snapshot() };
-        labgob::encode_as(self, *definition, labgob::NewFields::Drop, labgob::NO_LIMIT)
-            .unwrap_or_else(|_| self.snapshot())
+        let older = labgob::encode_as(self, *definition, labgob::NewFields::Drop, labgob::NO_LIMIT);
+        // An old field holds a new variant before the upgrade, which the machine must avoid.
+        older.unwrap_or_else(|error| {
+            log::error!(target: "rsm", "older builds cannot read the state: {error}");
+            self.snapshot()
+        })
     }
 }
 

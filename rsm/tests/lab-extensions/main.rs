@@ -7,9 +7,13 @@ mod fail_stop;
 mod freed;
 #[path = "../lab/harness.rs"]
 mod harness;
+mod hooks;
 mod members;
 mod patience;
+mod promises;
 mod reads;
+mod releases;
+mod seeds;
 mod upgrade;
 
 /// See `tests/lab`.

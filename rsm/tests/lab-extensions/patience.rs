@@ -33,26 +33,30 @@ fn a_polite_shutdown_leaves_a_leader_behind() {
 #[test]
 fn a_caller_of_a_leader_that_is_cut_off_is_let_go() {
     lab_test!(|| {
-        const PATIENCE: Duration = Duration::from_millis(500);
+        const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
         let f = Fixture::new("Test submit with patience", None);
         f.inc();
         let leader = f.raft_leader();
         let (majority, minority) = f.group().make_partition(leader);
         f.group().partition(&majority, &minority);
         let ended = Arc::new(AtomicUsize::new(0));
-        f.server(leader).submit_then(Some(20 * PATIENCE), Request::Dec, drop);
+        f.server(leader).submit_then(Some(20 * REQUEST_TIMEOUT), Request::Dec, drop);
         for more in [100, 200, 300] {
-            let (ended, patience) = (Arc::clone(&ended), PATIENCE + Duration::from_millis(more));
+            let (ended, patience) =
+                (Arc::clone(&ended), REQUEST_TIMEOUT + Duration::from_millis(more));
             let count = move |_| _ = ended.fetch_add(1, Ordering::Relaxed);
             f.server(leader).submit_then(Some(patience), Request::Dec, count);
         }
         let begun = labrt::now();
-        let outcome = f.server(leader).submit_within(PATIENCE, Request::Dec);
+        let outcome = f.server(leader).submit_within(REQUEST_TIMEOUT, Request::Dec);
         assert_eq!(outcome, Err(SubmitError::TimedOut));
-        assert!(begun.elapsed() >= PATIENCE, "it gave up after {:?}", begun.elapsed());
+        assert!(begun.elapsed() >= REQUEST_TIMEOUT, "it gave up after {:?}", begun.elapsed());
         let took = begun.elapsed();
-        assert!(took < 2 * PATIENCE, "a caller with a deadline of {PATIENCE:?} waits {took:?}");
-        labrt::sleep(PATIENCE);
+        assert!(
+            took < 2 * REQUEST_TIMEOUT,
+            "a caller with a deadline of {REQUEST_TIMEOUT:?} waits {took:?}"
+        );
+        labrt::sleep(REQUEST_TIMEOUT);
         let ended = ended.load(Ordering::Relaxed);
         assert_eq!(ended, 3, "callers that have an answer, of 3 whose deadlines are over");
         // The entry is overwritten. The same position in the log then belongs to another caller.

@@ -48,7 +48,7 @@ fn cluster(window: u64, reliable: bool) -> (Cluster, Servers) {
 }
 
 /// The longest time of a call, in which servers restart.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn clerk(cluster: &Cluster) -> Clerk<Tickets> {
     let client = cluster.make_client();
@@ -66,7 +66,7 @@ fn tickets_under_restarts(clerk_of_task: impl Fn(&Cluster) -> Arc<Clerk<Tickets>
         .map(|_| {
             let clerk = clerk_of_task(&cluster);
             let call = move |_| {
-                let answer = clerk.call_until(labrt::now() + PATIENCE, ());
+                let answer = clerk.call_until(labrt::now() + CALL_TIMEOUT, ());
                 answer.unwrap_or_else(|error| {
                     panic!("a call gave {error:?}: a copy must get the reply to its original")
                 })

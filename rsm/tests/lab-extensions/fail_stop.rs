@@ -96,7 +96,7 @@ fn leader(servers: &Servers) -> usize {
         .expect("somebody leads")
 }
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn on_threads(body: impl Fn() + Clone + Send + Sync + 'static) {
     let outcome = tester::run(Backend::Threads, 1, &TestOptions::default(), body);
@@ -109,7 +109,7 @@ fn on_threads(body: impl Fn() + Clone + Send + Sync + 'static) {
 fn a_leader_whose_machine_panics_stops() {
     on_threads(|| {
         let (cluster, servers) = cluster(None, None);
-        assert!(add(&servers, PATIENCE).is_some());
+        assert!(add(&servers, REQUEST_TIMEOUT).is_some());
         let at = leader(&servers);
         let failing = all(&servers)[at].clone();
         let waiting = failing.clone();
@@ -118,7 +118,7 @@ fn a_leader_whose_machine_panics_stops() {
         assert!(!failing.raft().state().is_leader(), "a server that failed must not lead");
         let later = failing.submit(Request::Add(Vec::new()));
         assert_eq!(later, Err(SubmitError::ShutDown));
-        assert!(add(&servers, PATIENCE).is_some(), "two of three servers are well");
+        assert!(add(&servers, REQUEST_TIMEOUT).is_some(), "two of three servers are well");
         cluster.cleanup();
     });
 }
@@ -129,14 +129,14 @@ fn a_server_whose_snapshot_panics_stops() {
     on_threads(|| {
         let (cluster, servers) = cluster(Some(500), Some(0));
         for _ in 0..50 {
-            assert!(add(&servers, PATIENCE).is_some(), "two of three servers are well");
+            assert!(add(&servers, REQUEST_TIMEOUT).is_some(), "two of three servers are well");
         }
         // A follower applies commands later than its leader; on a busy machine, much later.
         let failing = all(&servers)[0].clone();
         let small = || Request::Add(Vec::new());
         let begun = labrt::now();
-        while failing.submit_within(PATIENCE, small()) != Err(SubmitError::ShutDown) {
-            assert!(begun.elapsed() < PATIENCE, "it still serves");
+        while failing.submit_within(REQUEST_TIMEOUT, small()) != Err(SubmitError::ShutDown) {
+            assert!(begun.elapsed() < REQUEST_TIMEOUT, "it still serves");
             labrt::sleep(Duration::from_millis(20));
         }
         cluster.cleanup();
@@ -180,7 +180,7 @@ fn a_server_whose_restore_panics_does_not_start() {
 fn requests_have_a_limit() {
     lab_test!(|| {
         let (cluster, servers) = cluster(None, None);
-        assert_eq!(add(&servers, PATIENCE), Some(1));
+        assert_eq!(add(&servers, REQUEST_TIMEOUT), Some(1));
         let server = all(&servers)[leader(&servers)].clone();
         let before = server.raft().persist_bytes();
         let large = server.submit(Request::Add(vec![1; MAX_REQUEST_BYTES]));
@@ -190,7 +190,7 @@ fn requests_have_a_limit() {
         assert_eq!(server.submit(Request::Add(vec![1; 3 << 20])), Ok(2));
         cluster.group(0).shutdown();
         cluster.group(0).start_servers();
-        assert_eq!(add(&servers, PATIENCE), Some(3));
+        assert_eq!(add(&servers, REQUEST_TIMEOUT), Some(3));
         cluster.cleanup();
     });
 }
@@ -200,11 +200,11 @@ fn requests_have_a_limit() {
 fn a_submit_after_a_kill_is_told() {
     lab_test!(|| {
         let (cluster, servers) = cluster(None, None);
-        assert!(add(&servers, PATIENCE).is_some());
+        assert!(add(&servers, REQUEST_TIMEOUT).is_some());
         for server in all(&servers) {
             server.kill();
             assert_eq!(server.submit(Request::Add(Vec::new())), Err(SubmitError::ShutDown));
-            let read = server.read(PATIENCE, |machine| machine.count);
+            let read = server.read(REQUEST_TIMEOUT, |machine| machine.count);
             assert_eq!(read, Err(rsm::ReadError::ShutDown));
         }
         cluster.cleanup();

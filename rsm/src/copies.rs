@@ -1,0 +1,67 @@
+//! Snapshots that are written from a copy of the machine while the machine goes on
+//! ([`StateMachine::copy_to_save`]), and snapshots on demand.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use log::{debug, error};
+use raft::{Index, Raft};
+
+use crate::reader::guarded;
+use crate::shared::Shared;
+use crate::{Rsm, StateMachine};
+
+#[derive(Default)]
+pub(crate) struct Copies {
+    /// See [`Rsm::take_snapshot`].
+    is_demanded: AtomicBool,
+    /// Whether the machine has ever made a copy.
+    are_used: AtomicBool,
+    /// Whether a copy is being written.
+    is_writing: AtomicBool,
+}
+
+impl Copies {
+    /// Whether to take a snapshot now. `is_due`: the size of the log asks for one. A copy waits
+    /// until the one before is on the disk, so that at most one takes memory.
+    pub(crate) fn schedule(&self, is_due: bool, raft: &Raft) -> bool {
+        if !is_due && !self.is_demanded.load(Ordering::Acquire) {
+            return false;
+        }
+        let is_busy = self.is_writing.load(Ordering::Acquire)
+            || (self.are_used.load(Ordering::Relaxed) && raft.saves_snapshot());
+        if !is_busy {
+            self.is_demanded.store(false, Ordering::Release);
+        }
+        !is_busy
+    }
+}
+
+/// Writes a copy of the machine as the snapshot up to `index`, on a task of its own.
+pub(crate) fn save<M: StateMachine>(shared: &Arc<Shared<M>>, index: Index, copy: M) {
+    shared.copies.are_used.store(true, Ordering::Relaxed);
+    shared.copies.is_writing.store(true, Ordering::Release);
+    let write = shared.format.snapshot_later(copy);
+    let to_raft = Arc::clone(shared);
+    shared.node.spawn_detached("rsm-snapshot", move || {
+        match guarded(write) {
+            Ok(snapshot) => {
+                debug!(target: "rsm", "snapshot of {} bytes up to {index}", snapshot.len());
+                to_raft.raft.snapshot(index, snapshot);
+            }
+            Err(problem) => {
+                error!(target: "rsm", "this server stops at a snapshot: {problem}");
+                to_raft.stop();
+            }
+        }
+        to_raft.copies.is_writing.store(false, Ordering::Release);
+    });
+}
+
+impl<M: StateMachine> Rsm<M> {
+    /// Takes a snapshot after the next entry, whatever the size of the log. The disk then drops what
+    /// the machine has dropped since the last snapshot.
+    pub fn take_snapshot(&self) {
+        self.shared.copies.is_demanded.store(true, Ordering::Release);
+    }
+}

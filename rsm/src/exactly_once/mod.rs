@@ -1,0 +1,214 @@
+//! A whole service around any machine: a server and a clerk that execute each request exactly once.
+//!
+//! ```
+//! use rsm::StateMachine;
+//! use rsm::exactly_once::{Clerk, Server, Service};
+//! use serde::{Deserialize, Serialize};
+//!
+//! #[derive(Default, Serialize, Deserialize)]
+//! struct Counter(u64);
+//!
+//! impl StateMachine for Counter {
+//!     type Request = u64;
+//!     type Reply = u64;
+//!     fn do_op(&mut self, more: u64) -> u64 {
+//!         self.0 += more;
+//!         self.0
+//!     }
+//! }
+//!
+//! impl Service for Counter {
+//!     const NAME: &'static str = "Counter";
+//! }
+//!
+//! type CounterServer = Server<Counter>;
+//! type CounterClerk = Clerk<Counter>;
+//! ```
+//! [`sessions`](crate::sessions) describes how repeated requests are recognised, and for how long.
+
+mod clerk;
+pub(crate) mod handlers;
+mod server;
+mod turns;
+
+use std::marker::PhantomData;
+
+use labgob::{Description, Fingerprint};
+use labrpc::Method;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::sessions::{Admission, RequestId, Sessions, Stamp};
+use crate::state_machine::{RestoreError, Snapshot, StateMachine};
+use crate::{Accepts, Request};
+pub use clerk::{CallError, Clerk};
+pub use server::Server;
+
+/// A machine that is offered as a service. The replicated state includes the last reply to each
+/// client.
+pub trait Service: StateMachine<Request: Clone, Reply: Saved> {
+    /// The name of its RPC service.
+    const NAME: &'static str;
+}
+
+/// A reply that can be part of the replicated state.
+pub trait Saved: Clone + PartialEq + Serialize + DeserializeOwned {}
+
+impl<R: Clone + PartialEq + Serialize + DeserializeOwned> Saved for R {}
+
+/// A machine, and the sessions of its clients.
+#[derive(Debug)]
+pub struct ExactlyOnce<M: Service> {
+    sessions: Sessions<M::Reply>,
+    pub(crate) machine: M,
+}
+
+impl<M: Service> ExactlyOnce<M> {
+    /// The machine, with sessions that end when their client has been silent for one to two
+    /// windows. A window is a number of requests.
+    pub fn new(machine: M, window: u64) -> ExactlyOnce<M> {
+        ExactlyOnce { sessions: Sessions::new(window), machine }
+    }
+
+    /// The machine of the service.
+    pub fn machine(&self) -> &M {
+        &self.machine
+    }
+
+    /// The sessions of its clients.
+    pub fn sessions(&self) -> &Sessions<M::Reply> {
+        &self.sessions
+    }
+}
+
+impl<M: Service> Snapshot for ExactlyOnce<M> {
+    /// The sessions, then the machine's own snapshot.
+    fn snapshot(&self) -> Vec<u8> {
+        let mut bytes = labgob::encode_with_limit(&self.sessions, labgob::NO_LIMIT)
+            .expect("replies can be encoded");
+        bytes.extend_from_slice(&self.machine.snapshot());
+        bytes
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
+        let mut decoder = labgob::Decoder::with_limit(snapshot, labgob::NO_LIMIT);
+        self.sessions = decoder.decode()?;
+        self.machine.restore(&snapshot[decoder.position()..])
+    }
+
+    fn take_freed_bytes(&mut self) -> usize {
+        self.machine.take_freed_bytes()
+    }
+
+    fn definitions() -> Vec<Description> {
+        let sessions = Description::of::<Sessions<M::Reply>>();
+        [vec![sessions], M::definitions()].concat()
+    }
+
+    fn snapshot_as(&self, definitions: &[Fingerprint]) -> Vec<u8> {
+        let Some((sessions, machine)) = definitions.split_first() else { return self.snapshot() };
+        let mut bytes = self.sessions.snapshot_as(&[*sessions]);
+        bytes.extend_from_slice(&self.machine.snapshot_as(machine));
+        bytes
+    }
+}
+
+/// A request and its id.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Numbered<Q> {
+    /// All copies of the request have the same id.
+    pub id: RequestId,
+    pub request: Q,
+}
+
+/// The session of the request has ended. This copy was not executed; another copy may have been.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SessionEnded;
+
+impl<M: Service> StateMachine for ExactlyOnce<M> {
+    type Request = Numbered<M::Request>;
+    /// `None` is the reply to an old copy, for which no client waits.
+    type Reply = Result<Option<M::Reply>, SessionEnded>;
+
+    const VERSION: u32 = M::VERSION;
+    const ANNOUNCES: bool = true;
+
+    fn copy_to_save(&self) -> Option<ExactlyOnce<M>> {
+        let machine = self.machine.copy_to_save()?;
+        Some(ExactlyOnce { sessions: self.sessions.clone(), machine })
+    }
+
+    fn discard(&mut self) {
+        self.machine.discard();
+    }
+
+    fn upgraded(&mut self, version: u32) {
+        self.machine.upgraded(version);
+    }
+
+    fn do_op(&mut self, Numbered { id, request }: Self::Request) -> Self::Reply {
+        match self.sessions.admit(id) {
+            Admission::Execute => {
+                let reply = self.machine.do_op(request);
+                self.sessions.executed(id.session, reply.clone());
+                Ok(Some(reply))
+            }
+            Admission::Duplicate(reply) => Ok(reply),
+            Admission::Ended { .. } => Err(SessionEnded),
+        }
+    }
+}
+
+impl<M: Service> Request<ExactlyOnce<M>> for Numbered<M::Request> {
+    type Reply = Result<Option<M::Reply>, SessionEnded>;
+
+    fn execute(self, machine: &mut ExactlyOnce<M>) -> Self::Reply {
+        machine.do_op(self)
+    }
+}
+
+impl<M: Service> Accepts<Numbered<M::Request>> for ExactlyOnce<M> {
+    fn request(request: Numbered<M::Request>) -> Numbered<M::Request> {
+        request
+    }
+
+    fn reply(reply: Self::Reply) -> Self::Reply {
+        reply
+    }
+}
+
+/// The RPC `<NAME>.Call`: executes a request.
+#[derive(Debug)]
+pub struct Call<M>(PhantomData<fn(M)>);
+
+impl<M: Service> Method for Call<M> {
+    const SERVICE: &'static str = M::NAME;
+    const METHOD: &'static str = "Call";
+    type Args = Numbered<M::Request>;
+    type Reply = Answer<M::Reply>;
+}
+
+/// The RPC `<NAME>.Open`: returns the present time, counted in requests. Clients need it to open a
+/// session.
+#[derive(Debug)]
+pub struct Open<M>(PhantomData<fn(M)>);
+
+impl<M: Service> Method for Open<M> {
+    const SERVICE: &'static str = M::NAME;
+    const METHOD: &'static str = "Open";
+    type Args = ();
+    type Reply = Answer<Stamp>;
+}
+
+/// A server's answer.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub enum Answer<R> {
+    /// The request was executed, and this is its reply.
+    Done(R),
+    /// The session has ended. This copy was not executed.
+    SessionEnded,
+    /// This server does not lead. Ask another one. The request may still take effect.
+    NotLeader,
+    /// No server can accept the request, for this reason. It was not executed.
+    Rejected(String),
+}

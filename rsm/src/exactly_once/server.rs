@@ -1,0 +1,98 @@
+//! The server of a service.
+
+use std::fmt;
+
+use super::handlers;
+use super::{ExactlyOnce, Service};
+use crate::sessions::SESSION_WINDOW;
+use crate::{Error, Options, Rsm};
+
+/// One server of the service. Clones are handles to the same one.
+pub struct Server<M: Service> {
+    rsm: Rsm<ExactlyOnce<M>>,
+}
+
+impl<M: Service> Server<M> {
+    /// Starts the server from its disk. If the disk is empty, the server starts with `machine`.
+    /// Returns quickly.
+    ///
+    /// # Errors
+    /// [`Error`] if the saved state cannot be read.
+    pub fn start(options: Options, machine: M) -> Result<Server<M>, Error> {
+        Server::start_with_window(options, machine, SESSION_WINDOW)
+    }
+
+    /// [`start`](Server::start) with another session window. It must be the same on all servers of
+    /// the group.
+    ///
+    /// # Errors
+    /// Those of [`start`](Server::start).
+    pub fn start_with_window(
+        options: Options,
+        machine: M,
+        window: u64,
+    ) -> Result<Server<M>, Error> {
+        Ok(Server { rsm: Rsm::start(options, ExactlyOnce::new(machine, window))? })
+    }
+
+    /// [`start`](Server::start) for a group whose members can change: see [`Rsm::start_changing`].
+    ///
+    /// # Errors
+    /// Those of [`start`](Server::start).
+    pub fn start_changing(
+        options: Options,
+        directory: raft::Directory,
+        machine: M,
+    ) -> Result<Server<M>, Error> {
+        let machine = ExactlyOnce::new(machine, SESSION_WINDOW);
+        Ok(Server { rsm: Rsm::start_changing(options, directory, machine)? })
+    }
+
+    /// Checks that a server can start from this disk of a stopped server ([`check`](crate::check)).
+    /// Returns the machine, for [`start`](Server::start).
+    ///
+    /// # Errors
+    /// Those of [`start`](Server::start).
+    pub fn check(persister: &labrt::Persister, machine: M) -> Result<M, Error> {
+        let mut whole = ExactlyOnce::new(machine, SESSION_WINDOW);
+        crate::check(persister, &mut whole)?;
+        Ok(whole.machine)
+    }
+
+    /// The services to register under the server's name.
+    pub fn services(&self) -> [labrpc::Service; 2] {
+        self.rsm.services(self.calls())
+    }
+
+    /// The service with the methods `Open` and `Call`.
+    pub(crate) fn calls(&self) -> labrpc::Service {
+        let rsm = self.rsm.clone();
+        handlers::service(&self.rsm, move |request, caller| {
+            rsm.submit_in_any_order(request, move |outcome| {
+                caller.respond(&handlers::answer(outcome));
+            });
+        })
+    }
+
+    /// The replicated state machine below.
+    pub fn rsm(&self) -> &Rsm<ExactlyOnce<M>> {
+        &self.rsm
+    }
+
+    /// Stops this server at once.
+    pub fn kill(&self) {
+        self.rsm.kill();
+    }
+}
+
+impl<M: Service> Clone for Server<M> {
+    fn clone(&self) -> Server<M> {
+        Server { rsm: self.rsm.clone() }
+    }
+}
+
+impl<M: Service> fmt::Debug for Server<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server").field("rsm", &self.rsm).finish()
+    }
+}

@@ -1,0 +1,328 @@
+//! The leader's part: it writes requests that all members can read, and announces its release.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use labgob::{Fingerprint, NO_LIMIT, NewFields};
+use labrpc::{CallError, ClientEnd, NEVER};
+use labrt::oneshot;
+use log::warn;
+use raft::{Command, Index, Raft, Term};
+
+use super::group::Releases;
+use super::release::{Announcement, CanExecute, Release};
+use crate::operation::Operation;
+use crate::{Rsm, StateMachine, SubmitError};
+
+/// The pause between two attempts to announce a release for which no request waits.
+const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The longest wait for one answer of a member.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// Whether a member can execute a release.
+enum Readiness {
+    /// It can. Contains the definitions of its state before.
+    Ready(Vec<Fingerprint>),
+    /// It cannot, for this reason.
+    Older(String),
+    Silent,
+}
+
+/// The last command in the log that is meant for the machine.
+fn newest_command(raft: &Raft) -> Option<Command> {
+    raft.inspect(|node| Some(node.entry(node.last_delivered(node.last().index))?.command.clone()))
+}
+
+/// The last release that is announced in the log, whether the entry was executed or not.
+fn last_announced(raft: &Raft) -> Option<Release> {
+    let command = raft.inspect(|node| {
+        let indexes = (1..=node.last().index.get()).rev().map(Index::new);
+        let mut commands = indexes.map_while(|index| Some(&node.entry(index)?.command));
+        commands.find(|command| Announcement::is_in(command)).cloned()
+    })?;
+    Some(Announcement::decode(&command).ok()?.release)
+}
+
+impl Releases {
+    /// The definition in which requests are written, if the group shows one.
+    fn definition_of_requests(&self, raft: &Raft) -> Option<Fingerprint> {
+        match newest_command(raft) {
+            Some(command) if Announcement::is_in(&command) => {
+                Some(Announcement::decode(&command).ok()?.release.requests.fingerprint)
+            }
+            Some(command) => Fingerprint::of_value(&command),
+            None => self.group.lock().requests,
+        }
+    }
+
+    /// Asks a member whether it can execute this server's release, again if a message is lost.
+    fn ask(&self, member: &ClientEnd, patience: Duration) -> Readiness {
+        let until = labrt::now() + patience;
+        loop {
+            match member.call_within::<CanExecute>(ANSWER_TIMEOUT, &self.own) {
+                Ok(Ok(state)) => return Readiness::Ready(state),
+                Ok(Err(why)) => return Readiness::Older(why),
+                Err(CallError::NoReply) if labrt::now() < until => {
+                    labrt::sleep(ANSWER_TIMEOUT / 10);
+                }
+                Err(CallError::NoReply) => return Readiness::Silent,
+                Err(_) => return Readiness::Older("its build is older".to_owned()),
+            }
+        }
+    }
+
+    /// The announcement of this server's release, if all members can execute it.
+    fn prepare(&self, raft: &Raft, patience: Duration) -> Result<Announcement, SubmitError> {
+        // Servers that have just started may not have executed the last announcement yet.
+        let announced = last_announced(raft);
+        if announced.as_ref().is_some_and(|release| release.is(&self.own)) {
+            return Ok(Announcement { release: self.own.clone(), before: Vec::new() });
+        }
+        let mut before = match &announced {
+            Some(release) => release.state(),
+            None => self.group.lock().state(),
+        };
+        for (id, member) in raft.other_members() {
+            let why = match self.ask(&member, patience) {
+                Readiness::Ready(state) => {
+                    let is_open = before.is_empty() || before == self.own.state();
+                    if is_open && announced.is_none() {
+                        before = state;
+                    }
+                    continue;
+                }
+                Readiness::Older(why) => why,
+                Readiness::Silent => "it does not answer".to_owned(),
+            };
+            let server = member.server_id().map_or(id.get() + 1, |id| id as usize);
+            return Err(SubmitError::NotYet { server, why });
+        }
+        Ok(Announcement { release: self.own.clone(), before })
+    }
+}
+
+/// Writes an announcement that was prepared in `term` to the log. Returns its index.
+fn propose(raft: &Raft, term: Term, announcement: &Announcement) -> Result<Index, SubmitError> {
+    let command = labgob::encode_with_limit(announcement, NO_LIMIT)?;
+    if raft.state().term != term {
+        return Err(SubmitError::WrongLeader); // the log may be another one now
+    }
+    Ok(raft.propose(command)?.index)
+}
+
+impl<M: StateMachine> Rsm<M> {
+    fn releases(&self) -> &Arc<Releases> {
+        self.shared.format.releases().expect("only a machine that announces releases is upgraded")
+    }
+
+    /// Encodes an operation so that all members can read it. `None`: some member may not know such a
+    /// request.
+    fn encode_for_all(
+        &self,
+        operation: &Operation<M::Request>,
+    ) -> Result<Option<Vec<u8>>, SubmitError> {
+        let releases = self.releases();
+        let Some(definition) = releases.definition_of_requests(&self.shared.raft) else {
+            return Ok(None);
+        };
+        if definition == releases.own.requests.fingerprint {
+            self.upgrade_later();
+        }
+        match labgob::encode_as(operation, definition, NewFields::Refuse, NO_LIMIT) {
+            Ok(command) => Ok(Some(command)),
+            Err(labgob::Error::New { .. }) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// [`submit_then`](Rsm::submit_then) while the group may have another release than this server.
+    /// The request does not overtake those that wait for an announcement.
+    pub(crate) fn submit_during_upgrade(
+        &self,
+        patience: Option<Duration>,
+        operation: Operation<M::Request>,
+        then: impl FnOnce(Result<M::Reply, SubmitError>) + Send + 'static,
+    ) {
+        match self.releases().waiting.is_empty() {
+            true => self.submit_or_wait(patience, operation, then),
+            false => self.wait_for_announcement(patience, operation, then),
+        }
+    }
+
+    /// [`submit_then`](Rsm::submit_then) for a request that may overtake others. So a new request
+    /// that waits for an absent member does not delay it.
+    pub(crate) fn submit_in_any_order(
+        &self,
+        request: M::Request,
+        then: impl FnOnce(Result<M::Reply, SubmitError>) + Send + 'static,
+    ) {
+        let patience = Some(self.shared.patience);
+        if !self.shared.format.is_upgrading() || self.leads().is_err() {
+            return self.submit_then(patience, request, then);
+        }
+        self.submit_or_wait(patience, Operation { id: self.shared.ids.next(), request }, then);
+    }
+
+    fn submit_or_wait(
+        &self,
+        patience: Option<Duration>,
+        operation: Operation<M::Request>,
+        then: impl FnOnce(Result<M::Reply, SubmitError>) + Send + 'static,
+    ) {
+        match self.encode_for_all(&operation) {
+            Ok(Some(command)) => self.propose_then(operation.id, patience, command, then),
+            Ok(None) => self.wait_for_announcement(patience, operation, then),
+            Err(error) => then(Err(error)),
+        }
+    }
+
+    /// Submits the operation after an attempt to announce this server's release.
+    fn wait_for_announcement(
+        &self,
+        patience: Option<Duration>,
+        operation: Operation<M::Request>,
+        then: impl FnOnce(Result<M::Reply, SubmitError>) + Send + 'static,
+    ) {
+        let (rsm, term) = (self.clone(), self.raft().state().term);
+        let resume = move |announced: Result<(), SubmitError>| {
+            if let Err(SubmitError::Overloaded) = announced {
+                return then(Err(SubmitError::Overloaded));
+            }
+            if rsm.raft().state().term != term {
+                return then(Err(SubmitError::WrongLeader));
+            }
+            match rsm.encode_for_all(&operation) {
+                // Also if a request before it was rejected.
+                Ok(Some(command)) => rsm.propose_then(operation.id, patience, command, then),
+                // Clients ask again.
+                Ok(None) => then(Err(announced.err().unwrap_or(SubmitError::WrongLeader))),
+                Err(error) => then(Err(error)),
+            }
+        };
+        if self.releases().waiting.add(Box::new(resume)) {
+            let rsm = self.clone();
+            self.shared.node.spawn_detached("rsm-upgrade", move || {
+                let announced = match rsm.releases().definition_of_requests(rsm.raft()) {
+                    Some(_) => rsm.upgrade(),
+                    None => rsm.announce_first_release(),
+                };
+                rsm.releases().waiting.resume(&announced);
+            });
+        }
+    }
+
+    /// Announces this server's release in a group whose log does not show how requests are written.
+    /// If a member is older, that member has to lead and to write the first request.
+    ///
+    /// The log of a new group is empty. That of an old group may be, just after a snapshot.
+    fn announce_first_release(&self) -> Result<(), SubmitError> {
+        let (releases, term) = (self.releases(), self.raft().state().term);
+        for (id, member) in self.raft().other_members() {
+            // A member that does not answer must not stop the others.
+            if let Readiness::Older(_) = releases.ask(&member, 2 * ANSWER_TIMEOUT) {
+                let _ = self.transfer_leadership(Some(id)); // clients ask again in any case
+                return Err(SubmitError::WrongLeader);
+            }
+        }
+        let before = releases.group.lock().state();
+        if releases.own.version == 0 && !before.is_empty() && before == releases.own.state() {
+            // An old group, just after a snapshot, whose state has the definitions of this build. Its
+            // requests are assumed to have them, too. Without an announcement, the servers can
+            // return to the old build.
+            releases.assume_current();
+            return Ok(());
+        }
+        propose(self.raft(), term, &Announcement { release: releases.own.clone(), before })?;
+        Ok(())
+    }
+
+    /// Starts the release of this build in the whole group: new requests are accepted from now on,
+    /// and [`StateMachine::upgraded`] is called on all servers. An older build can then no longer
+    /// take part. The first new request does the same, so few programs need this.
+    ///
+    /// # Errors
+    /// [`SubmitError::NotYet`] if a member cannot execute this release, and those of
+    /// [`submit`](Rsm::submit).
+    #[track_caller]
+    pub fn upgrade(&self) -> Result<(), SubmitError> {
+        self.leads()?;
+        match self.shared.format.releases() {
+            Some(releases) if !releases.is_current() => self.announce(),
+            _ => Ok(()),
+        }
+    }
+
+    /// Announces this server's release if all members can execute it, and waits for the entry.
+    #[track_caller]
+    fn announce(&self) -> Result<(), SubmitError> {
+        let (raft, patience) = (self.raft(), self.shared.patience);
+        let term = raft.state().term;
+        let index = propose(raft, term, &self.releases().prepare(raft, patience)?)?;
+        let (to, executed) = oneshot::channel();
+        self.shared.when_executed(index, move |outcome| {
+            let _ = to.send(outcome); // the wait may be over
+        });
+        match executed.recv_timeout(patience) {
+            Ok(Ok(())) if self.releases().is_current() => Ok(()),
+            Ok(Err(raft::ReadError::ShutDown)) => Err(SubmitError::ShutDown),
+            Ok(_) => Err(SubmitError::WrongLeader),
+            Err(_) => Err(SubmitError::TimedOut),
+        }
+    }
+
+    /// Announces a release that has no new requests, once all members can execute it.
+    fn upgrade_later(&self) {
+        let (releases, own) = (self.releases(), &self.releases().own);
+        let group = releases.group.lock();
+        let (version, state) = (group.version(), group.state());
+        let is_unchanged = version == own.version && (state.is_empty() || state == own.state());
+        drop(group);
+        match is_unchanged {
+            true => releases.assume_current(),
+            false => self.attempt(Rsm::upgrade),
+        }
+    }
+
+    /// Runs `announce` on a task of its own, unless such a task runs or has just ended.
+    fn attempt(&self, announce: fn(&Rsm<M>) -> Result<(), SubmitError>) {
+        let mut next_attempt = self.releases().next_attempt.lock();
+        if labrt::now() < *next_attempt {
+            return;
+        }
+        *next_attempt = NEVER;
+        drop(next_attempt);
+        let rsm = self.clone();
+        self.shared.node.spawn_detached("rsm-upgrade", move || {
+            if let Err(reason) = announce(&rsm) {
+                warn!(target: "rsm", "the new release has to wait: {reason}");
+            }
+            *rsm.releases().next_attempt.lock() = labrt::now() + ATTEMPT_INTERVAL;
+        });
+    }
+
+    /// Tries to write an entry that changes nothing, unless the log has an entry of this term. A new
+    /// leader needs one to learn what is committed (§8). The machine must ignore a second copy of a
+    /// request.
+    pub(crate) fn write_first_entry_of_term(&self) {
+        let raft = self.raft();
+        let (term, last, base) = raft.inspect(|node| (node.term(), node.last(), node.base()));
+        // The release in a snapshot is known only when the machine has restored it.
+        if last.term == term || !self.shared.pending.lock().has_executed(base.index) {
+            return;
+        }
+        let release = last_announced(raft).or_else(|| self.releases().group.lock().release.clone());
+        // After an error, the caller's client asks again.
+        if let Some(release) = release {
+            let _ = propose(raft, term, &Announcement { release, before: Vec::new() });
+        } else if let Some(command) = newest_command(raft) {
+            // Builds that know no announcements may be members.
+            let _ = raft.propose(command);
+        } else {
+            self.attempt(|rsm| {
+                rsm.announce_first_release()?;
+                if newest_command(rsm.raft()).is_none() { rsm.announce() } else { Ok(()) }
+            });
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! What a server knows about the release of its group, from its snapshot and from executed entries.
+
+use std::any::type_name;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use labgob::{Decoder, Fingerprint, NO_LIMIT};
+use labrpc::Service;
+use labrt::Instant;
+use log::info;
+use raft::Command;
+
+use super::release::{Announcement, CanExecute, Incompatible, Release};
+use super::waiting::Waiting;
+use crate::operation::Operation;
+use crate::{Error, RestoreError, StateMachine};
+
+/// The releases of this server and of its group.
+pub(crate) struct Releases {
+    pub(super) own: Release,
+    /// Whether the group has the release of this server.
+    is_current: AtomicBool,
+    pub(super) group: labrt::Mutex<Group>,
+    pub(super) waiting: Waiting,
+    /// The earliest time of the next attempt to announce a release without a waiting request. It is
+    /// never reached during an attempt.
+    pub(super) next_attempt: labrt::Mutex<Instant>,
+}
+
+/// The release of the group at the last executed entry.
+#[derive(Default)]
+pub(super) struct Group {
+    /// The last release that was announced.
+    pub(super) release: Option<Release>,
+    /// Without an announcement: the definitions in the last snapshot.
+    state: Vec<Fingerprint>,
+    /// The definition of requests, if an entry or a snapshot has shown it.
+    pub(super) requests: Option<Fingerprint>,
+    /// While the server starts: the error of the snapshot on its disk.
+    pub(super) unreadable: Option<RestoreError>,
+}
+
+impl Group {
+    /// The version that was announced. The first one is 0.
+    pub(super) fn version(&self) -> u32 {
+        self.release.as_ref().map_or(0, |release| release.version)
+    }
+
+    /// The definitions of the values in a snapshot. Empty if they are not known.
+    pub(super) fn state(&self) -> Vec<Fingerprint> {
+        self.release.as_ref().map_or_else(|| self.state.clone(), Release::state)
+    }
+}
+
+/// How to write a snapshot that all members can read.
+#[derive(Default)]
+pub(crate) struct Layout {
+    /// The bytes before the state: the group's release, if there is one.
+    header: Vec<u8>,
+    /// The definitions of the values, if they differ from those of this build.
+    older: Option<Vec<Fingerprint>>,
+}
+
+impl Layout {
+    pub(crate) fn snapshot<M: StateMachine>(self, machine: &M) -> Vec<u8> {
+        let mut snapshot = match self.older {
+            None => machine.snapshot(),
+            Some(definitions) => machine.snapshot_as(&definitions),
+        };
+        snapshot.splice(0..0, self.header); // a second copy could be large
+        snapshot
+    }
+}
+
+impl Releases {
+    pub(crate) fn new<M: StateMachine>() -> Releases {
+        Releases {
+            own: Release::of::<M>(),
+            is_current: AtomicBool::new(false),
+            group: labrt::Mutex::default(),
+            waiting: Waiting::default(),
+            next_attempt: labrt::Mutex::new(Instant::from_nanos(0)),
+        }
+    }
+
+    pub(super) fn is_current(&self) -> bool {
+        self.is_current.load(Ordering::Relaxed)
+    }
+
+    /// For a group without announcements whose definitions are those of this build.
+    pub(super) fn assume_current(&self) {
+        self.is_current.store(true, Ordering::Relaxed);
+    }
+
+    /// Records the group's release.
+    fn adopt(&self, release: Option<Release>, group: &mut Group) {
+        let is_current = release.as_ref().is_some_and(|release| release.is(&self.own));
+        group.requests = release.as_ref().map(|release| release.requests.fingerprint);
+        group.release = release;
+        self.is_current.store(is_current, Ordering::Relaxed);
+    }
+
+    pub(super) fn serve(self: &Arc<Releases>, service: Service) -> Service {
+        let releases = Arc::clone(self);
+        service.method::<CanExecute>(move |release| match releases.own.check(&release) {
+            Ok(()) => Ok(releases.group.lock().state()),
+            Err(Incompatible::Newer(what) | Incompatible::Changed(what)) => {
+                Err(format!("its build has version {}: {what}", releases.own.version))
+            }
+        })
+    }
+
+    /// Restores the machine from a snapshot, which begins with the group's release, if there is one.
+    pub(crate) fn restore<M: StateMachine>(
+        &self,
+        machine: &mut M,
+        snapshot: &[u8],
+    ) -> Result<(), RestoreError> {
+        let mut decoder = Decoder::with_limit(snapshot, NO_LIMIT);
+        let mut release = None;
+        if Fingerprint::of_value(snapshot) == Some(Fingerprint::of::<Release>()) {
+            let checked = self.own.check(release.insert(decoder.decode()?));
+            checked.map_err(|problem| RestoreError { reason: problem.to_string() })?;
+        }
+        machine.restore(&snapshot[decoder.position()..])?;
+        let mut group = self.group.lock();
+        group.state = self.own.state.iter().map_while(|_| decoder.skip().ok()).collect();
+        self.adopt(release, &mut group);
+        Ok(())
+    }
+
+    /// The layout of a snapshot at the last executed entry.
+    pub(crate) fn layout(&self) -> Layout {
+        let group = self.group.lock();
+        let mut header = Vec::new();
+        if let Some(release) = &group.release {
+            labgob::encode_into(release, NO_LIMIT, &mut header).expect("names can be encoded");
+        }
+        let state = group.state();
+        let is_own = state.is_empty() || state == self.own.state();
+        Layout { header, older: (!is_own).then_some(state) }
+    }
+
+    /// Records the definition of a request that is executed.
+    pub(crate) fn note_request(&self, command: &[u8]) {
+        if !self.is_current() {
+            self.group.lock().requests = Fingerprint::of_value(command);
+        }
+    }
+
+    /// Executes an announcement.
+    pub(super) fn execute<M: StateMachine>(
+        &self,
+        machine: &mut M,
+        Announcement { release, before }: Announcement,
+    ) -> Result<(), String> {
+        self.own.check(&release).map_err(|problem| problem.to_string())?;
+        let group = self.group.lock();
+        let version = group.version();
+        let before = match &group.release {
+            Some(known) if known.is(&release) || release.version < version => return Ok(()),
+            Some(known) => known.state(),
+            None => before,
+        };
+        drop(group);
+        if !before.is_empty() && before != self.own.state() {
+            // Servers have executed old requests with different builds, so the values of new fields
+            // may differ.
+            let old = machine.snapshot_as(&before);
+            machine.restore(&old).map_err(|problem| problem.to_string())?;
+        }
+        if release.version > version {
+            machine.upgraded(release.version);
+        }
+        info!(target: "rsm", "the group has version {} from this entry on", release.version);
+        self.adopt(Some(release), &mut self.group.lock());
+        Ok(())
+    }
+
+    /// Checks the log of a server that is about to start. `unreadable` is the error of its snapshot.
+    /// Announcements name a change best, so their errors come first.
+    pub(super) fn check_log<M: StateMachine>(
+        &self,
+        commands: &mut dyn Iterator<Item = &Command>,
+        unreadable: Option<RestoreError>,
+    ) -> Result<(), String> {
+        self.check_commands(commands, unreadable, |definition, command| {
+            if definition.is_readable_as::<Operation<M::Request>>() {
+                return None;
+            }
+            let decoded = labgob::decode_with_limit::<Operation<M::Request>>(command, NO_LIMIT);
+            let why = decoded.err().map(|error| error.to_string()).unwrap_or_default();
+            let name = type_name::<M::Request>();
+            Some(format!("this build cannot read requests in the log as {name}: {why}"))
+        })
+    }
+
+    /// Compiled once for all machines. `problem_of` gets the first request of each definition.
+    fn check_commands(
+        &self,
+        commands: &mut dyn Iterator<Item = &Command>,
+        unreadable: Option<RestoreError>,
+        problem_of: fn(Fingerprint, &[u8]) -> Option<String>,
+    ) -> Result<(), String> {
+        let mut problem = unreadable.map(|error| Error::from(error).to_string());
+        let mut known = BTreeSet::new();
+        for command in commands {
+            let Some(definition) = Fingerprint::of_value(command) else { continue };
+            if Announcement::is_in(command) {
+                let release = Announcement::decode(command)?.release;
+                self.own.check(&release).map_err(|problem| problem.to_string())?;
+            } else if problem.is_none() && known.insert(definition) {
+                problem = problem_of(definition, command);
+            }
+        }
+        problem.map_or(Ok(()), Err)
+    }
+}

@@ -1,0 +1,99 @@
+//! A release, and the messages that carry one. The names of these types and of their fields are
+//! part of logs and snapshots.
+
+use labgob::{Change, Description, Fingerprint, NO_LIMIT};
+use labrpc::Method;
+use serde::{Deserialize, Serialize};
+
+use crate::StateMachine;
+use crate::operation::Operation;
+
+/// A version of a machine, and the definitions of its data.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Release {
+    /// [`StateMachine::VERSION`].
+    pub(super) version: u32,
+    /// Of log entries.
+    pub(super) requests: Description,
+    /// Of the values in a snapshot, in order.
+    pub(super) state: Vec<Description>,
+}
+
+impl Release {
+    pub(super) fn of<M: StateMachine>() -> Release {
+        let requests = Description::of::<Operation<M::Request>>();
+        Release { version: M::VERSION, requests, state: M::definitions() }
+    }
+
+    /// The definitions of the values in a snapshot.
+    pub(super) fn state(&self) -> Vec<Fingerprint> {
+        self.state.iter().map(|description| description.fingerprint).collect()
+    }
+
+    pub(super) fn is(&self, other: &Release) -> bool {
+        self.version == other.version
+            && self.requests.fingerprint == other.requests.fingerprint
+            && self.state() == other.state()
+    }
+
+    /// Checks that a server of this release can execute another one.
+    pub(super) fn check(&self, other: &Release) -> Result<(), Incompatible> {
+        if other.version > self.version {
+            let (version, known) = (other.version, self.version);
+            return Err(Incompatible::Newer(format!("version {version} is newer than {known}")));
+        }
+        let incompatible = |change: Change| match change {
+            Change::Unknown { .. } => Incompatible::Newer(change.to_string()),
+            change => Incompatible::Changed(change.to_string()),
+        };
+        self.requests.check(&other.requests).map_err(incompatible)?;
+        let mut state = self.state.iter().zip(&other.state);
+        state.try_for_each(|(now, then)| now.check(then)).map_err(incompatible)
+    }
+}
+
+/// The reason why a server cannot execute the release of the data.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Incompatible {
+    #[error(
+        "a newer build has written the data ({0}). The data is sound: start the newer build, or \
+         put back the part that was removed"
+    )]
+    Newer(String),
+    #[error(
+        "the data has another definition than this build ({0}). The data is sound: undo the \
+         change, and add new parts only at the end"
+    )]
+    Changed(String),
+}
+
+/// The log entry from which on a group has a release.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Announcement {
+    pub(super) release: Release,
+    /// The definitions of the state before this entry. Empty if no server has a snapshot with other
+    /// ones, or if the entry repeats the group's release.
+    pub(super) before: Vec<Fingerprint>,
+}
+
+impl Announcement {
+    /// Whether this command of the log is an announcement.
+    pub(super) fn is_in(command: &[u8]) -> bool {
+        Fingerprint::of_value(command) == Some(Fingerprint::of::<Announcement>())
+    }
+
+    pub(super) fn decode(command: &[u8]) -> Result<Announcement, String> {
+        labgob::decode_with_limit(command, NO_LIMIT).map_err(|problem| problem.to_string())
+    }
+}
+
+/// The RPC `Raft.CanExecute`: asks a member whether it can execute a release. The reply contains the
+/// definitions of its state before the release, or names its version and the reason.
+pub(super) struct CanExecute;
+
+impl Method for CanExecute {
+    const SERVICE: &'static str = "Raft";
+    const METHOD: &'static str = "CanExecute";
+    type Args = Release;
+    type Reply = Result<Vec<Fingerprint>, String>;
+}

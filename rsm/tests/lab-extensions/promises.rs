@@ -1,0 +1,155 @@
+//! What the errors of a clerk promise: "not executed", "unknown", and its deadline.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rsm::exactly_once::{CallError, Clerk, Server, Service};
+use rsm::{MAX_REQUEST_BYTES, Options, StateMachine};
+use serde::{Deserialize, Serialize};
+use tester::{Cluster, ClusterOptions, ServerSetup, assert_eq, hosted, lab_test};
+
+/// Returns consecutive numbers, whatever the text is.
+#[derive(Default, Serialize, Deserialize)]
+struct Tickets(u64);
+
+impl StateMachine for Tickets {
+    type Request = String;
+    type Reply = u64;
+
+    fn do_op(&mut self, _: String) -> u64 {
+        self.0 += 1;
+        self.0
+    }
+}
+
+impl Service for Tickets {
+    const NAME: &'static str = "Tickets";
+}
+
+/// The length of a period of sessions, in requests.
+const WINDOW: u64 = 10;
+
+/// Three servers that take no snapshots.
+fn cluster() -> Cluster {
+    let cluster = Cluster::new(ClusterOptions::new(3), |setup: ServerSetup| {
+        let ServerSetup { peers, me, persister, tuning, .. } = setup;
+        let options = Options { peers, me, persister, max_raft_state: None, tuning };
+        let server = Server::start_with_window(options, Tickets::default(), WINDOW).unwrap();
+        vec![hosted(server.services(), move || server.kill())]
+    });
+    cluster.begin("Test: the errors of a clerk");
+    cluster
+}
+
+fn clerk<M: Service>(cluster: &Cluster) -> (tester::Client, Clerk<M>) {
+    let client = cluster.make_client();
+    let ends = client.ends_to(&cluster.group(0).server_names());
+    (client, Clerk::new(ends).unwrap())
+}
+
+fn ticket(clerk: &Clerk<Tickets>) -> Result<u64, CallError> {
+    clerk.call_until(labrt::now() + Duration::from_secs(20), String::new())
+}
+
+#[test]
+fn the_first_call_after_a_restart_has_a_reply() {
+    lab_test!(|| {
+        let cluster = cluster();
+        let (group, (_, first)) = (cluster.group(0), clerk(&cluster));
+        for number in 1..=5 * WINDOW {
+            assert_eq!(ticket(&first), Ok(number));
+        }
+        (0..3).for_each(|server| group.shutdown_server(server));
+        (0..3).for_each(|server| group.start_server(server));
+        group.connect_all();
+        assert_eq!(ticket(&clerk(&cluster).1), Ok(5 * WINDOW + 1));
+        cluster.end();
+    });
+}
+
+#[test]
+fn a_session_that_ends_during_a_call_gives_unknown_and_after_a_pause_no_error() {
+    lab_test!(|| {
+        let cluster = cluster();
+        let ((client, slow), (_, busy)) = (clerk(&cluster), clerk(&cluster));
+        let end_sessions = || (0..3 * WINDOW).for_each(|_| assert!(ticket(&busy).is_ok()));
+        assert_eq!(ticket(&slow), Ok(1));
+        client.disconnect_all();
+        let call = tester::spawn(move || (ticket(&slow), slow));
+        end_sessions();
+        client.connect_all();
+        let (outcome, slow) = call.join().unwrap();
+        assert_eq!(outcome, Err(CallError::Unknown));
+        assert_eq!(ticket(&slow), Ok(3 * WINDOW + 2), "the next call opens the session again");
+
+        end_sessions();
+        labrt::sleep(Duration::from_secs(1));
+        assert_eq!(ticket(&slow), Ok(6 * WINDOW + 3), "a pause renews the session");
+        cluster.end();
+    });
+}
+
+#[test]
+fn a_rejected_request_is_not_executed() {
+    lab_test!(|| {
+        let cluster = cluster();
+        let (_, clerk) = clerk::<Tickets>(&cluster);
+        assert_eq!(ticket(&clerk), Ok(1));
+        let outcome = clerk.call("x".repeat(MAX_REQUEST_BYTES));
+        assert!(matches!(outcome, Err(CallError::Rejected(_))), "{outcome:?}");
+        assert_eq!(ticket(&clerk), Ok(2));
+        cluster.end();
+    });
+}
+
+#[test]
+fn a_request_whose_reply_is_unreadable_does_not_count_as_rejected() {
+    /// The same service in a build with other replies.
+    #[derive(Serialize, Deserialize)]
+    struct Other;
+
+    impl StateMachine for Other {
+        type Request = String;
+        type Reply = bool;
+
+        fn do_op(&mut self, _: String) -> bool {
+            true
+        }
+    }
+
+    impl Service for Other {
+        const NAME: &'static str = Tickets::NAME;
+    }
+
+    lab_test!(|| {
+        let cluster = cluster();
+        let outcome = clerk::<Other>(&cluster).1.call(String::new());
+        assert!(matches!(outcome, Err(CallError::Unreadable(_))), "{outcome:?}");
+        assert_eq!(ticket(&clerk(&cluster).1), Ok(2), "it was executed");
+        cluster.end();
+    });
+}
+
+#[test]
+fn tasks_that_share_a_clerk_keep_their_deadlines_and_their_order() {
+    lab_test!(|| {
+        let cluster = cluster();
+        let (client, clerk) = clerk::<Tickets>(&cluster);
+        let clerk = Arc::new(clerk);
+        client.disconnect_all();
+        let call = |seconds| {
+            labrt::sleep(Duration::from_millis(100));
+            let (clerk, begun) = (Arc::clone(&clerk), labrt::now());
+            let deadline = begun + Duration::from_secs(seconds);
+            tester::spawn(move || (clerk.call_until(deadline, String::new()), begun.elapsed()))
+        };
+        let (first, hurried, second, third) = (call(60), call(1), call(60), call(60));
+        labrt::sleep(Duration::from_secs(5));
+        client.connect_all();
+        let (outcome, took) = hurried.join().unwrap();
+        assert_eq!((outcome, took.as_secs()), (Err(CallError::TimedOut), 1));
+        let tickets = [first, second, third].map(|call| call.join().unwrap().0);
+        assert_eq!(tickets, [Ok(1), Ok(2), Ok(3)]);
+        cluster.end();
+    });
+}
