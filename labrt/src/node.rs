@@ -105,8 +105,8 @@ impl Node {
     }
 
     /// Runs `body` in the calling task, with this node as the current one. Tasks spawned by `body`
-    /// belong to this node. In a timer callback, [`now`](crate::now) then returns the time of the
-    /// node's clock.
+    /// belong to this node. If the node has a clock of its own, [`now`](crate::now) returns its
+    /// time.
     pub fn enter<R>(&self, body: impl FnOnce() -> R) -> R {
         let _restore = Restore::set(self);
         body()
@@ -162,6 +162,26 @@ impl Node {
     pub fn jump_clock(&self, forward: Duration) {
         let nanos = u64::try_from(forward.as_nanos()).unwrap_or(u64::MAX);
         sim::if_simulated(|world| world.set_clock(self.inner.number, nanos, None));
+    }
+
+    /// Lets the clock of the node begin at 0, as that of a new process does. Call it before any code
+    /// runs on the node, because clocks never go backwards. No effect on threads.
+    ///
+    /// ```
+    /// use labrt::{Node, sim};
+    /// use std::time::Duration;
+    ///
+    /// let run = sim::run(sim::Config::new(1), || {
+    ///     labrt::sleep(Duration::from_secs(60));
+    ///     let node = Node::new("restarted");
+    ///     node.restart_clock();
+    ///     labrt::sleep(Duration::from_secs(2));
+    ///     node.enter(labrt::now).as_nanos() / 1_000_000_000
+    /// });
+    /// assert_eq!(run.result.unwrap(), 2);
+    /// ```
+    pub fn restart_clock(&self) {
+        sim::if_simulated(|world| world.restart_clock(self.inner.number));
     }
 
     /// Sets the speed of the node's clock to `percent` of the true speed. With 50, its tasks sleep

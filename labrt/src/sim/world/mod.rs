@@ -285,11 +285,16 @@ impl World {
         self.nodes.set_clock(node, self.now, jump, rate);
     }
 
-    /// The clock of the running task's node. In a timer callback, the clock of the node that it has
-    /// entered.
+    /// See [`Nodes::restart_clock`].
+    pub(crate) fn restart_clock(&mut self, node: u32) {
+        self.nodes.restart_clock(node, self.now);
+    }
+
+    /// The clock of the node that the running task or timer callback has entered, if that node has a
+    /// clock of its own. Otherwise the clock of the task's node.
     fn clock_here(&self) -> Option<Clock> {
-        let node = self.tasks.running_task().map_or(self.callback_node, |task| task.node);
-        self.nodes.clock(node)
+        let own = || self.nodes.clock(self.tasks.running_task()?.node);
+        self.nodes.clock(self.node_of_running()).or_else(own)
     }
 
     /// The current time on the clock of the running code.

@@ -197,6 +197,13 @@ impl Nodes {
         self.skewed = true;
     }
 
+    /// Lets the node's clock show 0 now. It keeps its rate.
+    pub(super) fn restart_clock(&mut self, node: u32, now: u64) {
+        let rate = self.clock(node).map_or(100, |clock| clock.rate);
+        self.node_mut(node).clock = Some(Clock { set: now, showed: 0, rate });
+        self.skewed = true;
+    }
+
     pub(super) fn clock(&self, node: u32) -> Option<Clock> {
         self.node(node).clock
     }
