@@ -55,6 +55,14 @@ impl Fingerprint {
         known::<T>().reads(self)
     }
 
+    /// Whether early releases of this crate gave `T` this fingerprint, which does not cover all its
+    /// parts ([types that check their input](crate#types-that-check-their-input)). A program should
+    /// stop writing such values as soon as it can.
+    pub fn is_shallow_for<T: DeserializeOwned + 'static>(self) -> bool {
+        let known = known::<T>();
+        self == known.shallow && self != known.fingerprint
+    }
+
     pub(crate) fn to_bytes(self) -> [u8; Fingerprint::BYTES] {
         self.0.to_le_bytes()
     }
@@ -89,6 +97,8 @@ impl fmt::Debug for Fingerprint {
 /// The cached facts about a type.
 pub(crate) struct Known {
     pub(crate) fingerprint: Fingerprint,
+    /// See [`Fingerprint::is_shallow_for`].
+    shallow: Fingerprint,
     /// The fingerprint of values that are read without any further check. It is too large for a
     /// fingerprint if values have a witness. So the decoder needs one comparison.
     plain: u64,
@@ -197,6 +207,7 @@ fn find_out(walk: Walk) -> Known {
     let peculiarity = traced.unsupported.map(Peculiarity::Unsupported).or(hidden);
     Known {
         fingerprint: traced.fingerprint,
+        shallow: traced.shallow,
         plain: if hidden.is_some() { u64::MAX } else { traced.fingerprint.0.into() },
         name: traced.name,
         peculiarity,

@@ -143,6 +143,8 @@ fn values_with_shallow_fingerprints_are_read_and_written() {
     assert_eq!(decode(&in_tuple), Ok(Request::Put(anna(), FIRST)));
 
     let shallow = Fingerprint::of_value(&in_tuple).unwrap();
+    assert!(shallow.is_shallow_for::<Request<Name, first::Account>>());
+    assert!(!Fingerprint::of::<u8>().is_shallow_for::<u8>());
     let written = encode_as(&Request::Put(anna(), FIRST), shallow, NewFields::Refuse, LIMIT);
     assert_eq!(written.unwrap(), in_tuple);
 }
