@@ -49,6 +49,9 @@
 //! snapshots are read. A machine that declares a [`VERSION`](StateMachine::VERSION) can also be
 //! upgraded one server after the other, while the group serves.
 //!
+//! # Time and waiting
+//! [`timed`] gives a service deadlines, and [`queries`] lets its clients wait for a state.
+//!
 //! # Left out on purpose
 //! Keys and values: only the machine interprets operations.
 #![forbid(unsafe_code)]
@@ -61,12 +64,14 @@ mod format;
 mod marks;
 mod operation;
 mod pending;
+pub mod queries;
 mod reader;
 mod request;
 mod serve;
 pub mod sessions;
 mod shared;
 mod state_machine;
+pub mod timed;
 mod upgrade;
 
 use std::fmt;

@@ -30,7 +30,7 @@ pub(crate) struct Pending<R> {
     /// The time of the next check of the deadlines, if one is scheduled.
     next_look: Option<Instant>,
     /// The last index that was executed, or covered by a snapshot. Never decreases.
-    applied: Index,
+    pub(crate) applied: Index,
     /// The newest term that this server has entered. Never decreases.
     term: Term,
     /// Readers that wait until an index is executed.

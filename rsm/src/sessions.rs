@@ -214,6 +214,11 @@ impl<R> Sessions<R> {
         self.len() == 0
     }
 
+    /// The number of the last request of a session that was executed; 0 if the session is unknown.
+    pub(crate) fn last_number(&self, session: SessionId) -> u64 {
+        self.recent.get(&session).or_else(|| self.older.get(&session)).map_or(0, |last| last.number)
+    }
+
     /// Decides about a request. Must be called in log order, for every request. If the request is
     /// admitted, execute it next and pass its reply to [`executed`](Sessions::executed).
     pub fn admit(&mut self, id: RequestId) -> Admission<R>
@@ -275,6 +280,10 @@ impl Client {
         // Two clients have the same session only if they get the same random number out of 2^64.
         let session = SessionId::new(labrt::random_u64());
         Client { last: RequestId { session, opened: Stamp::ZERO, number: 0 }, known: None }
+    }
+
+    pub(crate) fn session(&self) -> SessionId {
+        self.last.session
     }
 
     /// Whether the session must be opened or renewed before the next request.

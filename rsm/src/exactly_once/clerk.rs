@@ -8,7 +8,7 @@ use labrt::Instant;
 
 use super::turns::Turns;
 use super::{Answer, Call, Numbered, Open, Service};
-use crate::sessions::Client;
+use crate::sessions::{Client, SessionId};
 
 /// The reason why a clerk has no reply.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -47,7 +47,9 @@ impl From<Unanswered> for CallError {
 /// A client of one group of servers. Each request is executed exactly once, however often it is
 /// sent. Several tasks may share one clerk; it sends their requests one after the other.
 pub struct Clerk<M> {
-    servers: Servers,
+    pub(crate) servers: Servers,
+    /// That of `client`.
+    pub(crate) session: SessionId,
     turns: Turns,
     /// Held during a request, by the task that has the turn.
     client: labrt::Mutex<Client>,
@@ -60,9 +62,10 @@ impl<M: Service> Clerk<M> {
     /// # Errors
     /// [`NoServers`] when the list is empty.
     pub fn new(servers: Vec<ClientEnd>) -> Result<Clerk<M>, NoServers> {
-        let client = labrt::Mutex::new(Client::new());
+        let client = Client::new();
+        let (session, client) = (client.session(), labrt::Mutex::new(client));
         let (servers, turns) = (Servers::new(servers)?, Turns::default());
-        Ok(Clerk { servers, turns, client, machine: PhantomData })
+        Ok(Clerk { servers, session, turns, client, machine: PhantomData })
     }
 
     /// Blocks until the request has been executed, and returns its reply.

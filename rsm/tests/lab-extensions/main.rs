@@ -11,6 +11,7 @@ mod hooks;
 mod members;
 mod patience;
 mod promises;
+mod queries;
 mod reads;
 mod releases;
 mod seeds;

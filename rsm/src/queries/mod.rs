@@ -1,0 +1,238 @@
+//! Questions to a service that need no log entry, and clients that wait for an answer.
+//!
+//! ```
+//! use rsm::StateMachine;
+//! use rsm::exactly_once::{CallError, Clerk, Service};
+//! use rsm::queries::Queries;
+//! use serde::{Deserialize, Serialize};
+//!
+//! #[derive(Default, Serialize, Deserialize)]
+//! struct Counter(u64);
+//! # impl StateMachine for Counter {
+//! #     type Request = ();
+//! #     type Reply = ();
+//! #     fn do_op(&mut self, (): ()) { self.0 += 1 }
+//! # }
+//! # impl Service for Counter { const NAME: &'static str = "Counter"; }
+//!
+//! impl Queries for Counter {
+//!     /// The least count that is of interest.
+//!     type Query = u64;
+//!     type Answer = u64;
+//!
+//!     fn query(&self, least: &u64) -> Option<u64> {
+//!         (self.0 >= *least).then_some(self.0)
+//!     }
+//! }
+//!
+//! fn wait_for_ten(clerk: &Clerk<Counter>) -> Result<u64, CallError> {
+//!     clerk.wait(10)
+//! }
+//! ```
+//! Servers register [`Server::services_with_queries`]. Their logs and snapshots stay the same, so a
+//! running service can get queries with a new build.
+//!
+//! # Queries
+//! The leader has a majority confirm that it still leads, and answers from its machine (§8). So an
+//! answer includes every request whose reply any client got before the query began. Only the first
+//! query to a new leader causes a log entry, which shows the leader what is committed.
+//!
+//! # Waiting
+//! If the query has no answer, the leader holds the call, and runs the query again after each batch
+//! of entries:
+//!
+//! ```text
+//!   clerk ── wait(query) ──▶ leader: confirm, query() = None, hold
+//!                                    entries …  query() = None
+//!   clerk ◀───── answer ──────────── entries …  query() = Some
+//! ```
+//! Waiters are no part of the replicated state. The leader holds a call for a second at most, and
+//! the clerk then renews it. So the clerk notices a leader that has died, and finds the next one.
+//!
+//! An answer that comes and goes within one batch, or between two leaders, is missed. So ask for a
+//! state that lasts, such as "the revision is at least 7", and not for an event.
+
+mod waiters;
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
+
+use labrpc::{Method, NEVER, Responder};
+use labrt::Instant;
+use raft::ReadError;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::Rsm;
+use crate::exactly_once::handlers::Hosts;
+use crate::exactly_once::{Answer, CallError, Clerk, Server, Service};
+use crate::sessions::SessionId;
+use waiters::Waiters;
+
+/// The largest query for which a client can wait, in encoded bytes.
+pub const MAX_WAITING_QUERY_BYTES: usize = 16 << 10;
+
+/// The longest time for which a leader holds a call. Clerks give a server [`labrpc::TRY_TIME`].
+const HOLD_TIME: Duration = Duration::from_secs(1);
+
+/// A service that answers queries.
+pub trait Queries: Service {
+    /// A question about the state.
+    type Query: Serialize + DeserializeOwned + Send + 'static;
+    /// The answer to a query.
+    type Answer: Serialize + DeserializeOwned + Send + 'static;
+
+    /// The largest number of calls that wait on one server. Further ones are rejected.
+    const MAX_WAITERS: usize = 10_000;
+
+    /// Answers a query. `None`: there is no answer in this state, so a client that waits goes on
+    /// waiting.
+    ///
+    /// It runs after each batch of entries, once for each different query that clients wait for. The
+    /// machine stands still meanwhile, so keep it short. A panic stops this server.
+    fn query(&self, query: &Self::Query) -> Option<Self::Answer>;
+
+    /// The number of clients that get this answer, among those that wait for equal queries. By
+    /// default, all of them do.
+    ///
+    /// Return a number if clients compete for something, such as the jobs in a queue. The clients
+    /// that came first are woken. Each counts against the number until its next request is executed,
+    /// or for 250 ms if it sends none. So one job wakes one worker, and another one if that worker
+    /// has died.
+    fn waiters_to_wake(query: &Self::Query, answer: &Self::Answer) -> usize {
+        let _ = (query, answer);
+        usize::MAX
+    }
+}
+
+/// The RPC `<NAME>.Query`. Its reply is `Done(None)` if the query has no answer.
+struct Ask<M>(PhantomData<fn(M)>);
+
+impl<M: Queries> Method for Ask<M> {
+    const SERVICE: &'static str = M::NAME;
+    const METHOD: &'static str = "Query";
+    type Args = Question<M::Query>;
+    type Reply = Answer<Option<M::Answer>>;
+}
+
+#[derive(Serialize, Deserialize)]
+struct Question<Q> {
+    query: Q,
+    /// `None` if the client does not wait.
+    wait: Option<Wait>,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Wait {
+    /// The session in which the client will send its next request.
+    session: SessionId,
+    /// The time until the client's deadline.
+    left: Duration,
+}
+
+impl<M: Queries> Server<M> {
+    /// [`services`](Server::services) for a server that also answers queries. Call it once.
+    pub fn services_with_queries(&self) -> [labrpc::Service; 2] {
+        self.rsm().services(serve(self.rsm(), self.calls()))
+    }
+}
+
+/// Adds the method for queries to `service`.
+pub(crate) fn serve<H: Hosts<Service = M>, M: Queries>(
+    rsm: &Rsm<H>,
+    service: labrpc::Service,
+) -> labrpc::Service {
+    let (rsm, waiters) = (rsm.clone(), Arc::new(Waiters::default()));
+    service.deferred_method::<Ask<M>>(move |Question { query, wait }, caller| {
+        let Some(Wait { session, left }) = wait else {
+            let look = move |state: &H| state.hosted().machine().query(&query);
+            return read(&rsm, caller, look, |_, caller, seen| caller.respond(&Answer::Done(seen)));
+        };
+        let (waiters, until) = (Arc::clone(&waiters), labrt::now() + left.min(HOLD_TIME));
+        let hold = move |rsm: &Rsm<H>, caller, ()| waiters.add(rsm, query, session, until, caller);
+        read(&rsm, caller, |_| (), hold);
+    })
+}
+
+/// Calls `then` with the result of `look`, if this server leads. Otherwise sends the caller away.
+fn read<H: Hosts, M: Queries, R: 'static>(
+    rsm: &Rsm<H>,
+    caller: Responder<Ask<M>>,
+    look: impl FnOnce(&H) -> R + Send + 'static,
+    then: impl FnOnce(&Rsm<H>, Responder<Ask<M>>, R) + Send + 'static,
+) {
+    // Weak: Raft holds this closure, and `shared` owns Raft.
+    let weak = Arc::downgrade(&rsm.shared);
+    rsm.read_then(rsm.shared.patience, look, move |seen| {
+        let Some(rsm) = weak.upgrade().map(|shared| Rsm { shared }) else { return };
+        match seen {
+            Ok(seen) => return then(&rsm, caller, seen),
+            Err(ReadError::NothingCommitted) => rsm.write_first_entry_of_term(),
+            Err(_) => {}
+        }
+        caller.respond(&Answer::NotLeader);
+    });
+}
+
+/// Queries of several tasks run side by side, also while another task sends a request.
+impl<M: Queries> Clerk<M> {
+    /// Blocks until the leader has run the query, and returns its result.
+    ///
+    /// # Errors
+    /// [`CallError::Rejected`] or [`CallError::Unreadable`] if the servers do not know the query, or
+    /// this client does not know the answer.
+    pub fn query(&self, query: M::Query) -> Result<Option<M::Answer>, CallError> {
+        self.query_until(NEVER, query)
+    }
+
+    /// [`query`](Clerk::query) with a deadline.
+    ///
+    /// # Errors
+    /// [`CallError::TimedOut`] after the deadline, and those of [`query`](Clerk::query).
+    pub fn query_until(
+        &self,
+        deadline: Instant,
+        query: M::Query,
+    ) -> Result<Option<M::Answer>, CallError> {
+        self.ask(deadline, &Question { query, wait: None })
+    }
+
+    /// Blocks until the query has an answer, however often the leader changes.
+    ///
+    /// # Errors
+    /// [`CallError::Rejected`] if [`Queries::MAX_WAITERS`] calls wait already, or if the query has
+    /// more than [`MAX_WAITING_QUERY_BYTES`]. Also those of [`query`](Clerk::query).
+    pub fn wait(&self, query: M::Query) -> Result<M::Answer, CallError> {
+        self.wait_until(NEVER, query)
+    }
+
+    /// [`wait`](Clerk::wait) with a deadline.
+    ///
+    /// # Errors
+    /// [`CallError::TimedOut`] after the deadline, and those of [`wait`](Clerk::wait).
+    pub fn wait_until(&self, deadline: Instant, query: M::Query) -> Result<M::Answer, CallError> {
+        let mut question = Question { query, wait: None };
+        loop {
+            question.wait = Some(Wait { session: self.session, left: deadline - labrt::now() });
+            match self.ask(deadline, &question)? {
+                Some(answer) => return Ok(answer),
+                None if labrt::now() >= deadline => return Err(CallError::TimedOut),
+                None => {}
+            }
+        }
+    }
+
+    fn ask(
+        &self,
+        deadline: Instant,
+        question: &Question<M::Query>,
+    ) -> Result<Option<M::Answer>, CallError> {
+        let decided = |answer| match answer {
+            Answer::Done(answer) => Some(Ok(answer)),
+            Answer::Rejected(reason) => Some(Err(CallError::Rejected(reason))),
+            Answer::NotLeader | Answer::SessionEnded => None,
+        };
+        self.servers.ask_until::<Ask<M>, _>(deadline, question, decided)?.answer
+    }
+}

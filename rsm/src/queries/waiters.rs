@@ -1,0 +1,220 @@
+//! The calls that a leader holds until their queries have answers.
+//!
+//! One task runs the queries, and exists only while calls wait. So the reader task does not run
+//! them, and entries that are executed meanwhile form one batch.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use labrpc::Responder;
+use labrt::{Condvar, Instant, Mutex};
+use raft::Index;
+
+use super::{Ask, MAX_WAITING_QUERY_BYTES, Queries};
+use crate::Rsm;
+use crate::exactly_once::handlers::Hosts;
+use crate::exactly_once::{Answer, ExactlyOnce};
+use crate::reader::guarded;
+use crate::sessions::SessionId;
+
+/// The time in which a client that was woken is expected to send its request.
+const CLAIM_TIME: Duration = Duration::from_millis(250);
+
+/// The longest time between two checks of the leadership and of the times of waiters.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The part that RPC handlers share with the task.
+pub(super) struct Waiters<M: Queries> {
+    inbox: Mutex<Inbox<M>>,
+    changed: Condvar,
+}
+
+struct Inbox<M: Queries> {
+    /// New waiters, each with its query, encoded and decoded.
+    arrived: Vec<(Vec<u8>, M::Query, Waiter<M>)>,
+    /// The number of waiters here and in the task. At most [`Queries::MAX_WAITERS`].
+    count: usize,
+    has_task: bool,
+    /// Whether the reader will report the next entry that it executes.
+    awaits_entry: bool,
+}
+
+struct Waiter<M: Queries> {
+    caller: Responder<Ask<M>>,
+    session: SessionId,
+    /// When the call is returned without an answer.
+    until: Instant,
+}
+
+/// The waiters with equal queries, in the order of their arrival.
+struct Line<M: Queries> {
+    query: M::Query,
+    waiters: VecDeque<Waiter<M>>,
+    claims: Vec<Claim>,
+    /// The last executed entry when the query was run. `None` if it must run again in any case.
+    checked_at: Option<Index>,
+}
+
+/// A client that was woken, and whose request is expected.
+struct Claim {
+    session: SessionId,
+    /// The number of the session's last request at that time.
+    last_request: u64,
+    until: Instant,
+}
+
+/// Waiters that have left their line, and their answer.
+type Released<M> = (Vec<Waiter<M>>, Answer<Option<<M as Queries>::Answer>>);
+
+impl<M: Queries> Default for Waiters<M> {
+    fn default() -> Waiters<M> {
+        let inbox = Inbox { arrived: Vec::new(), count: 0, has_task: false, awaits_entry: false };
+        Waiters { inbox: Mutex::new(inbox), changed: Condvar::new() }
+    }
+}
+
+impl<M: Queries> Waiters<M> {
+    /// Holds a call for which the leadership of this server was confirmed.
+    pub(super) fn add<H: Hosts<Service = M>>(
+        self: Arc<Self>,
+        rsm: &Rsm<H>,
+        query: M::Query,
+        session: SessionId,
+        until: Instant,
+        caller: Responder<Ask<M>>,
+    ) {
+        let key = match labgob::encode_with_limit(&query, MAX_WAITING_QUERY_BYTES) {
+            Ok(key) => key,
+            Err(error) => return caller.respond(&Answer::Rejected(error.to_string())),
+        };
+        let mut inbox = self.inbox.lock();
+        if inbox.count >= M::MAX_WAITERS {
+            drop(inbox);
+            let reason = format!("{} clients wait already: try again later", M::MAX_WAITERS);
+            return caller.respond(&Answer::Rejected(reason));
+        }
+        inbox.count += 1;
+        inbox.arrived.push((key, query, Waiter { caller, session, until }));
+        let had_task = std::mem::replace(&mut inbox.has_task, true);
+        drop(inbox);
+        if had_task {
+            return self.changed.notify_one();
+        }
+        let own = rsm.clone();
+        rsm.shared.node.spawn_detached("rsm-waiters", move || self.run(&own));
+    }
+
+    /// The task. It ends when no call waits.
+    fn run<H: Hosts<Service = M>>(self: Arc<Self>, rsm: &Rsm<H>) {
+        let mut lines: BTreeMap<Vec<u8>, Line<M>> = BTreeMap::new();
+        loop {
+            let applied = self.watch_next_entry(rsm);
+            let arrived = std::mem::take(&mut self.inbox.lock().arrived);
+            for (key, query, waiter) in arrived {
+                lines.entry(key).or_insert_with(|| Line::new(query)).push(waiter);
+            }
+            let mut released = Vec::new();
+            lines.retain(|_, line| {
+                line.release(rsm, applied, &mut released);
+                !line.waiters.is_empty() || !line.claims.is_empty()
+            });
+            // The places are free before the answers leave, because a client may wait again at once.
+            let held: usize = lines.values().map(|line| line.waiters.len()).sum();
+            let mut inbox = self.inbox.lock();
+            inbox.count = held + inbox.arrived.len();
+            drop(inbox);
+            for (waiters, answer) in released {
+                waiters.into_iter().for_each(|waiter| waiter.caller.respond(&answer));
+            }
+
+            let is_outdated = rsm.shared.pending.lock().applied != applied;
+            let mut inbox = self.inbox.lock();
+            if lines.is_empty() && inbox.arrived.is_empty() {
+                inbox.has_task = false;
+                return;
+            }
+            if inbox.arrived.is_empty() && inbox.awaits_entry && !is_outdated {
+                self.changed.wait_timeout(&mut inbox, CHECK_INTERVAL);
+            }
+        }
+    }
+
+    /// Returns the last executed entry, and has the task woken after the next one.
+    fn watch_next_entry<H: Hosts>(self: &Arc<Self>, rsm: &Rsm<H>) -> Index {
+        let awaited = std::mem::replace(&mut self.inbox.lock().awaits_entry, true);
+        let applied = rsm.shared.pending.lock().applied;
+        if !awaited {
+            let waiters = Arc::clone(self);
+            rsm.shared.when_executed(applied.next(), move |_| {
+                waiters.inbox.lock().awaits_entry = false;
+                waiters.changed.notify_one();
+            });
+        }
+        applied
+    }
+}
+
+impl<M: Queries> Line<M> {
+    fn new(query: M::Query) -> Line<M> {
+        Line { query, waiters: VecDeque::new(), claims: Vec::new(), checked_at: None }
+    }
+
+    fn push(&mut self, waiter: Waiter<M>) {
+        // A client that waits again has no use for its last answer.
+        self.claims.retain(|claim| claim.session != waiter.session);
+        self.waiters.push_back(waiter);
+        self.checked_at = None;
+    }
+
+    /// Moves the calls that need not or cannot wait any longer to `released`.
+    fn release<H: Hosts<Service = M>>(
+        &mut self,
+        rsm: &Rsm<H>,
+        applied: Index,
+        released: &mut Vec<Released<M>>,
+    ) {
+        if !rsm.raft().state().is_leader() {
+            self.claims.clear();
+            return released.push((self.waiters.drain(..).collect(), Answer::NotLeader));
+        }
+        let now = labrt::now();
+        self.waiters.retain(|waiter| waiter.caller.is_awaited());
+        if self.checked_at.replace(applied) != Some(applied) || !self.claims.is_empty() {
+            match guarded(|| rsm.with_machine(|state| self.wake(state.hosted(), now))) {
+                Ok(None) => {}
+                Ok(Some((answer, count))) => {
+                    let woken = self.waiters.drain(..count).collect();
+                    released.push((woken, Answer::Done(Some(answer))));
+                }
+                Err(problem) => {
+                    log::error!(target: "rsm", "this server stops at a query: {problem}");
+                    rsm.kill();
+                }
+            }
+        }
+        if self.waiters.iter().any(|waiter| waiter.until <= now) {
+            let (over, left): (VecDeque<_>, _) =
+                self.waiters.drain(..).partition(|waiter| waiter.until <= now);
+            self.waiters = left;
+            released.push((over.into(), Answer::Done(None)));
+        }
+    }
+
+    /// Runs the query. Returns its answer, and the number of the first waiters that get it.
+    fn wake(&mut self, state: &ExactlyOnce<M>, now: Instant) -> Option<(M::Answer, usize)> {
+        let last_request = |session| state.sessions().last_number(session);
+        self.claims.retain(|it| now < it.until && last_request(it.session) == it.last_request);
+        let answer = state.machine().query(&self.query)?;
+        let wanted = M::waiters_to_wake(&self.query, &answer);
+        let count = wanted.saturating_sub(self.claims.len()).min(self.waiters.len());
+        if wanted != usize::MAX {
+            self.claims.extend(self.waiters.range(..count).map(|&Waiter { session, .. }| Claim {
+                session,
+                last_request: last_request(session),
+                until: now + CLAIM_TIME,
+            }));
+        }
+        Some((answer, count))
+    }
+}

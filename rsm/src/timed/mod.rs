@@ -1,0 +1,174 @@
+//! Time through the log: services with deadlines, such as locks that end when their holder dies.
+//!
+//! A machine must not read a clock, because each server would read another time. So the leader
+//! stamps each entry with its own clock, and all servers derive the same [`LogTime`] from the
+//! stamps:
+//!
+//! ```text
+//!   leader      A                       │ B
+//!   its clock   10.0    10.4    11.0    │ 3.0     3.6
+//!   entry       lock    get     tick    │ tick    tick
+//!   log time     7.0     7.4     8.0    │ 8.0     8.6 ── the lock's deadline: advance() ends it
+//! ```
+//! Between two stamps of one leader, log time advances by their difference. Between two leaders it
+//! stands still. So the clocks of different servers are never compared.
+//!
+//! While the machine has a deadline, the leader writes *ticks*, which are entries without a request:
+//! one at the deadline, and one each second, so that an election loses little time. Without a
+//! deadline, an idle service writes nothing.
+//!
+//! # What a deadline promises
+//! Let a request set a deadline at `now + d`.
+//!
+//! * **It is never early**: it comes at least `d` after the client first sent the request, whatever
+//!   elections and restarts happen. This assumes that no leader's clock runs fast. A clock that is 1 %
+//!   fast ends it 1 % early, and a clock that jumps forward takes at most 250 ms for each jump.
+//! * **It may be late**: by up to 50 ms and the time of a commit; by any time without a leader; and
+//!   by up to a second for each change of the leader.
+//!
+//! A client may be paused at any point, so it cannot know that it still holds a lock when it acts.
+//! Give each holder a number that grows, a *fencing token*, and let the protected resource reject
+//! lower numbers than it has seen.
+//!
+//! # Use
+//! Implement [`Timed`], and start the servers as [`Server`] of this module. Clients are the usual
+//! [`Clerk`](crate::exactly_once::Clerk). `services/jobs` is an example.
+//!
+//! Log and snapshots differ from those of [`exactly_once::Server`](crate::exactly_once::Server), and
+//! each kind of server refuses the data of the other. So a service that may get deadlines later
+//! should begin as a timed one.
+
+mod clock;
+mod server;
+
+use std::fmt;
+
+use labgob::{Description, Fingerprint, NO_LIMIT};
+use serde::{Deserialize, Serialize};
+
+use crate::exactly_once::handlers::Hosts;
+use crate::exactly_once::{ExactlyOnce, Numbered, SessionEnded};
+use crate::queries::Queries;
+use crate::sessions::SESSION_WINDOW;
+use crate::{RestoreError, Snapshot, StateMachine};
+pub use clock::LogTime;
+use clock::{Clock, Reading};
+pub use server::Server;
+
+/// A service that knows the time. If it has no queries, let their types be `()`.
+pub trait Timed: Queries {
+    /// The time is `now`. Called on every server with the same times: before each request, and when
+    /// the next deadline has come. `now` never decreases.
+    ///
+    /// Keep `now` in the state if requests need it, and end everything that is due by then. The
+    /// rules of [`StateMachine::do_op`] hold.
+    fn advance(&mut self, now: LogTime);
+
+    /// The earliest time at which [`advance`](Timed::advance) has something to do. The leader asks
+    /// 20 times a second, so keep it short.
+    fn next_deadline(&self) -> Option<LogTime>;
+}
+
+/// The replicated state of a timed service: the time, the sessions and the machine.
+pub struct Clocked<M: Timed> {
+    clock: Clock,
+    service: ExactlyOnce<M>,
+}
+
+impl<M: Timed> Clocked<M> {
+    fn new(machine: M) -> Clocked<M> {
+        Clocked { clock: Clock::default(), service: ExactlyOnce::new(machine, SESSION_WINDOW) }
+    }
+
+    /// The time of the last executed entry.
+    pub fn now(&self) -> LogTime {
+        self.clock.now()
+    }
+
+    /// The machine of the service.
+    pub fn machine(&self) -> &M {
+        self.service.machine()
+    }
+}
+
+impl<M: Timed + fmt::Debug> fmt::Debug for Clocked<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (clock, machine) = (&self.clock, self.machine());
+        f.debug_struct("Clocked")
+            .field("clock", clock)
+            .field("machine", machine)
+            .finish_non_exhaustive()
+    }
+}
+
+/// A log entry of a timed service. Only its [`Server`] writes them.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Stamped<Q> {
+    stamp: Reading,
+    /// `None` in a tick.
+    request: Option<Numbered<Q>>,
+}
+
+impl<M: Timed> StateMachine for Clocked<M> {
+    type Request = Stamped<M::Request>;
+    type Reply = Result<Option<M::Reply>, SessionEnded>;
+
+    const VERSION: u32 = M::VERSION;
+    const ANNOUNCES: bool = true;
+
+    fn do_op(&mut self, Stamped { stamp, request }: Self::Request) -> Self::Reply {
+        self.clock.advance(stamp);
+        self.service.machine.advance(self.clock.now());
+        request.map_or(Ok(None), |request| self.service.do_op(request))
+    }
+
+    fn copy_to_save(&self) -> Option<Clocked<M>> {
+        Some(Clocked { clock: self.clock, service: self.service.copy_to_save()? })
+    }
+
+    fn discard(&mut self) {
+        self.service.discard();
+    }
+
+    fn upgraded(&mut self, version: u32) {
+        self.service.upgraded(version);
+    }
+}
+
+impl<M: Timed> Snapshot for Clocked<M> {
+    /// The clock, then the snapshot of the sessions and the machine.
+    fn snapshot(&self) -> Vec<u8> {
+        let mut bytes = self.service.snapshot();
+        bytes.splice(0..0, self.clock.snapshot());
+        bytes
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
+        let mut decoder = labgob::Decoder::with_limit(snapshot, NO_LIMIT);
+        self.clock = decoder.decode()?;
+        self.service.restore(&snapshot[decoder.position()..])
+    }
+
+    fn take_freed_bytes(&mut self) -> usize {
+        self.service.take_freed_bytes()
+    }
+
+    fn definitions() -> Vec<Description> {
+        [Clock::definitions(), ExactlyOnce::<M>::definitions()].concat()
+    }
+
+    fn snapshot_as(&self, definitions: &[Fingerprint]) -> Vec<u8> {
+        let Some((clock, service)) = definitions.split_first() else { return self.snapshot() };
+        let mut bytes = self.service.snapshot_as(service);
+        bytes.splice(0..0, self.clock.snapshot_as(&[*clock]));
+        bytes
+    }
+}
+
+impl<M: Timed> Hosts for Clocked<M> {
+    type Service = M;
+
+    fn hosted(&self) -> &ExactlyOnce<M> {
+        &self.service
+    }
+}

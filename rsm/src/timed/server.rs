@@ -1,0 +1,153 @@
+//! The server of a timed service: it stamps requests, and writes ticks.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use labrt::Mutex;
+
+use super::clock::{Reading, Stopwatch};
+use super::{Clocked, Stamped, Timed};
+use crate::exactly_once::handlers::{self, Backlog};
+use crate::exactly_once::{Numbered, SessionEnded};
+use crate::reader::guarded;
+use crate::{Error, Options, Rsm, SubmitError, queries};
+
+/// The longest time between two checks of the leadership and of the next deadline.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The shortest time between two ticks, however many deadlines there are.
+const TICK_GAP: Duration = Duration::from_millis(10);
+
+/// One server of a timed service. Clones are handles to the same one.
+pub struct Server<M: Timed> {
+    rsm: Rsm<Clocked<M>>,
+    /// Of the last term in which this server has led.
+    stopwatch: Arc<Mutex<Option<Stopwatch>>>,
+}
+
+impl<M: Timed> Server<M> {
+    /// Starts the server from its disk. If the disk is empty, the server starts with `machine`.
+    /// Returns quickly.
+    ///
+    /// # Errors
+    /// [`Error`] if the saved state cannot be read.
+    pub fn start(options: Options, machine: M) -> Result<Server<M>, Error> {
+        Rsm::start(options, Clocked::new(machine)).map(Server::around)
+    }
+
+    /// [`start`](Server::start) for a group whose members can change: see [`Rsm::start_changing`].
+    ///
+    /// # Errors
+    /// Those of [`start`](Server::start).
+    pub fn start_changing(
+        options: Options,
+        directory: raft::Directory,
+        machine: M,
+    ) -> Result<Server<M>, Error> {
+        Rsm::start_changing(options, directory, Clocked::new(machine)).map(Server::around)
+    }
+
+    fn around(rsm: Rsm<Clocked<M>>) -> Server<M> {
+        let server = Server { rsm, stopwatch: Arc::default() };
+        let ticking = server.clone();
+        labrt::spawn_named("rsm-ticks", move || ticking.write_ticks());
+        server
+    }
+
+    /// Checks that a server can start from this disk of a stopped server ([`check`](crate::check)).
+    /// Returns the machine, for [`start`](Server::start).
+    ///
+    /// # Errors
+    /// Those of [`start`](Server::start).
+    pub fn check(persister: &labrt::Persister, machine: M) -> Result<M, Error> {
+        let mut whole = Clocked::new(machine);
+        crate::check(persister, &mut whole)?;
+        Ok(whole.service.machine)
+    }
+
+    /// The services to register under the server's name, for requests and queries. Call it once.
+    pub fn services(&self) -> [labrpc::Service; 2] {
+        let server = self.clone();
+        let calls = handlers::service(&self.rsm, move |request, caller| {
+            server.submit(Some(request), move |outcome| caller.respond(&handlers::answer(outcome)));
+        });
+        self.rsm.services(queries::serve(&self.rsm, calls))
+    }
+
+    /// The replicated state machine below.
+    pub fn rsm(&self) -> &Rsm<Clocked<M>> {
+        &self.rsm
+    }
+
+    /// Stops this server at once.
+    pub fn kill(&self) {
+        self.rsm.kill();
+    }
+
+    /// Reads the stopwatch of the present term, if this server leads.
+    fn read(&self, stopwatch: &mut Option<Stopwatch>) -> Option<Reading> {
+        let status = Some(self.rsm.raft().state()).filter(|status| status.is_leader())?;
+        let now = labrt::now();
+        stopwatch.take_if(|stopwatch| stopwatch.term != status.term);
+        Some(stopwatch.get_or_insert_with(|| Stopwatch::start(status.term, now)).read(now))
+    }
+
+    /// Stamps a request or a tick, and submits it.
+    fn submit(
+        &self,
+        request: Option<Numbered<M::Request>>,
+        then: impl FnOnce(Result<Result<Option<M::Reply>, SessionEnded>, SubmitError>) + Send + 'static,
+    ) {
+        // Held until the entry is proposed. Otherwise two stamps of an old term could enter the log
+        // in a later one, and the time between them would count for deadlines that were set since.
+        let mut stopwatch = self.stopwatch.lock();
+        match self.read(&mut stopwatch) {
+            Some(stamp) => self.rsm.submit_in_any_order(Stamped { stamp, request }, then),
+            None => then(Err(SubmitError::WrongLeader)),
+        }
+    }
+
+    /// The task that writes ticks while this server leads. One tick is under way at a time.
+    fn write_ticks(&self) {
+        let (backlog, is_under_way) = (Backlog::default(), Arc::new(AtomicBool::new(false)));
+        while !self.rsm.raft().state().is_stopped() {
+            let wait = self.until_tick(&backlog).unwrap_or(CHECK_INTERVAL);
+            if wait.is_zero() && !is_under_way.swap(true, Ordering::AcqRel) {
+                let is_under_way = Arc::clone(&is_under_way);
+                self.submit(None, move |_| is_under_way.store(false, Ordering::Release));
+            }
+            labrt::sleep(wait.clamp(TICK_GAP, CHECK_INTERVAL));
+        }
+    }
+
+    /// The time until the next tick, if this server must write one.
+    fn until_tick(&self, backlog: &Backlog) -> Option<Duration> {
+        let reading = self.read(&mut self.stopwatch.lock())?;
+        // Entries of earlier terms may set deadlines.
+        if !backlog.is_executed(&self.rsm) {
+            return None;
+        }
+        let look = |state: &Clocked<M>| {
+            Some(state.clock.until_tick(reading, state.machine().next_deadline()?))
+        };
+        guarded(|| self.rsm.with_machine(look)).unwrap_or_else(|problem| {
+            log::error!(target: "rsm", "this server stops at its next deadline: {problem}");
+            self.kill();
+            None
+        })
+    }
+}
+
+impl<M: Timed> Clone for Server<M> {
+    fn clone(&self) -> Server<M> {
+        Server { rsm: self.rsm.clone(), stopwatch: Arc::clone(&self.stopwatch) }
+    }
+}
+
+impl<M: Timed> fmt::Debug for Server<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server").field("rsm", &self.rsm).finish_non_exhaustive()
+    }
+}

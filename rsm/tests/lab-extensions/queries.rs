@@ -1,0 +1,167 @@
+//! Queries and waiting, on a service without time. `services/jobs` tests them under faults.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use labrt::Mutex;
+use rsm::exactly_once::{CallError, Clerk, Server, Service};
+use rsm::queries::{MAX_WAITING_QUERY_BYTES, Queries};
+use rsm::{Options, StateMachine};
+use serde::{Deserialize, Serialize};
+use tester::{Cluster, ClusterOptions, ServerSetup, assert_eq, hosted, lab_test};
+
+#[derive(Default, Serialize, Deserialize)]
+struct Counter(usize);
+
+impl StateMachine for Counter {
+    type Request = ();
+    type Reply = ();
+
+    fn do_op(&mut self, (): ()) {
+        self.0 += 1;
+    }
+}
+
+impl Service for Counter {
+    const NAME: &'static str = "Counter";
+}
+
+impl Queries for Counter {
+    /// Has an answer once the count has reached its length.
+    type Query = String;
+    type Answer = usize;
+    const MAX_WAITERS: usize = 3;
+
+    fn query(&self, query: &String) -> Option<usize> {
+        (self.0 >= query.len()).then_some(self.0)
+    }
+}
+
+fn at_least(count: usize) -> String {
+    "x".repeat(count)
+}
+
+struct Fixture {
+    cluster: Cluster,
+    servers: Arc<Mutex<Vec<Option<Server<Counter>>>>>,
+    clerk: Arc<Clerk<Counter>>,
+}
+
+impl Fixture {
+    fn new() -> Fixture {
+        labrt::sim::set_pauses(Some(labrt::sim::Pauses::NONE)); // the tests measure times
+        let servers = Arc::new(Mutex::new(vec![None; 3]));
+        let started = Arc::clone(&servers);
+        let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
+            let ServerSetup { peers, me, persister, tuning, .. } = setup;
+            let options = Options { peers, me, persister, max_raft_state: Some(2000), tuning };
+            let server = Server::start(options, Counter::default()).unwrap();
+            started.lock()[me] = Some(server.clone());
+            vec![hosted(server.services_with_queries(), move || server.kill())]
+        });
+        cluster.begin("Test: queries");
+        let ends = cluster.make_client().ends_to(&cluster.group(0).server_names());
+        Fixture { cluster, servers, clerk: Arc::new(Clerk::new(ends).unwrap()) }
+    }
+
+    /// The index of a leader, and the length of its log.
+    fn leader(&self) -> (usize, u64) {
+        let servers: Vec<_> = self.servers.lock().iter().flatten().cloned().collect();
+        let at = servers.iter().position(|it| it.rsm().raft().state().is_leader()).unwrap();
+        (at, servers[at].rsm().raft().inspect(|node| node.last().index.get()))
+    }
+
+    fn query(&self, count: usize) -> Result<Option<usize>, CallError> {
+        self.clerk.query_until(labrt::now() + Duration::from_secs(10), at_least(count))
+    }
+
+    fn wait(&self, count: usize, seconds: u64) -> labrt::JoinHandle<Result<usize, CallError>> {
+        let (clerk, deadline) =
+            (Arc::clone(&self.clerk), labrt::now() + Duration::from_secs(seconds));
+        labrt::spawn(move || clerk.wait_until(deadline, at_least(count)))
+    }
+}
+
+#[test]
+fn queries_need_one_entry_for_each_leader_also_in_a_new_group() {
+    lab_test!(|| {
+        let f = Fixture::new();
+        assert_eq!((f.query(0), f.query(1)), (Ok(Some(0)), Ok(None)));
+        f.clerk.call(()).unwrap();
+        (0..20).for_each(|_| assert_eq!(f.query(1), Ok(Some(1))));
+        assert_eq!(f.leader().1, 2);
+
+        // Often enough for snapshots that end with such an entry.
+        let group = f.cluster.group(0);
+        for restarts in 1..=8 {
+            (0..3).for_each(|server| group.shutdown_server(server));
+            (0..3).for_each(|server| group.start_server(server));
+            group.connect_all();
+            (0..3).for_each(|_| assert_eq!(f.query(1), Ok(Some(1))));
+            assert_eq!(f.leader().1, 2 + restarts);
+        }
+        assert!(group.snapshot_size() > 0, "entries without requests fill the log");
+        f.cluster.end();
+    });
+}
+
+#[test]
+fn a_leader_that_is_cut_off_answers_no_query() {
+    lab_test!(|| {
+        let f = Fixture::new();
+        f.clerk.call(()).unwrap();
+        let (group, leader) = (f.cluster.group(0), f.leader().0);
+        let ends = f.cluster.make_client().ends_to(&[group.server_name(leader)]);
+        let clerk = Clerk::<Counter>::new(ends).unwrap();
+        group.partition(&[leader], &[(leader + 1) % 3, (leader + 2) % 3]);
+        let soon = || labrt::now() + Duration::from_millis(100);
+        assert_eq!(clerk.query_until(soon(), at_least(1)), Err(CallError::TimedOut));
+        assert_eq!(clerk.wait_until(soon(), at_least(1)), Err(CallError::TimedOut));
+        f.cluster.end();
+    });
+}
+
+#[test]
+fn waiters_outlast_a_leader_and_write_nothing() {
+    lab_test!(|| {
+        let f = Fixture::new();
+        assert_eq!(f.query(0), Ok(Some(0)));
+        let (for_one, for_two, again) = (f.wait(1, 60), f.wait(2, 60), f.wait(2, 60));
+        labrt::sleep(Duration::from_secs(5));
+        assert_eq!(f.leader().1, 1, "entries while clients only wait");
+        f.cluster.group(0).shutdown_server(f.leader().0);
+        labrt::sleep(Duration::from_secs(5));
+
+        f.clerk.call(()).unwrap();
+        labrt::sleep(Duration::from_millis(20));
+        assert!(for_one.is_finished() && !for_two.is_finished());
+        f.clerk.call(()).unwrap();
+        labrt::sleep(Duration::from_millis(20));
+        assert!(for_two.is_finished() && again.is_finished(), "all waiters get the answer");
+        assert_eq!([for_one, for_two, again].map(|it| it.join().unwrap()), [Ok(1), Ok(2), Ok(2)]);
+        f.cluster.end();
+    });
+}
+
+#[test]
+fn waits_are_bounded_in_time_number_and_size() {
+    lab_test!(|| {
+        let f = Fixture::new();
+        assert_eq!(f.query(0), Ok(Some(0)));
+        let is_rejected =
+            |count| matches!(f.wait(count, 1).join(), Ok(Err(CallError::Rejected(_))));
+        assert!(is_rejected(MAX_WAITING_QUERY_BYTES + 1));
+
+        let (begun, waiters) = (labrt::now(), [1, 1, 2].map(|count| f.wait(count, 3)));
+        labrt::sleep(Duration::from_millis(500));
+        assert!(is_rejected(1), "a fourth waiter");
+        assert_eq!(f.query(0), Ok(Some(0)), "a query is no waiter");
+        for waiter in waiters {
+            assert_eq!(waiter.join().unwrap(), Err(CallError::TimedOut));
+        }
+        assert!((3000..3050).contains(&begun.elapsed().as_millis()), "{:?}", begun.elapsed());
+        labrt::sleep(Duration::from_millis(100));
+        assert_eq!(f.wait(0, 1).join().unwrap(), Ok(0), "their places are free again");
+        f.cluster.end();
+    });
+}
