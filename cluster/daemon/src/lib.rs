@@ -23,6 +23,7 @@ pub mod group;
 pub mod identity;
 pub mod logs;
 mod members;
+mod queries;
 mod recording;
 mod service;
 
@@ -44,6 +45,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use config::{Config, Unresolved, for_servers};
 use group::Group;
 use identity::{Identity, Removed, Roster, Unfit};
+pub use queries::{main_timed, main_with_queries};
 pub use service::main;
 
 /// The longest time for a snapshot to arrive and to be saved.

@@ -12,6 +12,7 @@ use anyhow::Context as _;
 use clap::{Args, Parser, Subcommand};
 use log::info;
 use rsm::exactly_once::{Clerk, Server, Service};
+use rsm::{Rsm, StateMachine};
 
 use crate::config::{Config, Members, Settings, for_servers, read};
 use crate::identity::{self, Backup, Unfit, cannot_start, change_members, restore};
@@ -46,6 +47,12 @@ enum Command {
 struct Call {
     /// The request as JSON, such as '{"Read":{"name":"apples"}}'
     request: String,
+    /// The JSON is a query, which needs no log entry. Prints null if it has no answer
+    #[arg(long)]
+    query: bool,
+    /// The JSON is a query: wait until it has an answer, at most for --seconds
+    #[arg(long, conflicts_with = "query")]
+    wait: bool,
     /// All servers: 1=host:port,2=host:port,3=host:port
     #[arg(long, value_name = "MEMBERS")]
     cluster: Members,
@@ -66,12 +73,37 @@ struct Call {
 /// Exit codes: 0 for success; 1 if the server cannot continue or the request has no reply; 2 if the
 /// options are invalid or do not fit the data folder.
 pub fn main<M: Service>(machine: M) -> ExitCode {
+    main_of(machine, Server::check, None, |options, machine| {
+        let server = Server::start(options, machine)?;
+        Ok((server.rsm().clone(), server.services().into()))
+    })
+}
+
+/// Checks that a server of the machine can start from a disk, and returns the machine.
+type Check<M> = fn(&labrt::Persister, M) -> Result<M, rsm::Error>;
+
+/// A server that has started, and the services for its RPCs.
+type Started<S> = Result<(Rsm<S>, Vec<labrpc::Service>), rsm::Error>;
+
+/// Sends a request or a query until a deadline. Returns the reply as JSON.
+pub(crate) type Ask<M> = Box<dyn FnOnce(&Clerk<M>, labrt::Instant) -> anyhow::Result<String>>;
+
+/// Reads a query from JSON. The flag is that of `--wait`.
+type ReadQuery<M> = fn(&str, bool) -> anyhow::Result<Ask<M>>;
+
+/// [`main`] for any kind of server.
+pub(crate) fn main_of<M: Service, S: StateMachine>(
+    machine: M,
+    check: Check<M>,
+    read_query: Option<ReadQuery<M>>,
+    start: impl FnOnce(rsm::Options, M) -> Started<S>,
+) -> ExitCode {
     let (outcome, wrong) = match Arguments::parse().command {
         Command::Serve(settings) => {
             prepare_process();
             logs::start(logs::Form::Text);
             match complete(settings, M::NAME) {
-                Ok(config) => (serve(&config, machine), 1),
+                Ok(config) => (serve(&config, machine, check, start), 1),
                 Err(problem) => (Err(problem), 2),
             }
         }
@@ -81,14 +113,14 @@ pub fn main<M: Service>(machine: M) -> ExitCode {
         }
         Command::Restore { backup, settings } => {
             let restored = complete(settings, M::NAME).and_then(|config| {
-                Server::check(&wal::read(&backup)?, machine)?;
+                check(&wal::read(&backup)?, machine)?;
                 restore(&config, Backup::Folder(&backup))
             });
             (restored, 1)
         }
-        Command::Call(call) => match serde_json::from_str::<M::Request>(&call.request) {
-            Ok(request) => (ask::<M>(&call, request), 1),
-            Err(problem) => (Err(problem).context("the request is not one of this service"), 2),
+        Command::Call(call) => match read_call(&call, read_query) {
+            Ok(ask) => (send(&call, ask), 1),
+            Err(problem) => (Err(problem), 2),
         },
     };
     match outcome {
@@ -108,21 +140,25 @@ fn complete(settings: Settings, name: &str) -> anyhow::Result<Config> {
 /// The interval at which the process checks whether the server has stopped.
 const LOOK: Duration = Duration::from_millis(50);
 
-fn serve<M: Service>(config: &Config, mut machine: M) -> anyhow::Result<()> {
+fn serve<M: Service, S: StateMachine>(
+    config: &Config,
+    mut machine: M,
+    check: Check<M>,
+    start: impl FnOnce(rsm::Options, M) -> Started<S>,
+) -> anyhow::Result<()> {
     if let Some(disk) = identity::of_older_build(config) {
-        machine = Server::check(&disk, machine).map_err(cannot_start)?;
+        machine = check(&disk, machine).map_err(cannot_start)?;
     }
     let Ground { endpoint, options, listener, .. } =
         open(config, wal::AfterSync::default(), BTreeMap::new())?;
-    let server = Server::start(options, machine).map_err(cannot_start)?;
-    let services = server.services();
+    let (rsm, services) = start(options, machine).map_err(cannot_start)?;
     endpoint.serve(services.into_iter().fold(labrpc::Server::new(), labrpc::Server::add));
     let asked = Arc::new(AtomicBool::new(false));
-    let (at_signal, stopping) = (Arc::clone(&asked), server.clone());
+    let (at_signal, stopping) = (Arc::clone(&asked), rsm.clone());
     ctrlc::set_handler(move || {
         if !at_signal.swap(true, Ordering::AcqRel) {
             info!(target: "server", "stopping: transferring leadership");
-            stopping.rsm().shutdown();
+            stopping.shutdown();
         }
     })
     .context("signals cannot be handled")?;
@@ -130,9 +166,9 @@ fn serve<M: Service>(config: &Config, mut machine: M) -> anyhow::Result<()> {
     // the real port. The output may be closed or full.
     let address = endpoint.listen(listener)?;
     let _ = writeln!(std::io::stdout(), "server {} listens at {address}", config.id);
-    while !server.rsm().raft().state().is_stopped() {
+    while !rsm.raft().state().is_stopped() {
         if let Some(reason) = endpoint.unfit() {
-            server.rsm().kill();
+            rsm.kill();
             return Err(Unfit(reason).into());
         }
         labrt::sleep(LOOK);
@@ -142,7 +178,18 @@ fn serve<M: Service>(config: &Config, mut machine: M) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn ask<M: Service>(call: &Call, request: M::Request) -> anyhow::Result<()> {
+fn read_call<M: Service>(call: &Call, read_query: Option<ReadQuery<M>>) -> anyhow::Result<Ask<M>> {
+    if call.query || call.wait {
+        return read_query.context("this service has no queries")?(&call.request, call.wait);
+    }
+    let request = serde_json::from_str(&call.request);
+    let request = request.context("the request is not one of this service")?;
+    Ok(Box::new(|clerk, deadline| {
+        Ok(serde_json::to_string(&clerk.call_until(deadline, request)?)?)
+    }))
+}
+
+fn send<M: Service>(call: &Call, ask: Ask<M>) -> anyhow::Result<()> {
     let name = call.name.clone().unwrap_or_else(|| M::NAME.to_owned());
     let members = call.cluster.0.iter().map(|(id, at)| (*id, for_servers(at).to_owned()));
     let members = members.collect();
@@ -150,7 +197,6 @@ fn ask<M: Service>(call: &Call, request: M::Request) -> anyhow::Result<()> {
     let options = wire::Options::new(name, wire::CLIENT, members);
     let endpoint = wire::Endpoint::start(wire::Options { tls: tls.transpose()?, ..options })?;
     let clerk = Clerk::<M>::new(endpoint.ends())?;
-    let reply = clerk.call_until(labrt::now() + Duration::from_secs(call.seconds), request)?;
-    println!("{}", serde_json::to_string(&reply)?);
+    println!("{}", ask(&clerk, labrt::now() + Duration::from_secs(call.seconds))?);
     Ok(())
 }
