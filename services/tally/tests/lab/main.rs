@@ -68,6 +68,7 @@ type Servers = Arc<Mutex<Vec<Option<Server>>>>;
 
 /// Starts a server, for the first time or again.
 fn start(setup: ServerSetup, servers: &Servers) -> Vec<Box<dyn Hosted>> {
+    labrt::Node::current().restart_clock(); // as in a new process
     let ServerSetup { peers, me, persister, tuning, .. } = setup;
     // A snapshot is taken when the saved log nears 2000 bytes.
     let options = rsm::Options { peers, me, persister, max_raft_state: Some(2000), tuning };
