@@ -142,6 +142,9 @@ pub(crate) struct Keep {
     pub(crate) events: bool,
     /// Whether a simulated run continues after a broken invariant.
     pub(crate) goes_on: bool,
+    /// Whether a simulated run takes [looks](labrt::sim::look_between_steps) at its nodes. These
+    /// can change its path, if the code that they call does more than read.
+    pub(crate) looks: bool,
 }
 
 /// Like [`run`], but keeps the additional records in `keep`.
@@ -167,6 +170,7 @@ fn run_simulated(seed: u64, options: &TestOptions, keep: Keep, body: &Body) -> O
     }
     config.pauses = options.pauses;
     config.goes_on = keep.goes_on;
+    config.looks = keep.looks;
     config.standstill = options.standstill.unwrap_or(config.standstill);
     let watch = Stopwatch::start();
     let log = keep.log;
@@ -202,6 +206,7 @@ fn run_simulated(seed: u64, options: &TestOptions, keep: Keep, body: &Body) -> O
         failure,
         trace_hash: Some(report.trace_hash),
         switches: report.switches,
+        has_looked: report.has_looked,
         events: Arc::new(std::mem::take(&mut report.events)),
         ..outcome
     }
@@ -283,15 +288,23 @@ fn outcome(
     });
     let (rpcs, bytes, ops) = run.totals();
     let record = run.record.lock();
+    let first_line = problem.as_ref().and_then(|(_, problem)| problem.lines().next());
+    let failed_check = first_line.filter(|_| record.inconclusive.is_none()).map(str::to_owned);
     let (cause, verdict) = match (problem, &record.inconclusive) {
         (None, _) => (None, Verdict::Pass),
         (Some(_), Some(reason)) => {
             let cause = Cause { kind: "inconclusive".to_owned(), at: record.failed_at.clone() };
             (Some(cause), Verdict::Inconclusive(reason.clone()))
         }
-        (Some((cause, problem)), None) => (Some(cause), Verdict::Fail(problem)),
+        (Some((cause, problem)), None) => {
+            let lines = record.notes.report(problem.lines().map(str::to_owned));
+            (Some(cause), Verdict::Fail(lines.join("\n")))
+        }
     };
-    let (output, cpu, marks) = (record.output.clone(), record.cpu, record.marks.clone());
+    let (mut output, cpu, marks) = (record.output.clone(), record.cpu, record.marks.clone());
+    if !matches!(verdict, Verdict::Fail(_)) {
+        output.push_str(&record.notes.warnings());
+    }
     drop(record);
     Outcome {
         verdict,
@@ -311,6 +324,8 @@ fn outcome(
         switches: 0,
         marks,
         run,
+        failed_check,
+        has_looked: false,
         events: Arc::default(),
     }
 }

@@ -26,6 +26,23 @@ impl Pauses {
     pub const LABS: Pauses = Pauses { one_in: 16, longest: Duration::from_millis(30) };
 }
 
+/// Long delays for the tasks of some source files: see [`set_stalls`](super::set_stalls).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Stalls {
+    pub(super) folder: &'static str,
+    pub(super) one_in: u32,
+    pub(super) longest: Duration,
+}
+
+impl Stalls {
+    /// Stalls at one in `one_in` of the points at which a task could [pause](Pauses), if the path
+    /// of this point, or of the line that spawned the task, contains `folder`. A stall lasts
+    /// between half of `longest` and all of it, but at most an hour.
+    pub fn new(folder: &'static str, one_in: u32, longest: Duration) -> Stalls {
+        Stalls { folder, one_in, longest: longest.min(Duration::from_secs(3600)) }
+    }
+}
+
 /// How a simulation is to be run.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -66,6 +83,8 @@ pub struct Config {
     /// Whether the run continues after a [broken invariant](super::broken), because somebody looks
     /// at the consequences. Default: off.
     pub goes_on: bool,
+    /// Whether the run takes [looks](super::look_between_steps). Default: off.
+    pub looks: bool,
     /// The policy that selects the next task. Default: all ready tasks have the same probability.
     pub policy: Policy,
 }
@@ -87,6 +106,7 @@ impl Config {
             stack_size: 256 * 1024,
             record: false,
             goes_on: false,
+            looks: false,
             policy: Policy::default(),
         }
     }

@@ -25,6 +25,7 @@ mod context;
 mod coroutine;
 mod executor;
 mod failure;
+mod looks;
 mod panics;
 mod policy;
 mod run;
@@ -37,13 +38,15 @@ use std::any::TypeId;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use config::{Config, Pauses};
+pub use config::{Config, Pauses, Stalls};
 pub(crate) use context::{Context, context, current_run};
 pub(crate) use executor::{
     block, block_on_lock, crash_node, give_up, is_unwinding, lock_point, may_block, pause_node,
     read_clock, send_point, spawn_task, switch_point, yield_now,
 };
 pub use failure::{Failure, FailureKind, TaskReport};
+pub(crate) use looks::is_looking;
+pub use looks::{Moment, look_between_steps, takes_looks};
 pub(crate) use panics::panic_text;
 pub use policy::{Policy, ReadyTask, Scheduler};
 pub use run::{Report, Run, check_determinism, run};
@@ -114,6 +117,12 @@ pub fn unread_channel() -> Option<String> {
 /// the run's [`Config`]. Has no effect on threads.
 pub fn set_pauses(pauses: Option<Pauses>) {
     if_simulated(|world| world.set_pauses(pauses));
+}
+
+/// Stalls some tasks for long from now on, in addition to the pauses. `None` ends that. Has no
+/// effect on threads.
+pub fn set_stalls(stalls: Option<Stalls>) {
+    if_simulated(|world| world.stalls = stalls);
 }
 
 /// Fails the run, because a task is about to wait at `at` for an object outside of this simulation.
