@@ -19,7 +19,7 @@ pub trait Transport: Send + Sync {
 }
 
 /// A request in the form in which it travels to the server.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Request {
     /// [`Method::SERVICE`](crate::Method::SERVICE).
@@ -51,6 +51,12 @@ impl Answer {
     /// For a caller that is called.
     pub(crate) fn call(then: Box<dyn FnOnce(Outcome) + Send>) -> Answer {
         Answer(Some(Way::Callback(then)))
+    }
+
+    /// An answer that is passed to `then`, for a [`Transport`] that forwards a request and looks at
+    /// its reply. `then` is called once, on any task or in a timer callback, and must not block.
+    pub fn from_fn(then: impl FnOnce(Result<Vec<u8>, CallError>) + Send + 'static) -> Answer {
+        Answer::call(Box::new(then))
     }
 
     /// Ends the call with the encoded reply or with an error. Never blocks. Has no effect if the
