@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use labrpc::{Answer, CallError, ClientEnd, LinkFaults, Method, Network, Request, Transport};
 use labrt::events::{self, Cluster, Member};
@@ -10,6 +11,10 @@ use parking_lot::Mutex;
 
 use crate::must::must;
 use crate::server::ServerName;
+
+/// The time after which a call through a client end of a deleted client fails. If it failed at
+/// once, a clerk that repeats its call without a pause would stop the simulated clock.
+const DELETED_CALL_TIME: Duration = Duration::from_millis(100);
 
 /// The client ends of one clerk, and the servers that it can reach. Clones are handles to the same
 /// client.
@@ -136,6 +141,7 @@ impl Client {
         Ok(end)
     }
 
+    /// Replaces the faults of the links to all servers, including links that are created later.
     pub fn set_links(&self, faults: &LinkFaults) {
         let names: Vec<String> = {
             let mut reach = self.inner.reach.lock();
@@ -143,7 +149,8 @@ impl Client {
             reach.ends.values().map(|(name, _)| name.clone()).collect()
         };
         for name in names {
-            let _ = self.inner.network.set_link(name.as_str(), faults.clone()); // unless it was just deleted
+            // An error means that the client was deleted in the meantime.
+            let _ = self.inner.network.set_link(name.as_str(), faults.clone());
         }
     }
 
@@ -204,8 +211,9 @@ struct EndTo {
 
 impl Transport for EndTo {
     fn send(&self, request: Request, answer: Answer) {
-        if let Ok(end) = self.client.end(self.server) {
-            end.forward(request, answer);
+        match self.client.end(self.server) {
+            Ok(end) => end.forward(request, answer),
+            Err(_) => labrt::after(DELETED_CALL_TIME, move || drop(answer)),
         }
     }
 }
