@@ -1,4 +1,4 @@
-//! The controller: makes one configuration follow another, and moves the shards that this takes.
+//! The controller. It stores the configuration, and moves shards when the configuration changes.
 
 use crate::Connect;
 use crate::config::ShardConfig;
@@ -11,17 +11,17 @@ pub struct ShardController {
     connect: Connect,
 }
 
-/// What became of [`ShardController::change_config_to`].
+/// The result of [`ShardController::change_config_to`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use = "a change that was superseded has to be computed anew"]
 pub enum Change {
-    /// The configuration was made current, by this controller or by one that finished its work.
+    /// The configuration became current, through this controller or one that finished its work.
     Done,
-    /// Another change is under way, or was made since the configuration was computed.
+    /// Another controller has made or begun a change since the configuration was computed (5C).
     Superseded,
 }
 
-/// Why a controller cannot do what it was asked to.
+/// The reason why a controller cannot execute a request. No test expects an error.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ControllerError {
@@ -38,7 +38,8 @@ impl ShardController {
         ShardController { store, connect }
     }
 
-    /// Stores the first configuration.
+    /// Stores the first configuration, in which group 1 owns all shards. Called once, before all
+    /// other functions.
     ///
     /// # Errors
     /// [`ControllerError`].
@@ -62,12 +63,12 @@ impl ShardController {
         todo!("5B: finish the change that a crashed controller has begun")
     }
 
-    /// Makes `new` the current configuration, moving the shards that change hands. `new` is
-    /// computed from a [`query`](ShardController::query).
+    /// Makes `new` the current configuration, and moves the shards whose group changes. `new` is
+    /// computed from a [`query`](ShardController::query), and has the next number.
     ///
     /// # Errors
     /// [`ControllerError`].
     pub fn change_config_to(&self, new: &ShardConfig) -> Result<Change, ControllerError> {
-        todo!("5A: move the shards, and store {new}")
+        todo!("5A: freeze, install and delete each shard that moves, and store {new}")
     }
 }

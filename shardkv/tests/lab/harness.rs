@@ -19,6 +19,8 @@ pub const GROUPS: usize = 8;
 pub const KEYS: usize = 5 * shardkv::SHARDS;
 /// The pause after a group has joined or left.
 pub const BETWEEN_GROUPS: Duration = Duration::from_millis(200);
+/// The time in which followers execute what their leader has executed: some heartbeats.
+const FOLLOWERS_APPLY: Duration = Duration::from_millis(300);
 /// The name of the server on which controllers store their record.
 pub const STORE: &str = "server-0-0";
 
@@ -43,16 +45,29 @@ pub fn connect(client: &Client) -> Connect {
     Arc::new(move |server: &str| client.end_to(server.parse().unwrap_or(nobody)))
 }
 
+/// Starts the servers of a solution that has no `ShardServer::start_in_group`. If the solution has
+/// this function, Rust prefers it to the trait's.
+#[allow(dead_code, reason = "unused if the solution has the function")]
+trait StartInGroup {
+    fn start_in_group(_gid: Gid, options: Options) -> Result<ShardServer, rsm::Error> {
+        ShardServer::start(options)
+    }
+}
+
+impl StartInGroup for ShardServer {}
+
+/// Starts a server of the group that configurations call `gid`.
 fn start(
     setup: ServerSetup,
+    gid: Gid,
     max_raft_state: Option<usize>,
     servers: &Servers,
 ) -> Vec<Box<dyn Hosted>> {
-    let ServerSetup { peers, me, persister, tuning, group: gid, .. } = setup;
+    let ServerSetup { peers, me, persister, tuning, group, .. } = setup;
     let options = Options { peers, me, persister, max_raft_state, tuning };
-    let server =
-        ShardServer::start(options).unwrap_or_else(|error| panic!("server {gid}-{me}: {error}"));
-    servers.lock().insert((gid, me), server.clone());
+    let server = ShardServer::start_in_group(gid, options)
+        .unwrap_or_else(|error| panic!("server-{group}-{me} cannot start: {error}"));
+    servers.lock().insert((group, me), server.clone());
     vec![hosted(server.services(), move || server.kill())]
 }
 
@@ -111,9 +126,14 @@ impl Sharded {
     }
 
     pub fn start_group(&self, gid: u64) {
+        self.start_group_as(gid, Gid::new(gid));
+    }
+
+    /// Starts the servers `server-<names>-<i>` as the group `gid` of the configurations.
+    pub fn start_group_as(&self, names: u64, gid: Gid) {
         let (limit, servers) = (self.max_raft_state, Arc::clone(&self.servers));
-        let starter = move |setup| start(setup, limit, &servers);
-        self.kv.cluster().make_group_start(gid, SERVERS, starter);
+        let starter = move |setup| start(setup, gid, limit, &servers);
+        self.kv.cluster().make_group_start(names, SERVERS, starter);
     }
 
     pub fn shutdown(&self, gid: u64) {
@@ -227,6 +247,22 @@ impl Sharded {
         for (key, value) in spread.keys.iter().zip(&spread.values) {
             self.kv.check_get(ck, key, value, Version::new(1));
         }
+    }
+
+    /// Makes every server of the group take a snapshot, however late its rsm does so: writes more
+    /// than the eight times `max_raft_state` that part 4C allows. The group must own a shard. The
+    /// writes go to one key, which no other function uses.
+    pub fn force_snapshots(&self, ck: &TestClerk, gid: u64) {
+        const WRITES: usize = 33;
+        let limit = self.max_raft_state.expect("the test allows snapshots");
+        let config = self.sck.query().unwrap();
+        let is_owned = |key: &String| config.gid_of(ShardId::of_key(key)).get() == gid;
+        let key = (0..1000).map(|i| format!("filler{i}")).find(is_owned).expect("it owns a shard");
+        let mut version = self.kv.get(ck, &key).map_or(Version::ZERO, |(_, version)| version);
+        for _ in 0..WRITES {
+            version = self.kv.put_at_least_once(ck, &key, &"x".repeat(limit / 4), version);
+        }
+        labrt::sleep(FOLLOWERS_APPLY);
     }
 
     /// With one group down, Gets of its keys must wait, and all other Gets must return correct

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use shardkv::{Change, Gid};
-use tester::{assert_eq, lab_test};
+use shardkv::{Change, Gid, ShardId};
+use tester::{assert_eq, fatal, lab_test};
 
 use crate::harness::{GROUPS, KEYS, Sharded, Spread, background, group, within};
 
@@ -29,7 +29,7 @@ fn join_basic_5a() {
     });
 }
 
-/// Moved data disappears from the disk of its old group.
+/// Moved data disappears from the snapshots of its old group.
 #[test]
 fn delete_basic_5a() {
     lab_test!(|| {
@@ -38,16 +38,26 @@ fn delete_basic_5a() {
         let s = Sharded::new("Test (5A): delete ...", true, Some(MAX_RAFT_STATE));
         let ck = s.kv.make_clerk();
         let (keys, values) = s.kv.spread_puts_size(&ck, KEYS, VALUE);
-        let spread = Spread { keys, values };
-        let size = |gid| s.kv.cluster().group(gid).snapshot_size();
+        let size = |gid| {
+            s.force_snapshots(&ck, gid);
+            s.kv.cluster().group(gid).snapshot_size()
+        };
         let before = size(1);
         let gid = s.new_gid();
         assert!(s.join_groups(&s.sck, &[gid]));
-        for _ in 0..5 {
-            s.check_all(&ck, &spread);
+        labrt::sleep(Duration::from_secs(1)); // a controller may delete in the background
+        let (old, new) = (size(1), size(gid));
+        if old + new > before + MAX_RAFT_STATE {
+            let config = s.sck.query().unwrap();
+            let has_moved = |key: &&String| config.gid_of(ShardId::of_key(key)) != Gid::FIRST;
+            fatal!(
+                "a former owner deletes the shard: {} of {KEYS} keys moved from G1 to G{gid}, but \
+                 the snapshot of G1 had {before} bytes before and has {old} now; that of G{gid} \
+                 has {new}",
+                keys.iter().filter(has_moved).count()
+            );
         }
-        let (after, limit) = (size(1) + size(gid), before + MAX_RAFT_STATE);
-        assert!(after <= limit, "{after} bytes of snapshots, {limit} are allowed");
+        s.check_all(&ck, &Spread { keys, values });
         s.finish();
     });
 }
@@ -85,7 +95,7 @@ fn a_group_returns_with_other_servers_5a() {
         let spread = s.spread_puts(&ck);
         let gid = s.new_gid();
         for servers in [gid, s.new_gid()] {
-            s.start_group(servers);
+            s.start_group_as(servers, Gid::new(gid));
             let names = group(servers).into_values().next().unwrap();
             let mut config = s.sck.query().unwrap();
             config.join_balance(BTreeMap::from([(Gid::new(gid), names)])).unwrap();

@@ -1,11 +1,11 @@
 //! Part 5A: the configuration alone, and one group.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
 use shardkv::{ConfigNum, Gid, ShardConfig, ShardId};
 use tester::{assert_eq, lab_test};
 
-use crate::harness::Sharded;
+use crate::harness::{Sharded, background, group, within};
 
 /// The first configuration can be stored and read.
 #[test]
@@ -13,8 +13,16 @@ fn init_query_5a() {
     lab_test!(|| {
         let s = Sharded::bare("Test (5A): Init and Query ...", true);
         let mut config = ShardConfig::new();
-        config.join_balance(BTreeMap::from([(Gid::FIRST, vec!["xxx".to_owned()])])).unwrap();
-        s.sck.init_config(&config).unwrap();
+        config.join_balance(group(1)).unwrap();
+        let (sck, first) = (s.sck.clone(), config.clone());
+        let storing = background(move || sck.init_config(&first));
+        // The group is started only for a controller that waits for it. Other solutions can pass
+        // this test before they have servers.
+        let stored = within(Duration::from_secs(1), &storing).unwrap_or_else(|| {
+            s.start_group(1);
+            storing.recv().expect("init_config returns")
+        });
+        assert_eq!(stored, Ok(()));
         let got = s.sck.query().unwrap();
         assert_eq!(got.num(), ConfigNum::new(1));
         assert_eq!(got.gid_of(ShardId::new(0).unwrap()), Gid::FIRST);

@@ -1,0 +1,29 @@
+//! Calls to the leader of one group, for the clerk and the controller. No test uses this file, so
+//! you may change it.
+
+use labrpc::{ClientEnd, Method};
+
+use crate::Connect;
+
+/// A clerk of one group. Unlike the clerk of part 4B, it must give up after some time: the group
+/// may have left, and may be shut down for good.
+pub struct GroupClerk {
+    servers: Vec<ClientEnd>,
+}
+
+impl GroupClerk {
+    /// A clerk for the servers with these names, which a configuration lists.
+    pub fn new(connect: &Connect, names: &[String]) -> GroupClerk {
+        GroupClerk { servers: names.iter().map(|name| connect(name)).collect() }
+    }
+
+    /// Sends the request to one server after the other, until `decides` accepts a reply. Returns
+    /// `None` if there is no such reply for some time. The request may then have been executed.
+    pub fn ask<M: Method>(
+        &self,
+        args: &M::Args,
+        decides: impl FnMut(&M::Reply) -> bool,
+    ) -> Option<M::Reply> {
+        todo!("5A: find the server that answers {}", M::METHOD)
+    }
+}
