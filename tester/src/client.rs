@@ -154,6 +154,13 @@ impl Client {
         }
     }
 
+    /// Whether the client exists and is [allowed](Client::connect_to) to reach this server. Faults of
+    /// single links do not count.
+    pub fn reaches(&self, server: ServerName) -> bool {
+        let reach = self.inner.reach.lock();
+        !reach.deleted && reach.allows(server)
+    }
+
     /// Connects the client to all servers, including servers of which it has no client end yet.
     pub fn connect_all(&self) {
         self.inner.reach.lock().allowed = None;
