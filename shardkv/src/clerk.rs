@@ -17,9 +17,9 @@ use crate::shard::{ConfigNum, Gid, ShardId};
 
 /// The longest time for which the clerk asks one group before it reads the configuration again. The
 /// group may have been shut down for good.
-const PATIENCE: Duration = Duration::from_millis(100);
+const GROUP_LIMIT: Duration = Duration::from_millis(100);
 /// The pause after reading an unchanged configuration. The shard is then moving.
-const PAUSE: Duration = Duration::from_millis(10);
+const MOVE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A clerk of the whole service. Several tasks can use it at the same time.
 ///
@@ -62,7 +62,7 @@ impl ShardClerk {
             match answer {
                 Some(Ok(Err(Error::WrongGroup))) | None => {
                     if !self.look_up(deadline, num) {
-                        labrt::sleep(PAUSE);
+                        labrt::sleep(MOVE_INTERVAL);
                     }
                 }
                 Some(Ok(outcome)) => return outcome,
@@ -110,7 +110,7 @@ impl kvapi::Clerk for ShardClerk {
     fn get_until(&self, deadline: Instant, key: &str) -> Result<(String, Version), Error> {
         check_sizes(key, "")?;
         let args = GetArgs { key: key.to_owned() };
-        self.ask(deadline, key, |group| group.get_until(PATIENCE, deadline, &args))
+        self.ask(deadline, key, |group| group.get_until(GROUP_LIMIT, deadline, &args))
     }
 
     fn put_until(
@@ -124,8 +124,9 @@ impl kvapi::Clerk for ShardClerk {
         let args = PutArgs { key: key.to_owned(), value: value.to_owned(), version };
         // Kept across groups: when a shard moves, the effects of an executed Put move with it.
         let mut first_try = true;
-        let outcome = self
-            .ask(deadline, key, |group| group.put_until(PATIENCE, deadline, &args, &mut first_try));
+        let outcome = self.ask(deadline, key, |group| {
+            group.put_until(GROUP_LIMIT, deadline, &args, &mut first_try)
+        });
         put_outcome(first_try, outcome)
     }
 }

@@ -23,14 +23,14 @@ use record::{Garbage, KEY, Move, Next, Phase, Record, homeless, moves};
 
 /// The longest time for which the controller asks a group to freeze or install a shard before it
 /// reads the record again.
-const PATIENCE: Duration = Duration::from_millis(500);
+const STEP_LIMIT: Duration = Duration::from_millis(500);
 /// The longest time for which the first group is asked to take its shards when a service begins.
-const FIRST_PATIENCE: Duration = Duration::from_secs(5);
+const FIRST_INSTALL_LIMIT: Duration = Duration::from_secs(5);
 /// The longest time for which the controller asks a group to delete a shard. After that, the next
 /// change tries again.
-const SWEEP_PATIENCE: Duration = Duration::from_secs(2);
+const DELETE_LIMIT: Duration = Duration::from_secs(2);
 /// The same limit for a group that has left, because such a group is usually shut down.
-const LAST_SWEEP_PATIENCE: Duration = Duration::from_millis(500);
+const DEPARTED_DELETE_LIMIT: Duration = Duration::from_millis(500);
 /// The number of changes during which a group that has left and does not answer is asked to delete
 /// its shards.
 const SWEEPS_AFTER_LEAVING: u64 = 4;
@@ -169,7 +169,7 @@ impl ShardController {
             Err(Error::Maybe) if self.read()?.0 == record => {}
             Err(_) => return Err(ControllerError::Initialised),
         }
-        self.assign(labrt::now() + FIRST_PATIENCE)?;
+        self.assign(labrt::now() + FIRST_INSTALL_LIMIT)?;
         Ok(())
     }
 
@@ -188,7 +188,7 @@ impl ShardController {
                 Some((gid, names)) => {
                     let clerk = clerks.of(gid, names);
                     // If a group rejects the shard, it already has it from another controller.
-                    clerk.install_shard(PATIENCE, &empty(shard)).is_ok()
+                    clerk.install_shard(STEP_LIMIT, &empty(shard)).is_ok()
                 }
                 None => true,
             });
@@ -328,7 +328,7 @@ impl ShardController {
         let mut clerks = self.clerks();
         let groups = participants(record, next);
         let silent =
-            |(gid, names): &(&Gid, &Vec<String>)| !clerks.of(**gid, names).is_there(PATIENCE);
+            |(gid, names): &(&Gid, &Vec<String>)| !clerks.of(**gid, names).is_there(STEP_LIMIT);
         groups.into_iter().filter(silent).map(|(gid, _)| *gid).collect()
     }
 
@@ -358,7 +358,7 @@ impl ShardController {
 
     /// Steps 5 and 6: makes groups delete shards that they no longer serve. The entry of a group
     /// that does not answer stays in the record for the next change. The entry of a group that has
-    /// left is removed after some changes; if the group joins again, [`Record::complete`] adds a
+    /// left is removed after some changes; if the group joins again, [`Record::advance`] adds a
     /// new entry.
     fn sweep(&self, record: Record) -> Result<(), ControllerError> {
         if record.garbage.is_empty() {
@@ -367,7 +367,7 @@ impl ShardController {
         let (mut done, mut silent) = (Vec::new(), Vec::new());
         for garbage in record.garbage {
             let has_left = !record.current.groups().contains_key(&garbage.gid);
-            let patience = if has_left { LAST_SWEEP_PATIENCE } else { SWEEP_PATIENCE };
+            let patience = if has_left { DEPARTED_DELETE_LIMIT } else { DELETE_LIMIT };
             let deleted = !silent.contains(&garbage.gid) && self.delete(&garbage, patience);
             if !deleted {
                 silent.push(garbage.gid);
@@ -413,7 +413,7 @@ impl Step<'_, '_> {
     /// Waits until all groups of the change have answered.
     fn ask_all(&mut self) -> Done {
         for (gid, names) in participants(self.record, self.next) {
-            while !self.clerks.of(*gid, names).is_there(PATIENCE) {
+            while !self.clerks.of(*gid, names).is_there(STEP_LIMIT) {
                 warn_of_wait(self.next, *gid);
                 if self.controller.read()?.0.next.as_ref() != Some(self.next) {
                     return Ok(None);
@@ -440,7 +440,7 @@ impl Step<'_, '_> {
         };
         let num = self.next.config.num();
         match self
-            .until_answered(from, names, shard, |clerk| clerk.freeze_shard(PATIENCE, shard, num))
+            .until_answered(from, names, shard, |clerk| clerk.freeze_shard(STEP_LIMIT, shard, num))
         {
             Err(ControllerError::Refused { gid, shard, .. }) if self.next.lost.contains(&gid) => {
                 warn!(target: "shardkv", "shard {shard} begins anew: group {gid} has lost it");
@@ -464,7 +464,7 @@ impl Step<'_, '_> {
                     None => {
                         let from = &old.groups()[&step.from];
                         let args = CopyArgs { shard, num, number, after: after.take() };
-                        let copy = |clerk: &GroupClerk| clerk.copy_shard(PATIENCE, &args);
+                        let copy = |clerk: &GroupClerk| copy_chunk(clerk, &args);
                         match self.until_answered(step.from, from, shard, copy)? {
                             Some(chunk) => chunk,
                             None => return Ok(None),
@@ -475,7 +475,7 @@ impl Step<'_, '_> {
                 after = chunk.entries.last().map(|(key, ..)| key.clone());
                 number += 1;
                 let args = InstallArgs { shard, chunk, num };
-                let install = |clerk: &GroupClerk| clerk.install_shard(PATIENCE, &args);
+                let install = |clerk: &GroupClerk| clerk.install_shard(STEP_LIMIT, &args);
                 if self.until_answered(step.to, to, shard, install)?.is_none() {
                     return Ok(None);
                 }
@@ -494,7 +494,7 @@ impl Step<'_, '_> {
             let Some(names) = old.groups().get(&from) else { continue };
             // If a group rejects this, it has lost its disks, so it has no shard to thaw.
             let thaw = |clerk: &GroupClerk| {
-                let answer = clerk.thaw_shard(PATIENCE, shard, num);
+                let answer = clerk.thaw_shard(STEP_LIMIT, shard, num);
                 answer.map(|outcome| Ok::<bool, Error>(outcome.is_ok()))
             };
             match self.until_answered(from, names, shard, thaw)? {
@@ -533,6 +533,18 @@ impl Step<'_, '_> {
             warn_of_wait(self.next, gid);
         }
     }
+}
+
+/// Asks a group for a chunk of a shard that it has frozen. Without an answer, repeats the Freeze: a
+/// group that has restarted executes its log again only when it commits a new entry (§5.4.2), and a
+/// CopyShard adds none.
+fn copy_chunk(clerk: &GroupClerk, args: &CopyArgs) -> Decided<Chunk> {
+    clerk.copy_shard(STEP_LIMIT, args).or_else(|unanswered| {
+        match clerk.freeze_shard(STEP_LIMIT, args.shard, args.num)? {
+            Ok(()) => Err(unanswered),
+            Err(refusal) => Ok(Err(refusal)),
+        }
+    })
 }
 
 fn warn_of_wait(next: &Next, gid: Gid) {
