@@ -2,27 +2,36 @@
 
 use std::time::Duration;
 
-use tester::kv::make_keys;
+use shardkv::{Gid, ShardId};
 use tester::lab_test;
 
-use crate::harness::{GROUPS, KEYS, Sharded, background};
+use crate::harness::{GROUPS, Sharded, group};
+use crate::writers::{KEY, Writers};
 
 fn concurrent_clerks(title: &str, clients: usize, reliable: bool) {
     const TIME: Duration = Duration::from_secs(20);
     let s = Sharded::new(title, reliable, None);
-    let kv = s.kv.clone();
-    let writing = background(move || {
-        let harness = kv.clone();
-        kv.spawn_clients_and_wait(clients, TIME, move |me, ck, done| {
-            harness.one_client_put(me as i64, ck, &make_keys(KEYS), done)
-        })
-    });
-    let gids = s.new_gids(GROUPS);
-    assert!(s.join_groups(&s.sck, &gids));
-    assert!(s.leave_groups(&s.sck, &gids));
-    let results = writing.recv().expect("the clients end");
-    let written: u64 = results.iter().map(|result| result.ok).sum();
-    assert!(written > 0, "nobody could write anything");
+    let writers = Writers::start(&s, clients, TIME);
+    let (gids, shard) = (s.new_gids(GROUPS), ShardId::of_key(KEY));
+    for joins in [true, false] {
+        for &gid in &gids {
+            let mut config = s.sck.query().unwrap();
+            let owner = config.gid_of(shard);
+            if joins {
+                config.join_balance(group(gid)).unwrap();
+            } else {
+                config.leave_balance(&[Gid::new(gid)]).unwrap();
+            }
+            writers.hurry(config.gid_of(shard) != owner);
+            if joins {
+                assert!(s.join_groups(&s.sck, &[gid]), "G{gid} owns no shard after its join");
+            } else {
+                assert!(s.leave_groups(&s.sck, &[gid]), "G{gid} owns shards after it has left");
+            }
+        }
+    }
+    writers.hurry(false);
+    assert!(writers.finish() > 0, "no Put has succeeded in {} s", TIME.as_secs());
     s.finish();
 }
 

@@ -5,11 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use labrt::channel::{self, TryRecvError};
-use shardkv::{Change, ConfigNum, Gid, ShardController};
-use tester::kv::{TestClerk, make_keys};
+use shardkv::{Change, ConfigNum, Gid};
+use tester::kv::TestClerk;
 use tester::{assert_eq, fatal, lab_test};
 
-use crate::harness::{BETWEEN_GROUPS, KEYS, Sharded, Spread, background, group, without_error};
+use crate::harness::{BETWEEN_GROUPS, Sharded, Spread, background, group, without_error};
+use crate::witness::Controller;
+use crate::writers::Writers;
 
 /// The next change of a controller, known before it begins.
 #[derive(Clone, Copy)]
@@ -23,7 +25,7 @@ struct Aim {
 /// Joins and removes groups until the controller is cut off and notices it.
 fn join_and_leave(
     s: &Sharded,
-    sck: &ShardController,
+    sck: &Controller,
     aim: &labrt::Mutex<Option<Aim>>,
     cut: &AtomicBool,
 ) {
@@ -94,7 +96,11 @@ pub fn partition_controller(s: &Sharded, ck: &TestClerk, spread: &Spread, comes_
     assert_eq!(sck0.init_controller(), Ok(()));
     let config = sck0.query().unwrap();
     if config.num() <= num {
-        fatal!("configuration {} after recovery, there was a {num} before", config.num());
+        fatal!(
+            "a new controller finishes the change: a controller began changes after configuration \
+             {num} and was cut off; after the next init_controller, query returns configuration {}",
+            config.num()
+        );
     }
     let Some(Aim { gid, joins, from }) = *aim.lock() else { fatal!("no change was begun") };
     // If the controller was cut off before its change was stored, there is nothing to finish (seed
@@ -103,7 +109,13 @@ pub fn partition_controller(s: &Sharded, ck: &TestClerk, spread: &Spread, comes_
     let expected = if config.num() == from { !joins } else { joins };
     let present = config.is_member(Gid::new(gid));
     if expected != present {
-        fatal!("recovery: joining {gid}: {joins}, but a member afterwards: {present}");
+        fatal!(
+            "a new controller finishes the change: G{gid} was {} when its controller was cut off; \
+             after the next init_controller, it owns {} in configuration {}",
+            if joins { "joining" } else { "leaving" },
+            if present { "shards" } else { "no shard" },
+            config.num()
+        );
     }
     if present {
         s.leave_groups(&sck0, &[gid]);
@@ -189,7 +201,11 @@ fn partition_controller_join_5c() {
         s.start_servers(gid);
         let (sck0, _client0) = s.controller();
         assert_eq!(sck0.init_controller(), Ok(()));
-        assert!(s.is_member(&sck0, gid), "the new controller has not finished the join of {gid}");
+        assert!(
+            s.is_member(&sck0, gid),
+            "a new controller finishes the change: the join of G{gid} was waiting for this group \
+             when its controller was cut off; after the next init_controller, G{gid} owns no shard"
+        );
         client.connect_all();
         // Another controller has finished the change, so both results are right.
         let _: Change = joined.recv().expect("the first controller returns");
@@ -239,13 +255,7 @@ fn partition_recovery(rounds: usize, clients: usize, reliable: bool) {
     let mut spread = Spread::default();
     let mut writing = None;
     if clients > 0 {
-        let kv = s.kv.clone();
-        writing = Some(background(move || {
-            let harness = kv.clone();
-            kv.spawn_clients_and_wait(clients, TIME, move |me, ck, done| {
-                harness.one_client_put(me as i64, ck, &make_keys(KEYS), done)
-            });
-        }));
+        writing = Some(Writers::start(&s, clients, TIME));
     } else {
         spread = s.spread_puts(&ck);
     }
@@ -255,7 +265,7 @@ fn partition_recovery(rounds: usize, clients: usize, reliable: bool) {
     if let Some(writing) = writing {
         // The last controller that came back may have begun a change before it was removed.
         assert_eq!(s.sck.init_controller(), Ok(()));
-        writing.recv().expect("the clients end");
+        writing.finish();
     }
     s.finish();
 }

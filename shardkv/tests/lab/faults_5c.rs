@@ -7,13 +7,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kvapi::{Error, GetArgs};
+use shardkv::Gid;
 use shardkv::group::GroupClerk;
-use shardkv::{Gid, ShardController};
 use tester::kv::make_keys;
 use tester::nemesis::{self, LIVENESS, Lasting, Limits, Nemesis, Schedule};
 use tester::{assert_eq, fatal, lab_test};
 
 use crate::harness::{KEYS, SERVERS, Sharded, background, group};
+use crate::witness::Controller;
 
 /// The groups. None is removed for good: they join and leave, and keep their disks.
 const GIDS: [u64; 3] = [1, 2, 3];
@@ -45,7 +46,7 @@ fn one_fault(s: &Sharded) {
 ///
 /// Every call attempts a change. In an earlier version, calls did nothing if they chose the last
 /// group, and under seed 28 of `nemesis_slow_disk` all of them did.
-fn one_change(sck: &ShardController) {
+fn one_change(sck: &Controller) {
     assert_eq!(sck.init_controller(), Ok(()));
     let mut config = sck.query().unwrap();
     let is_member = |gid: u64| config.groups().contains_key(&Gid::new(gid));

@@ -7,9 +7,12 @@ use std::time::Duration;
 use kvapi::{Clerk as _, Version};
 use labrt::channel::{self, RecvTimeoutError};
 use shardkv::group::{Options, ShardServer};
-use shardkv::{Change, Connect, Gid, Groups, ShardClerk, ShardConfig, ShardController, ShardId};
+use shardkv::{Change, Gid, Groups, ShardConfig, ShardId};
 use tester::kv::{KvHarness, TestClerk};
 use tester::{Client, Cluster, ClusterOptions, Hosted, ServerName, ServerSetup, fatal, hosted};
+
+use crate::line::Line;
+use crate::witness::{Controller, WatchedClerk, Witness};
 
 /// Servers of a group.
 pub const SERVERS: usize = 3;
@@ -21,28 +24,47 @@ pub const KEYS: usize = 5 * shardkv::SHARDS;
 pub const BETWEEN_GROUPS: Duration = Duration::from_millis(200);
 /// The time in which followers execute what their leader has executed: some heartbeats.
 const FOLLOWERS_APPLY: Duration = Duration::from_millis(300);
-/// The name of the server on which controllers store their record.
-pub const STORE: &str = "server-0-0";
 
 /// The running servers, by group and index.
 type Servers = Arc<labrt::Mutex<BTreeMap<(u64, usize), ShardServer>>>;
+
+/// The lines of the clerks, by the number of their client.
+type Lines = Arc<parking_lot::Mutex<BTreeMap<u64, Line>>>;
 
 /// The state that all parts of a test share. Clones are handles to the same state.
 #[derive(Clone)]
 pub struct Sharded {
     pub kv: KvHarness,
     /// The main controller. It has a client of its own.
-    pub sck: ShardController,
+    pub sck: Controller,
+    pub witness: Witness,
+    lines: Lines,
     servers: Servers,
     max_raft_state: Option<usize>,
     next_gid: Arc<labrt::Mutex<u64>>,
 }
 
-pub fn connect(client: &Client) -> Connect {
-    let client = client.clone();
-    // A name of a different form belongs to a server that does not exist.
-    let nobody = ServerName::new(u64::MAX, 0);
-    Arc::new(move |server: &str| client.end_to(server.parse().unwrap_or(nobody)))
+/// The conditions of a test.
+pub struct Setup {
+    pub reliable: bool,
+    pub max_raft_state: Option<usize>,
+    /// Whether clients use all keys, and not only the first one.
+    pub random_keys: bool,
+    /// Whether the witness ends the run when it sees a broken rule.
+    pub is_strict: bool,
+    pub time_limit: Duration,
+}
+
+impl Default for Setup {
+    fn default() -> Setup {
+        Setup {
+            reliable: true,
+            max_raft_state: None,
+            random_keys: false,
+            is_strict: false,
+            time_limit: tester::TIME_LIMIT,
+        }
+    }
 }
 
 /// Starts the servers of a solution that has no `ShardServer::start_in_group`. If the solution has
@@ -74,34 +96,40 @@ fn start(
 impl Sharded {
     /// A cluster with a kvsrv and no groups. Prints the first line of the test.
     pub fn bare(title: &str, reliable: bool) -> Sharded {
-        Sharded::set_up(title, reliable, None, false)
+        Sharded::set_up(title, Setup { reliable, ..Setup::default() })
     }
 
-    fn set_up(
-        title: &str,
-        reliable: bool,
-        max_raft_state: Option<usize>,
-        random_keys: bool,
-    ) -> Sharded {
-        let options = ClusterOptions::new(1).reliable(reliable);
-        let cluster =
-            Cluster::new(options, |_setup| vec![hosted([kvsrv::KvServer::new().service()], || {})]);
+    /// Like [`Sharded::bare`], with any conditions.
+    pub fn set_up(title: &str, setup: Setup) -> Sharded {
+        let Setup { reliable, max_raft_state, random_keys, is_strict, time_limit } = setup;
+        let witness = Witness::new(is_strict);
+        let options = ClusterOptions::new(1).reliable(reliable).time_limit(time_limit);
+        let of_store = witness.clone();
+        let cluster = Cluster::new(options, move |_| vec![hosted([of_store.start_store()], || {})]);
         cluster.begin(title);
-        let clerk = |client: &Client, _| ShardClerk::new(connect(client), STORE);
+        let lines = Lines::default();
+        let (of_clerks, known) = (witness.clone(), Arc::clone(&lines));
+        let clerk = move |client: &Client, _| {
+            let line = Line::new(client);
+            known.lock().insert(client.number(), line.clone());
+            WatchedClerk::new(&of_clerks, line)
+        };
         let kv = KvHarness::new(cluster.clone(), clerk, random_keys);
-        let sck = ShardController::new(connect(&cluster.make_client()), STORE);
+        let sck = Controller::new(&witness, Line::new(&cluster.make_client()));
         let (servers, next_gid) = (Servers::default(), Arc::new(labrt::Mutex::new(2)));
-        Sharded { kv, sck, servers, max_raft_state, next_gid }
+        Sharded { kv, sck, witness, lines, servers, max_raft_state, next_gid }
     }
 
     /// A kvsrv, and group 1 with all shards.
     pub fn new(title: &str, reliable: bool, max_raft_state: Option<usize>) -> Sharded {
-        Sharded::set_up(title, reliable, max_raft_state, false).with_first_group()
+        let setup = Setup { reliable, max_raft_state, ..Setup::default() };
+        Sharded::set_up(title, setup).with_first_group()
     }
 
     /// Like [`Sharded::new`], with clients that use all keys.
     pub fn with_random_keys(title: &str, reliable: bool, max_raft_state: Option<usize>) -> Sharded {
-        Sharded::set_up(title, reliable, max_raft_state, true).with_first_group()
+        let setup = Setup { reliable, max_raft_state, random_keys: true, ..Setup::default() };
+        Sharded::set_up(title, setup).with_first_group()
     }
 
     fn with_first_group(self) -> Sharded {
@@ -132,7 +160,13 @@ impl Sharded {
     /// Starts the servers `server-<names>-<i>` as the group `gid` of the configurations.
     pub fn start_group_as(&self, names: u64, gid: Gid) {
         let (limit, servers) = (self.max_raft_state, Arc::clone(&self.servers));
-        let starter = move |setup| start(setup, gid, limit, &servers);
+        let witness = self.witness.clone();
+        let starter = move |setup: ServerSetup| {
+            if setup.persister.snapshot_size() > 0 {
+                witness.restores(names);
+            }
+            start(setup, gid, limit, &servers)
+        };
         self.kv.cluster().make_group_start(names, SERVERS, starter);
     }
 
@@ -183,33 +217,33 @@ impl Sharded {
     // ---- controllers ----
 
     /// A new controller with a client of its own.
-    pub fn controller(&self) -> (ShardController, Client) {
+    pub fn controller(&self) -> (Controller, Client) {
         let client = self.kv.cluster().make_client();
-        (ShardController::new(connect(&client), STORE), client)
+        (Controller::new(&self.witness, Line::new(&client)), client)
     }
 
     /// Adds a group to the configuration through the controller `sck`. Fails the test if the group
     /// is already a member.
-    pub fn join(&self, sck: &ShardController, gid: u64) -> Change {
+    pub fn join(&self, sck: &Controller, gid: u64) -> Change {
         let mut config = sck.query().unwrap();
         config.join_balance(group(gid)).unwrap_or_else(|error| panic!("join {gid}: {error}"));
         without_error(sck.change_config_to(&config))
     }
 
-    pub fn leave(&self, sck: &ShardController, gid: u64) -> Change {
+    pub fn leave(&self, sck: &Controller, gid: u64) -> Change {
         let mut config = sck.query().unwrap();
         let left = config.leave_balance(&[Gid::new(gid)]);
         left.unwrap_or_else(|error| panic!("leave {gid}: {error}"));
         without_error(sck.change_config_to(&config))
     }
 
-    pub fn is_member(&self, sck: &ShardController, gid: u64) -> bool {
+    pub fn is_member(&self, sck: &Controller, gid: u64) -> bool {
         sck.query().unwrap().is_member(Gid::new(gid))
     }
 
     /// Starts groups and joins them, one after the other. Returns `false` as soon as one of them is
     /// not a member afterwards.
-    pub fn join_groups(&self, sck: &ShardController, gids: &[u64]) -> bool {
+    pub fn join_groups(&self, sck: &Controller, gids: &[u64]) -> bool {
         gids.iter().all(|&gid| {
             self.start_group(gid);
             let _ = self.join(sck, gid);
@@ -223,7 +257,7 @@ impl Sharded {
 
     /// Removes groups and shuts them down. Returns `false` as soon as one of them is still a member
     /// afterwards.
-    pub fn leave_groups(&self, sck: &ShardController, gids: &[u64]) -> bool {
+    pub fn leave_groups(&self, sck: &Controller, gids: &[u64]) -> bool {
         gids.iter().all(|&gid| {
             let _ = self.leave(sck, gid);
             let left = !self.is_member(sck, gid);
@@ -237,6 +271,11 @@ impl Sharded {
 
     // ---- keys ----
 
+    /// The line through which a clerk calls.
+    pub fn line_of(&self, ck: &TestClerk) -> Line {
+        self.lines.lock()[&ck.client().number()].clone()
+    }
+
     pub fn spread_puts(&self, ck: &TestClerk) -> Spread {
         let (keys, values) = self.kv.spread_puts(ck, KEYS);
         Spread { keys, values }
@@ -249,18 +288,19 @@ impl Sharded {
         }
     }
 
-    /// Makes every server of the group take a snapshot, however late its rsm does so: writes more
-    /// than the eight times `max_raft_state` that part 4C allows. The group must own a shard. The
-    /// writes go to one key, which no other function uses.
-    pub fn force_snapshots(&self, ck: &TestClerk, gid: u64) {
+    /// Makes every server of the groups that own these shards take a snapshot, however late its rsm
+    /// does so: writes more than the eight times `max_raft_state` that part 4C allows. The writes go
+    /// to one key of each shard, which no other function uses.
+    pub fn force_snapshots(&self, ck: &TestClerk, shards: &[usize]) {
         const WRITES: usize = 33;
-        let limit = self.max_raft_state.expect("the test allows snapshots");
-        let config = self.sck.query().unwrap();
-        let is_owned = |key: &String| config.gid_of(ShardId::of_key(key)).get() == gid;
-        let key = (0..1000).map(|i| format!("filler{i}")).find(is_owned).expect("it owns a shard");
-        let mut version = self.kv.get(ck, &key).map_or(Version::ZERO, |(_, version)| version);
-        for _ in 0..WRITES {
-            version = self.kv.put_at_least_once(ck, &key, &"x".repeat(limit / 4), version);
+        let value = "x".repeat(self.max_raft_state.expect("the test allows snapshots") / 4);
+        for &shard in shards {
+            let mut keys = (0..).map(|i| format!("filler{i}"));
+            let key = keys.find(|key| ShardId::of_key(key).get() == shard).expect("a shard");
+            let mut version = self.kv.get(ck, &key).map_or(Version::ZERO, |(_, version)| version);
+            for _ in 0..WRITES {
+                version = self.kv.put_at_least_once(ck, &key, &value, version);
+            }
         }
         labrt::sleep(FOLLOWERS_APPLY);
     }
@@ -275,8 +315,9 @@ impl Sharded {
             let (kv, done) = (self.kv.clone(), done.clone());
             tester::spawn(move || {
                 let ck = kv.make_clerk();
-                let got = ck.get(&key).map(|(value, _)| value).unwrap_or_default();
-                let _ = done.send((got == value).then_some(()).ok_or((key, got)));
+                let got = ck.get(&key).map(|(value, _)| value);
+                let is_right = got.as_ref() == Ok(&value);
+                let _ = done.send(is_right.then_some(()).ok_or((key, got)));
                 kv.delete_clerk(&ck);
             });
         }
@@ -346,8 +387,7 @@ pub fn without_error<T>(result: Result<T, impl std::fmt::Debug>) -> T {
     match result {
         Ok(value) => value,
         Err(error) => panic!(
-            "a controller fails with {error:?}, though no group has lost data: do two changes have \
-             the same number, or does a controller go on with a change that is not its own?"
+            "a controller returns no error: it returned {error:?}, and no group has lost data"
         ),
     }
 }

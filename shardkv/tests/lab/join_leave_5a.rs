@@ -7,6 +7,7 @@ use shardkv::{Change, Gid, ShardId};
 use tester::{assert_eq, fatal, lab_test};
 
 use crate::harness::{GROUPS, KEYS, Sharded, Spread, background, group, within};
+use crate::line::Line;
 
 /// Half of the keys move to a second group, and no more.
 #[test]
@@ -39,7 +40,9 @@ fn delete_basic_5a() {
         let ck = s.kv.make_clerk();
         let (keys, values) = s.kv.spread_puts_size(&ck, KEYS, VALUE);
         let size = |gid| {
-            s.force_snapshots(&ck, gid);
+            let config = s.sck.query().unwrap();
+            let owned = config.shards().iter().position(|owner| *owner == Gid::new(gid));
+            s.force_snapshots(&ck, &[owned.expect("each of two groups has shards")]);
             s.kv.cluster().group(gid).snapshot_size()
         };
         let before = size(1);
@@ -102,10 +105,10 @@ fn a_group_returns_with_other_servers_5a() {
             assert_eq!(s.sck.change_config_to(&config), Ok(Change::Done));
             let (s2, ck, spread) = (s.clone(), ck.clone(), spread.clone());
             let reads = background(move || s2.check_all(&ck, &spread));
-            assert!(
-                within(Duration::from_secs(20), &reads).is_some(),
-                "a clerk does not find the servers with which group {gid} has joined"
-            );
+            if within(Duration::from_secs(20), &reads).is_none() {
+                s.witness.check_waits(Duration::from_secs(10), Duration::ZERO, Line::is_free);
+                fatal!("a clerk does not find the servers with which group {gid} has joined");
+            }
             assert_eq!(s.leave(&s.sck, gid), Change::Done);
         }
         s.finish();

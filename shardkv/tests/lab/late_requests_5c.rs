@@ -19,7 +19,7 @@ use tester::{ServerName, assert_eq, check_snapshots, hosted, lab_test};
 
 use crate::harness::{Sharded, Spread, background, group};
 
-const PATIENCE: Duration = Duration::from_secs(1);
+const CALL_LIMIT: Duration = Duration::from_secs(1);
 const REFUSED: Result<Result<(), Error>, shardkv::group::Unanswered> = Ok(Err(Error::WrongGroup));
 
 /// Takes a snapshot after a few requests.
@@ -68,11 +68,11 @@ fn an_install_that_comes_again_5c() {
             s.kv.check_porcupine();
         };
         assert_eq!(s.kv.put(&ck, key, "newer", first), Ok(()));
-        assert_eq!(new_group.install_shard(PATIENCE, &install), Ok(Ok(())));
+        assert_eq!(new_group.install_shard(CALL_LIMIT, &install), Ok(Ok(())));
         read(&ck);
         s.shutdown(gid);
         s.start_servers(gid);
-        assert_eq!(new_group.install_shard(PATIENCE, &install), Ok(Ok(())));
+        assert_eq!(new_group.install_shard(CALL_LIMIT, &install), Ok(Ok(())));
         read(&ck);
 
         // A clerk with this configuration, which makes no requests for some time.
@@ -80,9 +80,9 @@ fn an_install_that_comes_again_5c() {
         read(&away);
         assert_eq!(s.leave(&s.sck, gid), Change::Done);
         assert_eq!(s.kv.put(&ck, key, "newest", Version::new(2)), Ok(()));
-        let _ = new_group.install_shard(PATIENCE, &install);
+        let _ = new_group.install_shard(CALL_LIMIT, &install);
         read(&away);
-        let late = new_group.install_shard(PATIENCE, &install);
+        let late = new_group.install_shard(CALL_LIMIT, &install);
         assert_eq!(late, REFUSED, "an Install of an old configuration is accepted");
         s.finish();
     });
@@ -112,15 +112,15 @@ fn a_frozen_shard_keeps_its_data_5c() {
         // The next change begins here. Its controller disappears after the first Freeze.
         let num = s.sck.query().unwrap().num().next();
         let old_group = clerk_of(&s, 1);
-        assert_eq!(old_group.freeze_shard(PATIENCE, shard, num), Ok(Ok(())));
+        assert_eq!(old_group.freeze_shard(CALL_LIMIT, shard, num), Ok(Ok(())));
         let client = s.kv.cluster().make_client();
         let lonely = GroupClerk::new(client.ends_to(&[first.server_name(behind)]));
         for num in [num, num.next(), earlier, ConfigNum::new(1)] {
             let copy = CopyArgs { shard, num, number: 0, after: None };
-            let copied = lonely.copy_shard(PATIENCE, &copy);
+            let copied = lonely.copy_shard(CALL_LIMIT, &copy);
             assert!(copied.is_err(), "a copy of a shard that was not frozen there: {copied:?}");
         }
-        let late = old_group.delete_shard(PATIENCE, shard, earlier);
+        let late = old_group.delete_shard(CALL_LIMIT, shard, earlier);
         assert_eq!(late, REFUSED, "a Delete of an old configuration is accepted");
         first.connect_one(behind);
 

@@ -5,16 +5,21 @@
 mod clerks_5a;
 mod controllers_5c;
 mod cut_off_5a;
+mod extra;
 mod faults_5c;
 mod freed_5b;
 mod harness;
 mod join_leave_5a;
 mod late_requests_5c;
+mod line;
 mod misuse_5a;
 mod operators_5b;
+mod play;
 mod progress_5a;
 mod recovery_5b;
 mod static_5a;
+mod witness;
+mod writers;
 
 /// A simulation makes many small, short-lived allocations. This allocator is faster for them than
 /// libc's.

@@ -7,7 +7,8 @@ use kvapi::{Clerk as _, Version};
 use shardkv::{Change, ConfigNum, ControllerError, Gid, ShardId};
 use tester::{assert_eq, lab_test};
 
-use crate::harness::{STORE, Sharded, background, connect, group, within};
+use crate::harness::{Sharded, background, group, within};
+use crate::line::STORE_SERVER;
 
 /// A group that is never started, for example because of a typing error.
 const NOBODY: u64 = 9;
@@ -75,7 +76,7 @@ fn a_withdrawn_change_gives_shards_back_5b() {
         let moved = ShardId::all().find(|shard| change.gid_of(*shard) != Gid::FIRST).unwrap();
         // The record of a controller that ended in the middle of the change.
         let client = s.kv.cluster().make_client();
-        let store = kvsrv::Clerk::new(connect(&client)(STORE));
+        let store = kvsrv::Clerk::new(client.end_to(STORE_SERVER));
         let (text, version) = store.get("shard-configuration").unwrap();
         let mut record: serde_json::Value = serde_json::from_str(&text).unwrap();
         record["next"] = serde_json::json!({ "config": change, "phase": "Freezing" });
@@ -121,7 +122,7 @@ fn a_change_is_withdrawn_while_it_goes_on_5b() {
         let gid = s.new_gid();
         s.start_group(gid);
         let operator = s.controller().0;
-        let store = kvsrv::Clerk::new(connect(&s.kv.cluster().make_client())(STORE));
+        let store = kvsrv::Clerk::new(s.kv.cluster().make_client().end_to(STORE_SERVER));
         let is_under_way = || {
             let (text, _) = store.get("shard-configuration").unwrap();
             !serde_json::from_str::<serde_json::Value>(&text).unwrap()["next"].is_null()
@@ -160,7 +161,7 @@ fn a_change_that_installs_is_not_withdrawn_5b() {
         s.start_group(gid);
         let mut change = s.sck.query().unwrap();
         change.join_balance(group(gid)).unwrap();
-        let store = kvsrv::Clerk::new(connect(&s.kv.cluster().make_client())(STORE));
+        let store = kvsrv::Clerk::new(s.kv.cluster().make_client().end_to(STORE_SERVER));
         let (text, version) = store.get("shard-configuration").unwrap();
         let mut record: serde_json::Value = serde_json::from_str(&text).unwrap();
         record["next"] = serde_json::json!({ "config": change, "phase": "Installing" });
@@ -222,6 +223,7 @@ fn the_loss_of_a_group_can_be_accepted_5b() {
         assert!(matches!(refused, Err(ControllerError::Refused { .. })), "{refused:?}");
         assert_eq!(s.sck.accept_loss(Gid::FIRST), Ok(false), "no shard moves away from it");
         assert_eq!(s.sck.accept_loss(Gid::new(gid)), Ok(true));
+        s.witness.forget_keys();
         assert_eq!(s.sck.change_config_to(&without), Ok(Change::Done));
         s.check_all(&ck, &spread.in_shards(|shard| !was_lost(shard)));
         let lost = spread.in_shards(was_lost);

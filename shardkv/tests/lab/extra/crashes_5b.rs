@@ -1,0 +1,84 @@
+//! Part 5B: a controller or a group fails at each step of a change.
+
+use std::time::Duration;
+
+use tester::lab_test;
+
+use super::stage::{A_WHILE, Stage, options};
+
+/// Two shards change places, and the controller crashes before one of its calls. The second
+/// controller may crash, too. The third one must complete the change if a group may know of it.
+#[test]
+fn a_controller_crashes_at_each_step_5b() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5B): a controller crashes at each step ...");
+        let stops = stage.stops(&stage.swapped(), |_| true);
+        let mut sck = stage.take_over();
+        for &stop in &stops {
+            let (new, outdated, late) =
+                (stage.swapped(), stage.informed_clerk(), stage.held_put(1));
+            let first = stage.stop_change(&sck, &new, stop);
+            let mut what = format!("a controller crashed {}", first.place());
+            let hint = "can the next controller repeat each step, and does the data still exist?";
+            stage.situation(what.clone(), hint);
+            if labrt::random_bool(0.5) {
+                let (second, _) = stage.s.controller();
+                let stop = stops[labrt::random_range(0..stops.len())];
+                second.line.count(stage.leaders_and_store(), Some(stop));
+                what += &format!(
+                    ", and the next one {}",
+                    stage.start_takeover(&second).run_to_stop().place()
+                );
+                stage.situation(what, hint);
+            }
+            sck = stage.take_over();
+            let now = stage.config();
+            if now != new && first.line.calls().iter().any(|call| !call.is_to_store()) {
+                let observed = format!(
+                    "init_controller has returned, and query returns configuration {}, not {}",
+                    now.num(),
+                    new.num()
+                );
+                stage.s.witness.fail("a new controller finishes the change", observed);
+            }
+            stage.check_with(&outdated, late);
+        }
+        stage.s.finish();
+    });
+}
+
+/// The group that the controller calls goes down: for a long time before the call, or for a short
+/// time after it has executed the call. The change must wait, and then complete.
+#[test]
+fn a_group_fails_at_each_step_5b() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5B): a group fails at each step ...");
+        let long = Duration::from_secs(if labrt::is_simulated() { 12 } else { 1 });
+        for stop in stage.stops(&stage.back_or_forth(), |call| !call.is_to_store()) {
+            for (is_executed, down) in [(false, long), (true, A_WHILE)] {
+                let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
+                let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
+                let called = change.line.calls().pop().filter(|call| !call.is_to_store());
+                let gid = called.map_or(1, |call| call.server.group);
+                stage.situation(
+                    format!(
+                        "G{gid} was down for {down:?} while the controller was {}",
+                        change.place()
+                    ),
+                    "does the controller repeat a step until the group has answered?",
+                );
+                if is_executed {
+                    change.line.lose_replies();
+                    labrt::sleep(A_WHILE);
+                }
+                stage.s.shutdown(gid);
+                change.line.open();
+                labrt::sleep(down);
+                stage.s.start_servers(gid);
+                stage.done(change);
+                stage.check_with(&outdated, late);
+            }
+        }
+        stage.s.finish();
+    });
+}

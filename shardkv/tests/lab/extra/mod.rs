@@ -1,0 +1,8 @@
+//! Tests that the course does not have. They create the moments that its tests meet only by chance:
+//! they stop a controller at each of its calls, and let something happen there.
+
+mod crashes_5b;
+mod moves_5a;
+mod rivals_5c;
+mod snapshots_5a;
+mod stage;

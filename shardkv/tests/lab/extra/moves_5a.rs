@@ -1,0 +1,218 @@
+//! Part 5A: writes, lost replies and late requests at each step of a move.
+
+use std::time::Duration;
+
+use labrpc::LinkFaults;
+use tester::kv::TestClerk;
+use tester::lab_test;
+
+use super::stage::{A_WHILE, MOVING, Stage, key, options, some_of};
+use crate::harness::SERVERS;
+use crate::line::Call;
+
+/// The time of a message within a slow group. A commit takes twice as long.
+const SLOW_LINK: Duration = Duration::from_millis(40);
+
+/// Sets the time that a message takes between the servers of a group.
+fn set_latency(stage: &Stage, gid: u64, latency: Duration) {
+    let group = stage.s.kv.cluster().group(gid);
+    for (from, to) in (0..SERVERS).flat_map(|from| (0..SERVERS).map(move |to| (from, to))) {
+        group.set_link(from, to, LinkFaults { latency, ..LinkFaults::default() });
+    }
+}
+
+/// While a change is stopped, `writer` writes to the moving shard. If it succeeds, `reader` reads
+/// the key. Both may have to wait for the change. The returned function waits for them.
+pub fn use_shard<'a>(
+    stage: &'a Stage,
+    writer: &TestClerk,
+    reader: &TestClerk,
+) -> impl FnOnce() + use<'a> {
+    let write = stage.start_write(writer, &key(MOVING, 0));
+    write.run_for(A_WHILE);
+    let read = write.has_returned().then(|| stage.start_read(reader, &key(MOVING, 0)));
+    if let Some(read) = &read {
+        read.run_for(A_WHILE);
+    }
+    move || {
+        stage.wait(write);
+        read.map(|read| stage.wait(read));
+    }
+}
+
+/// Two shards change places. At each stop, the other shards of both groups are served, and clerks
+/// use the moving shard. Then two Puts reach the old group, just ahead of the controller's call and
+/// just behind it, so that all three are in the log together. One more Put arrives after the move.
+#[test]
+fn writes_at_each_step_of_a_move_5a() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5A): writes at each step of a move ...");
+        for stop in stage.stops(&stage.swapped(), |_| true) {
+            let (from, [reader, outdated]) =
+                (stage.owner(MOVING), [(); 2].map(|()| stage.informed_clerk()));
+            let [ahead, behind, late] = [1, 2, 3].map(|nth| stage.held_put(nth));
+            let change = stage.stop_change(&stage.sck, &stage.swapped(), stop);
+            let what = format!("clerks wrote while the controller was {}", change.place());
+            stage.situation(what.clone(), "");
+            stage.write_staying(&[1, 2]);
+            let used = use_shard(&stage, &stage.s.kv.make_clerk(), &reader);
+
+            stage.situation(
+                what,
+                "does `do_op` reject a Put for a frozen shard, and take the copy of the shard? A \
+                 handler does not see the requests that are ahead in the log",
+            );
+            set_latency(&stage, from, SLOW_LINK);
+            for line in [&ahead.line, &change.line, &behind.line] {
+                line.open();
+                labrt::sleep(SLOW_LINK / 2);
+            }
+            labrt::sleep(2 * SLOW_LINK);
+            set_latency(&stage, from, Duration::ZERO);
+
+            stage.done(change);
+            used();
+            stage.wait(ahead);
+            stage.wait(behind);
+            stage.check_with(&outdated, late);
+        }
+        stage.s.finish();
+    });
+}
+
+/// The old group executes a Put, and the reply is lost. The clerk's next attempt arrives after the
+/// move. The new group rejects it for its version, and the clerk must not return `ErrVersion`.
+#[test]
+fn a_put_loses_its_reply_before_a_move_5a() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5A): a Put loses its reply before a move ...");
+        for _ in 0..2 {
+            let put = stage.held_put(1);
+            put.line.lose_replies();
+            labrt::sleep(A_WHILE);
+            stage.change(&stage.sck, &stage.back_or_forth());
+            stage.situation("the reply to a Put was lost before the move".to_owned(), "");
+            put.line.open();
+            stage.wait(put);
+            stage.check();
+        }
+        stage.s.finish();
+    });
+}
+
+/// Each call of the controller is executed, and its reply is lost. Before the controller repeats
+/// the call, a clerk writes that knows the new owner from an earlier configuration.
+#[test]
+fn a_controller_loses_each_reply_5a() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5A): a controller loses each reply ...");
+        let mut writer = stage.informed_clerk();
+        for stop in stage.stops(&stage.back_or_forth(), |_| true) {
+            let [reader, next_writer] = [(); 2].map(|()| stage.informed_clerk());
+            let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
+            let hint = match change.line.calls().last() {
+                Some(call) if call.is_to_store() => {
+                    "a Put that returns ErrMaybe may have succeeded"
+                }
+                Some(_) => "does the repeated request change nothing, and get the same answer?",
+                None => "",
+            };
+            let what = format!("the controller lost a reply {}", change.place());
+            stage.situation(what.clone(), "");
+            change.line.lose_replies();
+            labrt::sleep(A_WHILE);
+            let used = use_shard(&stage, &writer, &reader);
+            stage.situation(what, hint);
+            change.line.open();
+            stage.done(change);
+            used();
+            stage.check();
+            writer = next_writer;
+        }
+        stage.s.finish();
+    });
+}
+
+/// The requests that the controller has sent to groups, for each move so far.
+#[derive(Default)]
+pub struct Requests(Vec<(u64, Vec<Call>)>);
+
+impl Requests {
+    /// Moves the shard back or forth, and keeps the requests.
+    pub fn make_move(&mut self, stage: &Stage) {
+        stage.change(&stage.sck, &stage.back_or_forth());
+        self.keep_last_move(stage);
+    }
+
+    fn keep_last_move(&mut self, stage: &Stage) {
+        let mut calls = stage.sck.line.calls();
+        calls.retain(|call| !call.is_to_store());
+        self.0.push((stage.config().num().get(), calls));
+    }
+
+    /// The requests of the last `moves` moves: how many moves ago, and the index in that move.
+    pub fn recent(&self, moves: usize) -> Vec<(usize, usize)> {
+        let recent = self.0.iter().rev().take(moves).enumerate();
+        some_of(recent.flat_map(|(ago, it)| (0..it.1.len()).map(move |at| (ago, at))).collect())
+    }
+
+    /// Delivers one of them again. `when` completes the words for reports.
+    pub fn repeat(&self, stage: &Stage, (ago, at): (usize, usize), when: &str) {
+        let (num, calls) = &self.0[self.0.len() - 1 - ago];
+        if let Some(call) = calls.get(at) {
+            stage.situation(
+                format!("{call} of configuration {num} was delivered again{when}"),
+                "does the group compare the number in the request with the one of the shard?",
+            );
+            stage.repeat(call);
+        }
+    }
+}
+
+/// A shard moves back and forth. After each move, one request of the last three moves arrives
+/// again.
+#[test]
+fn requests_arrive_after_their_move_5a() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5A): requests arrive after their move ...");
+        let mut requests = Requests::default();
+        (0..3).for_each(|_| requests.make_move(&stage));
+        for request in requests.recent(3) {
+            let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
+            requests.make_move(&stage);
+            stage.check();
+            requests.repeat(&stage, request, "");
+            stage.check_with(&outdated, late);
+        }
+        stage.s.finish();
+    });
+}
+
+/// The requests of the last two moves arrive again in the middle of the next one, between a call
+/// whose reply is lost and its repetition.
+#[test]
+fn requests_arrive_during_a_later_move_5a() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5A): requests arrive during a later move ...");
+        let stops = stage.stops(&stage.back_or_forth(), |call| !call.is_to_store());
+        let mut requests = Requests::default();
+        (0..2).for_each(|_| requests.make_move(&stage));
+        for stop in stops {
+            stage.check();
+            let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
+            let what = format!(
+                "the requests of the last two moves were delivered again while the controller was {}",
+                change.place()
+            );
+            change.line.lose_replies();
+            labrt::sleep(A_WHILE);
+            requests.recent(2).into_iter().for_each(|request| requests.repeat(&stage, request, ""));
+            stage.situation(what, "does the group compare numbers in each of the three requests?");
+            change.line.open();
+            stage.done(change);
+            requests.keep_last_move(&stage);
+            stage.check();
+        }
+        stage.s.finish();
+    });
+}

@@ -1,0 +1,163 @@
+//! Part 5C: a controller is stopped at each of its calls, and continues after others have worked.
+
+use std::time::Duration;
+
+use shardkv::{Gid, ShardConfig};
+use tester::lab_test;
+
+use super::stage::{MOVING, Stage, options, some_of};
+use crate::line::Call;
+
+/// The next configuration, in which the shard has gone `steps` groups further: 1, 2, 3, 1, …
+fn rotated(stage: &Stage, steps: u64) -> ShardConfig {
+    stage.next_config(&[(MOVING, (stage.owner(MOVING) + steps - 1) % 3 + 1)], &[], &[])
+}
+
+/// Another controller takes over, and makes up to two changes of its own. Then the first one
+/// continues. It must return, and must not undo anything.
+#[test]
+fn a_controller_is_overtaken_at_each_step_5c() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5C): a controller is overtaken at each step ...");
+        for stop in stage.stops(&rotated(&stage, 1), |_| true) {
+            for changes in 0..=2 {
+                let first = stage.stop_change(&stage.take_over(), &rotated(&stage, 1), stop);
+                let place = first.place();
+                stage.situation(
+                    format!("a controller is stopped {place}, and another took over"),
+                    "",
+                );
+                let other = stage.take_over();
+                for _ in 0..changes {
+                    stage.change(&other, &rotated(&stage, 2));
+                }
+                stage.check();
+                let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
+                stage.situation(
+                    format!(
+                        "a controller continued {place}, after another had taken over and made \
+                         {changes} more changes"
+                    ),
+                    "do the versions in the store and the numbers in the groups reject its requests?",
+                );
+                first.line.open();
+                let _ = stage.wait(first);
+                stage.check_with(&outdated, late);
+            }
+        }
+        stage.s.finish();
+    });
+}
+
+/// Two controllers want to give the shard to different groups under the same number. The first is
+/// stopped at a call to the store, which then arrives or is lost. The second runs until it calls a
+/// group. Exactly one of the changes must be made.
+#[test]
+fn two_controllers_want_one_number_5c() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5C): two controllers want one number ...");
+        for stop in stage.stops(&rotated(&stage, 1), Call::is_to_store) {
+            for is_lost in [false, true] {
+                let (one, other) = (stage.take_over(), stage.take_over());
+                let wanted = [rotated(&stage, 1), rotated(&stage, 2)];
+                let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
+                let first = stage.stop_change(&one, &wanted[0], stop);
+                let (fate, hint) = match is_lost {
+                    true => (", which was lost,", "after ErrMaybe, is the stored change its own?"),
+                    false => {
+                        ("", "does each Put name the version whose value the controller checked?")
+                    }
+                };
+                let num = wanted[0].num();
+                stage.situation(
+                    format!(
+                        "one controller was {}{fate} when another began a change with the same number",
+                        first.place()
+                    ),
+                    hint,
+                );
+                // Either controller may wait for the other one.
+                other.line.count(stage.leaders(), Some(0));
+                let second = stage.start_change(&other, &wanted[1]);
+                second.run_for(Duration::from_secs(1));
+                if is_lost {
+                    first.line.open_and_lose()
+                } else {
+                    first.line.open()
+                }
+                first.run_for(Duration::from_secs(1));
+                second.line.open();
+                let _ = (stage.wait(first), stage.wait(second));
+                let now = stage.config();
+                if !wanted.contains(&now) {
+                    let observed = format!(
+                        "both changes to configuration {num} have returned, and query returns \
+                         configuration {}",
+                        now.num()
+                    );
+                    stage.s.witness.fail("one of two competing changes is made", observed);
+                }
+                stage.check_with(&outdated, late);
+            }
+        }
+        stage.s.finish();
+    });
+}
+
+/// A controller is stopped at its call to a fourth group, which takes the shard or gives it away.
+/// Another controller takes over and removes the group, which is shut down for good. Returns
+/// `false` if the controller makes fewer calls to the group.
+fn overtake_and_remove(stage: &Stage, gives: bool, recovers: bool, stop: usize) -> bool {
+    let (sck, gid) = (stage.take_over(), stage.s.new_gid());
+    stage.s.start_group(gid);
+    let join = stage.next_config(&[(MOVING, gid)], &[gid], &[]);
+    let leave = || stage.next_config(&[(MOVING, 1)], &[], &[gid]);
+    let new = match gives {
+        true => {
+            stage.change(&sck, &join);
+            leave()
+        }
+        false => join,
+    };
+    sck.line.count(vec![stage.leader(gid)], Some(if recovers { 0 } else { stop }));
+    let change = stage.start_change(&sck, &new).run_to_stop();
+    let recovery = recovers.then(|| {
+        let (second, _) = stage.s.controller();
+        second.line.count(vec![stage.leader(gid)], Some(stop));
+        stage.start_takeover(&second).run_to_stop()
+    });
+    let line = recovery.as_ref().map_or(&change.line, |recovery| &recovery.line).clone();
+    let stopped_at = line.calls().pop();
+
+    let other = stage.take_over();
+    if stage.config().groups().contains_key(&Gid::new(gid)) {
+        stage.change(&other, &leave());
+    }
+    stage.s.kv.cluster().exit_group(gid);
+    stage.situation(
+        format!("G{gid} was shut down for good while this controller was cut off"),
+        "does the controller read the store again when a group does not answer?",
+    );
+    line.open_and_lose();
+    match recovery {
+        Some(recovery) => stage.wait(recovery),
+        None => _ = stage.wait(change),
+    }
+    stage.situation(format!("an overtaken controller has returned, and G{gid} has left"), "");
+    stage.check();
+    stopped_at.is_some()
+}
+
+/// An overtaken controller must return, although the group that it calls will never answer.
+#[test]
+fn an_overtaken_controller_outlives_its_group_5c() {
+    lab_test!(options(), || {
+        const MOST_CALLS: usize = 5;
+        let stage = Stage::new("Test (5C): an overtaken controller outlives its group ...");
+        let cases = vec![(false, false), (true, false), (false, true), (true, true)];
+        for (gives, recovers) in some_of(cases) {
+            (0..MOST_CALLS).all(|stop| overtake_and_remove(&stage, gives, recovers, stop));
+        }
+        stage.s.finish();
+    });
+}

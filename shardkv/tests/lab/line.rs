@@ -1,0 +1,230 @@
+//! The calls of one clerk or controller. A line notes them for reports, and has a gate at which a
+//! test can stop them.
+//!
+//! ```text
+//!   clerk or controller ──▶ gate ──▶ trail ──▶ client ──▶ network
+//!                           holds    notes
+//! ```
+//! The RPCs belong to the solution, so the gate needs no knowledge of their content.
+//!
+//! The lock of a line is unknown to the simulation. So it is never held while a request is sent or
+//! an answer is given or dropped, which may switch tasks.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvapi::{Error, Get, GetReply, Put, PutReply};
+use labrpc::{Answer, ClientEnd, Method, Request, Transport};
+use parking_lot::Mutex;
+use shardkv::Connect;
+use tester::{Client, ServerName, run_time};
+
+/// The server on which controllers store the configuration.
+pub const STORE_SERVER: ServerName = ServerName::new(0, 0);
+
+/// A closed gate holds this many calls, and loses older ones. A caller with a time limit sends new
+/// calls for as long as the gate is closed.
+const MOST_HELD: usize = 64;
+
+/// A reply of at most this many bytes may be an error.
+const SHORT_REPLY: usize = 64;
+
+/// A request and its receiver.
+#[derive(Clone)]
+pub struct Call {
+    pub server: ServerName,
+    pub request: Request,
+}
+
+impl Call {
+    pub fn is_to_store(&self) -> bool {
+        self.server == STORE_SERVER
+    }
+}
+
+/// `FreezeShard to G1`, `Put to the store`.
+impl fmt::Display for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.is_to_store() {
+            true => write!(f, "{} to the store", self.request.method),
+            false => write!(f, "{} to G{}", self.request.method, self.server.group),
+        }
+    }
+}
+
+/// The latest calls of a line.
+#[derive(Clone, Copy, Default)]
+pub struct Trail {
+    /// The last call to a server of a group, and its method.
+    pub asked: Option<(ServerName, &'static str)>,
+    /// The last reply of such a server, other than `WrongLeader`.
+    pub reply: Option<Reply>,
+    /// The time of the last reply of the store.
+    pub read_store: Option<Duration>,
+}
+
+#[derive(Clone, Copy)]
+pub struct Reply {
+    pub server: ServerName,
+    pub at: Duration,
+    /// Known only for the Get and Put of `kvapi`.
+    pub error: Option<Error>,
+}
+
+#[derive(Default)]
+struct State {
+    trail: Trail,
+    /// Calls to these servers are counted.
+    counted: Vec<ServerName>,
+    /// The counted calls so far. The last one may be held.
+    calls: Vec<Call>,
+    /// The gate closes when this many counted calls have passed.
+    stop_after: Option<usize>,
+    is_closed: bool,
+    held: VecDeque<(Call, Answer)>,
+}
+
+/// Clones are handles to the same line.
+#[derive(Clone)]
+pub struct Line {
+    client: Client,
+    state: Arc<Mutex<State>>,
+}
+
+impl Line {
+    pub fn new(client: &Client) -> Line {
+        Line { client: client.clone(), state: Arc::default() }
+    }
+
+    /// The client ends of this line, by the name of the server.
+    pub fn connect(&self) -> Connect {
+        let line = self.clone();
+        // A name of a different form belongs to a server that does not exist.
+        let nobody = ServerName::new(u64::MAX, 0);
+        Arc::new(move |name: &str| {
+            let server = name.parse().unwrap_or(nobody);
+            ClientEnd::new(Arc::new(End { line: line.clone(), server }))
+        })
+    }
+
+    /// The number of its client.
+    pub fn number(&self) -> u64 {
+        self.client.number()
+    }
+
+    pub fn trail(&self) -> Trail {
+        self.state.lock().trail
+    }
+
+    /// Whether the test lets calls through: the gate is open, and the client is connected.
+    pub fn is_free(&self) -> bool {
+        !self.is_closed() && self.client.reaches(STORE_SERVER)
+    }
+
+    /// Begins to count the calls to these servers. With `stop_after`, the gate lets so many of them
+    /// pass, and then closes for all calls.
+    pub fn count(&self, servers: Vec<ServerName>, stop_after: Option<usize>) {
+        let mut state = self.state.lock();
+        (state.counted, state.calls, state.stop_after) = (servers, Vec::new(), stop_after);
+    }
+
+    /// The calls that were counted, including the one that closed the gate.
+    pub fn calls(&self) -> Vec<Call> {
+        self.state.lock().calls.clone()
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.state.lock().is_closed
+    }
+
+    /// Holds all calls from now on.
+    pub fn close(&self) {
+        self.state.lock().is_closed = true;
+    }
+
+    /// Sends the held calls, and lets all further calls pass.
+    pub fn open(&self) {
+        for (call, answer) in self.take_held(false) {
+            self.send(call, answer);
+        }
+    }
+
+    /// Loses the held calls, and lets all further calls pass.
+    pub fn open_and_lose(&self) {
+        drop(self.take_held(false));
+    }
+
+    /// Sends the held calls, and loses their replies. The gate stays closed, so it holds the
+    /// caller's next attempt.
+    pub fn lose_replies(&self) {
+        for (call, answer) in self.take_held(true) {
+            self.send(call, Answer::from_fn(move |_| drop(answer)));
+        }
+    }
+
+    fn take_held(&self, stays_closed: bool) -> VecDeque<(Call, Answer)> {
+        let mut state = self.state.lock();
+        state.is_closed &= stays_closed;
+        state.stop_after = None;
+        std::mem::take(&mut state.held)
+    }
+
+    fn send(&self, Call { server, request }: Call, answer: Answer) {
+        let (state, method) = (Arc::clone(&self.state), request.method);
+        if server != STORE_SERVER {
+            state.lock().trail.asked = Some((server, method));
+        }
+        let noted = Answer::from_fn(move |outcome| {
+            match &outcome {
+                Ok(_) if server == STORE_SERVER => state.lock().trail.read_store = Some(run_time()),
+                Ok(bytes) => match error_in(method, bytes) {
+                    Some(Error::WrongLeader) => {}
+                    error => {
+                        state.lock().trail.reply = Some(Reply { server, at: run_time(), error })
+                    }
+                },
+                Err(_) => {}
+            }
+            answer.give(outcome);
+        });
+        self.client.end_to(server).forward(request, noted);
+    }
+}
+
+/// The error in a reply to the Get or Put of `kvapi`.
+fn error_in(method: &str, reply: &[u8]) -> Option<Error> {
+    match method {
+        _ if reply.len() > SHORT_REPLY => None,
+        Get::METHOD => labgob::decode::<GetReply>(reply).ok()?.outcome.err(),
+        Put::METHOD => labgob::decode::<PutReply>(reply).ok()?.outcome.err(),
+        _ => None,
+    }
+}
+
+/// The client end of a line to one server.
+struct End {
+    line: Line,
+    server: ServerName,
+}
+
+impl Transport for End {
+    fn send(&self, request: Request, answer: Answer) {
+        let call = Call { server: self.server, request };
+        let mut state = self.line.state.lock();
+        if !state.is_closed && state.counted.contains(&call.server) {
+            state.is_closed = state.stop_after == Some(state.calls.len());
+            state.calls.push(call.clone());
+        }
+        if state.is_closed {
+            let lost = if state.held.len() == MOST_HELD { state.held.pop_front() } else { None };
+            state.held.push_back((call, answer));
+            drop(state);
+            drop(lost);
+        } else {
+            drop(state);
+            self.line.send(call, answer);
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! The facts of a run, and the words for a broken rule. A first line contains only observations. A
+//! guess becomes a hint, and only if its premise has held.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kvapi::Error;
+use shardkv::{ShardConfig, ShardId};
+use tester::{Finding, ServerName, run_time};
+
+use super::keys::Seen;
+use crate::line::Trail;
+
+/// A clerk that has read the store within this time has a recent configuration.
+const RECENT: Duration = Duration::from_secs(5);
+
+/// The function in which a clerk or a controller waits.
+#[derive(Clone)]
+pub enum Work {
+    /// `Get` or `Put`, and the key.
+    Operation(&'static str, String),
+    InitConfig,
+    InitController,
+    /// `change_config_to`, with the number of its configuration.
+    Change(u64),
+}
+
+/// A configuration, and the time at which it was first seen.
+pub struct Dated {
+    pub config: ShardConfig,
+    pub since: Duration,
+}
+
+#[derive(Default)]
+pub struct Facts {
+    /// The configurations that have been current, by number.
+    pub configs: BTreeMap<u64, Dated>,
+    /// The first argument of `change_config_to` for each number.
+    pub proposed: BTreeMap<u64, Dated>,
+    /// The last time at which a server of each group started from a snapshot.
+    pub restored: BTreeMap<u64, Duration>,
+    /// What the test has just done, and a hint that follows from it.
+    pub situation: Option<(String, &'static str)>,
+}
+
+fn seconds(time: Duration) -> String {
+    format!("{:.2} s", time.as_secs_f64())
+}
+
+impl Facts {
+    pub fn current(&self) -> Option<&ShardConfig> {
+        self.configs.values().next_back().map(|dated| &dated.config)
+    }
+
+    /// The number by which configurations know the group of this server.
+    fn gid_of(&self, server: ServerName) -> u64 {
+        let name = server.to_string();
+        let mut groups = self.configs.values().rev().flat_map(|dated| dated.config.groups());
+        groups.find(|(_, names)| names.contains(&name)).map_or(server.group, |(gid, _)| gid.get())
+    }
+
+    /// The moves of a shard, the latest first: the number of the configuration, the old owner and
+    /// the new one. A change that is not yet current counts, too.
+    fn moves(&self, shard: ShardId) -> Vec<(u64, u64, u64)> {
+        let next = self.current().and_then(|now| self.proposed.get(&now.num().next().get()));
+        let configs: Vec<_> = self.configs.values().chain(next).map(|it| &it.config).collect();
+        let owner = |config: &ShardConfig| config.gid_of(shard).get();
+        let moves = configs.windows(2).map(|it| (it[1].num().get(), owner(it[0]), owner(it[1])));
+        moves.filter(|(_, from, to)| from != to).rev().collect()
+    }
+
+    fn describe_move(&self, shard: ShardId, (num, from, to): (u64, u64, u64)) -> String {
+        let verb = if self.configs.contains_key(&num) { "moved" } else { "is moving" };
+        format!("shard {shard} {verb} from G{from} to G{to} in configuration {num}")
+    }
+
+    /// A finding that ends with the situation of the test. Without a `hint`, it has the hint of the
+    /// situation.
+    pub fn finding(&self, rule: &'static str, observed: String, hint: Option<&str>) -> Finding {
+        let finding = match &self.situation {
+            Some((what, _)) => Finding::new(rule, format!("{observed}; {what}")),
+            None => Finding::new(rule, observed),
+        };
+        match hint.or(self.hint_of_test()) {
+            Some(hint) => finding.hint(hint),
+            None => finding,
+        }
+    }
+
+    /// The test has created the situation, so its hint is better than one from the facts alone.
+    fn hint_of_test(&self) -> Option<&'static str> {
+        self.situation.as_ref().map(|(_, hint)| *hint).filter(|hint| !hint.is_empty())
+    }
+
+    /// A fact and a hint, if a server of the group has started from a snapshot after this time.
+    fn restart(&self, server: Option<ServerName>, after: Duration) -> (String, Option<&str>) {
+        let restored =
+            server.and_then(|it| Some((self.gid_of(it), *self.restored.get(&it.group)?)));
+        match restored.filter(|(_, at)| *at >= after) {
+            Some((gid, at)) => (
+                format!("; G{gid} restarted from a snapshot at {}", seconds(at)),
+                Some(
+                    "does the snapshot have the data, the state and the number of each shard, and \
+                     does `restore` replace them all?",
+                ),
+            ),
+            None => (String::new(), None),
+        }
+    }
+
+    /// Names the rule that two answers for a key break.
+    pub fn contradiction(&self, key: &str, before: Seen, now: Seen) -> Finding {
+        let shard = ShardId::of_key(key);
+        let [first, second] = [before, now].map(|seen| seen.server.map(|it| self.gid_of(it)));
+        let name = |gid: Option<u64>| gid.map_or("a group".to_owned(), |gid| format!("G{gid}"));
+        let (old, new) = (before.content, now.content);
+        let answers = format!(
+            "{} {} version {} of {key} at {}, {} {}",
+            name(first),
+            if before.is_write { "accepted" } else { "returned" },
+            old.version,
+            seconds(before.returned),
+            name(second),
+            match new.version {
+                0 => "returns ErrNoKey".to_owned(),
+                version if now.is_write => format!("accepts another Put as version {version}"),
+                version if version < old.version => format!("returns version {version}"),
+                version => format!("returns a value as version {version} that it should not have"),
+            }
+        );
+        let moves = self.moves(shard);
+        let arrival = |gid| moves.iter().copied().find(|(_, _, to)| Some(*to) == gid);
+        let departure = |gid| moves.iter().copied().find(|(_, from, _)| Some(*from) == gid);
+        let is_current_at = |num, time| self.configs.get(&num).is_some_and(|it| it.since <= time);
+        const FORMER: &str = "a former owner accepts nothing";
+        const WHOLE: &str = "a shard arrives whole";
+        let (rule, moved) = match arrival(second) {
+            gained if first != second && gained < arrival(first) => (FORMER, departure(second)),
+            Some(gained) if first != second => {
+                let was_late = before.is_write && is_current_at(gained.0, before.called);
+                (if was_late { FORMER } else { WHOLE }, Some(gained))
+            }
+            // The shard has left the group and has returned.
+            Some(gained)
+                if self.proposed.get(&gained.0).is_some_and(|it| it.since > before.returned)
+                    && self.configs.contains_key(&gained.0) =>
+            {
+                (WHOLE, Some(gained))
+            }
+            _ => ("a group keeps its writes", None),
+        };
+        let began = moved.and_then(|(num, ..)| self.proposed.get(&num)).map(|it| it.since);
+        let (restart, about_restart) = self.restart(now.server, before.returned);
+        let hint = if old.value == new.value && new.version > 0 {
+            Some("the value is there with another version: do versions move with the values?")
+        } else if let Some(hint) = self.hint_of_test().or(about_restart) {
+            Some(hint)
+        } else if rule == FORMER {
+            Some("does `do_op` reject a Get or Put for a shard that is frozen or absent?")
+        } else if before.is_write && began.is_some_and(|began| began <= before.returned) {
+            Some("the Put overlapped the move: can it be executed after the data was handed over?")
+        } else {
+            None
+        };
+        let moved = moved.map_or(String::new(), |it| self.describe_move(shard, it) + "; ");
+        self.finding(rule, format!("{moved}{answers}{restart}"), hint)
+            .nodes([before.server, now.server].into_iter().flatten())
+            .caused_at(before.called)
+    }
+
+    /// A Put has returned `ErrVersion`, and `seen` shows its value.
+    pub fn rejected_put_shows(&self, key: &str, seen: Seen) -> Finding {
+        let (version, shard) = (seen.content.version, ShardId::of_key(key));
+        let moved = self.moves(shard).first().map(|it| self.describe_move(shard, *it));
+        let observed = format!(
+            "Put({key}, version {}) returned ErrVersion, but version {version} has its value{}",
+            version - 1,
+            moved.as_ref().map_or(String::new(), |moved| format!("; {moved}"))
+        );
+        let hint =
+            moved.map(|_| "does the clerk remember at the next group that it has sent the Put?");
+        self.finding("a Put that returns ErrVersion has no effect", observed, hint)
+            .nodes(seen.server)
+    }
+
+    /// Describes a call that began at `since` and has not returned after `waited`.
+    pub fn stuck(&self, work: &Work, trail: Trail, since: Duration, waited: Duration) -> Finding {
+        let waited = format!("has not returned for {} s", waited.as_secs());
+        let none = ShardConfig::new();
+        let config = self.current().unwrap_or(&none);
+        let num = config.num().get();
+        let asked = trail.asked.map(|(server, _)| server);
+        let asked_gid = asked.map(|server| self.gid_of(server));
+        let reply = trail.reply.filter(|it| it.at >= since);
+        let reply = reply.filter(|it| Some(it.server.group) == asked.map(|it| it.group));
+        let last_call = match (trail.asked, reply.map(|reply| reply.error)) {
+            (None, _) => "it has called no group".to_owned(),
+            (Some((server, method)), answer) => format!(
+                "it last sent {method} to {server}, whose group {}",
+                match answer {
+                    Some(Some(error)) => format!("answers {error}"),
+                    Some(None) => "has replied".to_owned(),
+                    None => "has decided nothing".to_owned(),
+                }
+            ),
+        };
+        let read_store = match trail.read_store {
+            Some(at) => format!("it last read the store at {}", seconds(at)),
+            None => "it has never read the store".to_owned(),
+        };
+        let function = match work {
+            Work::Operation(name, key) => format!("{name}({key})"),
+            Work::InitConfig => "init_config".to_owned(),
+            Work::InitController => "init_controller".to_owned(),
+            Work::Change(num) => format!("change_config_to for configuration {num}"),
+        };
+        let (rule, state, hint) = if let Work::Operation(_, key) = work {
+            let shard = ShardId::of_key(key);
+            let (gid, names) = config.group_of(shard).unwrap_or_default();
+            let mut state = format!("G{gid} owns shard {shard} in configuration {num}");
+            if asked.is_some_and(|server| names.contains(&server.to_string())) {
+                let (restart, hint) = self.restart(asked, Duration::ZERO);
+                let is_rejected = reply.is_some_and(|it| it.error == Some(Error::WrongGroup));
+                let last_move = self.moves(shard).first().copied();
+                let hint = self.hint_of_test().or(hint).or(match last_move {
+                    _ if !is_rejected => None,
+                    Some(_) => Some("was the shard frozen and never moved, or never installed?"),
+                    None => Some("the shard has never moved: does group 1 begin with all shards?"),
+                });
+                if let Some(last_move) = last_move.filter(|(next, ..)| *next > num) {
+                    state += &format!(", and {}", self.describe_move(shard, last_move));
+                }
+                ("a reachable owner serves its shard", state + &restart, hint)
+            } else {
+                let hint = match trail.read_store.is_some_and(|at| at + RECENT >= run_time()) {
+                    true => "does the clerk use the servers of the latest configuration?",
+                    false => "does the clerk call query after ErrWrongGroup, and after silence?",
+                };
+                ("a clerk finds the owner", format!("{state}; {read_store}"), Some(hint))
+            }
+        } else {
+            let has_left = |gid: &u64| config.groups().keys().all(|it| it.get() != *gid);
+            let mut state = format!("configuration {num} is current");
+            let left = asked_gid.filter(has_left).filter(|gid| {
+                self.configs.values().any(|it| it.config.groups().keys().any(|it| it.get() == *gid))
+            });
+            if let Some(gid) = left {
+                state += &format!(", and G{gid} has left");
+            }
+            let is_overtaken = left.is_some() || matches!(work, Work::Change(own) if *own <= num);
+            let rule = match is_overtaken {
+                true => "an overtaken controller returns",
+                false => "a controller returns when its groups are up",
+            };
+            (rule, format!("{state}; {read_store}"), None)
+        };
+        self.finding(rule, format!("{function} {waited}; {last_call}; {state}"), hint)
+            .nodes(asked)
+            .caused_at(since)
+    }
+}

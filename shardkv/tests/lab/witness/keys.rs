@@ -1,0 +1,98 @@
+//! Compares the answers for one key. Finds two answers that no order of the operations explains, at
+//! the moment of the second one. Pure.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::time::Duration;
+
+use tester::ServerName;
+
+/// A version of a key, and the hash of its value. An absent key has the version 0.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Content {
+    pub version: u64,
+    pub value: u64,
+}
+
+impl Content {
+    pub fn new(version: u64, value: &str) -> Content {
+        let mut hasher = DefaultHasher::new();
+        value.hash(&mut hasher);
+        Content { version, value: hasher.finish() }
+    }
+}
+
+/// An answer that shows the content of a key.
+#[derive(Clone, Copy)]
+pub struct Seen {
+    pub content: Content,
+    /// Whether it is the success of the Put that wrote this content.
+    pub is_write: bool,
+    /// The server that answered last during the operation.
+    pub server: Option<ServerName>,
+    pub called: Duration,
+    pub returned: Duration,
+}
+
+pub enum Breach {
+    /// `now` has a lower version than `before`, or a content that cannot follow it.
+    Contradiction { before: Seen, now: Seen },
+    /// The only Put of this content has returned `ErrVersion`.
+    RejectedPutShows(Seen),
+}
+
+#[derive(Default)]
+struct Puts {
+    called: usize,
+    rejected: usize,
+}
+
+/// The knowledge about one key.
+#[derive(Default)]
+pub struct Key {
+    /// An answer with the highest version so far.
+    pub newest: Option<Seen>,
+    /// The Puts by the content that they would write, from the newest version on.
+    puts: BTreeMap<Content, Puts>,
+}
+
+impl Key {
+    pub fn put_is_called(&mut self, content: Content) {
+        self.puts.entry(content).or_default().called += 1;
+    }
+
+    pub fn put_is_rejected(&mut self, content: Content) -> Option<Breach> {
+        self.puts.get_mut(&content)?.rejected += 1;
+        let shown = self.newest.filter(|newest| newest.content == content)?;
+        self.is_rejected(content).then_some(Breach::RejectedPutShows(shown))
+    }
+
+    fn is_rejected(&self, content: Content) -> bool {
+        self.puts.get(&content).is_some_and(|puts| puts.called == puts.rejected)
+    }
+
+    /// Records an answer. `floor` is the value of `newest` at the call of its operation.
+    pub fn answer(&mut self, floor: Option<Seen>, now: Seen) -> Option<Breach> {
+        let version = now.content.version;
+        let is_later = |before: &Seen| before.content.version + u64::from(now.is_write) > version;
+        if let Some(before) = floor.filter(is_later) {
+            return Some(Breach::Contradiction { before, now });
+        }
+        if let Some(before) = self.newest {
+            let is_same_version = version == before.content.version;
+            let is_other_value = is_same_version && now.content != before.content;
+            let is_unwritten =
+                version > before.content.version && !self.puts.contains_key(&now.content);
+            if is_other_value || is_unwritten {
+                return Some(Breach::Contradiction { before, now });
+            }
+            let group = |seen: Seen| seen.server.map(|server| server.group);
+            if version < before.content.version || is_same_version && group(now) == group(before) {
+                return None;
+            }
+        }
+        self.newest = Some(now);
+        self.puts.retain(|content, _| content.version >= version);
+        self.is_rejected(now.content).then_some(Breach::RejectedPutShows(now))
+    }
+}

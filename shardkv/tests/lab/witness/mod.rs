@@ -1,0 +1,216 @@
+//! Judges a sharded service from outside, and names the rule that a run breaks.
+//!
+//! The RPCs, the log entries and the keys in the store belong to the solution. So the witness uses
+//! only what every solution has:
+//!
+//! | source | rules |
+//! |---|---|
+//! | `query`, called after each Put on the store | configuration numbers never fall; a number has one configuration |
+//! | the results of `change_config_to` | `Done` means current |
+//! | the answers of clerks, and the server that gave each | a shard arrives whole; a former owner accepts nothing; a group keeps its writes; a Put that returns `ErrVersion` has no effect |
+//! | calls that do not return | a reachable owner serves its shard; a clerk finds the owner; an overtaken controller returns |
+//!
+//! In the tests of the course, a broken rule only leads the report of a run that fails anyway. In
+//! the module `extra`, it ends the run.
+
+mod facts;
+mod keys;
+mod store;
+mod watched;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use labrpc::Service;
+use parking_lot::Mutex;
+use shardkv::{Connect, Gid, ShardConfig, ShardController};
+use tester::{Finding, Findings, run_time};
+
+use crate::line::{Line, STORE_SERVER};
+use facts::{Dated, Facts, Work};
+use keys::Key;
+pub use watched::{Controller, WatchedClerk};
+
+/// A call that has waited this long is stuck. No test of the course keeps a group down as long.
+const STUCK_AFTER: Duration = Duration::from_secs(30);
+
+/// Clones are handles to the same witness.
+#[derive(Clone)]
+pub struct Witness {
+    findings: Findings,
+    /// Whether a broken rule ends the run.
+    is_strict: bool,
+    /// Never held during a call of the solution or of the simulation.
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Default)]
+struct State {
+    facts: Facts,
+    keys: BTreeMap<String, Key>,
+    /// The calls of clerks and controllers that have not returned, in the order of their beginning.
+    waits: BTreeMap<u64, Wait>,
+    waits_begun: u64,
+    /// Reaches the store without the network.
+    direct: Option<Connect>,
+    /// Whether `init_config` has returned. Before that, `query` may fail in any way.
+    is_initialised: bool,
+}
+
+struct Wait {
+    line: Line,
+    work: Work,
+    since: Duration,
+}
+
+impl Witness {
+    pub fn new(is_strict: bool) -> Witness {
+        let witness = Witness { findings: Findings::of_run(), is_strict, state: Arc::default() };
+        if !is_strict && labrt::is_simulated() {
+            // The report of a run that reaches its time limit then names the call that is stuck.
+            let late = witness.clone();
+            labrt::after(tester::TIME_LIMIT - Duration::from_secs(1), move || {
+                late.check_waits(STUCK_AFTER, Duration::ZERO, Line::is_free);
+            });
+        }
+        witness
+    }
+
+    /// Starts the store. Call it on the node of its server.
+    pub fn start_store(&self) -> Service {
+        let witness = self.clone();
+        let (service, direct) = store::start(move || {
+            let witness = witness.clone();
+            labrt::spawn_named("witness", move || witness.look());
+        });
+        self.state.lock().direct = Some(direct);
+        service
+    }
+
+    /// Records that a server of the group starts from a snapshot.
+    pub fn restores(&self, group: u64) {
+        self.state.lock().facts.restored.insert(group, run_time());
+    }
+
+    /// Sets the words with which findings end from now on, and their hint, which may be empty.
+    pub fn situation(&self, what: String, hint: &'static str) {
+        self.state.lock().facts.situation = Some((what, hint));
+    }
+
+    /// Forgets all answers, because the test has destroyed data on purpose.
+    #[allow(dead_code, reason = "a handout has no such test")]
+    pub fn forget_keys(&self) {
+        self.state.lock().keys.clear();
+    }
+
+    /// Ends the run, because the test has seen a broken rule.
+    #[track_caller]
+    pub fn fail(&self, rule: &'static str, observed: String) -> ! {
+        let finding = self.state.lock().facts.finding(rule, observed, None);
+        self.findings.fail(finding)
+    }
+
+    fn report(&self, finding: Option<Finding>) {
+        match finding {
+            Some(finding) if self.is_strict => self.findings.fail(finding),
+            Some(finding) => self.findings.record(finding),
+            None => {}
+        }
+    }
+
+    /// Reports a call on one of the chosen lines that has waited for `limit`, counted from `from` at
+    /// the earliest. A controller comes first, because clerks may be waiting for it.
+    pub fn check_waits(&self, limit: Duration, from: Duration, chosen: impl Fn(&Line) -> bool) {
+        let state = self.state.lock();
+        let waited = |wait: &Wait| run_time().saturating_sub(wait.since.max(from));
+        let stuck = state.waits.values().filter(|it| waited(it) >= limit && chosen(&it.line));
+        let first = stuck.min_by_key(|wait| matches!(wait.work, Work::Operation(..)));
+        let finding =
+            first.map(|it| state.facts.stuck(&it.work, it.line.trail(), it.since, waited(it)));
+        drop(state);
+        self.report(finding);
+    }
+
+    /// Calls a function of the solution, and records meanwhile that its line waits.
+    fn wait<R>(&self, line: &Line, work: Work, call: impl FnOnce() -> R) -> R {
+        let mut state = self.state.lock();
+        state.waits_begun += 1;
+        let number = state.waits_begun;
+        state.waits.insert(number, Wait { line: line.clone(), work, since: run_time() });
+        drop(state);
+        let result = call();
+        let ended = self.state.lock().waits.remove(&number);
+        drop(ended);
+        result
+    }
+
+    /// Reads the current configuration with the solution's `query`, and compares it with the
+    /// earlier ones.
+    fn look(&self) -> Option<ShardConfig> {
+        let state = self.state.lock();
+        let direct = state.direct.clone().filter(|_| state.is_initialised)?;
+        // Looks may overlap. So only a configuration that was known before this look is earlier.
+        let before = state.facts.current().map(ShardConfig::num);
+        drop(state);
+        let config = ShardController::new(direct, &STORE_SERVER.to_string()).query().ok()?;
+        let num = config.num();
+
+        let mut state = self.state.lock();
+        let facts = &mut state.facts;
+        let known = facts.configs.get(&num.get());
+        let is_new = known.is_none();
+        let finding = if let Some(before) = before.filter(|before| num < *before) {
+            let observed = format!("query returned configuration {before}, and now returns {num}");
+            let hint = "does each Put name the version that was read when the change began?";
+            Some(facts.finding("configuration numbers never fall", observed, Some(hint)))
+        } else {
+            known.filter(|known| known.config != config).map(|known| {
+                let observed = format!(
+                    "query returned configuration {num} with {}, and now with {}",
+                    owners(&known.config),
+                    owners(&config)
+                );
+                facts
+                    .finding("a number has one configuration", observed, None)
+                    .caused_at(known.since)
+            })
+        };
+        if is_new {
+            facts.configs.insert(num.get(), Dated { config: config.clone(), since: run_time() });
+        }
+        drop(state);
+        if is_new && before.is_none_or(|before| before < num) {
+            let owner = |gid: &Gid| (*gid != Gid::NONE).then_some(gid.get());
+            self.findings.configuration(num.get(), config.shards().iter().map(owner));
+        }
+        self.report(finding.map(|finding| finding.nodes([STORE_SERVER])));
+        Some(config)
+    }
+
+    /// Checks that a configuration is current, or has been.
+    fn check_done(&self, new: &ShardConfig) {
+        let Some(current) = self.look() else { return };
+        let (num, state) = (new.num(), self.state.lock());
+        let other = state.facts.configs.get(&num.get()).filter(|known| known.config != *new);
+        let but = match other {
+            Some(other) => format!("this number became current with {}", owners(&other.config)),
+            None if current.num() < num => format!("query returns configuration {}", current.num()),
+            None => return,
+        };
+        let observed = format!(
+            "change_config_to returned Done for configuration {num} with {}, but {but}",
+            owners(new)
+        );
+        let finding = state.facts.finding("Done means current", observed, None);
+        drop(state);
+        self.report(Some(finding.nodes([STORE_SERVER])));
+    }
+}
+
+/// `the owners 2 2 1 … and the groups 1 2`
+fn owners(config: &ShardConfig) -> String {
+    let list = |gids: Vec<&Gid>| gids.iter().map(|gid| format!(" {gid}")).collect::<String>();
+    let (shards, groups) = (config.shards().iter().collect(), config.groups().keys().collect());
+    format!("the owners{} and the groups{}", list(shards), list(groups))
+}
