@@ -6,9 +6,9 @@ use labrpc::LinkFaults;
 use tester::kv::TestClerk;
 use tester::lab_test;
 
-use super::stage::{A_WHILE, MOVING, Stage, key, options, some_of};
+use super::stage::{A_WHILE, GIDS, MOVING, Stage, key, options, some_of};
 use crate::harness::SERVERS;
-use crate::line::Call;
+use crate::line::{Call, STORE_SERVER};
 
 /// The time of a message within a slow group. A commit takes twice as long.
 const SLOW_LINK: Duration = Duration::from_millis(40);
@@ -128,6 +128,56 @@ fn a_controller_loses_each_reply_5a() {
             used();
             stage.check();
             writer = next_writer;
+        }
+        stage.s.finish();
+    });
+}
+
+/// The leader of the old group sends a Put to its followers, and is cut off before it learns that
+/// the Put is committed. The shard moves without it. Clerks still reach it: it must return no old
+/// value, and its `WrongLeader` does not mean that the Put had no effect.
+#[test]
+fn a_leader_misses_a_move_5a() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5A): a leader misses a move ...");
+        let cluster = stage.s.kv.cluster();
+        for _ in 0..2 {
+            let (reader, put, new) =
+                (stage.informed_clerk(), stage.held_put(1), stage.back_or_forth());
+            let leader = stage.leader(stage.owner(MOVING));
+            let group = cluster.group(leader.group);
+            let set_links = |faults: LinkFaults| {
+                (0..SERVERS).for_each(|to| group.set_link(leader.index, to, faults.clone()));
+            };
+            set_links(LinkFaults { cut_replies: true, ..LinkFaults::default() });
+            put.line.open();
+            labrt::sleep(A_WHILE / 2);
+            group.disconnect_all(leader.index);
+            set_links(LinkFaults::default());
+
+            // A call may wait at the old leader for ever, so the others do not reach it.
+            let servers = GIDS.iter().flat_map(|&gid| cluster.group(gid).server_names());
+            let others: Vec<_> = servers.chain([STORE_SERVER]).filter(|it| *it != leader).collect();
+            let writer = stage.s.kv.make_clerk();
+            for client in [&stage.client, writer.client()] {
+                client.disconnect_all();
+                client.connect_to(&others);
+            }
+            let what =
+                format!("{leader} was cut off from its group as the leader, before the move");
+            stage.situation(what.clone(), "");
+            stage.done(stage.start_change(&stage.sck, &new));
+            stage.write(&writer, &key(MOVING, 0));
+
+            stage.situation(what.clone(), "does each Get go through the log?");
+            let read = stage.start_read(&reader, &key(MOVING, 0));
+            read.run_for(A_WHILE);
+            stage.situation(what, "");
+            group.connect_one(leader.index);
+            stage.client.connect_all();
+            stage.wait(read);
+            stage.wait(put);
+            stage.check();
         }
         stage.s.finish();
     });

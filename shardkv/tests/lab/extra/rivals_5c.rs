@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use shardkv::{Gid, ShardConfig};
+use shardkv::{Change, Gid, ShardConfig};
 use tester::lab_test;
 
-use super::stage::{MOVING, Stage, options, some_of};
+use super::stage::{MOVING, Running, Stage, options, some_of};
 use crate::line::Call;
+use crate::witness::Controller;
 
 /// The next configuration, in which the shard has gone `steps` groups further: 1, 2, 3, 1, …
 fn rotated(stage: &Stage, steps: u64) -> ShardConfig {
@@ -35,13 +36,62 @@ fn a_controller_is_overtaken_at_each_step_5c() {
                 let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
                 stage.situation(
                     format!(
-                        "a controller continued {place}, after another had taken over and made \
-                         {changes} more changes"
+                        "a controller continued {place}, after another had taken over and made {}",
+                        ["no change", "a change", "two changes"][changes]
                     ),
                     "do the versions in the store and the numbers in the groups reject its requests?",
                 );
                 first.line.open();
                 let _ = stage.wait(first);
+                stage.check_with(&outdated, late);
+            }
+        }
+        stage.s.finish();
+    });
+}
+
+/// Begins a change, and stops its controller at its first call to a group.
+fn begin_change(stage: &Stage, sck: &Controller) -> Running<Change> {
+    sck.line.count(stage.leaders(), Some(0));
+    stage.start_change(sck, &rotated(stage, 1)).run_to_stop()
+}
+
+/// A controller has crashed, and the next one is stopped in `init_controller`. A third one finishes
+/// the change. It begins another one, which is complete or only recorded when the second controller
+/// continues.
+#[test]
+fn a_takeover_is_overtaken_at_each_step_5c() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5C): a takeover is overtaken at each step ...");
+        let start_takeover = |stop| {
+            let _crashed = begin_change(&stage, &stage.take_over());
+            let (second, _) = stage.s.controller();
+            second.line.count(stage.leaders_and_store(), stop);
+            stage.start_takeover(&second)
+        };
+        let undisturbed = start_takeover(None);
+        let line = undisturbed.line.clone();
+        stage.wait(undisturbed);
+        for stop in some_of((0..line.calls().len()).collect()) {
+            for is_complete in [false, true] {
+                let second = start_takeover(Some(stop)).run_to_stop();
+                let what = format!("init_controller continued {}", second.place());
+                let third = stage.take_over();
+                let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
+                let change = begin_change(&stage, &third);
+                if is_complete {
+                    change.line.open();
+                    change.run_for(Duration::from_secs(1));
+                }
+                stage.situation(
+                    format!("{what}, after another controller had begun the next change"),
+                    "do the current and the next configuration that it has read belong together?",
+                );
+                // The second controller may finish the new change, or wait for it.
+                second.line.open();
+                second.run_for(Duration::from_secs(1));
+                change.line.open();
+                let _ = (stage.wait(change), stage.wait(second));
                 stage.check_with(&outdated, late);
             }
         }

@@ -110,6 +110,8 @@ pub struct Stage {
     pub s: Sharded,
     /// The controller of part 5A. Unlike that of `s`, it may be stopped.
     pub sck: Controller,
+    /// The client of this controller.
+    pub client: Client,
     /// Delivers requests again.
     repeater: Client,
     /// Counts the values, so that all differ.
@@ -128,8 +130,8 @@ impl Stage {
         s.start_group(1);
         s.new_gids(2).into_iter().for_each(|gid| s.start_group(gid));
         let repeater = s.kv.cluster().make_client();
-        let (sck, _) = s.controller();
-        let stage = Stage { s, sck, repeater, values: Arc::default() };
+        let (sck, client) = s.controller();
+        let stage = Stage { s, sck, client, repeater, values: Arc::default() };
 
         let (sck, mut first) = (&stage.sck, ShardConfig::new());
         first.join_balance(group(1)).unwrap();

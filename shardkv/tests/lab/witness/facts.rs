@@ -11,7 +11,7 @@ use tester::{Finding, ServerName, run_time};
 use super::keys::Seen;
 use crate::line::Trail;
 
-/// A clerk that has read the store within this time has a recent configuration.
+/// A report about a call that is stuck ignores replies that are older than this.
 const RECENT: Duration = Duration::from_secs(5);
 
 /// The function in which a clerk or a controller waits.
@@ -177,8 +177,10 @@ impl Facts {
             version - 1,
             moved.as_ref().map_or(String::new(), |moved| format!("; {moved}"))
         );
-        let hint =
-            moved.map(|_| "does the clerk remember at the next group that it has sent the Put?");
+        let hint = moved.map(|_| {
+            "does the clerk remember each attempt that got no reply or ErrWrongLeader, \
+             also at the next group?"
+        });
         self.finding("a Put that returns ErrVersion has no effect", observed, hint)
             .nodes(seen.server)
     }
@@ -191,7 +193,7 @@ impl Facts {
         let num = config.num().get();
         let asked = trail.asked.map(|(server, _)| server);
         let asked_gid = asked.map(|server| self.gid_of(server));
-        let reply = trail.reply.filter(|it| it.at >= since);
+        let reply = trail.reply.filter(|it| it.at >= since && it.at + RECENT >= run_time());
         let reply = reply.filter(|it| Some(it.server.group) == asked.map(|it| it.group));
         let last_call = match (trail.asked, reply.map(|reply| reply.error)) {
             (None, _) => "it has called no group".to_owned(),
@@ -199,8 +201,8 @@ impl Facts {
                 "it last sent {method} to {server}, whose group {}",
                 match answer {
                     Some(Some(error)) => format!("answers {error}"),
-                    Some(None) => "has replied".to_owned(),
-                    None => "has decided nothing".to_owned(),
+                    Some(None) => "replies".to_owned(),
+                    None => "gives no answer".to_owned(),
                 }
             ),
         };

@@ -3,12 +3,13 @@
 //! The RPCs, the log entries and the keys in the store belong to the solution. So the witness uses
 //! only what every solution has:
 //!
-//! | source | rules |
-//! |---|---|
-//! | `query`, called after each Put on the store | configuration numbers never fall; a number has one configuration |
-//! | the results of `change_config_to` | `Done` means current |
-//! | the answers of clerks, and the server that gave each | a shard arrives whole; a former owner accepts nothing; a group keeps its writes; a Put that returns `ErrVersion` has no effect |
-//! | calls that do not return | a reachable owner serves its shard; a clerk finds the owner; an overtaken controller returns |
+//! - **`query`**, which it calls after each Put on the store: configuration numbers never fall, and
+//!   a number has one configuration.
+//! - **The results of `change_config_to`**: `Done` means current.
+//! - **The answers of clerks**, and the server that gave each: a shard arrives whole, a former owner
+//!   accepts nothing, a group keeps its writes, and a Put that returns `ErrVersion` has no effect.
+//! - **Calls that do not return**: a reachable owner serves its shard, a clerk finds the owner, and
+//!   an overtaken controller returns.
 //!
 //! In the tests of the course, a broken rule only leads the report of a run that fails anyway. In
 //! the module `extra`, it ends the run.
@@ -23,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use labrpc::Service;
+use labrt::Node;
 use parking_lot::Mutex;
 use shardkv::{Connect, Gid, ShardConfig, ShardController};
 use tester::{Finding, Findings, run_time};
@@ -39,6 +41,8 @@ const STUCK_AFTER: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub struct Witness {
     findings: Findings,
+    /// The node of the test.
+    node: Node,
     /// Whether a broken rule ends the run.
     is_strict: bool,
     /// Never held during a call of the solution or of the simulation.
@@ -66,7 +70,8 @@ struct Wait {
 
 impl Witness {
     pub fn new(is_strict: bool) -> Witness {
-        let witness = Witness { findings: Findings::of_run(), is_strict, state: Arc::default() };
+        let (findings, node) = (Findings::of_run(), Node::current());
+        let witness = Witness { findings, node, is_strict, state: Arc::default() };
         if !is_strict && labrt::is_simulated() {
             // The report of a run that reaches its time limit then names the call that is stuck.
             let late = witness.clone();
@@ -82,7 +87,8 @@ impl Witness {
         let witness = self.clone();
         let (service, direct) = store::start(move || {
             let witness = witness.clone();
-            labrt::spawn_named("witness", move || witness.look());
+            // Not on the node of the store: `query` belongs to clients.
+            witness.node.clone().spawn_detached("witness", move || _ = witness.look());
         });
         self.state.lock().direct = Some(direct);
         service
