@@ -194,7 +194,8 @@ impl Event {
             Event::Raft(event) => event.topic(),
             Event::Rpc(_) => Topic::Rpc,
             Event::Cluster(_) | Event::Fault(_) => Topic::Fault,
-            Event::Operation(_) | Event::Log(_) | Event::Service(_) => Topic::Service,
+            Event::Operation(_) | Event::Log(_) => Topic::Service,
+            Event::Service(event) => event.topic(),
             Event::Mark(_) => Topic::Mark,
         }
     }

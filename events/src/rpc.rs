@@ -46,6 +46,10 @@ pub enum What {
     Answered { bytes: u64 },
     /// The call has ended with this error.
     Failed { error: String },
+    /// The arguments, shortened. Follows [`Sent`](What::Sent).
+    Request { text: String },
+    /// The reply, shortened. Follows [`Handled`](What::Handled).
+    Reply { text: String },
 }
 
 /// How the network treats a request.
@@ -88,6 +92,8 @@ impl fmt::Display for What {
             What::ReplyLate => f.write_str("the reply comes too late"),
             What::Answered { bytes } => write!(f, "answered, {bytes} bytes"),
             What::Failed { error } => f.write_str(error),
+            What::Request { text } => write!(f, "request {text}"),
+            What::Reply { text } => write!(f, "reply {text}"),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Level;
+use crate::{Level, Topic};
 
 /// An observation about a replicated service.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -16,12 +16,24 @@ pub enum Service {
     Configuration { number: u64, owners: Vec<Option<u64>> },
     /// The test has observed that a rule is broken.
     Finding { rule: String, observed: String },
+    /// The disk of the server has another snapshot. For a Raft that does not report its saves.
+    SavedSnapshot { bytes: u64 },
+    /// The service has received a snapshot that ends at `index`.
+    ReceivedSnapshot { index: u64 },
 }
 
 impl Service {
+    pub(crate) fn topic(&self) -> Topic {
+        match self {
+            Service::Configuration { .. } | Service::Finding { .. } => Topic::Service,
+            Service::SavedSnapshot { .. } | Service::ReceivedSnapshot { .. } => Topic::Snapshot,
+        }
+    }
+
     pub(crate) fn level(&self) -> Level {
         match self {
-            Service::Configuration { .. } => Level::Info,
+            Service::Configuration { .. } | Service::ReceivedSnapshot { .. } => Level::Info,
+            Service::SavedSnapshot { .. } => Level::Debug,
             Service::Finding { .. } => Level::Error,
         }
     }
@@ -38,6 +50,10 @@ impl fmt::Display for Service {
                 })
             }
             Service::Finding { rule, observed } => write!(f, "{rule}: {observed}"),
+            Service::SavedSnapshot { bytes } => write!(f, "saves a snapshot ({bytes} bytes)"),
+            Service::ReceivedSnapshot { index } => {
+                write!(f, "gives its service a snapshot up to {index}")
+            }
         }
     }
 }

@@ -1,9 +1,22 @@
 //! Groups of servers whose invariants can be checked: see the crate `raftcheck`.
 
+use labrt::events::raft::Position;
+#[allow(unused_imports, reason = "it serves only a Raft without the method `inside`")]
+use raft::WithoutInside as _;
 use raftcheck::{Checker, GroupId};
 
-/// Your Raft shows its state itself, with `raftcheck::here`.
+use crate::inside::Inside;
+
+/// Nothing is registered: the tests judge your Raft from outside.
 pub(crate) fn check_run() {}
+
+/// The log and the indexes of your Raft, if it shows them. Only reports and pages use them.
+pub(crate) fn inside(raft: &raft::Raft) -> Option<Inside> {
+    let shown = raft.inside()?;
+    let base = Position { index: shown.snapshot_index, term: shown.snapshot_term };
+    let (commit, applied) = (shown.commit_index, shown.last_applied);
+    Some(Inside { base, entries: shown.entries, commit, applied })
+}
 
 /// A new life of server `me` begins on `node`.
 pub(crate) fn assign(node: &labrt::Node, group: GroupId, me: usize, _disk: &labrt::Persister) {

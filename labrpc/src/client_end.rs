@@ -8,7 +8,7 @@ use std::time::Duration;
 use labrt::oneshot;
 
 use crate::transport::{Answer, Outcome, Request, Transport};
-use crate::{CallError, MESSAGE_LIMIT, Method};
+use crate::{CallError, MESSAGE_LIMIT, Method, text};
 
 /// A caller's handle to one server. Clones are cheap, and calls on different clones are independent
 /// of each other.
@@ -142,7 +142,7 @@ impl<M: Method> fmt::Debug for Encoded<M> {
 }
 
 fn request<M: Method>(args: Vec<u8>) -> Request {
-    Request { service: M::SERVICE, method: M::METHOD, args }
+    Request { service: M::SERVICE, method: M::METHOD, args, describe: text::describe::<M> }
 }
 
 fn decode<M: Method>(outcome: Outcome) -> Result<M::Reply, CallError> {

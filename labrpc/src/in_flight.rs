@@ -20,6 +20,7 @@ use crate::calls::{Call, CallId, Recipient};
 use crate::fault::{self, Delivery};
 use crate::network::{Fabric, State};
 use crate::observer::Message;
+use crate::text::Side;
 use crate::transport::{Answer, Outcome, Request};
 use crate::{CallError, Caller, Server, frame};
 
@@ -56,7 +57,7 @@ impl Fabric {
         let from = self.observer.as_ref().map(|_| Arc::clone(&state.ends[end].owner));
         drop(state);
         if let (Some(observer), Some(from)) = (&self.observer, from) {
-            let Request { service, method, args } = &request;
+            let Request { service, method, args, .. } = &request;
             observer.requests(&from, Message { service, method, args });
         }
         let outcome = if delivery.request_lost { rpc::Fate::Lost } else { rpc::Fate::Delivered };
@@ -138,6 +139,9 @@ fn emit_sent(call: u64, names: Option<Names>, request: &Request, fate: rpc::Fate
     let (service, method) = (request.service.into(), request.method.into());
     let bytes = request.args.len() as u64;
     emit(call, || rpc::What::Sent { from, to, service, method, bytes, fate });
+    if let Some(text) = (request.describe)(Side::Request, &request.args) {
+        emit(call, || rpc::What::Request { text });
+    }
 }
 
 #[inline]
@@ -239,7 +243,7 @@ impl InFlight {
             emit(self.number, || rpc::What::Corrupted { reply: false });
             return; // its end answers the call, as if the handler had never run
         }
-        let Request { service, method, args } = &mut self.request;
+        let Request { service, method, args, .. } = &mut self.request;
         let (service, method, args) = (*service, *method, std::mem::take(args));
         if let Some(observer) = &self.fabric.observer
             && observer.awaits_reply(&server.node, service)
@@ -311,6 +315,12 @@ impl Caller for InFlight {
         self.outcome = outcome;
         self.handled = true;
         emit(self.number, || rpc::What::Handled);
+        if events::listening(Parts::RPC)
+            && let Ok(reply) = &self.outcome
+            && let Some(text) = (self.request.describe)(Side::Reply, reply)
+        {
+            emit(self.number, || rpc::What::Reply { text });
+        }
         wait(self.delivery.reply_takes, move || self.deliver());
     }
 }

@@ -92,6 +92,7 @@ pub mod observer;
 mod server;
 pub mod servers;
 mod service;
+mod text;
 mod transport;
 
 /// The largest size of encoded arguments and of an encoded reply: 1 GiB.

@@ -5,6 +5,7 @@ use std::fmt;
 use labrt::oneshot;
 
 use crate::CallError;
+use crate::text::Describe;
 
 /// Carries requests to one server: a simulated [`Network`](crate::Network) or a real one.
 pub trait Transport: Send + Sync {
@@ -28,6 +29,7 @@ pub struct Request {
     pub method: &'static str,
     /// The encoded [`Method::Args`](crate::Method::Args).
     pub args: Vec<u8>,
+    pub(crate) describe: Describe,
 }
 
 /// The right to answer one request once.

@@ -1,6 +1,6 @@
 //! The facts that the servers of one group have shown together.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 /// The number of indexes that a group remembers. Older ones are forgotten.
 const KEPT: usize = 20_000;
@@ -20,8 +20,6 @@ pub(crate) struct Group {
     terms: BTreeMap<usize, u64>,
     /// For each server that was started again: the latest term that had a leader then.
     restarts: BTreeMap<usize, u64>,
-    /// Servers whose disk was emptied.
-    emptied: BTreeSet<usize>,
     /// The term and index up to which each server has acknowledged the log of a leader.
     matches: BTreeMap<usize, (u64, u64)>,
     /// The facts about each index after `forgotten`.
@@ -39,7 +37,7 @@ struct Slot {
     others: Vec<Variant>,
     /// The term of the committed entry.
     committed: Option<u64>,
-    /// The first term whose leader is known to have committed the entry.
+    /// The first term in which a server is known to have committed the entry.
     committed_in: Option<u64>,
     /// The command that a service has applied here, and the server of that service.
     applied: Option<(u64, usize)>,
@@ -96,9 +94,7 @@ impl Group {
     /// Records that server `me` starts without a state: for the first time, or because its disk was
     /// emptied.
     pub(crate) fn starts_blank(&mut self, me: usize) {
-        if self.terms.insert(me, 0).is_some_and(|term| term > 0) {
-            self.emptied.insert(me);
-        }
+        self.terms.insert(me, 0);
     }
 
     /// Checks the first term of a life of server `me`.
@@ -127,18 +123,14 @@ impl Group {
 
     /// Records a vote that was saved or sent.
     ///
-    /// A server whose disk was emptied may have forgotten its vote in the current term. It may then
-    /// vote a second time, but only for the leader of that term, because this elects nobody.
+    /// A second vote is harmless if it goes to the leader of that term, because it elects nobody.
+    /// Some Rafts record each leader as their vote, and so does a server that refills its disk.
     pub(crate) fn vote(&mut self, voter: usize, term: u64, candidate: usize) -> Checked {
-        let before = self.votes.entry(term).or_default().insert(voter, candidate);
-        let is_late = self.emptied.contains(&voter) && self.leaders.get(&term) == Some(&candidate);
-        match before {
-            Some(other) if other != candidate && !is_late => {
-                let detail = format!("voted for S{other} and for S{candidate} in T{term}");
-                breach("election safety", detail)
-            }
-            _ => Ok(()),
+        let first = *self.votes.entry(term).or_default().entry(voter).or_insert(candidate);
+        if first == candidate || self.leaders.get(&term) == Some(&candidate) {
+            return Ok(());
         }
+        breach("election safety", format!("voted for S{first} and for S{candidate} in T{term}"))
     }
 
     /// Records that server `me` leads `term`, as its state, its report or its messages show.
@@ -149,7 +141,7 @@ impl Group {
         let mut detail = format!("T{term} has a second leader; the first was S{other}");
         let mut restarts = self.restarts.iter();
         if let Some((voter, _)) = restarts.find(|(voter, at)| **voter != me && **at == term) {
-            detail += &format!(", and S{voter} has restarted since: has it saved its vote?");
+            detail += &format!(", and S{voter} has restarted since\nhint: has it saved its vote?");
         }
         breach("election safety", detail)
     }
@@ -230,9 +222,10 @@ impl Group {
         Ok(())
     }
 
-    /// Records that a server has committed the entry of `term` at `index`.
-    pub(crate) fn commits(&mut self, index: u64, term: u64) -> Checked {
+    /// Records that a server in the term `now` has committed the entry of `term` at `index`.
+    pub(crate) fn commits(&mut self, index: u64, term: u64, now: u64) -> Checked {
         let Some(slot) = self.slot(index) else { return Ok(()) };
+        slot.committed_in = Some(slot.committed_in.map_or(now, |since| since.min(now)));
         let known = *slot.committed.get_or_insert(term);
         if known != term {
             let detail = format!(
@@ -288,8 +281,7 @@ impl Group {
             return breach("leader completeness", detail);
         }
         if committed {
-            slot.committed_in = Some(slot.committed_in.map_or(term, |since| since.min(term)));
-            self.commits(index, of)?;
+            self.commits(index, of, term)?;
             self.committed_up_to(index);
         }
         Ok(())
@@ -307,8 +299,8 @@ impl Group {
         if known != command {
             let by = if by == me { "before".to_owned() } else { format!("S{by} did") };
             let detail = format!(
-                "applies another command at {index} than {by}: a committed entry was replaced, or one is \
-                 delivered that is not committed, or that a snapshot includes"
+                "applies another command at {index} than {by}\nhint: a committed entry was \
+                 replaced, or an entry is delivered that is not committed, or at a wrong index"
             );
             return breach("state machine safety", detail);
         }
@@ -344,22 +336,31 @@ impl Group {
 mod tests {
     use super::Group;
 
-    /// `nemesis_append_emptied_disks`, seed 4 on simulated files: a candidate loses the election,
-    /// then its disk. While it is refilled, it saves a vote for the leader.
+    /// A candidate loses the election, and then records the winner as its vote.
     #[test]
-    fn an_emptied_server_may_vote_again_for_the_leader_only() {
+    fn a_server_may_vote_again_for_the_leader_only() {
         let mut group = Group::new("group 0".to_owned(), 3);
         for (voter, candidate) in [(0, 0), (1, 0), (2, 2)] {
             group.term(voter, 1).expect("the first term");
             group.vote(voter, 1, candidate).expect("the first vote");
         }
+        assert!(group.vote(2, 1, 0).is_err(), "a second vote before the election is over");
         group.leads(0, 1).expect("the only leader");
-        assert!(group.vote(2, 1, 0).is_err(), "a second vote with the disk intact");
-
-        group.starts_blank(1);
-        group.vote(1, 1, 0).expect("the same vote");
+        group.vote(2, 1, 0).expect("a vote for the leader");
         assert!(group.vote(1, 1, 2).is_err(), "a second vote for another than the leader");
-        group.vote(1, 1, 0).expect("a vote for the leader, after the disk was emptied");
+    }
+
+    /// Its own vote stays the only one of a leader, whatever the others record later.
+    #[test]
+    fn second_votes_elect_nobody() {
+        let mut group = Group::new("group 0".to_owned(), 3);
+        for server in 0..3 {
+            group.term(server, 1).expect("the first term");
+            group.vote(server, 1, server).expect("the first vote");
+        }
+        group.leads(0, 1).expect("the only leader");
+        group.vote(1, 1, 0).expect("a vote for the leader");
+        assert!(group.elected(0, 1, None).is_err());
     }
 
     /// `snapshot_unreliable_recover_concurrent_partition_kv3b`, seed 259, with the paper's rules:

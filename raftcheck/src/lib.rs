@@ -6,7 +6,7 @@
 //!
 //! | name in the report | property |
 //! |---|---|
-//! | election safety | a term has at most one leader, elected by the recorded votes of a majority; a server votes once a term (§5.2) |
+//! | election safety | a term has at most one leader, elected by the recorded votes of a majority; a server votes once a term, but may then record the leader as its vote (§5.2) |
 //! | leader append-only | a leader never removes or changes an entry of its own log (§5.3) |
 //! | log matching | entries with the same index and term hold the same command and follow the same entry (§5.3) |
 //! | leader completeness | a new leader's log has every entry that any server has committed (§5.4) |
@@ -52,7 +52,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-pub use server::{Changes, Log, Message, Saved, Server};
+pub use server::{Changes, Log, Message, Saved, Server, Violation};
 pub use state::{RaftState, Role, hash};
 
 use group::Group;

@@ -158,13 +158,23 @@ impl Server {
     /// [`observe`](Server::observe) for a server that describes the changes of the step. This is
     /// faster.
     pub fn observe_changes(&self, state: &impl RaftState, changes: Changes) {
-        self.check(|shown, group, me| {
+        if let Err(violation) = self.try_observe(state, changes) {
+            violation.report();
+        }
+    }
+
+    /// [`observe_changes`](Server::observe_changes) that lets the run continue.
+    ///
+    /// # Errors
+    /// The invariant that this state breaks. Later results of the group mean little.
+    pub fn try_observe(&self, state: &impl RaftState, changes: Changes) -> Result<(), Violation> {
+        self.try_check(|shown, group, me| {
             shown.step(group, me, state, changes)?;
             if let Some((term, index)) = changes.acknowledged {
                 shown.acknowledges(group, me, term, index);
             }
             Ok(())
-        });
+        })
     }
 
     /// Checks that the last observed state is on the disk. Call it when a message leaves.
@@ -356,14 +366,39 @@ impl Server {
     }
 
     fn check(&self, check: impl FnOnce(&mut Shown, &mut Group, usize) -> Checked) {
-        let Some(inner) = self.inner.as_deref() else { return };
+        if let Err(violation) = self.try_check(check) {
+            violation.report();
+        }
+    }
+
+    fn try_check(
+        &self,
+        check: impl FnOnce(&mut Shown, &mut Group, usize) -> Checked,
+    ) -> Result<(), Violation> {
+        let Some(inner) = self.inner.as_deref() else { return Ok(()) };
         let mut members = inner.group.lock();
         let Members { group, lives } = &mut *members;
-        if let Err((name, detail)) = check(&mut lives[inner.life], group, inner.me) {
-            let detail = format!("{}, S{}: {detail}", group.name(), inner.me);
-            drop(members);
-            labrt::sim::broken(name, &detail);
-        }
+        check(&mut lives[inner.life], group, inner.me).map_err(|(rule, detail)| Violation {
+            rule,
+            detail: format!("{}, S{}: {detail}", group.name(), inner.me),
+        })
+    }
+}
+
+/// A broken invariant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Violation {
+    /// The name of the invariant, as in the table of the [crate](crate).
+    pub rule: &'static str,
+    /// The group, the server and the observation. A line that begins with `hint:` may follow.
+    pub detail: String,
+}
+
+impl Violation {
+    #[cold]
+    fn report(self) {
+        labrt::sim::broken(self.rule, &self.detail);
     }
 }
 
@@ -577,7 +612,7 @@ impl Shown {
         }
         for index in (known + 1).max(state.first_index().saturating_sub(1))..=commit {
             if let Some(term) = state.term_at(index) {
-                group.commits(index, term)?;
+                group.commits(index, term, state.term())?;
             }
         }
         group.committed_up_to(commit);

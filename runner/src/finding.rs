@@ -105,6 +105,11 @@ impl Notes {
         }
     }
 
+    /// The finding that leads the report.
+    pub(crate) fn first(&self) -> Option<&Finding> {
+        self.findings.first()
+    }
+
     /// The lines for a run that has not failed.
     pub(crate) fn warnings(&self) -> String {
         self.findings.iter().map(|finding| format!("warning: {finding}\n")).collect()

@@ -52,7 +52,8 @@ pub(crate) fn work(case: Case<'_>) -> Judgement {
 fn page(case: Case<'_>, judgement: &mut Judgement) -> (String, bool) {
     let Case { test, options, body, .. } = case;
     let kept = Arc::new(Kept::default());
-    let keep = Keep { log: Some(Arc::clone(&kept) as _), goes_on: true, ..Keep::default() };
+    let log = Some(Arc::clone(&kept) as _);
+    let keep = Keep { log, goes_on: true, looks: true, ..Keep::default() };
     let outcome = run_keeping(Backend::Sim, options.seed, options, keep, body);
     judgement.count(&outcome);
     let mut shown = shown(test, &outcome);

@@ -51,6 +51,8 @@ pub(crate) struct Record {
     /// The number of times that this run has reached each [mark](labrt::mark).
     pub(crate) marks: BTreeMap<&'static str, u64>,
     pub(crate) notes: Notes,
+    /// Whether the run has failed because a clerk has no answer.
+    pub(crate) has_waited: bool,
     artifacts: Vec<Artifact>,
     pub(crate) on_failure: Vec<OnFailure>,
 }
@@ -139,6 +141,12 @@ impl Run {
     /// Adds a guess at the cause to the report, if the run fails. A run keeps four hints.
     pub fn hint(&self, guess: String) {
         self.record.lock().notes.add_hint(guess);
+    }
+
+    /// Records that the run is about to fail because a clerk has no answer. The report then lists
+    /// the servers that this clerk has asked, and their replies.
+    pub fn fails_by_waiting(&self) {
+        self.record.lock().has_waited = true;
     }
 
     /// Whether [`fail`](Run::fail) was called.
@@ -299,6 +307,8 @@ pub struct Outcome {
     pub(crate) run: Arc<Run>,
     /// The first line about the failure itself. In the report, findings may precede it.
     pub(crate) failed_check: Option<String>,
+    /// Whether the run may have taken looks at its nodes.
+    pub(crate) has_looked: bool,
     /// The failure that stopped a simulated run, with all details.
     pub(crate) failure: Option<Arc<labrt::sim::Failure>>,
     /// Every event, if events were to be kept.

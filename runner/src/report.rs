@@ -12,6 +12,9 @@
 //! | `run.json` | test, seed, verdict, report, and the point at which the run was stopped |
 //! | `run.html` | the page of the run, which [`view`] makes from the other files |
 //!
+//! The second run also takes [looks](labrt::sim::look_between_steps) at its servers, so it may have
+//! further findings for the report. If the looks have changed its path, it is repeated without.
+//!
 //! Lists of events are large. So the hashes of the two runs are compared first. Only if they
 //! differ, the run is repeated once more with its events kept.
 
@@ -21,6 +24,7 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use labrt::sim::{Divergence, FailureKind};
 use parking_lot::Mutex;
@@ -45,9 +49,10 @@ pub(crate) fn describe(case: Case<'_>, outcome: &Outcome) -> (String, Failed) {
         let (report, files) = (brief(test, outcome, None), Vec::new());
         return (String::new(), Failed { cause, seeds, report, files, repeat });
     }
+    let Files { lines: files, divergence, second } = write_files(case, outcome);
+    let described = second.as_ref().unwrap_or(outcome);
     let mut text = outcome.output.clone();
-    text.push_str(&headline(test, outcome));
-    let (files, divergence) = write_files(case, outcome);
+    text.push_str(&headline(test, described));
     let rerun = |seed: u64, input: &str| {
         let options = options.clone().input(seed, input);
         run_keeping(Backend::Sim, seed, &options, Keep::default(), body)
@@ -66,17 +71,16 @@ pub(crate) fn describe(case: Case<'_>, outcome: &Outcome) -> (String, Failed) {
     if outcome.is_endless() {
         actions.clear();
     }
-    let mut notes: Vec<String> = suspect(&folder, test, outcome).into_iter().collect();
+    let mut notes: Vec<String> = suspect(&folder, test, described).into_iter().collect();
     notes.extend(actions.into_iter().flat_map(|action| action(&failed)));
     notes.extend(divergence.map(|divergence| format!("NOT REPEATABLE: {divergence}")));
+    let clue = waiting(&folder, outcome);
     // Writing to a string cannot fail.
-    for line in files.iter().chain(&notes) {
+    for line in clue.iter().chain(&files).chain(&notes) {
         let _ = writeln!(text, "  {line}");
     }
     let _ = writeln!(text, "repeat with: {repeat}");
-    let is_over_time = outcome.kind == Some(FailureKind::TimeLimit);
-    let in_vain = is_over_time.then(|| view::in_vain(&folder).ok()?).flatten();
-    let mut report = brief(test, outcome, in_vain);
+    let mut report = brief(test, described, clue);
     report.extend(notes);
     (text, Failed { cause, seeds, report, files, repeat })
 }
@@ -85,10 +89,21 @@ pub(crate) fn describe(case: Case<'_>, outcome: &Outcome) -> (String, Failed) {
 /// writing the files takes longer than the run.
 static DESCRIBED: Mutex<BTreeSet<Cause>> = Mutex::new(BTreeSet::new());
 
+/// The calls that a node has made in vain, if the run has failed because somebody waits.
+fn waiting(folder: &Path, outcome: &Outcome) -> Option<String> {
+    let is_over_time = outcome.kind == Some(FailureKind::TimeLimit);
+    let has_waited = outcome.run.record.lock().has_waited;
+    let in_vain = is_over_time.then(|| view::in_vain(folder).ok()?).flatten();
+    in_vain.or_else(|| (is_over_time || has_waited).then(|| view::longest_wait(folder).ok()?)?)
+}
+
 /// The message that broke a safety rule. Replies to heartbeats follow an election at once, so only
 /// votes can have decided it.
 fn suspect(folder: &Path, test: &TestId, outcome: &Outcome) -> Option<String> {
     let failure = outcome.failure.as_ref().filter(|it| it.kind == FailureKind::Breach)?;
+    if outcome.run.record.lock().notes.first().is_some() {
+        return None; // the report is about the finding
+    }
     let is_election = failure.cause.as_deref() == Some("election safety");
     let method = if is_election { "Vote" } else { "" };
     view::last_message(folder, &shown(test, outcome).failure?, method).ok()?
@@ -98,7 +113,7 @@ fn suspect(folder: &Path, test: &TestId, outcome: &Outcome) -> Option<String> {
 const TASKS: usize = 6;
 
 /// The report for the `lab` command. The first line begins with the cause, and time and task follow
-/// in the second one. `cause` comes first, if the trace shows one.
+/// in the second one. `cause` is a further fact from the trace.
 fn brief(test: &TestId, outcome: &Outcome, cause: Option<String>) -> Vec<String> {
     let Some(failure) = &outcome.failure else {
         return headline(test, outcome).lines().map(str::to_owned).collect();
@@ -110,7 +125,10 @@ fn brief(test: &TestId, outcome: &Outcome, cause: Option<String>) -> Vec<String>
         kind => format!("{kind}: "),
     };
     let mut lines = failure.message.lines().map(str::to_owned);
-    let first: Vec<String> = cause.into_iter().chain(lines.next()).collect();
+    let mut first: Vec<String> = cause.into_iter().chain(lines.next()).collect();
+    if failure.kind != FailureKind::TimeLimit {
+        first.reverse(); // the failed check names the operation that the calls belong to
+    }
     let mut report = vec![what + &first.join("; ")];
     report.push(format!("at {:.6} s in {task}", failure.at.as_secs_f64()));
     report.extend(lines);
@@ -161,14 +179,49 @@ pub(crate) fn repeat_command(test: &TestId, settings: &Settings, run: &str) -> S
 /// them.
 const CHOICES: [&str; 3] = ["LAB_RULES", "LAB_DISK", "LAB_LOAD"];
 
-/// Writes all files of a run. Returns a line for each file, and the first difference of the second
-/// run, if any.
-fn write_files(case: Case<'_>, outcome: &Outcome) -> (Vec<String>, Option<String>) {
-    let Case { test, options, body, .. } = case;
+/// The result of writing the files of a run.
+#[derive(Default)]
+struct Files {
+    /// A line for each file.
+    lines: Vec<String>,
+    /// The first difference of the second run.
+    divergence: Option<String>,
+    /// The second run, if it has taken the same path.
+    second: Option<Outcome>,
+}
+
+/// Repeats a run, and writes its events into `folder`.
+fn trace(case: Case<'_>, first: &Outcome, seed: u64, folder: &Path) -> io::Result<Traced> {
+    let run = |looks| {
+        let log = Arc::new(Writer::create(folder)?);
+        let keep = Keep { log: Some(Arc::clone(&log) as _), looks, ..Keep::default() };
+        let second = run_keeping(Backend::Sim, seed, case.options, keep, case.body);
+        io::Result::Ok((second, log.finish()))
+    };
+    let (second, written) = run(true)?;
+    if second.has_looked && second.trace_hash != first.trace_hash {
+        return run(false);
+    }
+    Ok((second, written))
+}
+
+/// A traced run, and whether its events were written.
+type Traced = (Outcome, io::Result<()>);
+
+/// Writes all files of a run.
+fn write_files(case: Case<'_>, outcome: &Outcome) -> Files {
+    let test = case.test;
     let folder = outcome.folder(test);
     if let Err(error) = empty_folder(&folder) {
-        return (vec![format!("cannot write {}: {error}", folder.display())], None);
+        let lines = vec![format!("cannot write {}: {error}", folder.display())];
+        return Files { lines, ..Files::default() };
     }
+    let seed = outcome.seed.filter(|_| !outcome.is_endless());
+    let traced = seed.map(|seed| trace(case, outcome, seed, &folder));
+    let second = match &traced {
+        Some(Ok((second, _))) if second.trace_hash == outcome.trace_hash => Some(second.clone()),
+        _ => None,
+    };
     let mut lines = Vec::new();
     let mut note = |name: &str, path: &Path, written: io::Result<()>| {
         lines.push(match written {
@@ -176,7 +229,7 @@ fn write_files(case: Case<'_>, outcome: &Outcome) -> (Vec<String>, Option<String
             Err(error) => format!("{name}: not written: {error}"),
         });
     };
-    let mut shown = shown(test, outcome);
+    let mut shown = shown(test, second.as_ref().unwrap_or(outcome));
     let failed = !outcome.verdict.is_pass();
     for written in outcome.run.write_artifacts(failed, |_, file| Some(folder.join(file))) {
         let Written { name, path, result } = written;
@@ -199,24 +252,21 @@ fn write_files(case: Case<'_>, outcome: &Outcome) -> (Vec<String>, Option<String
         note(view::RUN_FILE, &folder, Err(error));
     }
     let mut divergence = None;
-    if outcome.is_endless() {
-        lines.push("log: none, because the run would take as long again".to_owned());
-    } else if let Some(seed) = outcome.seed {
-        let path = folder.join(TEXT_FILE);
-        match Writer::create(&folder).map(Arc::new) {
-            Err(error) => note("log", &path, Err(error)),
-            Ok(log) => {
-                let keep = Keep { log: Some(Arc::clone(&log) as _), ..Keep::default() };
-                let second = run_keeping(Backend::Sim, seed, options, keep, body);
-                note("log", &path, log.finish());
-                note("trace", &folder.join(TRACE_FILE), Ok(()));
-                let page = folder.join(view::PAGE_FILE);
-                note("page", &page, view::draw(&folder).map(drop));
-                divergence = compare(case, outcome, &second);
-            }
+    let path = folder.join(TEXT_FILE);
+    match traced {
+        Some(Ok((traced, written))) => {
+            note("log", &path, written);
+            note("trace", &folder.join(TRACE_FILE), Ok(()));
+            note("page", &folder.join(view::PAGE_FILE), view::draw(&folder).map(drop));
+            divergence = compare(case, outcome, &traced);
         }
+        Some(Err(error)) => note("log", &path, Err(error)),
+        None if outcome.is_endless() => {
+            lines.push("log: none, because the run would take as long again".to_owned());
+        }
+        None => {}
     }
-    (lines, divergence)
+    Files { lines, divergence, second }
 }
 
 /// Creates the folder, or removes the files of an earlier run from it. A schedule is kept.
@@ -235,12 +285,17 @@ fn empty_folder(folder: &Path) -> io::Result<()> {
 /// The description of the run for the page.
 pub(crate) fn shown(test: &TestId, outcome: &Outcome) -> view::Run {
     let seed = outcome.seed.map_or_else(String::new, |seed| format!(", seed {seed}"));
+    let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
     let mut shown = view::Run::default();
+    if let Some(finding) = outcome.run.record.lock().notes.first() {
+        (shown.focus, shown.since) = (Some(nanos(finding.seen_at)), finding.caused_at.map(nanos));
+        shown.nodes.clone_from(&finding.nodes);
+    }
     shown.title = format!("{}{seed}", test.name());
     shown.verdict = outcome.verdict.word().to_owned();
     shown.report = outcome.verdict.report().to_owned();
     shown.failure = outcome.failure.as_ref().map(|failure| view::Failure {
-        t: u64::try_from(failure.at.as_nanos()).unwrap_or(u64::MAX),
+        t: nanos(failure.at),
         node: failure.node.clone().unwrap_or_default(),
         what: format!("{}: {}", failure.kind, failure.message),
     });
@@ -288,11 +343,11 @@ fn first_difference(case: Case<'_>, seed: u64) -> String {
 /// repeats.
 pub(crate) fn replay(case: Case<'_>, outcome: &Outcome, expect: Option<u64>) -> (String, bool) {
     let test = case.test;
+    let Files { lines, divergence, second } = write_files(case, outcome);
     let mut text = outcome.output.clone();
     if !outcome.verdict.is_pass() {
-        text.push_str(&headline(test, outcome));
+        text.push_str(&headline(test, second.as_ref().unwrap_or(outcome)));
     }
-    let (lines, divergence) = write_files(case, outcome);
     // Writing to a string cannot fail.
     for line in lines {
         let _ = writeln!(text, "  {line}");

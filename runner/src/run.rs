@@ -142,6 +142,9 @@ pub(crate) struct Keep {
     pub(crate) events: bool,
     /// Whether a simulated run continues after a broken invariant.
     pub(crate) goes_on: bool,
+    /// Whether a simulated run takes [looks](labrt::sim::look_between_steps) at its nodes. These
+    /// can change its path, if the code that they call does more than read.
+    pub(crate) looks: bool,
 }
 
 /// Like [`run`], but keeps the additional records in `keep`.
@@ -167,6 +170,7 @@ fn run_simulated(seed: u64, options: &TestOptions, keep: Keep, body: &Body) -> O
     }
     config.pauses = options.pauses;
     config.goes_on = keep.goes_on;
+    config.looks = keep.looks;
     config.standstill = options.standstill.unwrap_or(config.standstill);
     let watch = Stopwatch::start();
     let log = keep.log;
@@ -202,6 +206,7 @@ fn run_simulated(seed: u64, options: &TestOptions, keep: Keep, body: &Body) -> O
         failure,
         trace_hash: Some(report.trace_hash),
         switches: report.switches,
+        has_looked: report.has_looked,
         events: Arc::new(std::mem::take(&mut report.events)),
         ..outcome
     }
@@ -320,6 +325,7 @@ fn outcome(
         marks,
         run,
         failed_check,
+        has_looked: false,
         events: Arc::default(),
     }
 }

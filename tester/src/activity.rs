@@ -174,7 +174,7 @@ impl Activity {
     }
 }
 
-/// Counts the elections. Names the cause if servers time out at the same moment again and again.
+/// Counts the elections, and describes their pattern. Gives a hint for each pattern.
 fn elections_text(elections: &[(usize, u64, Duration)]) -> String {
     let mut text = match elections.len() {
         0 => return "no server has started an election since".to_owned(),
@@ -188,21 +188,24 @@ fn elections_text(elections: &[(usize, u64, Duration)]) -> String {
     let split = terms.iter().filter(is_split).count();
     let is_alone = |term: &&u64| elections.iter().filter(|(_, of, _)| of == *term).count() == 1;
     let alone = terms.iter().filter(is_alone).count();
-    if split >= 3 && 2 * split > terms.len() {
+    let hint = if split >= 3 && 2 * split > terms.len() {
+        let terms = terms.len();
         text += &format!(
-            ", and in {split} of {} terms several servers started one at the same moment: are their \
-             timeouts random?",
-            terms.len()
+            ", and in {split} of {terms} terms several servers started one at the same moment"
         );
+        "are the election timeouts random?"
     } else if alone >= 4 {
-        text += &format!(
-            ", and in {alone} terms the only candidate was not elected: does it count its own \
-             vote, can each server vote again in a new term, and are logs compared as in §5.4.1?"
-        );
+        text += &format!(", and in {alone} terms the only candidate was not elected");
+        "does a candidate count its own vote, can each server vote again in a new term, and are \
+         logs compared as in §5.4.1?"
     } else if terms.len() >= 4 {
-        text += ", and none was won: does a candidate ask all servers at once, though a call to \
-                 one that is cut off takes seconds?";
-    }
+        text += ", and none was won";
+        "does a candidate ask all servers at once, though a call to one that is cut off takes \
+         seconds?"
+    } else {
+        return text;
+    };
+    runner::current().hint(hint.to_owned());
     text
 }
 

@@ -5,14 +5,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use labrt::Persister;
-use labrt::events::{self, raft::What};
+use labrt::events::{self, Service, raft::What};
+use parking_lot::Mutex;
 use raft::{Raft, Role};
 
 use crate::activity::{self, Activity};
+use crate::inside::{self, Judge, Viewer};
+use crate::invariants;
 
 /// The time between two looks at the state of a Raft. A server leads for longer, because another
 /// leader must first reach it.
-const LOOK: Duration = Duration::from_millis(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(4);
 
 /// A term that a server has shown for so long must survive its restart. A task may be held up for a
 /// shorter time between a change and its save.
@@ -75,23 +78,84 @@ pub struct ServiceChecks {
     over: Arc<AtomicBool>,
     /// The term at the last look; 0 before the first one.
     term: Arc<AtomicU64>,
+    /// `None` unless the run takes looks.
+    viewing: Option<Arc<Viewing>>,
+}
+
+/// The inside view of one life.
+struct Viewing {
+    judge: Arc<Judge>,
+    /// Set from [`show`](ServiceChecks::show) until the life ends. The handle must not keep the
+    /// Raft alive any longer, or the run would differ from one without looks.
+    shown: Mutex<Option<(Raft, Viewer)>>,
 }
 
 impl ServiceChecks {
-    pub(crate) fn of(node: &labrt::Node, me: usize, disk: &Persister) -> ServiceChecks {
+    pub(crate) fn of(
+        node: &labrt::Node,
+        me: usize,
+        disk: &Persister,
+        judge: Option<Arc<Judge>>,
+    ) -> ServiceChecks {
         let checker = raftcheck::Checker::of_run();
         let server = checker.and_then(|checker| checker.at(node)).unwrap_or_default();
-        ServiceChecks { server, me, disk: Some(disk.clone()), ..ServiceChecks::default() }
+        let viewing = judge.map(|judge| Arc::new(Viewing { judge, shown: Mutex::default() }));
+        ServiceChecks { server, me, disk: Some(disk.clone()), viewing, ..ServiceChecks::default() }
     }
 
     /// The service was given this command.
     pub fn applied(&self, index: u64, command: &[u8]) {
+        self.emit_applied(index);
         self.server.applied(index, raftcheck::hash(command));
     }
 
     /// Records that the service has received a snapshot that ends at `index`.
     pub fn applied_snapshot(&self, index: u64) {
+        if self.viewing.is_some() && !self.server.shows_state() {
+            events::emit(|| Service::ReceivedSnapshot { index });
+        }
+        self.emit_applied(index);
         self.server.applied_snapshot(index);
+    }
+
+    /// Emits the applied index, unless the Raft shows it.
+    fn emit_applied(&self, index: u64) {
+        let Some(viewing) = &self.viewing else { return };
+        let sees_inside = viewing.shown.lock().as_ref().is_some_and(|it| it.1.sees_inside());
+        if !sees_inside && !self.server.shows_state() {
+            events::emit(|| events::Raft { server: self.me as u32, what: What::Applied { index } });
+        }
+    }
+
+    /// Shows the server in the log and on the page of a failed run, whatever its Raft emits: term,
+    /// role and snapshots, and the log and the indexes if the Raft has `inside`. A log that breaks
+    /// a rule of Figure 3 becomes a finding. Call it on the server's node, after its start.
+    ///
+    /// This happens only when a run is repeated for its report, so it costs other runs nothing.
+    /// It does nothing if the Raft shows its state to the checker.
+    pub fn show(&self, raft: &Raft) {
+        let (Some(viewing), Some(disk)) = (self.viewing.clone(), self.disk.clone()) else { return };
+        if self.server.shows_state() || viewing.shown.lock().is_some() {
+            return;
+        }
+        let viewer = Viewer::new(Arc::clone(&viewing.judge), self.me, disk);
+        *viewing.shown.lock() = Some((raft.clone(), viewer));
+        labrt::sim::look_between_steps(move |moment| {
+            let mut shown = viewing.shown.lock();
+            let Some((raft, viewer)) = &mut *shown else { return false };
+            let status = raft.state();
+            if !status.is_stopped() {
+                viewer.look(moment, status, || invariants::inside(raft));
+            }
+            !status.is_stopped()
+        });
+    }
+
+    /// Whether looks emit the term and the role of the server.
+    fn is_shown(&self) -> bool {
+        let is_seen =
+            |it: &Arc<Viewing>| it.shown.lock().as_ref().is_some_and(|it| it.1.sees_role());
+        self.viewing.as_ref().is_some_and(is_seen)
     }
 
     /// Records that Raft reports to lead this term.
@@ -101,7 +165,8 @@ impl ServiceChecks {
 
     /// Looks at the term and the role of the server every few milliseconds, until it ends. So a
     /// second leader of a term is noticed, and reports, the log and the page name terms and leaders,
-    /// whatever the Raft shows of itself. Call it on the server's node, after its start.
+    /// whatever the Raft shows of itself. It includes [`show`](ServiceChecks::show). Call it on the
+    /// server's node, after its start.
     ///
     /// Does nothing if the Raft shows its state to the checker, or on threads.
     pub fn watch(&self, raft: &Raft) {
@@ -111,6 +176,7 @@ impl ServiceChecks {
         if self.disk.as_ref().is_some_and(|disk| disk.raft_state_size() == 0) {
             self.server.starts_blank();
         }
+        self.show(raft);
         let (checks, raft) = (self.clone(), raft.clone());
         labrt::spawn_named("observer-of-test", move || checks.look_at(&raft));
     }
@@ -131,7 +197,7 @@ impl ServiceChecks {
         let mut log = SavedLog::default();
         loop {
             let looked = labrt::now();
-            labrt::sleep(LOOK);
+            labrt::sleep(POLL_INTERVAL);
             let log_bytes = self.log_bytes();
             let asked = activity::now();
             let status = raft.state();
@@ -188,7 +254,9 @@ impl ServiceChecks {
             // once.
             renews = match before {
                 Some((led, Role::Leader)) => {
-                    led + 1 == term && role != Role::Follower && looked.elapsed() <= 3 * LOOK
+                    led + 1 == term
+                        && role != Role::Follower
+                        && looked.elapsed() <= 3 * POLL_INTERVAL
                 }
                 Some((asked, Role::Candidate)) => renews && asked == term,
                 _ => false,
@@ -208,8 +276,10 @@ impl ServiceChecks {
                 labrt::sim::broken("a leader starts no election", &detail);
             }
             activity.is_in(node.name(), term, role);
-            let what = What::Reported { term, role: word(role) };
-            events::emit(|| events::Raft { server: self.me as u32, what });
+            if !self.is_shown() {
+                let what = What::Reported { term, role: inside::role(role) };
+                events::emit(|| events::Raft { server: self.me as u32, what });
+            }
             self.server.reports(term, role == Role::Leader);
         }
     }
@@ -227,14 +297,8 @@ impl ServiceChecks {
     /// Ends this life.
     pub(crate) fn end(&self) {
         self.over.store(true, Ordering::Relaxed);
-    }
-}
-
-fn word(role: Role) -> events::raft::Role {
-    match role {
-        Role::Follower | Role::Stopped => events::raft::Role::Follower,
-        Role::Candidate => events::raft::Role::Candidate,
-        Role::Leader => events::raft::Role::Leader,
+        let shown = self.viewing.as_ref().and_then(|viewing| viewing.shown.lock().take());
+        drop(shown);
     }
 }
 

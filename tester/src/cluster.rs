@@ -283,6 +283,11 @@ impl Cluster {
         self.inner.state.lock().groups.get(&gid).cloned()
     }
 
+    /// The groups that exist now.
+    pub(crate) fn groups(&self) -> Vec<Group> {
+        self.inner.state.lock().groups.values().cloned().collect()
+    }
+
     /// Adds a group, starts its servers and connects them. The test fails if the number is in use.
     #[track_caller]
     pub fn make_group_start(

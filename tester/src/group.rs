@@ -21,6 +21,7 @@ use crate::annotations::Annotations;
 use crate::checks::ServiceChecks;
 use crate::cluster::ClusterOptions;
 use crate::fatal;
+use crate::inside::Judge;
 use crate::invariants;
 use crate::must::must;
 use crate::server::{Hosted, Incarnation, ServerName, ServerSetup, Starter};
@@ -41,6 +42,8 @@ struct Inner {
     names: Vec<String>,
     /// The group's identity in the invariant checker, in a simulation.
     checked_as: Option<GroupId>,
+    /// The checker of the inside views, in a run that takes looks.
+    judge: Option<Arc<Judge>>,
     starter: Starter,
     annotations: Arc<Annotations>,
     tuning: raft::Tuning,
@@ -63,6 +66,8 @@ struct Servers {
     past: Vec<Node>,
     /// False until all servers were started for the first time.
     annotated: bool,
+    /// Whether a server has had a snapshot on its disk when it started.
+    has_started_from_snapshot: bool,
     /// Faults of links, by caller and callee. They stay when the servers restart.
     links: BTreeMap<(usize, usize), LinkFaults>,
 }
@@ -124,6 +129,7 @@ impl Group {
             absences: vec![0; n],
             past: Vec::new(),
             annotated: false,
+            has_started_from_snapshot: false,
             links: BTreeMap::new(),
         };
         let servers = Mutex::new(servers);
@@ -132,9 +138,19 @@ impl Group {
             events::emit(|| Cluster::Member { node: node.clone(), member });
         }
         let checked_as = invariants::add_group(gid, n);
-        let waits = Arc::default();
-        let inner =
-            Inner { network, gid, names, checked_as, starter, annotations, tuning, waits, servers };
+        let (judge, waits) = (Judge::of(gid, &names), Arc::default());
+        let inner = Inner {
+            network,
+            gid,
+            names,
+            checked_as,
+            judge,
+            starter,
+            annotations,
+            tuning,
+            waits,
+            servers,
+        };
         Group { inner: Arc::new(inner) }
     }
 
@@ -208,7 +224,8 @@ impl Group {
             if let Some(group) = inner.checked_as {
                 invariants::assign(&node, group, i, &persister);
             }
-            let checks = ServiceChecks::of(&node, i, &persister);
+            let checks = ServiceChecks::of(&node, i, &persister, inner.judge.clone());
+            servers.has_started_from_snapshot |= persister.snapshot_size() > 0;
             slot.checks = checks.clone();
             let old = std::mem::replace(&mut servers.slots[i], slot);
             if old.node.live_tasks() > 0 {
@@ -470,12 +487,21 @@ impl Group {
     }
 
     /// Explains, as text for a report, why the group may make no progress: the last leader,
-    /// rejected votes with their reasons, and the time of the last commit. Empty on threads.
+    /// rejected votes with their reasons, and the time of the last commit. Empty on threads. A
+    /// guess at the cause becomes a [hint](crate::Findings::hint).
     pub fn situation(&self) -> String {
         match labrt::is_simulated() {
             true => Activity::of_run().situation(&self.inner.names, &self.connected()),
             false => String::new(),
         }
+    }
+
+    /// Whether a server has started from a snapshot, or has received one from its leader. Only then
+    /// can a wrong snapshot explain a wrong answer.
+    pub fn has_restored_snapshot(&self) -> bool {
+        let servers = self.inner.servers.lock();
+        servers.has_started_from_snapshot
+            || servers.slots.iter().any(|slot| slot.node.has_received_snapshot())
     }
 
     /// The present disk of server `i`.

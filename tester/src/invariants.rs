@@ -15,6 +15,7 @@ use raft::{Command, Index, Role, SavedHeader};
 use raftcheck::{Changes, Checker, GroupId, Log, Message, Saved, Server};
 
 use crate::activity::Activity;
+use crate::inside::Inside;
 use crate::wire::Wire;
 
 /// Checks all servers of this run that start from now on. Further calls have no effect, nor does
@@ -46,6 +47,11 @@ pub(crate) fn assign(node: &labrt::Node, group: GroupId, me: usize, disk: &labrt
     };
     checker.assign(node, group, me);
     wire.began(node, checker.at(node).unwrap_or_default(), disk.clone());
+}
+
+/// The log and the indexes of a Raft that does not show its steps. Ours shows them.
+pub(crate) fn inside(_raft: &raft::Raft) -> Option<Inside> {
+    None
 }
 
 /// Groups for servers that belong to no cluster, by node.

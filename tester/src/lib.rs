@@ -51,6 +51,7 @@
 //!   findings.rs    broken rules, hints and configurations, for the report and the page
 //!   stalls.rs      long delays for the tasks of one crate
 //!   checks.rs      passes the service's view of its Raft to the crate raftcheck
+//!   inside.rs      the log and the indexes of a learner's Raft, in the second run of a failure
 //!   invariants.rs  passes the steps of our Raft to the crate raftcheck
 //!   wire.rs        finds messages that leave before their state is saved
 //!   nemesis/       fault schedules, generated from a seed
@@ -81,6 +82,7 @@ mod disk;
 mod findings;
 mod group;
 mod history;
+mod inside;
 mod invariants;
 pub mod kv;
 mod must;

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
-use events::{Event, Operation, Record, Topic, rpc};
+use events::{Event, Operation, Record, Service, Topic, rpc};
 
 use crate::members::{Kind, Members, is_shown};
 
@@ -105,6 +105,7 @@ impl Columns {
             Event::Operation(Operation::Called { .. } | Operation::Returned { .. }) => {
                 return Some(Column::Clerks);
             }
+            Event::Service(Service::Configuration { .. } | Service::Finding { .. }) => return None,
             Event::Rpc(call) => {
                 if let rpc::What::Sent { from, to, .. } = &call.what {
                     let to = to.as_deref().unwrap_or_default().to_owned();
@@ -112,7 +113,7 @@ impl Columns {
                 }
                 let (from, to) = self.calls.get(&call.call)?;
                 match call.what {
-                    rpc::What::Delivered | rpc::What::Handled => to,
+                    rpc::What::Delivered | rpc::What::Handled | rpc::What::Reply { .. } => to,
                     _ => from,
                 }
             }

@@ -24,6 +24,12 @@ pub struct Run {
     pub report: String,
     /// The time at which the page opens, in nanoseconds. Without it, the page shows the whole run.
     pub focus: Option<u64>,
+    /// The time of the cause, in nanoseconds. The page opens on the span from then to `focus`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<u64>,
+    /// The nodes that are involved in the failure. The page folds the lanes of other groups.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<String>,
     pub failure: Option<Failure>,
     pub histories: Vec<HistoryFile>,
     pub annotation_files: Vec<String>,

@@ -15,6 +15,7 @@ mod misuse;
 mod quick;
 mod replay;
 mod servers;
+mod texts;
 mod unreliable;
 
 use std::time::Duration;

@@ -83,6 +83,8 @@ pub struct Config {
     /// Whether the run continues after a [broken invariant](super::broken), because somebody looks
     /// at the consequences. Default: off.
     pub goes_on: bool,
+    /// Whether the run takes [looks](super::look_between_steps). Default: off.
+    pub looks: bool,
     /// The policy that selects the next task. Default: all ready tasks have the same probability.
     pub policy: Policy,
 }
@@ -104,6 +106,7 @@ impl Config {
             stack_size: 256 * 1024,
             record: false,
             goes_on: false,
+            looks: false,
             policy: Policy::default(),
         }
     }

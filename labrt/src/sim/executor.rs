@@ -17,6 +17,7 @@ use std::panic::{self, AssertUnwindSafe};
 use super::context::{self, Context, context};
 use super::coroutine::{self, Coroutine, Outcome};
 use super::failure::FailureKind;
+use super::looks;
 use super::panics::{Panic, drop_payload, take_panic};
 use super::world::{Callback, Next, Waiter, World, with};
 use crate::line::Line;
@@ -67,6 +68,23 @@ pub(super) fn drive() {
     }
 }
 
+/// [`drive`] with [looks](super::looks). It is a loop of its own, so that other runs pay nothing.
+pub(super) fn drive_with_looks() {
+    loop {
+        match with(World::next) {
+            Next::Run(slot, coroutine) => {
+                let node = with(|world| world.node_of_running());
+                resume(slot, coroutine);
+                looks::take(Some(node));
+            }
+            Next::Call(callback) => call(callback),
+            Next::Reap(node) => reap(Some(node)),
+            Next::Stop => break,
+        }
+    }
+    looks::take(None);
+}
+
 /// Lets a task run until it gives up the processor.
 #[inline]
 fn enter(coroutine: &mut Coroutine) -> Outcome {
@@ -83,7 +101,7 @@ fn leak(slot: u32, stuck: Coroutine) {
     stuck.leak();
 }
 
-/// Lets a dying task run to its end.
+/// Lets a task run until it gives up the processor or ends.
 fn resume(slot: u32, mut coroutine: Box<Coroutine>) {
     match enter(&mut coroutine) {
         Outcome::Suspended => {
@@ -181,8 +199,9 @@ pub(crate) fn may_block() -> bool {
             true
         }
         Context::Scheduler => {
-            if with(|world| world.ending) {
-                return false; // destructors of what a run left behind
+            looks::abandon();
+            if with(|world| world.ending || world.is_looking) {
+                return false; // destructors of what a run or a look left behind
             }
             panic!("a timer callback may not block");
         }
@@ -334,6 +353,7 @@ pub(crate) fn switch_point(at: Line) {
 /// A point at which a task shows something to others without a lock, such as a send.
 #[inline]
 pub(crate) fn send_point(at: Line) {
+    looks::abandon();
     maybe_yield(at, |_| 0, |_| None::<()>);
 }
 

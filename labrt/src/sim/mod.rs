@@ -25,6 +25,7 @@ mod context;
 mod coroutine;
 mod executor;
 mod failure;
+mod looks;
 mod panics;
 mod policy;
 mod run;
@@ -44,6 +45,8 @@ pub(crate) use executor::{
     read_clock, send_point, spawn_task, switch_point, yield_now,
 };
 pub use failure::{Failure, FailureKind, TaskReport};
+pub(crate) use looks::is_looking;
+pub use looks::{Moment, look_between_steps, takes_looks};
 pub(crate) use panics::panic_text;
 pub use policy::{Policy, ReadyTask, Scheduler};
 pub use run::{Report, Run, check_determinism, run};

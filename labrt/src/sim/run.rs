@@ -10,8 +10,9 @@ use parking_lot::Mutex;
 use super::config::Config;
 use super::context::{self, Context, context};
 use super::coroutine;
-use super::executor::{call, drive, reap, spawn_task};
+use super::executor::{call, drive, drive_with_looks, reap, spawn_task};
 use super::failure::{Failure, FailureKind};
+use super::looks::takes_looks;
 use super::panics::{install_hook, take_panic};
 use super::trace::{Divergence, Event};
 use super::watchdog::{Live, Progress, Watch};
@@ -43,6 +44,8 @@ pub struct Report {
     pub leaked: Vec<String>,
     /// Every event, if [`Config::record`] was set.
     pub events: Vec<Event>,
+    /// Whether the run may have taken a [look](super::look_between_steps).
+    pub has_looked: bool,
 }
 
 /// Runs `body` as the root task of a simulation. Returns when `body` returns or the run fails.
@@ -168,7 +171,8 @@ fn given_up(config: &Config, progress: &Progress) -> Run<()> {
     failure.kind = FailureKind::Runaway;
     (failure.task, failure.node) = progress.running();
     failure.at = Duration::from_nanos(progress.now());
-    let report = Report { seed: config.seed, virtual_time: failure.at, ..Report::default() };
+    let (virtual_time, has_looked) = (failure.at, config.looks);
+    let report = Report { seed: config.seed, virtual_time, has_looked, ..Report::default() };
     Run { result: Err(failure), report }
 }
 
@@ -190,9 +194,15 @@ fn simulate(
         with(|world| world.root_done = true);
     };
     spawn_task(node, "root", from, Box::new(root));
-    drive();
+    if takes_looks() {
+        drive_with_looks();
+    } else {
+        drive();
+    }
     with(|world| world.ending = true);
     reap(None);
+    let looks = with(|world| std::mem::take(&mut world.looks));
+    call(Box::new(move || drop(looks)));
     // Callbacks and run-local values may own further ones. They are only dropped here, not called.
     loop {
         let (callbacks, locals) = with(World::take_rest);
@@ -214,6 +224,7 @@ fn simulate(
         messages: world.trace.messages,
         leaked: std::mem::take(&mut world.leaked),
         events: world.trace.events.take().unwrap_or_default(),
+        has_looked: world.has_looked,
     };
     Run { result: world.failure.take().map_or(Ok(()), Err), report }
 }

@@ -189,7 +189,8 @@ impl State {
     #[inline]
     fn released(&self) {
         sim::with(|world| world.tasks.released_lock(self.address()));
-        if self.contended.load(Ordering::Relaxed) {
+        // A look takes only a free lock, so the task that goes next has been woken already.
+        if self.contended.load(Ordering::Relaxed) && !sim::is_looking() {
             self.wake_one();
         }
     }

@@ -7,6 +7,7 @@
 
 mod crash;
 mod faults;
+mod looks;
 mod memory;
 mod misuse;
 mod pauses;

@@ -329,7 +329,7 @@ fn an_index_out_of_range_after_a_snapshot_is_explained() {
         });
         failure.message
     };
-    let hint = "; server-3 has saved a snapshot: does the index lie before it? (§7)";
+    let hint = "; server-3 has saved a snapshot\nhint: does the index lie before the end";
     assert!(message_of(Some(vec![5])).contains(hint));
     assert!(!message_of(None).contains(hint));
 }

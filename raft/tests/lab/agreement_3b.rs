@@ -143,7 +143,7 @@ fn concurrent_starts_3b() {
             }
             concurrent_starts(&f)
         });
-        assert!(done, "term changed too often: does the leader send heartbeats?");
+        assert!(done, "term changed too often\nhint: does the leader send heartbeats?");
         f.finish();
     });
 }
@@ -262,10 +262,11 @@ fn count_3b() {
         let initial = f.rpcs();
         assert!(
             (1..=30).contains(&initial),
-            "too many or few RPCs ({initial}) to elect initial leader: {}",
+            "too many or few RPCs ({initial}) to elect initial leader{}",
             match f.term() {
-                ..=2 => "does it send more than ten heartbeats a second?".to_owned(),
-                terms => format!("it took {terms} terms. Are votes split?"),
+                _ if initial == 0 => String::new(),
+                ..=2 => "\nhint: does it send more than ten heartbeats a second?".to_owned(),
+                terms => format!(": it took {terms} terms\nhint: are votes split?"),
             }
         );
         let after = (0..5).find_map(|attempt| {

@@ -99,8 +99,8 @@ fn a_follower_that_lags_costs_what_it_lacks() {
         let (used, most) = (f.cluster.bytes_total() - bytes, 12 * 100 * last + 100_000);
         assert!(
             used <= most,
-            "too many bytes ({used}) to catch up, at most {most}: does the leader go back one entry at \
-             a time, and send the whole log each time (end of §5.3)?"
+            "too many bytes ({used}) to catch up, at most {most}\nhint: does the leader go back \
+             one entry at a time, and send the whole log each time (end of §5.3)?"
         );
         let (used, most) = (f.cluster.rpc_total() - rpcs, 100 + 2 * IDLE_RPCS * seconds);
         assert!(used <= most, "too many RPCs ({used}) to catch up, at most {most}");
@@ -128,7 +128,8 @@ fn commands_do_not_wait_for_heartbeats_3b() {
         }
         assert!(
             each <= ms(33),
-            "a command took {} ms, at most 33 are allowed: does it wait for the next heartbeat?",
+            "a command took {} ms, at most 33 are allowed\nhint: does it wait for the next \
+             heartbeat?",
             each.as_millis()
         );
         f.finish();
@@ -178,7 +179,7 @@ fn commands_that_follow_closely_do_not_wait_for_heartbeats() {
         assert!(
             each <= 50,
             "a command that comes while another one is on its way takes {each} ms, at most 50 are \
-             allowed: does it wait for the next heartbeat?"
+             allowed\nhint: does it wait for the next heartbeat?"
         );
         f.finish();
     });
@@ -205,8 +206,8 @@ fn a_steady_stream_on_slow_links_costs_steadily() {
         let most = 2 * 2 * (20 + IDLE_RPCS);
         assert!(
             last <= most,
-            "too many RPCs ({last}, at first {first}) for 20 commands a second, at most {most}: \
-             does each answer start a request, although a later one is on its way?"
+            "too many RPCs ({last}, at first {first}) for 20 commands a second, at most {most}\n\
+             hint: does each answer start a request, although a later one is on its way?"
         );
         f.finish();
     });

@@ -1,10 +1,11 @@
-//! The likely cause of a failure, for the first line of its report.
+//! The facts of a failure, for the first line of its report, and hints at its cause.
 //!
 //! The tests cannot look into a Raft, but they can search its disk for the bytes of a command. That
 //! shows which servers have an entry. It decides no verdict, because the format on the disk is
 //! free.
 
 use labrt::Persister;
+use tester::Findings;
 
 use crate::harness::Fixture;
 use crate::servers::Cmd;
@@ -26,42 +27,44 @@ pub struct Applied {
     pub copies: Option<usize>,
 }
 
-/// Explains why two of `n` servers have applied different commands at `index`.
+/// Describes that two of `n` servers have applied different commands at `index`. A hint follows in
+/// a second line.
 pub fn conflict(index: u64, first: &Applied, second: &Applied, n: usize) -> String {
     let (old, new) = (first.of_term, second.of_term);
-    let cause = match first.copies {
-        Some(copies) if 2 * copies <= n => format!(
-            "only {copies} of {n} servers had saved the entry of T{old} then. Was it committed \
-             without a majority, or acknowledged before it was saved (Figure 2)?"
-        ),
-        _ if new < old && second.copies.is_some_and(|copies| 2 * copies > n) => {
-            "a committed entry was replaced by an older one, whose server was elected. The last \
-             term of a log counts before its length (§5.4.1)"
-                .to_owned()
+    let is_majority = |copies: Option<usize>| copies.map(|copies| 2 * copies > n);
+    let hint = match is_majority(first.copies) {
+        Some(false) => {
+            "was the entry committed without a majority, or acknowledged before it was saved \
+             (Figure 2)?"
         }
-        _ if new < old => "an entry that is not committed has stayed in the log or has come back. \
-                           A follower rejects earlier terms, compares prevLogTerm, removes and \
-                           saves what conflicts, and commits only what the request has checked \
-                           (AppendEntries, 1 to 5)"
-            .to_owned(),
+        _ if new < old && is_majority(second.copies) == Some(true) => {
+            "was a server with an older log elected? The last term of a log counts before its \
+             length (§5.4.1)"
+        }
+        _ if new < old => {
+            "was a server with an older log elected (§5.4.1)? Or has a follower kept an entry that \
+             conflicts, or committed more than the request has checked (AppendEntries, 1 to 5)?"
+        }
         _ if new == old => {
-            "an index is shifted, for example behind a snapshot (§7), or the leader has lost a \
-             part of its log"
-                .to_owned()
+            "is an index shifted, or has the leader lost a part of its log (Figure 3, Log Matching)?"
         }
-        _ if new < first.in_term => format!(
-            "a committed entry was replaced. Has the leader of T{} committed it by counting \
-             copies, though it is of an earlier term (§5.4.2, Figure 8)?",
-            first.in_term
-        ),
-        _ => format!(
-            "a committed entry was replaced. Was the leader of T{new} elected without it \
-             (§5.4.1), did it have no majority, or was it not saved before a restart?"
-        ),
+        _ if new < first.in_term => {
+            "has a leader committed an entry of an earlier term by counting copies (§5.4.2, Figure \
+             8)?"
+        }
+        _ => {
+            "was the later leader elected without the entry (§5.4.1), did the entry have no \
+             majority, or was it not saved?"
+        }
     };
+    let copies = first.copies.map(|copies| format!(", when {copies} of {n} servers had saved it"));
     format!(
-        "S{} applies another command at {index} (of T{new}) than S{} did (of T{old}): {cause}",
-        second.by, first.by
+        "S{} applies another command at {index} (of T{new}) than S{} did (of T{old}) in T{}{}\n\
+         hint: {hint}",
+        second.by,
+        first.by,
+        first.in_term,
+        copies.unwrap_or_default()
     )
 }
 
@@ -81,10 +84,11 @@ impl Fixture {
                 "`propose` gave index {first} for the command that is applied at index {before}"
             )
         } else if terms > 5 && self.cluster.is_reliable() {
-            format!(
-                "{situation}; {terms} terms have begun since the first proposal: does the leader \
-                 send heartbeats to all servers, and does each one restart their timers (§5.2)?"
-            )
+            Findings::of_run().hint(
+                "does the leader send heartbeats to all servers, and does each one restart their \
+                 timers (§5.2)?",
+            );
+            format!("{situation}; {terms} terms have begun since the first proposal")
         } else {
             self.progress(last, Some(&command.encode()))
         }
@@ -93,12 +97,22 @@ impl Fixture {
     /// Explains why connected servers have not applied `index`: who leads, how far each server is,
     /// and the step at which the entry is stuck. `command` is its content, if that is known.
     pub fn progress(&self, index: u64, command: Option<&[u8]>) -> String {
-        let hint = self.leader_now().and_then(|leader| self.stuck_at(leader, index, command));
-        let hint = hint.map_or_else(String::new, |hint| format!(", {hint}"));
-        format!("{}; {}{hint}", self.group().situation(), self.peers.applied_up_to())
+        let mut text = format!("{}; {}", self.group().situation(), self.peers.applied_up_to());
+        let stuck = self.leader_now().and_then(|leader| self.stuck_at(leader, index, command));
+        if let Some((fact, hint)) = stuck {
+            text += &format!(", {fact}");
+            Findings::of_run().hint(hint);
+        }
+        text
     }
 
-    fn stuck_at(&self, leader: usize, index: u64, command: Option<&[u8]>) -> Option<String> {
+    /// The step at which an entry is stuck, and a hint.
+    fn stuck_at(
+        &self,
+        leader: usize,
+        index: u64,
+        command: Option<&[u8]>,
+    ) -> Option<(String, &str)> {
         let n = self.n;
         let connected = || (0..n).filter(|&i| self.is_connected(i) && self.is_up(i));
         let has_it = |i: &usize| command.is_some_and(|command| has_saved(&self.disk(*i), command));
@@ -108,55 +122,61 @@ impl Fixture {
         let snapshot = self.disk(leader).read_snapshot();
         let term = |i| self.peers.state(i).map_or(0, |(term, _)| term);
         Some(if let Some(i) = connected().find(|&i| term(i) < term(leader)) {
-            format!(
-                "and S{i} is still in T{}: does the leader send it heartbeats, and does a later \
-                 term count in any message (Figure 2, All Servers)?",
-                term(i)
+            (
+                format!("and S{i} is still in T{}", term(i)),
+                "does the leader send it heartbeats, and does a later term count in any message \
+                 (Figure 2, All Servers)?",
             )
         } else if connected().all(|i| lacks_it(&i)) {
             if connected().count() == n / 2 + 1 && (copies == 0 || 2 * copies > n) {
-                format!(
-                    "though {} of {n} servers are connected, which is a majority if the leader \
-                     counts itself (§5.3). Does it commit earlier entries with its own (§5.4.2)?",
-                    n / 2 + 1
+                (
+                    format!("though a majority of {} of {n} servers is connected", n / 2 + 1),
+                    "does the leader count itself (§5.3), and does it commit earlier entries with \
+                     its own (§5.4.2)?",
                 )
             } else if 2 * copies > n {
-                format!(
-                    "though {copies} of {n} servers have saved the entry: does the leader advance \
-                     matchIndex and commitIndex, and wake the task that applies (Figure 2, \
-                     Leaders)?"
+                (
+                    format!("though {copies} of {n} servers have saved the entry"),
+                    "does the leader advance matchIndex and commitIndex, and wake the task that \
+                     applies (Figure 2, Leaders)?",
                 )
             } else {
-                "and nobody applies more: do prevLogIndex and prevLogTerm belong to the entry \
-                 before the new ones, and does the leader go back after a rejection (§5.3)?"
-                    .to_owned()
+                (
+                    "and nobody applies more".to_owned(),
+                    "do prevLogIndex and prevLogTerm belong to the entry before the new ones, and \
+                     does the leader go back after a rejection (§5.3)?",
+                )
             }
         } else if lacks_it(&leader) {
-            format!(
-                "and S{leader} does not apply what it has committed: does it wake the task that \
-                 applies (Figure 2, All Servers)?"
+            (
+                format!("and the leader S{leader} does not apply what a follower has applied"),
+                "does it wake the task that applies (Figure 2, All Servers)?",
             )
         } else if has_it(&behind) {
-            format!(
-                "and S{behind} does not apply an entry that it has saved: does it take over the \
-                 leader's commit index, and wake the task that applies (AppendEntries, 5)? Or has \
-                 a wrong prevLogIndex put the entry at another index?"
+            (
+                format!("and S{behind} does not apply an entry that it has saved"),
+                "does it take over the leader's commit index, and wake the task that applies \
+                 (AppendEntries, 5)? Or has a wrong prevLogIndex put the entry at another index?",
             )
         } else if !snapshot.is_empty() && self.disk(behind).read_snapshot() == snapshot {
-            format!(
-                "and S{behind} does not catch up, though it has saved the leader's snapshot: does \
-                 it deliver that to its service, and go on after its last index and term (Figure \
-                 13)?"
+            (
+                format!(
+                    "and S{behind} does not catch up, though it has saved the leader's snapshot"
+                ),
+                "does it deliver the snapshot to its service, and go on after its last index and \
+                 term (Figure 13)?",
             )
         } else if !snapshot.is_empty() {
-            format!(
-                "and S{behind} does not catch up, though it is connected: its leader must send its \
-                 snapshot, and both must go on after its last index and term (§7, Figure 13)"
+            (
+                format!("and S{behind} does not catch up, and lacks the leader's snapshot"),
+                "does the leader send its snapshot, and do both go on after its last index and \
+                 term (§7, Figure 13)?",
             )
         } else {
-            format!(
-                "and S{behind} does not catch up, though it is connected: its leader must go back \
-                 to the last entry that they share, to which prevLogIndex belongs (§5.3)"
+            (
+                format!("and S{behind} does not catch up, though it is connected"),
+                "does the leader go back to the last entry that they share, to which prevLogIndex \
+                 belongs (§5.3)?",
             )
         })
     }

@@ -17,7 +17,8 @@ fn initial_election_3a() {
         let second = f.term();
         assert!(
             second < first + 3,
-            "{} elections in 2 s, though nobody was cut off: does the leader send heartbeats?",
+            "{} elections in 2 s, though nobody was cut off\nhint: does the leader send \
+             heartbeats?",
             second - first
         );
         if first != second {

@@ -148,7 +148,7 @@ fn reads_do_not_wait_for_heartbeats() {
             f.join(leader + 1 + round % 2);
         }
         let each = (began.elapsed() / 10).as_millis();
-        assert!(each <= 20, "a read takes {each} ms: does it wait for the next heartbeat?");
+        assert!(each <= 20, "a read takes {each} ms\nhint: does it wait for the next heartbeat?");
         f.finish();
     });
 }

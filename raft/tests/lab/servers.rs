@@ -256,8 +256,8 @@ impl Peers {
     ) -> Result<Option<(Raft, u64, Vec<u8>)>, String> {
         if bytes.is_empty() {
             return Err(format!(
-                "server {me} applied an empty command at index {index}: the entry before the first one, \
-                 or the end of a snapshot"
+                "server {me} applied an empty command at index {index}\nhint: is it the placeholder \
+                 before the first entry, or a no-op of a new leader (§8)? The labs allow no no-op"
             ));
         }
         let command: Cmd = labgob::decode(bytes)
@@ -270,12 +270,12 @@ impl Peers {
             let expected = list[me].last_applied + 1;
             let hint = match expected {
                 1 => {
-                    ": no snapshot has the commands before it. Is the snapshot saved together with \
-                      the log, and read after a restart (§7)?"
+                    "\nhint: no snapshot has the commands before it. Is the snapshot saved together \
+                     with the log, and read after a restart (§7)?"
                 }
                 _ => {
-                    ": does the log begin where the snapshot ends, also on the disk after each \
-                     write (§7)?"
+                    "\nhint: does the log begin where the snapshot ends, also on the disk after \
+                     each write (§7)?"
                 }
             };
             return Err(format!(

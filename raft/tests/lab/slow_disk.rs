@@ -79,8 +79,8 @@ fn a_deposed_leader_accepts_nothing_in_the_next_term() {
                 let term = task.join().expect("it proposes").unwrap_or(led);
                 assert!(
                     term != next,
-                    "S{old} accepts a command in T{term}, which S{} leads: is the role of a leader \
-                     checked under the same lock as the entry is appended?",
+                    "S{old} accepts a command in T{term}, which S{} leads\nhint: is the role of a \
+                     leader checked under the same lock as the entry is appended?",
                     others[0]
                 );
             }

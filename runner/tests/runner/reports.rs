@@ -135,3 +135,24 @@ fn masked(text: &str) -> String {
 fn reports_are_as_recorded() {
     goldenscript::run(&mut Script, "tests/runner/scripts/reports").expect("goldenfile");
 }
+
+/// Looks add findings to the report. If they change the run, the files are those of a run without.
+#[test]
+fn the_second_run_takes_looks_unless_they_change_it() {
+    let report = |name: &str, draws: bool| {
+        let (test, settings) = (TestId::new(name, "runner"), settings(&[]).expect("no variables"));
+        let judged = runner::judge(&test, &TestOptions::default(), &settings, move || {
+            labrt::sim::look_between_steps(move |_| {
+                runner::current().record_finding(&runner::Finding::new("a rule", "is broken"));
+                !draws || labrt::random_u64() > 0
+            });
+            labrt::sleep(Duration::from_millis(1));
+            runner::fatal!("a check");
+        });
+        assert!(!judged.text.contains("NOT REPEATABLE"), "{}", judged.text);
+        let log = std::fs::read_to_string(runner::folder_of(name, "1").join("log.txt")).unwrap();
+        (judged.failures[0].report[0].contains("a rule: is broken"), log.contains("is broken"))
+    };
+    assert_eq!(report("looks_read", false), (true, true));
+    assert_eq!(report("looks_draw", true), (false, false));
+}

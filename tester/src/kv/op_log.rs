@@ -150,7 +150,7 @@ impl State {
 
     /// Compares a versioned answer with those that were there before its call. Returns the problem
     /// if the version of the key has fallen, which no order of the operations explains.
-    fn fallen(&mut self, at: usize, answer: &Answer) -> Option<String> {
+    fn fallen(&mut self, at: usize, answer: &Answer) -> Option<Fallen> {
         let op = &self.ops[at];
         let version = match (&op.request, answer) {
             (Request::Get { .. }, Answer::Value(_, version)) => *version,
@@ -178,17 +178,16 @@ impl State {
             (Request::Put { value, .. }, _) | (_, Answer::Value(value, _)) => Some(value),
             _ => None,
         };
-        let cause = match answer {
-            Answer::Value(now, _) if Some(now) == value => {
-                "the value is there without its version: does the snapshot have the versions?"
-            }
-            _ => "does the snapshot have the whole state, and does each Get go through the log?",
-        };
-        Some(format!(
-            "{} gave {} after version {newest} was there; {cause}",
+        let has_value = matches!(answer, Answer::Value(now, _) if Some(now) == value);
+        let observed = format!(
+            "{} gave {} after version {newest} was there{}; {} had returned at {:.3} s",
             op.request.brief(),
-            answer.brief()
-        ))
+            answer.brief(),
+            if has_value { "; the value is there without its version" } else { "" },
+            before.request.brief(),
+            returned.as_nanos() as f64 / 1e9
+        );
+        Some(Fallen { observed, has_value, is_read: matches!(op.request, Request::Get { .. }) })
     }
 
     /// The current time, or one nanosecond after the last stamp if the clock has not moved.
@@ -196,6 +195,15 @@ impl State {
         self.last = labrt::now().as_nanos().max(self.last + 1);
         Instant::from_nanos(self.last)
     }
+}
+
+/// An answer with an older version of its key than an earlier answer.
+pub(crate) struct Fallen {
+    pub(crate) observed: String,
+    /// Whether the answer has the value of the newer version.
+    pub(crate) has_value: bool,
+    /// Whether it is the answer to a Get.
+    pub(crate) is_read: bool,
 }
 
 /// An operation that was called and has not returned.
@@ -223,7 +231,7 @@ impl OpLog {
     }
 
     /// Records an answer. Returns the problem if it shows an older version than one before.
-    pub(crate) fn finish(&self, open: Open, mut answer: Answer) -> Option<String> {
+    pub(crate) fn finish(&self, open: Open, mut answer: Answer) -> Option<Fallen> {
         let mut state = self.state.lock();
         let fallen = state.fallen(open.0, &answer);
         let now = state.stamp();

@@ -10,12 +10,13 @@ use labrt::events::{self, Operation};
 use runner::{Highlight, current, fatal, inconclusive};
 
 use super::harness::{Api, Harness};
-use super::op_log::{Answer, Op, OpLog, Request};
+use super::op_log::{Answer, Fallen, Op, OpLog, Request};
 use super::verdict::{Legality, contradiction};
 use crate::client::Client;
+use crate::group::Group;
 
 /// A simulated operation fails the test after this time. No fault of a test lasts as long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A clerk with its network client. Clones are handles to the same clerk.
 pub struct TestClerk<C: ?Sized> {
@@ -73,8 +74,8 @@ impl<A: Api> Harness<A> {
         TestClerk { inner: Arc::new(Inner { clerk, client, number, busy }) }
     }
 
-    /// Makes a call and records it with its times and its answer. In a simulation, the test fails if
-    /// there is no answer within [`PATIENCE`].
+    /// Makes a call and records it with its times and its answer. In a simulation, the test fails
+    /// if there is no answer within [`OPERATION_TIMEOUT`].
     #[track_caller]
     pub(super) fn record<T>(
         &self,
@@ -91,7 +92,7 @@ impl<A: Api> Harness<A> {
         let waiting = self.group.waiting(|| format!("clerk {number}: {}", request.brief()));
         let open = self.log().call(number, request);
         let deadline = match labrt::is_simulated() {
-            true => labrt::now() + PATIENCE,
+            true => labrt::now() + OPERATION_TIMEOUT,
             false => Instant::from_nanos(u64::MAX),
         };
         let result = call(&clerk.inner.clerk, deadline);
@@ -100,20 +101,21 @@ impl<A: Api> Harness<A> {
             let asked = |ops: &[Op]| {
                 ops.iter().rfind(|op| op.client == number).map(|op| op.request.brief())
             };
+            // One server has no leader. In a sharded service, it has the configuration.
+            let situation = (self.group.n() > 1).then(|| format!(": {}", self.group.situation()));
+            current().fails_by_waiting();
             fatal!(
-                "clerk {number} has had no answer to {} for {} s: {}",
+                "clerk {number} has had no answer to {} for {} s{}",
                 self.log().with_ops(asked).unwrap_or_default(),
-                PATIENCE.as_secs(),
-                match self.group.n() {
-                    // One server has no leader. In a sharded service, it has the configuration.
-                    1 => "does it ask again, and the server that has the key now?".to_owned(),
-                    _ => self.group.situation(),
-                }
+                OPERATION_TIMEOUT.as_secs(),
+                situation.unwrap_or_default()
             );
         }
         let answer = result.as_ref().map_or_else(|error| Answer::Failed(*error), heard);
         events::emit(|| Operation::Returned { clerk: number, answer: answer.brief() });
-        if let Some(why) = self.log().finish(open, answer) {
+        if let Some(fallen) = self.log().finish(open, answer) {
+            self.give_hints(&fallen);
+            let why = fallen.observed;
             self.cluster().annotations().checker_failure("not linearizable", &why);
             fatal!("history is not linearizable: {why}");
         }
@@ -121,6 +123,18 @@ impl<A: Api> Harness<A> {
             clerk.inner.busy.store(false, Ordering::SeqCst);
         }
         result
+    }
+
+    /// Guesses why a version has fallen, as far as this run has the premises.
+    fn give_hints(&self, fallen: &Fallen) {
+        let groups = self.cluster().groups();
+        if groups.iter().any(Group::has_restored_snapshot) {
+            let content = if fallen.has_value { "the versions" } else { "the whole state" };
+            current().hint(format!("a server has restored a snapshot: does it have {content}?"));
+        }
+        if fallen.is_read && !fallen.has_value && groups.len() == 1 && self.group.n() > 1 {
+            current().hint("does each Get go through the log?".to_owned());
+        }
     }
 
     /// Judges the whole history so far. An illegal history fails the test. If the checker cannot

@@ -97,6 +97,7 @@ pub fn within(limit: Duration, what: &str, mut done: impl FnMut() -> bool) {
     while !done() {
         if labrt::now() >= deadline {
             let limit = limit.as_secs_f64();
+            current().fails_by_waiting();
             fatal!("liveness: {limit} s after the last fault, {what}");
         }
         labrt::sleep(Duration::from_millis(10));

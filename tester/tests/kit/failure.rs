@@ -101,6 +101,7 @@ fn an_illegal_history_is_found_and_written() {
     let problem =
         "get(k) gave 9 at version 9 after version 10 was there; the value is there without";
     assert!(judgement.text.contains(problem), "{}", judgement.text);
+    assert!(!judgement.text.contains("hint:"), "one server, no snapshot: {}", judgement.text);
     let ops = tester::kv::Op::read_json_lines(&file(&judgement, "history")).unwrap();
     assert_eq!(ops.len(), 20);
     assert!(matches!(tester::kv::judge_history(&ops), tester::kv::Legality::Illegal(_)));

@@ -4,14 +4,16 @@
 //! occurs several times is written once.
 
 pub(super) mod clues;
+mod opening;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::Serialize;
 
-use events::{Cluster, Event, Fault, Operation, Record, raft, rpc};
+use events::{Cluster, Event, Fault, Operation, Record, Service, raft, rpc};
 
+use self::opening::Opening;
 use crate::Run;
 use crate::annotation::{Annotation, Kind, NEMESIS_ROW};
 use crate::history::Op;
@@ -42,6 +44,18 @@ struct Data<'a> {
     notes: Vec<NoteRow>,
     /// Lane or -1, time, target, text: log lines that are nothing else.
     lines: Vec<(i64, u64, usize, usize)>,
+    /// Time, number, the group of each shard.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    configurations: Vec<Configuration>,
+    /// Lane, time, bytes: the snapshots of servers that do not report their saves.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    snapshots: Vec<(usize, u64, u64)>,
+    /// The lanes that are not folded at first, unless all are.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    open: Vec<usize>,
+    /// The beginning of the span that is shown at first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    since: Option<u64>,
     end: u64,
     focus: Option<u64>,
     /// When, lane or -1, text.
@@ -56,8 +70,12 @@ type OperationRow = (usize, u64, i64, usize, usize, u8, bool, bool);
 /// Name, short name, kind.
 type LaneRow = (String, String, u8);
 
-/// Lane, time, term, role, last, commit, base, task that changed it, and a text or -1.
-type StateRow = (usize, u64, u64, u8, u64, u64, u64, u64, i64);
+/// As in `Data::configurations`.
+type Configuration = (u64, u64, Vec<Option<u64>>);
+
+/// Lane, time, term, role, last, commit, base, task that changed it, and a text or -1. The three
+/// indexes are `null` for a server that shows only its term and its role.
+type StateRow = (usize, u64, u64, u8, Option<u64>, Option<u64>, Option<u64>, u64, i64);
 
 /// From lane, to lane, method, fate, number, bytes, time of sending. Then, each as the difference
 /// from the one before or -1: arrival, departure of the reply, arrival of the reply or failure of
@@ -117,6 +135,8 @@ struct State {
     lane: usize,
     t: u64,
     state: raft::State,
+    /// Whether the indexes of `state` are known.
+    has_indexes: bool,
     task: u64,
     text: i64,
 }
@@ -145,6 +165,7 @@ struct Content {
     words: Words,
     members: Members,
     lanes: Table,
+    /// While the events are read, each name begins with that of its service and a dot.
     methods: Table,
     targets: Table,
     texts: Table,
@@ -153,6 +174,12 @@ struct Content {
     applied: Vec<(usize, u64, u64)>,
     marks: Vec<(i64, u64, Mark, usize)>,
     lines: Vec<(i64, u64, usize, usize)>,
+    configurations: Vec<Configuration>,
+    snapshots: Vec<(usize, u64, u64)>,
+    /// Time and text.
+    findings: Vec<(u64, String)>,
+    /// The lanes of servers that emit their whole state.
+    show_state: BTreeSet<usize>,
     /// By number in the history, the clerk's lane.
     clerks: BTreeMap<i64, usize>,
     /// Lanes of clerks whose client is not known, with the clerk's number.
@@ -183,6 +210,11 @@ impl Default for Words {
     fn default() -> Words {
         Words(|event| event.to_string())
     }
+}
+
+/// `Get` of `KVServer.Get`.
+fn method_of(name: &str) -> &str {
+    name.rsplit('.').next().unwrap_or(name)
 }
 
 /// The lane, or -1.
@@ -229,10 +261,44 @@ impl Content {
                         (op.returned, op.answer) = (Some(record.t), answer);
                     }
                 }
+                Event::Service(service) => content.service(record, service),
                 _ => content.line(record),
             }
         }
+        content.shorten_methods();
         content
+    }
+
+    /// Removes the service from the name of each method, unless two services have this method.
+    fn shorten_methods(&mut self) {
+        let names = std::mem::take(&mut self.methods.texts);
+        let shortened = |name: &String| {
+            let same = names.iter().filter(|other| method_of(other) == method_of(name));
+            if same.count() > 1 { name.clone() } else { method_of(name).to_owned() }
+        };
+        self.methods.texts = names.iter().map(shortened).collect();
+    }
+
+    fn service(&mut self, record: &Record, service: &Service) {
+        let mark = match service {
+            Service::Configuration { number, owners } => {
+                let last = self.configurations.last();
+                if last.is_none_or(|(_, before, owned)| (before, owned) != (number, owners)) {
+                    self.configurations.push((record.t, *number, owners.clone()));
+                }
+                return;
+            }
+            Service::Finding { .. } => return self.findings.push((record.t, service.to_string())),
+            Service::SavedSnapshot { .. } => Mark::Snapshot,
+            Service::ReceivedSnapshot { .. } => Mark::Install,
+            _ => return self.line(record),
+        };
+        let Some(lane) = self.lane(record.about()) else { return };
+        if let Service::SavedSnapshot { bytes } = service {
+            self.snapshots.push((lane, record.t, *bytes));
+        }
+        let text = self.text(service);
+        self.marks.push((lane as i64, record.t, mark, text));
     }
 
     /// The lane of a server or a clerk. `None` for the nodes of the test itself.
@@ -265,11 +331,11 @@ impl Content {
 
     fn call(&mut self, record: &Record, rpc: &events::Rpc) {
         let number = rpc.call;
-        if let rpc::What::Sent { from, to, method, bytes, fate, .. } = &rpc.what {
+        if let rpc::What::Sent { from, to, service, method, bytes, fate } = &rpc.what {
             let call = Call {
                 from: lane_or_none(self.lane(from)),
                 to: lane_or_none(to.as_deref().and_then(|to| self.lane(to))),
-                method: self.methods.number(method),
+                method: self.methods.number(&format!("{service}.{method}")),
                 number,
                 bytes: *bytes,
                 lost: *fate == rpc::Fate::Lost,
@@ -286,7 +352,15 @@ impl Content {
         }
         let at = self.numbers.get(&number);
         let Some(call) = at.and_then(|at| self.calls.get_mut(*at)) else { return };
+        let method = method_of(&self.methods.texts[call.method]);
         match &rpc.what {
+            // The words of a Raft that describes its own messages are better.
+            rpc::What::Request { text } if call.request_text < 0 => {
+                call.request_text = self.texts.number(&format!("{method} {text}")) as i64;
+            }
+            rpc::What::Reply { text } if call.reply_text < 0 => {
+                call.reply_text = self.texts.number(&format!("{method}: {text}")) as i64;
+            }
             // If a request arrives twice, the first arrival counts.
             rpc::What::Delivered => call.arrived = call.arrived.or(Some(record.t)),
             rpc::What::Handled if call.handled.is_none() => {
@@ -320,18 +394,16 @@ impl Content {
                 let plain = matches!(change, raft::Change::Commit | raft::Change::Log { .. });
                 let text = if plain { -1 } else { self.text(&raft.what) as i64 };
                 let (task, state) = (record.number, *state);
-                self.states.push(State { lane, t: record.t, state, task, text });
+                self.show_state.insert(lane);
+                self.states.push(State { lane, t: record.t, state, has_indexes: true, task, text });
                 return;
             }
+            raft::What::Reported { .. } if self.show_state.contains(&lane) => return,
             raft::What::Reported { term, role } => {
-                // Adds nothing if the server emits its state itself.
-                let last = self.states.iter().rev().find(|state| state.lane == lane);
-                let before = last.map_or_else(raft::State::default, |last| last.state);
-                let state = raft::State { term: *term, role: *role, ..before };
-                if last.is_none() || state != before {
-                    let (task, text) = (record.number, self.text(&raft.what) as i64);
-                    self.states.push(State { lane, t: record.t, state, task, text });
-                }
+                let state = raft::State { term: *term, role: *role, ..raft::State::default() };
+                let (task, text) = (record.number, self.text(&raft.what) as i64);
+                let t = record.t;
+                self.states.push(State { lane, t, state, has_indexes: false, task, text });
                 return;
             }
             raft::What::Applied { index } => {
@@ -478,10 +550,14 @@ fn json_in(
         (failure.t, lane_or_none(content.lane(&failure.node)), failure.what.as_str())
     });
     let focus = run.focus.or(failure.map(|(t, _, _)| t));
+    let opening = content.opening(run, &ops, focus);
 
     // Each row with the approximate number of its bytes; calls include their texts.
     let mut items: Vec<(u64, usize)> = Vec::new();
-    items.extend(content.calls.iter().map(|call| (call.sent, 110)));
+    let bytes = |text: i64| usize::try_from(text).map_or(0, |text| content.texts.texts[text].len());
+    let with_texts =
+        |call: &Call| (50 + bytes(call.request_text) + bytes(call.reply_text)).max(110);
+    items.extend(content.calls.iter().map(|call| (call.sent, with_texts(call))));
     items.extend(content.states.iter().map(|state| (state.t, 45)));
     items.extend(content.applied.iter().map(|it| (it.1, 20)));
     items.extend(content.marks.iter().map(|it| (it.1, 45)));
@@ -497,7 +573,7 @@ fn json_in(
         cut = Some((start, to, more + missing));
     }
     let order = content.sorted_lanes();
-    let data = content.data(run, ops, order, (end, focus, failure, cut));
+    let data = content.data(run, ops, order, opening, (end, focus, failure, cut));
     let json = serde_json::to_string(&data).unwrap_or_else(|error| format!("\"{error}\""));
     // The data stands in a script: a literal </script> or <!-- would end it. In JSON, `<` is only
     // ever part of a string.
@@ -561,6 +637,9 @@ impl Content {
         let last = latest(self.applied.iter().map(|it| (it.0, it.1)), from);
         let mut at = 0..;
         self.applied.retain(|it| last.contains(&at.next()) || inside(it.1));
+        let last = latest(self.snapshots.iter().map(|it| (it.0, it.1)), from);
+        let mut at = 0..;
+        self.snapshots.retain(|it| last.contains(&at.next()) || inside(it.1));
     }
 
     /// The short name of a lane; `?` for no lane.
@@ -574,6 +653,7 @@ impl Content {
         run: &'a Run,
         ops: Vec<OpRow>,
         (lanes, positions): (Vec<LaneRow>, Vec<usize>),
+        opening: Opening,
         (end, focus, failure, cut): Frame<'a>,
     ) -> Data<'a> {
         let mut texts = Used::new(self.texts.texts);
@@ -587,7 +667,8 @@ impl Content {
         let mut since = |now: u64| now - std::mem::replace(&mut t, now);
         let states = self.states.iter().map(|state| {
             let raft::State { term, role, last, commit, base, .. } = state.state;
-            let (last, base) = (last.index, base.index);
+            let [last, commit, base] =
+                [last.index, commit, base.index].map(|index| state.has_indexes.then_some(index));
             let (at, t, role) = (lane(state.lane), since(state.t), role_number(role));
             (at, t, term, role, last, commit, base, state.task, texts.maybe(state.text))
         });
@@ -627,8 +708,13 @@ impl Content {
                 .iter()
                 .map(note)
                 .chain(self.faults.values().map(open_fault))
+                .chain(self.findings.iter().map(finding))
                 .collect(),
             lines,
+            configurations: self.configurations,
+            snapshots: self.snapshots.iter().map(|it| (lane(it.0), it.1, it.2)).collect(),
+            open: opening.lanes.into_iter().map(lane).collect(),
+            since: opening.since,
             end,
             focus,
             failure: failure.map(|(t, at, what)| (t, maybe(at), what)),
@@ -716,6 +802,10 @@ type NoteRow = (String, u64, i64, String, String, &'static str, bool);
 fn open_fault((begun, fault): &(u64, String)) -> NoteRow {
     let row = NEMESIS_ROW.trim_start_matches("$ ").to_owned();
     (row, *begun, -1, shortened(fault.clone()), String::new(), "fault", true)
+}
+
+fn finding((t, text): &(u64, String)) -> NoteRow {
+    ("Broken rule".to_owned(), *t, -1, shortened(text.clone()), String::new(), "bad", false)
 }
 
 fn note(note: &Annotation) -> NoteRow {

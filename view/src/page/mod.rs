@@ -2,8 +2,9 @@
 //!
 //! Servers and clerks are lanes over virtual time. Lanes show roles and terms, saves, snapshots and
 //! crashes. Arrows between lanes are messages, from sending to arrival or loss. Bars are operations
-//! of clerks; operations that contradict each other are marked. The page opens at the failure. It
-//! needs no network and no server; the key `?` lists its commands.
+//! of clerks; operations that contradict each other are marked. Strips show the owner of each
+//! shard. The page opens at the failure, with the groups that are involved in it. It needs no
+//! network and no server; the key `?` lists its commands.
 //!
 //! ```text
 //!   trace.jsonl ──▶ data.rs: calls, samples of states, marks, lines ──▶ JSON in page.html
@@ -12,7 +13,7 @@
 
 mod data;
 
-pub use data::clues::{in_vain, last_message};
+pub use data::clues::{in_vain, last_message, longest_wait};
 use events::Record;
 
 use crate::Run;

@@ -110,7 +110,7 @@ function parting(a, b) {
   return null;
 }
 function leaders() {
-  const spans = lanes.flatMap((lane) => lane.spans.filter((s) => s.role === 2).map((s) => ({ who: lane.short, term: s.term, t: s.t, to: s.to })));
+  const spans = targets().flatMap((lane) => lane.spans.filter((s) => s.role === 2).map((s) => ({ who: lane.short, term: s.term, t: s.t, to: s.to })));
   return spans.sort((a, b) => a.t - b.t);
 }
 function swap(data) {
@@ -132,7 +132,7 @@ function adopt(data) {
   const broken = data.lines.filter((l) => data.targets[l[2]] === "broken rule").map(([lane, t, , text]) => [t, lane, data.texts[text]]);
   if (broken.length) data = { ...data, verdict: "fail", failure: data.failure ?? broken[0] };
   rules.replaceChildren(...broken.map(([t, , text]) => button("", `✖ ${inSeconds(t)}  ${text}`, "show this moment", () => { const it = lines.find((l) => l.t === t); select(it); reveal(it); })));
-  take({ ...data, notes: [] }); last = Math.max(last, plan.duration_ms * MS); hits = new Set();
+  take({ ...data, notes: [], open: undefined }); last = Math.max(last, plan.duration_ms * MS); hits = new Set();
 }
 const inSeconds = (t) => `${(t / 1e9).toFixed(2)} s`;
 function tell() {
@@ -233,8 +233,8 @@ function offer() {
     ...others.slice(0, 4).map((i) => button("", `cut from S${i}`, "", () => cut(i))));
 }
 function placeOf(e) {
-  const lane = lanes.find((l) => l.kind === 0 && e.offsetY >= y(l.id) && e.offsetY < y(l.id) + laneHeight(l));
-  return lane && e.offsetX > GUTTER && e.offsetY > top0() ? { server: +lane.short.slice(1), at: Math.max(0, Math.min(plan.duration_ms - SHORTEST, Math.round(time(e.offsetX) / MS))) } : null;
+  const lane = targets().find((l) => e.offsetY >= y(l.id) && e.offsetY < y(l.id) + laneHeight(l));
+  return lane && e.offsetX > GUTTER && e.offsetY > top0() ? { server: numberOf(lane.short), at: Math.max(0, Math.min(plan.duration_ms - SHORTEST, Math.round(time(e.offsetX) / MS))) } : null;
 }
 canvas.addEventListener("pointermove", (e) => { pointed = placeOf(e); });
 canvas.addEventListener("pointerleave", () => { pointed = null; });
@@ -252,9 +252,16 @@ document.addEventListener("keydown", (e) => {
 }, true);
 
 // ---- on the lanes ----
+// The lanes of the servers that the schedule numbers: those of the first group with as many servers.
+function targets() {
+  const groups = new Map();
+  for (const lane of lanes) if (lane.kind === 0) { const group = lane.short.replace(/S\d+$/, ""); groups.set(group, [...(groups.get(group) ?? []), lane]); }
+  return [...groups.values()].find((group) => group.length === plan.servers) ?? [...groups.values()][0] ?? [];
+}
+function numberOf(short) { return +short.replace(/^.*S/, ""); }
 play.draw = () => {
   for (const div of blocks.children) Object.assign(div.style, { left: `${x(div.item.at * MS) - GUTTER}px`, top: `${div.item.row * BLOCK + 2}px`, width: `${Math.max(14, div.item.lasts * MS * scale)}px` });
-  const laneOf = (server) => lanes.find((l) => l.short === `S${server}` && !l.folded);
+  const laneOf = (server) => targets().find((l) => numberOf(l.short) === server && !l.folded);
   for (const { list, i, at, lasts } of [...blocks.children].map((div) => div.item)) for (const lane of named(plan[list]?.[i] ?? {}).map(laneOf)) if (lane) {
     pen.globalAlpha = 0.35; pen.fillStyle = css[list === "placed" ? "write" : "fault"];
     pen.fillRect(x(at * MS), y(lane.id) + BAND + 4, Math.max(2, lasts * MS * scale), laneHeight(lane) - BAND - 6); pen.globalAlpha = 1;
@@ -276,7 +283,7 @@ for (const c of calls) if (lanes[c.from]?.kind === 1) off.add(`m${c.method}`); /
 headings(); unfold(false);
 {
   const leader = leaders()[0];
-  if (leader) pinned = { server: +leader.who.slice(1), at: Math.max(pinned.at, Math.ceil(leader.t / MS) + 100) };
+  if (leader) pinned = { server: numberOf(leader.who), at: Math.max(pinned.at, Math.ceil(leader.t / MS) + 100) };
 }
 shownFor = sizeOf(plan);
 arrange(); fit(); select(null); pin(pinned); tell(); draw();

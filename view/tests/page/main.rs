@@ -11,7 +11,7 @@ mod synthetic;
 
 use browser::{browse, data};
 use events::raft::{Role, State, What};
-use events::{Cluster, Record};
+use events::{Cluster, Member, Record, Service};
 use view::history::Op;
 use view::page::{LIMIT, page};
 use view::{Failure, Run};
@@ -201,6 +201,40 @@ fn a_long_run_stays_small_and_smooth() {
     let [from, to] = ["from", "to"].map(|name| data(&dom, name).parse::<u64>().unwrap());
     assert!(from < 1_000_000_000 && 1_000_000_000 < to);
     assert!(data(&dom, "rendered").parse::<usize>().unwrap() > 50);
+}
+
+/// Two groups whose Rafts show only their terms and roles, and a shard that moves.
+#[test]
+fn a_sharded_run_opens_on_its_finding_and_invents_no_number() {
+    const SECOND: u64 = 1_000_000_000;
+    let names = ["server-1-0", "server-1-1", "server-2-0"].map(str::to_owned);
+    let mut events = synthetic::Run::of(names.to_vec());
+    for (at, (group, server)) in (0..).zip([(1, 0), (1, 1), (2, 0)]) {
+        let member = Member::Server { group, server };
+        events.add(0, "test", 0, Cluster::Member { node: events.node(at), member });
+        events.raft(1000, at, 1, What::Reported { term: 7, role: Role::Leader });
+    }
+    events.raft(2000, 0, 1, What::Applied { index: 67 });
+    events.add(3000, &names[0], 1, Service::SavedSnapshot { bytes: 512 });
+    for (number, owner) in [(1, 1), (2, 2)] {
+        let owners = vec![Some(1), Some(owner), None];
+        events.add(number * 3 * SECOND, "test", 0, Service::Configuration { number, owners });
+    }
+    let (rule, observed) = ("a shard arrives whole".to_owned(), "k is gone".to_owned());
+    events.add(7 * SECOND, "test", 0, Service::Finding { rule, observed });
+    let mut run = Run::default();
+    (run.since, run.focus, run.nodes) = (Some(4 * SECOND), Some(7 * SECOND), names[..1].to_vec());
+    run.failure = Some(Failure { t: 20 * SECOND, node: String::new(), what: "late".to_owned() });
+    let page = draw(&run, &events.records, LIMIT);
+    let Some((dom, console)) = browse("sharded.html", &page, "") else { return };
+    assert_eq!(console, "");
+    assert_eq!((data(&dom, "shards"), data(&dom, "open")), ("3", "G1.S0,G1.S1"));
+    let [from, to] = ["from", "to"].map(|name| data(&dom, name).parse::<u64>().unwrap());
+    assert!((3 * SECOND..4 * SECOND).contains(&from) && (7 * SECOND..8 * SECOND).contains(&to));
+    let table = part(&dom, "table").replace("</td><td>", " ");
+    assert!(table.contains("T7 – – 67 512 B") && table.contains("T7 – – – –"), "{table}");
+    assert!(part(&dom, "near").contains("configuration 2: shard 1 from G1 to G2"));
+    assert!(part(&dom, "details").contains("a shard arrives whole: k is gone"));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::status::Role;
 use crate::types::{Index, ServerId, Term};
 
 /// The time between two looks at the term.
-const LOOK: Duration = Duration::from_millis(20);
+const TERM_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Why a read without a log entry cannot be answered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -72,7 +72,7 @@ impl Raft {
         labrt::spawn_named("terms", move || {
             let mut last = raft.state();
             while !last.is_stopped() {
-                labrt::sleep(LOOK);
+                labrt::sleep(TERM_POLL_INTERVAL);
                 let now = raft.state();
                 if now.term > last.term {
                     then(now.term);

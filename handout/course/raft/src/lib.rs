@@ -16,6 +16,7 @@
 
 mod apply_msg;
 mod beyond;
+mod inside;
 mod options;
 mod raft;
 mod status;
@@ -23,6 +24,7 @@ mod types;
 
 pub use apply_msg::ApplyMsg;
 pub use beyond::{ReadError, TransferError, read_snapshot};
+pub use inside::{Inside, WithoutInside};
 pub use options::{Error, Options, ProposeError, Proposed, Tuning};
 pub use raft::Raft;
 pub use status::{Role, Status};

@@ -31,6 +31,7 @@ use labrt::{Condvar, Instant, Mutex, Persister};
 use serde::{Deserialize, Serialize};
 
 use crate::apply_msg::ApplyMsg;
+use crate::inside::Inside;
 use crate::options::{Error, Options, ProposeError, Proposed};
 use crate::status::{Role, Status};
 use crate::types::{Command, Index, Term};
@@ -317,6 +318,26 @@ impl Raft {
         // else
         // let now = self.server.state.lock();
         // Status { term: Term::new(now.term), role: now.role }
+        // end
+    }
+
+    /// Optional: a copy of the log and the indexes. With it, the report of a failed test names the
+    /// first rule of Figure 3 that the logs break, and the page shows the indexes of each server.
+    /// It must only lock and read. No verdict depends on it.
+    pub fn inside(&self) -> Option<Inside> {
+        // handout 3B: task
+        let shown = self.server.state.lock();
+        let entries = shown.log.iter().skip(1).map(|entry| (entry.term, entry.command.clone()));
+        Some(Inside {
+            entries: entries.collect(),
+            commit_index: shown.commit_index,
+            last_applied: shown.last_applied,
+            snapshot_index: shown.base,
+            snapshot_term: shown.log.first()?.term,
+        })
+        // else
+        // // 3B: Some(Inside { entries, commit_index, last_applied, ..Inside::default() })
+        // None
         // end
     }
 

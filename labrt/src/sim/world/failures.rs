@@ -57,6 +57,7 @@ impl World {
     /// The message of a panic. If an index does not fit, and the server has saved a snapshot, the
     /// first line says so: its log no longer begins at index 1.
     fn explained(&self, message: String) -> String {
+        const QUESTION: &str = "does the index lie before the end of the snapshot (§7)?";
         const OF_INDEXES: [&str; 4] = [
             "attempt to subtract",
             "out of bounds",
@@ -69,7 +70,7 @@ impl World {
             return message;
         }
         let name = self.nodes.name(node);
-        format!("{first}; {name} has saved a snapshot: does the index lie before it? (§7){rest}")
+        format!("{first}; {name} has saved a snapshot\nhint: {QUESTION}{rest}")
     }
 
     pub(in crate::sim) fn new_failure(

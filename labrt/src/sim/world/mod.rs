@@ -36,6 +36,7 @@ use super::config::{Config, Pauses, Stalls};
 use super::context::{Context, context};
 use super::coroutine::Coroutine;
 use super::failure::Failure;
+use super::looks::Look;
 use super::policy::{Random, ReadyTask, Scheduler, streams_of};
 use super::trace::{Event, Trace};
 use super::watchdog::{Known, Progress};
@@ -146,6 +147,10 @@ pub(crate) struct World {
     broken: Vec<&'static str>,
     /// In order of creation. They are dropped in this order, so it does not depend on the build.
     pub(super) locals: Vec<(TypeId, Local)>,
+    pub(super) looks: Vec<Look>,
+    /// Whether a look was ever registered, and whether one runs now.
+    pub(super) has_looked: bool,
+    pub(super) is_looking: bool,
     progress: Arc<Progress>,
     /// The number of times that each source line was reached while the watchdog requested it.
     lines: BTreeMap<Line, u64>,
@@ -188,6 +193,9 @@ impl World {
             leaked: Vec::new(),
             broken: Vec::new(),
             locals: Vec::new(),
+            looks: Vec::new(),
+            has_looked: false,
+            is_looking: false,
             progress,
             lines: BTreeMap::new(),
             panicking_lies: false,

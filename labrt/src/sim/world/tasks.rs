@@ -240,6 +240,11 @@ impl Tasks {
         self.held_by(slot).next().is_some()
     }
 
+    /// Whether any task of a node holds a lock.
+    pub(in crate::sim) fn node_holds_lock(&self, node: u32) -> bool {
+        self.held.iter().any(|lock| self.task(lock.holder).node == node)
+    }
+
     /// The line at which a lock was taken that is held now.
     pub(super) fn taken(&self, address: usize) -> Option<Line> {
         self.held.iter().find(|lock| lock.address == address).map(|lock| lock.taken)

@@ -1,6 +1,6 @@
 //! What the messages of a failed run say about its cause.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
@@ -12,6 +12,9 @@ use crate::trace::{Records, TRACE_FILE};
 
 /// The calls after which a caller should have asked another server.
 const ENOUGH: u64 = 20;
+
+/// The number of different answers that are listed for a waiting clerk.
+const ANSWERS: usize = 3;
 
 fn read(folder: &Path) -> io::Result<Content> {
     let records = Records::open(&folder.join(TRACE_FILE))?;
@@ -35,7 +38,41 @@ pub fn in_vain(folder: &Path) -> io::Result<Option<String>> {
     Ok(read(folder)?.in_vain())
 }
 
+/// The servers that the clerk with the oldest unanswered operation has asked in the second half of
+/// its wait, and their most frequent answers.
+///
+/// # Errors
+/// If there is no trace in `folder`.
+pub fn longest_wait(folder: &Path) -> io::Result<Option<String>> {
+    Ok(read(folder)?.longest_wait())
+}
+
 impl Content {
+    fn longest_wait(&self) -> Option<String> {
+        let op = self.ops.iter().find(|op| op.returned.is_none())?;
+        let (clerk, since) = (op.lane as i64, op.call + self.end.saturating_sub(op.call) / 2);
+        let calls = || self.calls.iter().filter(|call| call.from == clerk && call.sent >= since);
+        let (who, seconds) = (self.name(clerk), since as f64 / 1e9);
+        let called: BTreeSet<String> = calls().map(|call| self.name(call.to)).collect();
+        if called.is_empty() {
+            return Some(format!("{who} has called nobody since {seconds:.1} s"));
+        }
+        let mut answers: BTreeMap<i64, usize> = BTreeMap::new();
+        for call in calls() {
+            let answer = if call.end == End::Answered { call.reply_text } else { -1 };
+            *answers.entry(answer).or_default() += 1;
+        }
+        let mut answers: Vec<(i64, usize)> = answers.into_iter().collect();
+        answers.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+        let words = |&(answer, count): &(i64, usize)| match usize::try_from(answer) {
+            Ok(text) => format!("{count} × {:.80}", self.texts.texts[text]),
+            Err(_) => format!("{count} × no reply"),
+        };
+        let answers: Vec<String> = answers.iter().take(ANSWERS).map(words).collect();
+        let (called, answers) = (Vec::from_iter(called).join(", "), answers.join(", "));
+        Some(format!("since {seconds:.1} s {who} has called {called}, and got {answers}"))
+    }
+
     fn last_message(&mut self, failure: &Failure, method: &str) -> Option<String> {
         let lane = self.lane(&failure.node)? as i64;
         let messages = |call: &Call| {
@@ -59,8 +96,9 @@ impl Content {
     }
 
     fn in_vain(&self) -> Option<String> {
-        let leader = self.states.iter().rfind(|it| it.state.role == Role::Leader);
-        let leader = leader.map(|it| it.lane as i64);
+        let leaders = self.states.iter().filter(|it| it.state.role == Role::Leader);
+        let leaders: BTreeMap<Option<u64>, i64> =
+            leaders.map(|it| (self.group_of(it.lane), it.lane as i64)).collect();
         // By caller: the server that it has called last, since when, how often, and how often in a row
         // without an answer.
         let mut streaks: BTreeMap<i64, (i64, u64, u64, u64)> = BTreeMap::new();
@@ -73,7 +111,7 @@ impl Content {
             streak.3 = if call.end == End::Answered { 0 } else { streak.3 + 1 };
         }
         let in_vain = streaks.into_iter().filter_map(|(from, (to, since, calls, unanswered))| {
-            let why = match leader {
+            let why = match leaders.get(&self.group_of(to as usize)).copied() {
                 _ if unanswered >= ENOUGH => "gets no answer".to_owned(),
                 Some(leader) if calls >= ENOUGH && leader != to => {
                     format!("{} leads", self.name(leader))
@@ -108,5 +146,21 @@ mod tests {
         assert_eq!(content.last_message(&failure, "Vote"), None);
         let expected = "S1 has called only S2 since 0.001 s, 30 times, but gets no answer";
         assert_eq!(content.in_vain().as_deref(), Some(expected));
+    }
+
+    #[test]
+    fn a_wait_is_explained_by_the_calls_of_the_clerk() {
+        use events::Operation::{Called, Clerk};
+        let mut run = synthetic::Run::new(3);
+        run.add(0, "test", 0, Clerk { clerk: 0, node: run.node(1) });
+        run.add(0, "test", 0, Called { clerk: 0, request: "get(k)".to_owned() });
+        for number in 1..=10 {
+            let to = if number < 5 { 0 } else { 2 };
+            run.call(number, 1_000_000_000 * number, 1, to, number == 7);
+        }
+        let content = Content::read(run.records.into_iter(), Words::default());
+        let expected =
+            "since 5.0 s S1 has called S2, and got 4 × T1: entries matched, 1 × no reply";
+        assert_eq!(content.longest_wait().as_deref(), Some(expected));
     }
 }

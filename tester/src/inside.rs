@@ -1,0 +1,360 @@
+//! The inside view of a Raft that does not show its steps, such as a learner's.
+//!
+//! After a failure, the runner repeats the run with [looks](labrt::sim::look_between_steps). Each
+//! look calls `Raft::state` and, in a handout, `Raft::inside`. Their results go to the log and the
+//! page, and to an invariant checker of their own, whose first violation becomes a finding. Only
+//! the report of a failed run depends on them, and no verdict.
+//!
+//! Looks see some of the states of a server, not each step. And a Raft may keep its numbers in
+//! harmless other ways than ours: its commit index may fall (AppendEntries, 5), or begin at 0
+//! after a restart. So [`Sample`] shows the checker only what holds for every sound Raft.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use labrt::Persister;
+use labrt::events::raft::{Position, Reporter, State, What};
+use labrt::events::{self, Service};
+use labrt::sim::Moment;
+use raft::{Command, Role, Status};
+use raftcheck::{Changes, Checker, GroupId, Log, RaftState};
+use runner::Finding;
+
+use crate::findings::Findings;
+
+/// A look copies the log. For each so many entries, one later look is left out, unless term or
+/// role change.
+const ENTRIES_FOR_A_LOOK: usize = 64;
+
+/// The log and the indexes of a server, as its `Raft::inside` returns them.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Inside {
+    /// The last entry of the snapshot. Its term is 0 if it is not known.
+    pub(crate) base: Position,
+    /// The term and the command of each entry after `base`.
+    pub(crate) entries: Vec<(u64, Command)>,
+    pub(crate) commit: u64,
+    pub(crate) applied: u64,
+}
+
+impl Inside {
+    fn last_index(&self) -> u64 {
+        self.base.index.saturating_add(self.entries.len() as u64)
+    }
+
+    fn entry(&self, index: u64) -> Option<&(u64, Command)> {
+        self.entries.get(usize::try_from(index.checked_sub(self.base.index)?.checked_sub(1)?).ok()?)
+    }
+
+    /// The difference between this log and an earlier one.
+    fn changes_since(&self, before: &Inside) -> Changes {
+        let end = self.last_index().max(before.last_index());
+        let differs = |index: &u64| self.entry(*index) != before.entry(*index);
+        let first = self.base.index.saturating_add(1);
+        let log = (first..=end).find(differs).map_or(Log::Same, Log::From);
+        // Nobody knows whether the state is saved yet.
+        Changes { log, snapshot: self.base != before.base, unsaved: true, ..Changes::default() }
+    }
+}
+
+/// The checker for the inside views of one group.
+pub(crate) struct Judge {
+    checker: Checker,
+    group: GroupId,
+    names: Vec<String>,
+    /// Cleared by the first violation, because its consequences would only repeat it.
+    is_judging: AtomicBool,
+}
+
+impl Judge {
+    /// A judge for the servers with these names; `None` unless the run takes looks.
+    pub(crate) fn of(gid: u64, names: &[String]) -> Option<Arc<Judge>> {
+        labrt::sim::takes_looks().then(|| {
+            let checker = Checker::default();
+            let group = checker.add_group(format!("group {gid}"), names.len());
+            Arc::new(Judge { checker, group, names: names.to_vec(), is_judging: true.into() })
+        })
+    }
+}
+
+/// The looks at one life of one server.
+pub(crate) struct Viewer {
+    judge: Arc<Judge>,
+    server: raftcheck::Server,
+    me: usize,
+    disk: Persister,
+    reporter: Reporter,
+    /// The results of the last look.
+    status: Option<Status>,
+    inside: Option<Inside>,
+    snapshot: Option<Arc<Vec<u8>>>,
+    /// The highest commit index so far.
+    commit: u64,
+    looks_to_skip: usize,
+}
+
+impl Viewer {
+    pub(crate) fn new(judge: Arc<Judge>, me: usize, disk: Persister) -> Viewer {
+        let server = judge.checker.life(judge.group, me);
+        let (reporter, snapshot) = (Reporter::new(me as u32), snapshot_on(&disk));
+        let (status, inside, commit, looks_to_skip) = (None, None, 0, 0);
+        Viewer {
+            judge,
+            server,
+            me,
+            disk,
+            reporter,
+            status,
+            inside,
+            snapshot,
+            commit,
+            looks_to_skip,
+        }
+    }
+
+    /// Whether a look has got the term and the role. None does if `Raft::state` has to wait.
+    pub(crate) fn sees_role(&self) -> bool {
+        self.status.is_some()
+    }
+
+    /// Whether the Raft shows its log and its indexes.
+    pub(crate) fn sees_inside(&self) -> bool {
+        self.inside.is_some()
+    }
+
+    /// Takes one look at a server with this status.
+    pub(crate) fn look(
+        &mut self,
+        moment: Moment,
+        status: Status,
+        inside: impl FnOnce() -> Option<Inside>,
+    ) {
+        self.look_at_disk();
+        let is_as_before = self.status == Some(status);
+        if is_as_before && self.looks_to_skip > 0 && moment == Moment::AfterStep {
+            self.looks_to_skip -= 1;
+            return;
+        }
+        match inside() {
+            Some(inside) => {
+                self.looks_to_skip = inside.entries.len() / ENTRIES_FOR_A_LOOK;
+                self.show(status, &inside);
+                if moment == Moment::AfterStep {
+                    self.check(status, &inside);
+                }
+                self.inside = Some(inside);
+            }
+            None if is_as_before => {}
+            None => self.emit(What::Reported { term: status.term.get(), role: role(status.role) }),
+        }
+        self.status = Some(status);
+    }
+
+    fn look_at_disk(&mut self) {
+        let snapshot = snapshot_on(&self.disk);
+        if let Some(saved) = snapshot.as_ref().filter(|_| snapshot != self.snapshot) {
+            events::emit(|| Service::SavedSnapshot { bytes: saved.len() as u64 });
+        }
+        self.snapshot = snapshot;
+    }
+
+    fn emit(&self, what: What) {
+        events::emit(|| events::Raft { server: self.me as u32, what });
+    }
+
+    /// Emits the changes since the last look, with the numbers as the Raft has them.
+    fn show(&mut self, status: Status, inside: &Inside) {
+        let last_term = inside.entries.last().map_or(inside.base.term, |(term, _)| *term);
+        let state = State {
+            term: status.term.get(),
+            role: role(status.role),
+            vote: None,
+            last: Position { index: inside.last_index(), term: last_term },
+            commit: inside.commit,
+            base: inside.base,
+        };
+        if let Some(event) = self.reporter.report(state) {
+            self.emit(event.what);
+        }
+        if self.inside.as_ref().is_none_or(|before| before.applied != inside.applied) {
+            self.emit(What::Applied { index: inside.applied });
+        }
+    }
+
+    fn check(&mut self, status: Status, inside: &Inside) {
+        let Judge { is_judging, names, .. } = &*self.judge;
+        if !is_judging.load(Ordering::Relaxed) {
+            return;
+        }
+        if inside.entries.first().is_some_and(|(term, _)| *term == 0) {
+            is_judging.store(false, Ordering::Relaxed);
+            return Findings::of_run().hint(
+                "the logs were not checked, because `Raft::inside` returns an entry of term 0: is \
+                 it the placeholder before the first entry?",
+            );
+        }
+        self.commit = self.commit.max(inside.commit.min(inside.last_index()));
+        self.commit = self.commit.max(inside.base.index);
+        let sample = Sample { status, inside, commit: self.commit };
+        let empty = Inside { base: inside.base, ..Inside::default() };
+        let changes = inside.changes_since(self.inside.as_ref().unwrap_or(&empty));
+        // A new leader may have received its commit index as a follower, since the last look.
+        let role = if self.status == Some(status) { status.role } else { Role::Follower };
+        let earlier = Sample { status: Status { role, ..status }, ..sample };
+        let unchanged = Changes { log: Log::Same, snapshot: false, ..changes };
+        let checked = self.server.try_observe(&earlier, changes);
+        if let Err(violation) = checked.and_then(|()| self.server.try_observe(&sample, unchanged)) {
+            is_judging.store(false, Ordering::Relaxed);
+            let observed = violation.detail.lines().next().unwrap_or_default();
+            Findings::of_run().record(Finding::new(violation.rule, observed).nodes(names));
+        }
+    }
+}
+
+fn snapshot_on(disk: &Persister) -> Option<Arc<Vec<u8>>> {
+    disk.stored_snapshot().map(|snapshot| snapshot.data).filter(|data| !data.is_empty())
+}
+
+/// The role in an event.
+pub(crate) fn role(role: Role) -> events::raft::Role {
+    match role {
+        Role::Follower | Role::Stopped => events::raft::Role::Follower,
+        Role::Candidate => events::raft::Role::Candidate,
+        Role::Leader => events::raft::Role::Leader,
+    }
+}
+
+/// A state of a server, for the checker.
+#[derive(Clone, Copy)]
+struct Sample<'a> {
+    status: Status,
+    inside: &'a Inside,
+    /// The highest index that the server has had in its log as committed, or in its snapshot.
+    commit: u64,
+}
+
+impl RaftState for Sample<'_> {
+    fn term(&self) -> u64 {
+        self.status.term.get()
+    }
+
+    fn role(&self) -> raftcheck::Role {
+        match self.status.role {
+            Role::Leader => raftcheck::Role::Leader,
+            Role::Candidate => raftcheck::Role::Candidate,
+            Role::Follower | Role::Stopped => raftcheck::Role::Follower,
+        }
+    }
+
+    fn voted_for(&self) -> Option<usize> {
+        None
+    }
+
+    fn first_index(&self) -> u64 {
+        self.inside.base.index.saturating_add(1)
+    }
+
+    fn last_index(&self) -> u64 {
+        self.inside.last_index()
+    }
+
+    fn commit_index(&self) -> u64 {
+        self.commit
+    }
+
+    /// The tests check the deliveries themselves, from outside.
+    fn last_applied(&self) -> u64 {
+        0
+    }
+
+    fn term_at(&self, index: u64) -> Option<u64> {
+        let base = self.inside.base;
+        let of_base = (index == base.index && (base.term > 0 || index == 0)).then_some(base.term);
+        of_base.or_else(|| Some(self.inside.entry(index)?.0))
+    }
+
+    fn command_at(&self, index: u64) -> Option<u64> {
+        Some(raftcheck::hash(&self.inside.entry(index)?.1))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft::Role::{Follower, Leader};
+    use raft::Term;
+    use runner::{Settings, TestId, TestOptions};
+
+    use super::*;
+
+    /// Server, term, role, the end of the snapshot, the terms of the entries, the commit index.
+    type Shown = (usize, u64, Role, u64, &'static [u64], u64);
+
+    /// The report of a run that fails after its servers have shown these states.
+    fn report(name: &str, states: &'static [Shown]) -> Vec<String> {
+        let mut settings = Settings::default();
+        settings.seed = Some(1);
+        let body = move || {
+            if let Some(judge) = Judge::of(0, &["a", "b", "c"].map(str::to_owned)) {
+                let viewer = |me| Viewer::new(Arc::clone(&judge), me, Persister::new());
+                let mut viewers = [0, 1, 2].map(viewer);
+                for &(me, term, role, base, terms, commit) in states {
+                    let entries = terms.iter().map(|&term| (term, Command::new([]))).collect();
+                    let base = Position { index: base, term: 0 };
+                    let inside = Inside { base, entries, commit, applied: 0 };
+                    let status = Status { term: Term::new(term), role };
+                    viewers[me].look(Moment::AfterStep, status, || Some(inside));
+                }
+            }
+            runner::fatal!("no agreement");
+        };
+        let test = TestId::new(name, "tester");
+        let mut judged = runner::judge(&test, &TestOptions::default(), &settings, body);
+        let failed = judged.failures.remove(0);
+        assert_eq!(failed.cause.kind, "task panic");
+        failed.report
+    }
+
+    #[test]
+    fn a_leader_without_a_committed_entry_leads_the_report() {
+        let states: &[Shown] = &[
+            (0, 1, Leader, 0, &[1, 1, 1], 1),
+            (1, 2, Leader, 0, &[1], 1),
+            (1, 2, Leader, 0, &[1, 2], 2),
+            (0, 3, Leader, 0, &[1, 1, 1], 1),
+        ];
+        let report = report("inside_completeness", states);
+        let first = "FAIL inside_completeness (seed 1): leader completeness: group 0, S0: leads T3 \
+                     without the entry committed at 2 in T2; has T1 there";
+        assert_eq!(report[0], first);
+        assert!(report[1].starts_with("then: no agreement"), "{report:?}");
+    }
+
+    #[test]
+    fn a_commit_by_counting_an_old_entry_is_named() {
+        let states: &[Shown] = &[(0, 4, Leader, 0, &[1, 2], 1), (0, 4, Leader, 0, &[1, 2], 2)];
+        assert!(report("inside_commit", states)[0].contains("commit rule: group 0, S0"));
+    }
+
+    #[test]
+    fn harmless_habits_and_missed_steps_are_not_blamed() {
+        let states: &[Shown] = &[
+            (0, 1, Follower, 0, &[1, 1], 2),
+            (0, 1, Follower, 0, &[1, 1], 1), // the commit index falls
+            (0, 1, Follower, 0, &[1, 1], 5), // or is the leader's
+            (0, 3, Leader, 0, &[1, 1, 1], 3), // it was a follower when it committed 3
+            (0, 3, Leader, 2, &[1, 3], 4),
+            (1, 3, Follower, 4, &[], 0), // a snapshot, and nothing known to be committed
+            (2, 2, Leader, 0, &[1, 1], 0), // elected late
+        ];
+        let report = report("inside_harmless", states);
+        assert!(report[0].contains("(seed 1): no agreement"), "{report:?}");
+    }
+
+    #[test]
+    fn a_placeholder_in_the_log_gets_a_hint() {
+        let states: &[Shown] = &[(0, 1, Leader, 0, &[0, 1], 0), (0, 1, Leader, 0, &[0, 1], 1)];
+        let report = report("inside_placeholder", states);
+        assert!(report[0].contains("(seed 1): no agreement"), "{report:?}");
+        assert!(report.iter().any(|line| line.starts_with("hint: the logs were not checked")));
+    }
+}

@@ -1,0 +1,71 @@
+//! The lanes and the span of time with which the page of a failed run opens.
+
+use std::collections::BTreeSet;
+
+use super::{Content, OpRow};
+use crate::Run;
+use crate::members::Kind;
+
+/// Without an earlier cause, the calls of so many nanoseconds before the failure matter.
+const RECENT: u64 = 2_000_000_000;
+
+/// The part of a run that explains its failure.
+#[derive(Default)]
+pub(super) struct Opening {
+    /// The lanes that are not folded. If there is none, no lane is folded.
+    pub(super) lanes: BTreeSet<usize>,
+    /// The beginning of the span, if the cause of the failure has a time.
+    pub(super) since: Option<u64>,
+}
+
+impl Content {
+    /// Begins with the nodes of the finding. Without one, it takes the clerks whose operations
+    /// contradict each other, or the node that has failed, or the clerks that wait. It adds the
+    /// servers that these clerks have called, their whole groups, and the clients of these groups.
+    pub(super) fn opening(&self, run: &Run, ops: &[OpRow], focus: Option<u64>) -> Opening {
+        let Some(focus) = focus else { return Opening::default() };
+        let lane_of = |name: &String| self.lanes.numbers.get(name).copied();
+        let mut lanes: BTreeSet<usize> = run.nodes.iter().filter_map(lane_of).collect();
+        let mut involved: Vec<&OpRow> = Vec::new();
+        if lanes.is_empty() {
+            involved.extend(ops.iter().filter(|op| op.marked));
+        }
+        let since = run.since.or(involved.iter().map(|op| op.call).min());
+        if lanes.is_empty() && involved.is_empty() {
+            lanes.extend(run.failure.as_ref().and_then(|failure| lane_of(&failure.node)));
+        }
+        if lanes.is_empty() && involved.is_empty() {
+            involved.extend(ops.iter().filter(|op| op.returned.is_none()));
+        }
+        if lanes.is_empty() && involved.is_empty() {
+            involved.extend(ops.iter().max_by_key(|op| op.returned));
+        }
+        for op in involved {
+            let span = op.call..=op.returned.unwrap_or(u64::MAX);
+            let calls = self.calls.iter().filter(|call| call.from == op.lane as i64);
+            let calls = calls.filter(|call| span.contains(&call.sent));
+            lanes.extend(calls.filter_map(|call| usize::try_from(call.to).ok()));
+            lanes.insert(op.lane);
+        }
+        let groups: BTreeSet<u64> = lanes.iter().filter_map(|&lane| self.group_of(lane)).collect();
+        let is_of_groups = |lane: usize| self.group_of(lane).is_some_and(|it| groups.contains(&it));
+        let all = || 0..self.lanes.texts.len();
+        if groups.is_empty() || all().all(|it| self.group_of(it).is_none() || is_of_groups(it)) {
+            return Opening { lanes: BTreeSet::new(), since };
+        }
+        lanes.extend(all().filter(|&lane| is_of_groups(lane)));
+        let span = since.unwrap_or(focus.saturating_sub(RECENT))..=focus;
+        let calls = self.calls.iter().filter(|call| span.contains(&call.sent));
+        let calls = calls.filter(|call| usize::try_from(call.to).is_ok_and(is_of_groups));
+        lanes.extend(calls.filter_map(|call| usize::try_from(call.from).ok()));
+        Opening { lanes, since }
+    }
+
+    /// The group of a server's lane.
+    pub(super) fn group_of(&self, lane: usize) -> Option<u64> {
+        match self.members.kind(&self.lanes.texts[lane]) {
+            Kind::Server(group, _) => Some(group),
+            Kind::Client(_) | Kind::Other => None,
+        }
+    }
+}
