@@ -154,8 +154,8 @@ impl Client {
         }
     }
 
-    /// Whether the client exists and is [allowed](Client::connect_to) to reach this server. Faults of
-    /// single links do not count.
+    /// Whether the client exists and is [allowed](Client::connect_to) to reach this server. Faults
+    /// of single links do not count.
     pub fn reaches(&self, server: ServerName) -> bool {
         let reach = self.inner.reach.lock();
         !reach.deleted && reach.allows(server)
@@ -222,5 +222,28 @@ impl Transport for EndTo {
             Ok(end) => end.forward(request, answer),
             Err(_) => labrt::after(DELETED_CALL_TIME, move || drop(answer)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kvapi::{Get, GetArgs};
+
+    use super::*;
+    use crate::{Cluster, ClusterOptions, lab_test};
+
+    #[test]
+    fn time_passes_while_a_deleted_client_calls() {
+        lab_test!(|| {
+            let cluster = Cluster::new(ClusterOptions::new(1), |_| Vec::new());
+            let (client, server) = (cluster.make_client(), ServerName::new(0, 0));
+            assert!(client.reaches(server));
+            cluster.delete_client(&client);
+            assert!(!client.reaches(server));
+            let begin = labrt::now();
+            let reply = client.end_to(server).call::<Get>(&GetArgs { key: String::new() });
+            assert_eq!(reply, Err(CallError::NoReply));
+            assert!(begin.elapsed() >= DELETED_CALL_TIME);
+        });
     }
 }

@@ -85,10 +85,11 @@ fn start(
     max_raft_state: Option<usize>,
     servers: &Servers,
 ) -> Vec<Box<dyn Hosted>> {
-    let ServerSetup { peers, me, persister, tuning, group, .. } = setup;
+    let ServerSetup { peers, me, persister, tuning, group, checks, .. } = setup;
     let options = Options { peers, me, persister, max_raft_state, tuning };
     let server = ShardServer::start_in_group(gid, options)
         .unwrap_or_else(|error| panic!("server-{group}-{me} cannot start: {error}"));
+    checks.show(server.rsm().raft());
     servers.lock().insert((group, me), server.clone());
     vec![hosted(server.services(), move || server.kill())]
 }
@@ -289,8 +290,8 @@ impl Sharded {
     }
 
     /// Makes every server of the groups that own these shards take a snapshot, however late its rsm
-    /// does so: writes more than the eight times `max_raft_state` that part 4C allows. The writes go
-    /// to one key of each shard, which no other function uses.
+    /// does so: writes more than the eight times `max_raft_state` that part 4C allows. The writes
+    /// go to one key of each shard, which no other function uses.
     pub fn force_snapshots(&self, ck: &TestClerk, shards: &[usize]) {
         const WRITES: usize = 33;
         let value = "x".repeat(self.max_raft_state.expect("the test allows snapshots") / 4);

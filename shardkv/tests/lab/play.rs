@@ -1,6 +1,6 @@
-//! The run behind `cargo lab play 5a`: a client writes and reads one key, while a second group joins
-//! and leaves, so that the key's shard moves back and forth. The user's faults hit the servers of
-//! group 1. The test expects only that the answers do not contradict each other.
+//! The run behind `cargo lab play --lab 5`: a client writes and reads one key, while a second group
+//! joins and leaves, so that the key's shard moves back and forth. The user's faults hit the
+//! servers of group 1. The test expects only that the answers do not contradict each other.
 
 use std::time::Duration;
 

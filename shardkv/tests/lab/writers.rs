@@ -2,7 +2,8 @@
 //!
 //! The tests of the course take no snapshots, and a simple Raft saves its whole log for each entry.
 //! So the cost of a run grows with the square of its operations. On a reliable network, clients
-//! without pauses would make tens of thousands. These clients pause, except while their shard moves.
+//! without pauses would make tens of thousands. These clients pause, except while their shard
+//! moves.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -47,7 +47,11 @@ pub fn use_shard<'a>(
 fn writes_at_each_step_of_a_move_5a() {
     lab_test!(options(), || {
         let stage = Stage::new("Test (5A): writes at each step of a move ...");
-        for stop in stage.stops(&stage.swapped(), |_| true) {
+        let all = stage.stops(&stage.swapped(), |_| true);
+        // A Put ahead may delay the call, so that it is committed together with the Put behind.
+        let alone = stage.stops(&stage.swapped(), |call| !call.is_to_store());
+        let cases = all.iter().map(|&stop| (stop, true));
+        for (stop, has_put_ahead) in cases.chain(alone.iter().map(|&stop| (stop, false))) {
             let (from, [reader, outdated]) =
                 (stage.owner(MOVING), [(); 2].map(|()| stage.informed_clerk()));
             let [ahead, behind, late] = [1, 2, 3].map(|nth| stage.held_put(nth));
@@ -63,7 +67,9 @@ fn writes_at_each_step_of_a_move_5a() {
                  handler does not see the requests that are ahead in the log",
             );
             set_latency(&stage, from, SLOW_LINK);
-            for line in [&ahead.line, &change.line, &behind.line] {
+            let mut order = [&ahead.line, &change.line, &behind.line];
+            order.rotate_left(usize::from(!has_put_ahead));
+            for line in order {
                 line.open();
                 labrt::sleep(SLOW_LINK / 2);
             }
@@ -251,7 +257,7 @@ fn requests_arrive_during_a_later_move_5a() {
             stage.check();
             let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
             let what = format!(
-                "the requests of the last two moves were delivered again while the controller was {}",
+                "the requests of two earlier moves were repeated while the controller was {}",
                 change.place()
             );
             change.line.lose_replies();

@@ -39,7 +39,7 @@ fn a_controller_is_overtaken_at_each_step_5c() {
                         "a controller continued {place}, after another had taken over and made {}",
                         ["no change", "a change", "two changes"][changes]
                     ),
-                    "do the versions in the store and the numbers in the groups reject its requests?",
+                    "do the versions in the store and the numbers in the groups stop its requests?",
                 );
                 first.line.open();
                 let _ = stage.wait(first);
@@ -121,7 +121,7 @@ fn two_controllers_want_one_number_5c() {
                 let num = wanted[0].num();
                 stage.situation(
                     format!(
-                        "one controller was {}{fate} when another began a change with the same number",
+                        "a controller was {}{fate} when another began a change of the same number",
                         first.place()
                     ),
                     hint,

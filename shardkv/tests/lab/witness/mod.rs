@@ -6,8 +6,9 @@
 //! - **`query`**, which it calls after each Put on the store: configuration numbers never fall, and
 //!   a number has one configuration.
 //! - **The results of `change_config_to`**: `Done` means current.
-//! - **The answers of clerks**, and the server that gave each: a shard arrives whole, a former owner
-//!   accepts nothing, a group keeps its writes, and a Put that returns `ErrVersion` has no effect.
+//! - **The answers of clerks**, and the server that gave each: a shard arrives whole, a former
+//!   owner accepts nothing, a group keeps its writes, and a Put that returns `ErrVersion` has no
+//!   effect.
 //! - **Calls that do not return**: a reachable owner serves its shard, a clerk finds the owner, and
 //!   an overtaken controller returns.
 //!
@@ -125,8 +126,8 @@ impl Witness {
         }
     }
 
-    /// Reports a call on one of the chosen lines that has waited for `limit`, counted from `from` at
-    /// the earliest. A controller comes first, because clerks may be waiting for it.
+    /// Reports a call on one of the chosen lines that has waited for `limit`, counted from `from`
+    /// at the earliest. A controller comes first, because clerks may be waiting for it.
     pub fn check_waits(&self, limit: Duration, from: Duration, chosen: impl Fn(&Line) -> bool) {
         let state = self.state.lock();
         let waited = |wait: &Wait| run_time().saturating_sub(wait.since.max(from));
