@@ -1,20 +1,28 @@
-//! The course's tests of the sharded service (parts 5A, 5B and 5C) in the simulation
-//! and on threads, and additional ones. Every history is checked until there is a verdict, even
-//! where the course checks only single values.
+//! The course's tests of the sharded service (parts 5A, 5B and 5C) in the simulation and on
+//! threads, and additional ones. Every history is checked until there is a verdict, even where the
+//! course checks only single values.
+//!
+//! `harness` starts the store and the groups, `witness` names the rule that a run breaks, and
+//! `line` can stop the calls of a clerk or a controller.
 
 mod clerks_5a;
 mod controllers_5c;
 mod cut_off_5a;
+mod extra;
 mod faults_5c;
 mod freed_5b;
 mod harness;
 mod join_leave_5a;
 mod late_requests_5c;
+mod line;
 mod misuse_5a;
 mod operators_5b;
+mod play;
 mod progress_5a;
 mod recovery_5b;
 mod static_5a;
+mod witness;
+mod writers;
 
 /// A simulation makes many small, short-lived allocations. This allocator is faster for them than
 /// libc's.
