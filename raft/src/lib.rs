@@ -56,13 +56,20 @@ pub mod observer;
 mod observers;
 mod status;
 
+/// Changes to the disk of a stopped server, for commands such as a restore.
+pub mod offline {
+    pub use crate::driver::{
+        begin_era, begin_group, begin_group_with, is_settled, replace_members,
+    };
+}
+
 pub use apply_msg::ApplyMsg;
 pub use driver::{
     AppendEntries, Change, ChangeError, ChangeMembers, Connect, CorruptState, Directory, Error,
     InstallSnapshot, ListMembers, Options, ProposeError, Proposed, Raft, RequestVote, SavedHeader,
-    TimeoutNow, TransferError, Tuning, begin_era, begin_group, begin_group_with, is_settled,
-    read_log, read_snapshot, replace_members,
+    TimeoutNow, TransferError, Tuning, read_log, read_snapshot,
 };
+pub use offline::{begin_era, begin_group, begin_group_with, is_settled, replace_members};
 pub use raft_core::consensus::ReadError;
 pub use raft_core::{consensus, messages, timing, types};
 pub use status::{Role, Status};

@@ -28,7 +28,7 @@ use crate::types::Term;
 const DEAD: Term = Term::ZERO;
 
 /// The longest wait for a change of the members. The deadlines of calls are longer.
-const PATIENCE: Duration = Duration::from_millis(1500);
+const CHANGE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 pub(super) fn service(shared: &Arc<Shared>) -> Service {
     let [snapshots, with_members, members, changes, transfers] =
@@ -59,7 +59,7 @@ pub(super) fn service(shared: &Arc<Shared>) -> Service {
         })
         .method::<ListMembers>(move |()| Member::encode(&members.state.lock().members()))
         .method::<ChangeMembers>(move |change| {
-            Raft { shared: Arc::clone(&changes) }.change_members(&change, PATIENCE)
+            Raft { shared: Arc::clone(&changes) }.change_members(&change, CHANGE_TIMEOUT)
         })
         .method::<TimeoutNow>(move |args| {
             match wait_for_answer(&transfers, Request::TimeoutNow(args)) {

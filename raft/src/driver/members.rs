@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use labrpc::{CallError, ClientEnd};
+use labrt::Instant;
 use serde::{Deserialize, Serialize};
 
 use super::Raft;
 use super::methods::ListMembers;
+use super::reads::Ended;
 use super::shared::State;
-use crate::consensus::{ChangeRejected, Event, Member, MemberKind};
+use crate::consensus::{ChangeRejected, Event, Member, MemberKind, Members, Node, Servers};
 use crate::types::{Command, Index, LogPosition, ServerId};
 
 /// Returns a client end to each of these servers, in the same order.
@@ -160,11 +162,21 @@ impl State {
     }
 }
 
-/// The pause before a leader is asked again.
-const PAUSE: Duration = Duration::from_millis(5);
+/// The interval at which a change looks whether it can go on.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The longest wait for a member that is asked for its build.
-const TRY: Duration = Duration::from_millis(200);
+const BUILD_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// The entry that a leader has appended for a change.
+enum Proposal {
+    /// It repeats the present members, and shows whether the next `voters` store entries.
+    Probe {
+        at: LogPosition,
+        voters: Servers,
+    },
+    Change(LogPosition),
+}
 
 impl Raft {
     /// The members and former members, as this server knows them. The latest change may not be
@@ -185,6 +197,10 @@ impl Raft {
     /// before has no effect. If the leader shall be removed, it transfers its leadership instead: ask
     /// the next one.
     ///
+    /// Before a change of the voters, the leader repeats the present members as an entry. A
+    /// majority of the new voters must store it, and so must a server that gets a vote. Answers
+    /// alone prove too little: a server with a full disk answers, too, and the group would stop.
+    ///
     /// # Errors
     /// [`ChangeError`]. The errors of servers that are not reachable or behind may end by themselves.
     #[track_caller]
@@ -195,9 +211,15 @@ impl Raft {
             return Err(ChangeRejected::NotLeader.into());
         }
         self.check_builds()?;
+        let mut has_probed = false;
         loop {
-            let problem = match self.propose_change(change)? {
-                Ok(at) => return self.wait_for_change(at, until),
+            let problem = match self.propose_change(change, has_probed)? {
+                Ok(Proposal::Change(at)) => return self.wait_for_change(at, until),
+                Ok(Proposal::Probe { at, voters }) => {
+                    self.wait_for_copies(at, voters, until)?;
+                    has_probed = true;
+                    continue;
+                }
                 Err(problem) => problem,
             };
             let passes = matches!(
@@ -209,16 +231,17 @@ impl Raft {
             if !passes || labrt::now() >= until {
                 return Err(problem.into());
             }
-            labrt::sleep(PAUSE);
+            labrt::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Asks the core for the change. If the leader has no entry of its term, repeats the present
-    /// members: this entry is the first one.
+    /// Asks the core for the change, or for the probe before it. If the leader has no entry of its
+    /// term, repeats the present members: this entry is the first one.
     fn propose_change(
         &self,
         change: &Change,
-    ) -> Result<Result<LogPosition, ChangeRejected>, ChangeError> {
+        has_probed: bool,
+    ) -> Result<Result<Proposal, ChangeRejected>, ChangeError> {
         let mut state = self.shared.state.lock();
         if state.killed {
             return Err(ChangeRejected::NotLeader.into());
@@ -226,44 +249,104 @@ impl Raft {
         if state.known.is_none() {
             return Err(ChangeRejected::Fixed.into());
         }
+        // Only the leader judges a change: the members of another server may be outdated.
+        if !state.node.is_leader() {
+            return Err(ChangeRejected::NotLeader.into());
+        }
         let present = state.members();
         let to = change.apply(present.clone())?;
-        let (last, term) = (state.node.last().term, state.node.term());
-        let mut outcome = Err(ChangeRejected::NotLeader);
-        let mut propose = |to: &[Member]| {
-            let shown = state.observers.before(&state.node, &Event::Tick);
-            let step = self.shared.take_step(&mut state, shown, Index::ZERO, |node, now| {
-                let (effects, changed) = node.change_members(now, to);
-                outcome = changed;
-                effects
-            });
-            (step.ended, outcome)
+        let voters = Members::of(&to).voters;
+        let needs_probe = !has_probed && voters != state.node.members().voters;
+        let has_own_entry = state.node.last().term == state.node.term();
+        let (ended, outcome) = match state.node.check_change(&to) {
+            Ok(()) if needs_probe => {
+                let (ended, at) = self.propose_members(&mut state, &present);
+                (ended, at.map(|at| Proposal::Probe { at, voters }))
+            }
+            Ok(()) => {
+                let (ended, at) = self.propose_members(&mut state, &to);
+                (ended, at.map(Proposal::Change))
+            }
+            Err(problem @ ChangeRejected::NothingCommitted) if !has_own_entry => {
+                (self.propose_members(&mut state, &present).0, Err(problem))
+            }
+            Err(problem) => (Ended::default(), Err(problem)),
         };
-        let (mut ended, mut outcome) = propose(&to);
-        if outcome == Err(ChangeRejected::NothingCommitted) && last != term {
-            ended.append(propose(&present).0);
-            outcome = Err(ChangeRejected::NothingCommitted);
-        }
         drop(state);
         ended.call();
         Ok(outcome)
     }
 
-    fn wait_for_change(&self, at: LogPosition, until: labrt::Instant) -> Result<(), ChangeError> {
+    /// Takes the step that appends an entry with these members. It is no [`Event`], so observers
+    /// see a tick.
+    fn propose_members(
+        &self,
+        state: &mut State,
+        to: &[Member],
+    ) -> (Ended, Result<LogPosition, ChangeRejected>) {
+        let mut outcome = Err(ChangeRejected::NotLeader);
+        let shown = state.observers.before(&state.node, &Event::Tick);
+        let step = self.shared.take_step(state, shown, Index::ZERO, |node, now| {
+            let (effects, changed) = node.change_members(now, to);
+            outcome = changed;
+            effects
+        });
+        (step.ended, outcome)
+    }
+
+    /// Waits until a majority of `voters` has stored the entry at `at`, and each of them that has
+    /// no vote yet.
+    fn wait_for_copies(
+        &self,
+        at: LogPosition,
+        voters: Servers,
+        until: Instant,
+    ) -> Result<(), ChangeRejected> {
+        let check = |node: &Node| {
+            if !node.is_leader() || node.term() != at.term {
+                return Err(ChangeRejected::NotLeader);
+            }
+            let stored = |id| match node.progress(id) {
+                Some(progress) => progress.matched,
+                None if id == node.id() => node.durable_last(),
+                None => Index::ZERO,
+            };
+            let mut new = voters.iter().filter(|id| !node.members().voters.contains(*id));
+            if let Some(id) = new.find(|id| stored(*id) < at.index) {
+                let entries = at.index.distance_from(stored(id));
+                return Err(ChangeRejected::Behind { id, entries });
+            }
+            let next = Members { voters, ..Members::default() };
+            let is_stored = next.are_majority(|id| stored(id) >= at.index);
+            if is_stored { Ok(()) } else { Err(ChangeRejected::NoMajority) }
+        };
+        loop {
+            match self.inspect(check) {
+                Err(ChangeRejected::Behind { .. } | ChangeRejected::NoMajority)
+                    if labrt::now() < until && !self.state().is_stopped() => {}
+                outcome => return outcome,
+            }
+            labrt::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Waits until the entry at `at` is committed.
+    fn wait_for_change(&self, at: LogPosition, until: Instant) -> Result<(), ChangeError> {
         loop {
             let state = self.shared.state.lock();
             let (term, commit) = (state.node.term_at(at.index), state.node.commit());
-            let is_stopped = state.killed;
+            let (is_stopped, is_same_term) = (state.killed, state.node.term() == at.term);
             drop(state);
-            // The end of a snapshot has no term of its entries, but this server has led since.
-            let is_ours = term.is_none_or(|term| term == at.term);
+            // If a snapshot includes the entry, its term is unknown. No other leader can have
+            // replaced it while this server is in the same term.
+            let is_ours = term.map_or(is_same_term, |term| term == at.term);
             if is_ours && commit >= at.index {
                 return Ok(());
             }
             if !is_ours || is_stopped || labrt::now() >= until {
                 return Err(ChangeError::TimedOut);
             }
-            labrt::sleep(PAUSE);
+            labrt::sleep(POLL_INTERVAL);
         }
     }
 
@@ -274,7 +357,7 @@ impl Raft {
         drop(state);
         let others = if is_changed { Vec::new() } else { self.other_members() };
         for (id, end) in others {
-            match end.call_within::<ListMembers>(TRY, &()) {
+            match end.call_within::<ListMembers>(BUILD_TIMEOUT, &()) {
                 Ok(_) | Err(CallError::NoReply) => {}
                 Err(_) => return Err(ChangeError::OlderBuild(id)),
             }

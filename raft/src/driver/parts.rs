@@ -26,7 +26,7 @@ const LARGE: usize = 16 << 20;
 const PART: usize = 4 << 20;
 
 /// Collected bytes are dropped if no further part arrives for this time.
-const PATIENCE: Duration = Duration::from_secs(30);
+const PART_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A part of a snapshot.
 #[derive(Debug, Serialize, Deserialize)]
@@ -85,7 +85,7 @@ impl Parts {
         bytes.extend_from_slice(&part.data);
         let (parts, reached) = (Arc::clone(self), bytes.len());
         let part = Snapshot::new(part.last, Arc::default(), part.checksum);
-        labrt::after(PATIENCE, move || {
+        labrt::after(PART_TIMEOUT, move || {
             parts.0.lock().take_if(|whole| is_same(whole, &part) && whole.data.len() == reached);
         });
         true

@@ -4,7 +4,7 @@
 //! properties of several servers. [`Node::check`] is cheap and runs after every step of a debug
 //! build. [`Node::check_whole_log`] walks the log and is for tests.
 
-use super::{Node, Role, RoleKind, View};
+use super::{Member, Members, Node, Role, RoleKind, View};
 use crate::types::ServerId;
 
 impl Node {
@@ -49,6 +49,22 @@ impl Node {
         let base = self.snapshot().map_or_else(Default::default, |snapshot| snapshot.last);
         assert!(base == now.base, "the snapshot ends at {base} but the log begins after {now:?}");
         self.check_role();
+        self.check_last_change();
+    }
+
+    /// The entry from which this server has its members is still in its log or its snapshot (§6).
+    fn check_last_change(&self) {
+        let at = self.durable.members().changed_at();
+        let saved = match self.entry(at) {
+            Some(entry) => Some(&entry.command),
+            None if at > self.base().index => None,
+            None => self.snapshot().and_then(|snapshot| snapshot.members.as_ref()),
+        };
+        assert!(
+            self.config.members.is_none() || saved == self.members_entry(at),
+            "{} has its members from entry {at}, which is in neither its log nor its snapshot",
+            self.id()
+        );
     }
 
     fn check_role(&self) {
@@ -75,7 +91,7 @@ impl Node {
     }
 
     /// Checks the whole log: terms never decrease from the base to the last entry, and never exceed
-    /// the current term. Panics if they do.
+    /// the current term; the members are the latest in the snapshot and the log. Panics otherwise.
     pub fn check_whole_log(&self) {
         let mut before = self.base().term;
         for (index, entry) in self.entries() {
@@ -88,5 +104,12 @@ impl Node {
             before = entry.term;
         }
         assert!(before <= self.term(), "the log is ahead of the term: {:?}", self.view());
+        if let Some(first) = self.config.members {
+            let in_snapshot = self.snapshot().and_then(|snapshot| snapshot.members.as_ref());
+            let commands = in_snapshot.into_iter().chain(self.entries().map(|(_, it)| &it.command));
+            let latest = commands.filter_map(|command| Member::decode(command)).last();
+            let saved = latest.map_or(first, |list| Members::of(&list));
+            assert_eq!(self.members(), saved, "the members of {}, and those in its log", self.id());
+        }
     }
 }

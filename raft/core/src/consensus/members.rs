@@ -24,6 +24,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::leader::ProposeRejected;
+use super::progress::Progress;
 use super::quorum::{majority, replicated_on_majority};
 use super::{Config, Effects, Node, Role};
 use crate::timing::Time;
@@ -142,7 +143,7 @@ pub enum ChangeRejected {
     #[error("{id} does not have the whole log yet{}: try again later", missing(*entries))]
     Behind { id: ServerId, entries: usize },
     /// The change would stop the group.
-    #[error("too few of the remaining voters answer the leader: start them first")]
+    #[error("too few of the remaining voters store entries: start them, or give them room")]
     NoMajority,
     /// The leader accepts no entries at present.
     #[error("the leader is busy: try again")]
@@ -346,6 +347,26 @@ impl Node {
         to: &[Member],
         effects: &mut Effects,
     ) -> Result<LogPosition, ChangeRejected> {
+        self.check_change(to)?;
+        self.propose(Member::encode(to), effects);
+        if let Some(rejected) = effects.rejected {
+            return Err(ChangeRejected::Busy(rejected));
+        }
+        let at = self.last();
+        if let Role::Leader(leader) = &mut self.role {
+            leader.follow(&self.config, Members::of(to), at.index.prev(), self.now);
+        }
+        // The servers for which a read waits may have left. No further answer would end its round.
+        self.finish_round(effects);
+        Ok(at)
+    }
+
+    /// Checks whether [`change_members`](Node::change_members) would accept `to`, as of the last
+    /// step. Changes nothing.
+    ///
+    /// # Errors
+    /// The reason for a rejection, other than [`ChangeRejected::Busy`].
+    pub fn check_change(&self, to: &[Member]) -> Result<(), ChangeRejected> {
         let next = Members::of(to);
         if !self.is_leader() {
             return Err(ChangeRejected::NotLeader);
@@ -357,18 +378,7 @@ impl Node {
             return Err(ChangeRejected::Id(member.id));
         }
         let changed = Servers(self.members().voters.0 ^ next.voters.0);
-        if let Some(voter) = changed.iter().next() {
-            self.may_change(voter, changed, next)?;
-        }
-        self.propose(Member::encode(to), effects);
-        if let Some(rejected) = effects.rejected {
-            return Err(ChangeRejected::Busy(rejected));
-        }
-        let at = self.last();
-        if let Role::Leader(leader) = &mut self.role {
-            leader.follow(&self.config, next, at.index.prev(), self.now);
-        }
-        Ok(at)
+        changed.iter().next().map_or(Ok(()), |voter| self.may_change(voter, changed, next))
     }
 
     /// Whether this leader may add or remove `voter`.
@@ -391,8 +401,12 @@ impl Node {
             return Err(ChangeRejected::InProgress);
         }
         let Role::Leader(leader) = &self.role else { return Err(ChangeRejected::NotLeader) };
-        let answers =
-            |id| leader.follower(id).filter(|peer| peer.answered > 0 && !peer.is_silent());
+        // A server that has died in a quiet time has the whole log, and is not silent.
+        let is_alive = |peer: &&Progress| {
+            let is_recent = self.now.since(peer.heard) < self.config.timing.election_max;
+            peer.answered > 0 && !peer.is_silent() && is_recent
+        };
+        let answers = |id| leader.follower(id).filter(is_alive);
         if next.voters.contains(voter) {
             // A voter without the log makes majorities larger and does not help them.
             let peer = answers(voter).ok_or(ChangeRejected::Unreachable(voter))?;

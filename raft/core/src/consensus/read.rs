@@ -197,7 +197,8 @@ impl Node {
         }
     }
 
-    fn finish_round(&mut self, effects: &mut Effects) {
+    /// Ends the round in progress if a majority has answered.
+    pub(super) fn finish_round(&mut self, effects: &mut Effects) {
         let (me, members) = (self.config.id, self.members());
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(Round { first_number, up_to, index, .. }) = leader.reads.round else { return };

@@ -1,9 +1,9 @@
 //! §6: the members of a group change.
 
 use raft_core::consensus::{
-    ChangeRejected, Config, Event, Member, Members, RoleKind, Saved, Servers,
+    ChangeRejected, Config, Event, Member, Members, RoleKind, Saved, Servers, TransferRejected,
 };
-use raft_core::messages::AppendOutcome;
+use raft_core::messages::{AppendEntriesReply, AppendOutcome, Reply, Request, TimeoutNowArgs};
 use raft_core::types::{Entry, Snapshot};
 
 use crate::stage::*;
@@ -190,4 +190,150 @@ fn members_are_not_for_the_service() {
     let forged = Member::encode(&member_list(&[], &[]));
     let effects = actor.step(Event::Propose(forged));
     assert!(effects.rejected.is_some() && effects.save.is_empty());
+}
+
+/// Lost heartbeats do not make a follower silent, and it has the whole log.
+#[test]
+fn a_server_that_has_died_in_a_quiet_time_does_not_answer() {
+    let mut actor = settled_leader(3);
+    for _ in 0..7 {
+        let beat = actor.tick_after(HEARTBEAT);
+        actor.matched(to(&beat, 1));
+    }
+    assert_eq!(actor.change(&[0, 2], &[]).1, Err(ChangeRejected::NoMajority));
+    assert_eq!(actor.change(&[0, 1], &[]).1, Ok(at(2, 1)));
+}
+
+#[test]
+fn a_read_does_not_wait_for_a_server_that_has_left() {
+    let mut actor = settled_leader(2);
+    let read = actor.step(Event::Read);
+    assert_eq!(read.confirmed, None);
+    let confirmed = actor.change(&[0], &[]).0.confirmed.expect("the leader is a majority");
+    assert_eq!(Some(Ok(confirmed.up_to)), read.read);
+    assert!(actor.step(Event::Read).confirmed.is_some(), "later reads wait behind the first");
+}
+
+/// The leader of three voters and two learners, with the rules beyond the paper. All have answered,
+/// and have the first entry.
+fn leader_with_learners() -> Actor {
+    let mut actor = candidate_with_learners();
+    // Pre-votes, and then votes.
+    let mut effects = actor.time_out();
+    for of_term in [1, 2] {
+        assert!(is_silent_to(&effects, 3) && is_silent_to(&effects, 4), "learners have no vote");
+        effects = actor.reply(&to(&effects, 1).clone(), vote_reply(of_term, true));
+    }
+    for call in &effects.messages {
+        actor.matched(call);
+    }
+    for call in &actor.propose("x").messages {
+        actor.matched(call);
+    }
+    assert_eq!(actor.node.commit(), ix(2));
+    actor
+}
+
+fn candidate_with_learners() -> Actor {
+    let config = Config { members: Some(members(&[0, 1, 2], &[3, 4])), ..Config::new(id(0), 3) };
+    Actor::start_with(config, saved(&[1]))
+}
+
+#[test]
+fn learners_elect_nobody() {
+    let mut actor = candidate_with_learners();
+    let asked = actor.time_out();
+    let call = to(&asked, 1);
+    for learner in [3, 4] {
+        actor.step(Event::Reply { from: id(learner), sent: call.sent, reply: vote_reply(1, true) });
+    }
+    assert_eq!(actor.role(), RoleKind::PreCandidate);
+}
+
+#[test]
+fn learners_confirm_no_read() {
+    let mut actor = leader_with_learners();
+    let read = actor.step(Event::Read);
+    assert!(is_silent_to(&read, 3) && is_silent_to(&read, 4));
+    let beat = actor.tick_after(HEARTBEAT);
+    for learner in [3, 4] {
+        assert_eq!(actor.matched(to(&beat, learner)).confirmed, None);
+    }
+    let voter = beat.messages.iter().find(|call| call.to == id(2)).expect("a heartbeat");
+    assert!(actor.matched(voter).confirmed.is_some());
+}
+
+#[test]
+fn learners_keep_no_leader_in_office() {
+    let mut actor = leader_with_learners();
+    for _ in 0..7 {
+        let beat = actor.tick_after(HEARTBEAT);
+        for call in beat.messages.iter().filter(|call| call.to.get() > 2) {
+            actor.matched(call);
+        }
+    }
+    assert_eq!(actor.role(), RoleKind::Follower, "check-quorum");
+}
+
+#[test]
+fn dead_learners_depose_no_leader() {
+    let mut actor = leader_with_learners();
+    for _ in 0..20 {
+        let beat = actor.tick_after(HEARTBEAT);
+        actor.matched(to(&beat, 1));
+    }
+    assert_eq!(actor.role(), RoleKind::Leader);
+    assert_eq!(actor.change(&[0, 1], &[3, 4]).1, Ok(at(3, 2)));
+}
+
+#[test]
+fn learners_do_not_allow_a_removal() {
+    let mut actor = leader_with_learners();
+    for _ in 0..7 {
+        let beat = actor.tick_after(HEARTBEAT);
+        for call in beat.messages.iter().filter(|call| call.to != id(2)) {
+            actor.matched(call);
+        }
+    }
+    assert_eq!(actor.change(&[0, 2], &[3, 4]).1, Err(ChangeRejected::NoMajority));
+}
+
+#[test]
+fn learners_do_not_take_over() {
+    let mut actor = leader_with_learners();
+    let sent = actor.propose("only the learners have this");
+    for learner in [3, 4] {
+        actor.matched(to(&sent, learner));
+    }
+    let named = actor.step(Event::TransferLeadership { to: Some(id(3)) }).transfer;
+    assert_eq!(named, Some(Err(TransferRejected::NotAPeer(id(3)))));
+    let chosen = actor.step(Event::TransferLeadership { to: None }).transfer;
+    assert!(matches!(chosen, Some(Ok(target)) if target.get() <= 2), "{chosen:?}");
+
+    // A request from the time before its vote was taken away.
+    let mut learner = server(3, Saved::default());
+    learner.ask(append_of(at(0, 0), &[entry_with(&[1, 2], &[0])]));
+    let request = Request::TimeoutNow(TimeoutNowArgs { term: term(1), leader: id(1) });
+    assert!(learner.step(Event::Request(request)).messages.is_empty());
+    assert_eq!((learner.role(), learner.node.term()), (RoleKind::Follower, term(1)));
+}
+
+#[test]
+fn a_learner_that_is_being_refilled_gets_no_vote() {
+    let mut actor = leader_with_learners();
+    let beat = actor.tick_after(HEARTBEAT);
+    let (outcome, recovering) = (AppendOutcome::Matched, Some(7));
+    let reply = Reply::Append(AppendEntriesReply { term: term(2), outcome, recovering });
+    actor.reply(to(&beat, 3), reply);
+    let outcome = actor.change(&[0, 1, 2, 3], &[4]).1;
+    assert!(matches!(outcome, Err(ChangeRejected::Behind { .. })), "{outcome:?}");
+}
+
+/// A snapshot of another leader replaces a log that has a change which was never committed.
+#[test]
+fn a_snapshot_takes_back_a_change_in_a_conflicting_log() {
+    let mut actor = server(3, Saved::default());
+    actor.ask(append_of(at(0, 0), &[entry(1, 1), entry(2, 1), entry_with(&[0, 1], &[])]));
+    actor.ask(install(2, 2, 2));
+    assert_eq!(actor.node.members(), members(&[0, 1, 2], &[]));
 }
