@@ -188,10 +188,13 @@ impl<M: StateMachine> Rsm<M> {
             Some(directory) => Raft::start_changing(options, directory, check),
             None => Raft::start_if(options, check),
         }?;
+        let mut pending = Pending::new();
+        // A read must not wait for the entries in the snapshot: they are never delivered.
+        pending.covered(raft.inspect(|node| node.base().index)).call();
         let shared = Arc::new(Shared {
             raft,
             machine: labrt::Mutex::new(machine),
-            pending: labrt::Mutex::new(Pending::new()),
+            pending: labrt::Mutex::new(pending),
             ids: IdSource::new(),
             node: labrt::Node::current(),
             patience: shared::patience(&tuning),

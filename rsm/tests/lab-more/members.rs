@@ -173,15 +173,16 @@ fn a_change_that_is_replaced_does_not_count() {
         f.change(&Change::Move { id: id(0), address: "0".to_owned() });
         let (old, group) = (f.leader(), f.cluster.group(0));
         group.disconnect_all(old);
-        let change = Change::Remove(id((old + 1) % 3));
+        let all = || f.rsm(old).raft().inspect(|node| node.members().all().len());
+        let change = Change::Add { id: id(3), address: "3".to_owned() };
         let changed = f.rsm(old).raft().change_members(&change, Duration::from_millis(100));
         assert_eq!(changed, Err(ChangeError::TimedOut));
-        assert_eq!(f.voters(old).len(), 2, "a server uses the latest members in its log");
+        assert_eq!(all(), 4, "a server uses the latest members in its log");
         labrt::sleep(Duration::from_secs(2));
         f.add();
         group.connect_one(old);
         labrt::sleep(Duration::from_secs(1));
-        assert_eq!(f.voters(old), [0, 1, 2], "the members of a change that was replaced");
+        assert_eq!(all(), 3, "the members of a change that was replaced");
         f.cluster.end();
     });
 }
@@ -206,6 +207,22 @@ fn a_snapshot_contains_the_members() {
         for server in 0..SERVERS {
             assert_eq!(f.voters(server), [0, 1, 2, 3, 4], "the members that S{server} knows");
         }
+        f.cluster.end();
+    });
+}
+
+/// All entries for the service are in the snapshot, and the only later one changes the members.
+#[test]
+fn a_read_is_answered_after_a_restart_and_a_change() {
+    lab_test!(|| {
+        let f = Fixture::new("Test: a read after a restart and a change of the members");
+        f.leader();
+        (0..3).for_each(|server| f.rsm(server).take_snapshot());
+        f.add();
+        labrt::sleep(Duration::from_secs(1));
+        (0..3).for_each(|server| f.restart(server));
+        f.change(&Change::Add { id: id(3), address: "3".to_owned() });
+        assert_eq!(f.rsm(f.leader()).read(PATIENCE, |_| ()), Ok(()));
         f.cluster.end();
     });
 }
