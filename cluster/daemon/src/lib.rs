@@ -166,6 +166,17 @@ pub fn prepare_process() -> usize {
     limit.current.map_or(usize::MAX, |files| usize::try_from(files).unwrap_or(usize::MAX))
 }
 
+/// From now on, a panic on any thread ends the process with exit code 1. A server that has lost one
+/// of its threads would otherwise look healthy. Call it once the server has started.
+pub fn end_at_panics() {
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        log::error!(target: "server", "this server stops, because one of its threads has panicked");
+        std::process::exit(1);
+    }));
+}
+
 /// Makes glibc return each freed block of at least 128 KiB to the system. Its own limit grows to
 /// 32 MiB, and then each thread keeps the gaps between its large blocks: a store with values of 1 MB
 /// needs 3 times its size instead of 2.3 times.

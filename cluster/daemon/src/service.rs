@@ -115,6 +115,7 @@ fn serve<M: Service>(config: &Config, mut machine: M) -> anyhow::Result<()> {
     let Ground { endpoint, options, listener, .. } =
         open(config, wal::AfterSync::default(), BTreeMap::new())?;
     let server = Server::start(options, machine).map_err(cannot_start)?;
+    crate::end_at_panics();
     let services = server.services();
     endpoint.serve(services.into_iter().fold(labrpc::Server::new(), labrpc::Server::add));
     let asked = Arc::new(AtomicBool::new(false));

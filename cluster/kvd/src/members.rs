@@ -235,7 +235,8 @@ impl Cluster {
                     other => Problem::Rejected(other),
                 },
                 Err(ChangeError::OlderBuild(number)) => Problem::OlderBuild(id(number)),
-                // Another client may have been faster, so that the list is outdated.
+                // A follower of an older build judges by its own list, which may lag.
+                Err(ChangeError::NoMember(_) | ChangeError::Exists(_)) => continue,
                 Err(_) => return Ok(false),
             });
         }

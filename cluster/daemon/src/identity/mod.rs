@@ -249,6 +249,25 @@ impl Identity {
     ) -> Result<(), Verdict> {
         let theirs = &facts.stored;
         let refused = |reason: String| Err(Verdict::Refused(reason));
+        // This comes first: the list of another cluster says nothing about this server.
+        let has_data = has_data(&self.persister);
+        if has_data && facts.has_data && !stored.shares_a_folder_with(theirs) {
+            let reason = format!(
+                "the data folders of server {from} and server {} belong to different clusters",
+                stored.id
+            );
+            let mut strangers = self.strangers.lock();
+            strangers.insert(from);
+            // Most servers know each other, so the folder of this one is wrong.
+            if strangers.len() >= majority(stored.members.len()) {
+                return Err(Verdict::Unfit(format!(
+                    "{reason}. Keep this folder: it may have the only copy of the data. If the \
+                     others have started without their data, stop them, and give them their \
+                     folders or use the command `restore` with this one"
+                )));
+            }
+            return refused(reason);
+        }
         if theirs.has_removed(stored.id) {
             stored.roster.clone_from(&theirs.roster);
             return Err(Verdict::Unfit(Removed(stored.id).to_string()));
@@ -273,23 +292,6 @@ impl Identity {
                 stored.id,
                 list(&stored.members)
             ));
-        }
-        let has_data = has_data(&self.persister);
-        if has_data && facts.has_data && !stored.shares_a_folder_with(theirs) {
-            let reason = format!(
-                "the data folders of server {from} and server {} belong to different clusters",
-                stored.id
-            );
-            let mut strangers = self.strangers.lock();
-            strangers.insert(from);
-            // Most servers know each other, so the folder of this one is wrong.
-            if strangers.len() >= majority(stored.members.len()) {
-                return Err(Verdict::Unfit(format!(
-                    "{reason}. Give this server its own folder, or an empty one, which the others \
-                     refill. After a restore, all servers need the same backup"
-                )));
-            }
-            return refused(reason);
         }
         let remembered = theirs.known.get(&stored.id).copied();
         if !stored.continues(has_data, remembered.as_ref()) {

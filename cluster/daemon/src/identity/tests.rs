@@ -7,6 +7,7 @@ use super::members::is_one_step;
 use super::stored::FILE;
 use super::{Identity, has_data};
 use crate::config::{Members, Settings};
+use crate::group::{Peer, Role};
 
 #[test]
 fn members_change_in_small_steps() {
@@ -202,4 +203,21 @@ fn folders_of_two_clusters_do_not_fit() {
     assert!(matches!((theirs, ours), (Verdict::Refused(_), Verdict::Refused(_))));
     let [theirs, ours] = meet(stranger, &group.servers[1]);
     assert!(matches!((theirs, ours), (Verdict::Refused(_), Verdict::Unfit(_))));
+}
+
+/// The other cluster has removed a server with the same id.
+#[test]
+fn a_stranger_removes_nobody() {
+    let (group, other) = (Group::new("own"), Group::new("stranger"));
+    for group in [&group, &other] {
+        group.meet_all();
+        (1..=3).for_each(|id| group.fill(id));
+    }
+    let mut peers = Peer::first(&"1=a:1,2=b:1,3=c:1".parse::<Members>().unwrap().0);
+    peers[0].role = Role::Removed;
+    other.servers[2].follow(&peers);
+    let before = std::fs::read(group.at(1).join(FILE)).unwrap();
+    let [theirs, _] = meet(&other.servers[2], &group.servers[0]);
+    assert!(matches!(theirs, Verdict::Refused(_)), "{theirs:?}");
+    assert_eq!(std::fs::read(group.at(1).join(FILE)).unwrap(), before);
 }

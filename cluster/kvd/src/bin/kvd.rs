@@ -148,6 +148,7 @@ fn run(config: &Config, files: usize) -> anyhow::Result<bool> {
     let limits = Limits::default();
     let connections = limits.connections.min(files.saturating_sub(OWN_FILES));
     let (front, service) = kvd::server::start(config, Limits { connections, ..limits })?;
+    daemon::end_at_panics();
     let (stopper, rsm) = (front.stopper(), service.router.rsm().clone());
     let asked = Arc::new(AtomicBool::new(false));
     let at_signal = Arc::clone(&asked);
