@@ -30,8 +30,9 @@ pub struct Config {
     /// These limits keep messages small while a follower catches up after a long absence.
     pub batch_bytes: usize,
     /// The largest number of bytes of entries that a leader retains although its snapshot includes
-    /// them. They are for followers that answer and have not acknowledged them. With 0, these
-    /// followers need the snapshot.
+    /// them. They are for followers that answer and have not acknowledged them. For a follower that
+    /// catches up from a snapshot, the limit is the size of the snapshot if that is larger. With 0,
+    /// nothing is retained, and these followers need the snapshot.
     pub retained_bytes: usize,
 }
 

@@ -360,6 +360,9 @@ impl Node {
             }
             return;
         }
+        if reply.term() < sent.term {
+            self.note_not_stored(from, sent); // the answer to a request that was dropped
+        }
         if sent.term != self.term() || reply.term() != self.term() {
             self.marks.insert(Mark::StaleReply);
             return;
@@ -391,6 +394,7 @@ impl Node {
     }
 
     fn take_failure(&mut self, from: ServerId, sent: Sent, effects: &mut Effects) {
+        self.note_not_stored(from, sent);
         // Vote requests and heartbeats are repeated anyway, so only other failures matter here.
         if self.is_peer(from) && sent.term == self.term() {
             self.take_lost_request(from, sent.number, effects);

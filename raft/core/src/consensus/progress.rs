@@ -17,10 +17,13 @@
 //! one of them. So a dead follower does not cost a copy of the log or a snapshot with every
 //! heartbeat.
 
+mod catch_up;
+
 use std::collections::VecDeque;
 
 use crate::timing::{Time, Timing};
 use crate::types::{Index, LogPosition};
+use catch_up::CatchUp;
 
 /// The largest number of requests in flight to one follower.
 const WINDOW: usize = 32;
@@ -83,6 +86,8 @@ pub(super) struct Progress {
     pub(super) recovering: Option<u64>,
     /// Answers to requests with a smaller number are from before the loss.
     pub(super) valid_from: u64,
+    /// From the sending of a snapshot until the follower has the entries in the leader's latest one.
+    catch_up: Option<CatchUp>,
 }
 
 /// A request to a follower whose answer decides the next request.
@@ -124,6 +129,7 @@ impl Progress {
             loss_suspected_from: None,
             recovering: None,
             valid_from: 0,
+            catch_up: None,
         }
     }
 
@@ -346,6 +352,9 @@ impl Progress {
         self.overdue = self.overdue.map(|(number, sent_at)| (renumber(number), sent_at));
         self.rejections_from = renumber(self.rejections_from);
         self.answered = renumber(self.answered);
+        if let Some(catch_up) = &mut self.catch_up {
+            catch_up.number = renumber(catch_up.number);
+        }
         self.loss_suspected_from = self.loss_suspected_from.map(renumber);
     }
 

@@ -33,6 +33,9 @@ impl Node {
         };
         let snapshot_bytes = self.durable.snapshot_bytes();
         let most = self.config.batch_bytes.max(snapshot_bytes).min(self.config.retained_bytes);
+        let catching_up = self.first_to_catch_up();
+        let most = if catching_up.is_some() { most.max(snapshot_bytes) } else { most };
+        let first = first.into_iter().chain(catching_up).min();
         self.durable.release_entries(first.unwrap_or(Index::new(u64::MAX)), most);
     }
 

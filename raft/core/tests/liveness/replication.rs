@@ -222,6 +222,37 @@ fn nothing_is_retained_for_a_silent_follower() {
     assert_eq!(snapshot_in(to(&refill, 1)).last, at(2, 2));
 }
 
+/// A leader that has sent its snapshot up to entry 2 to server 1, and has stopped waiting for the
+/// answer. `meanwhile` gets the call. Then the leader takes a snapshot up to entry 3.
+fn slow_snapshot(meanwhile: impl FnOnce(&mut Actor, &Outgoing)) -> (Actor, Outgoing) {
+    let (mut actor, sent) = leader_with_a_snapshot(10);
+    let slow = to(&actor.failed(&sent), 1).clone();
+    for _ in 0..6 {
+        let beat = actor.tick_after(HEARTBEAT);
+        actor.matched(to(&beat, 2));
+    }
+    meanwhile(&mut actor, &slow);
+    let proposed = actor.propose("b");
+    actor.matched(to(&proposed, 2));
+    actor.step(Event::SnapshotTaken { index: ix(3), data: vec![0; 1000].into(), checksum: 0 });
+    (actor, slow)
+}
+
+/// Otherwise each snapshot is outdated when it arrives, and the follower never catches up.
+#[test]
+fn the_entries_after_a_slow_snapshot_are_retained() {
+    let (mut actor, slow) = slow_snapshot(|_, _| ());
+    let next = actor.reply(&slow, crate::stage::snapshot_reply(2));
+    assert_eq!((append_in(to(&next, 1)).prev, &terms_in(to(&next, 1))[..]), (at(2, 2), &[2][..]));
+}
+
+#[test]
+fn nothing_is_retained_after_a_snapshot_that_was_lost() {
+    let (mut actor, slow) = slow_snapshot(|actor, slow| drop(actor.failed(slow)));
+    let next = actor.reply(&slow, crate::stage::snapshot_reply(2));
+    assert_eq!(snapshot_in(to(&next, 1)).last, at(3, 2));
+}
+
 /// A follower with an emptied disk reports a shorter log than it has acknowledged. After two such
 /// answers in a row it is refilled; a single one may be late.
 #[test]

@@ -67,6 +67,7 @@ impl Node {
         self.marks.insert(Mark::SnapshotSent);
         let args = InstallSnapshotArgs { term: self.term(), leader: self.config.id, snapshot };
         let number = self.call(peer, SentWhat::Snapshot { last }, Request::Snapshot(args), effects);
+        self.note_snapshot_sent(peer, number, last.index);
         let heartbeat_due = self.now + self.config.timing.heartbeat;
         let sent_at = self.now;
         let progress = self.progress_mut(peer).expect("still leader");

@@ -1,0 +1,61 @@
+//! Followers that catch up from a snapshot.
+//!
+//! Behind a slow link, a snapshot takes so long that the leader takes the next one meanwhile. Without
+//! the entries in between, each snapshot would be outdated when it arrives, and the follower would
+//! never catch up. So the leader retains them, up to the size of its snapshot, although such a
+//! follower often counts as silent.
+
+use crate::consensus::{Node, Role, Sent};
+use crate::types::{Index, ServerId};
+
+/// The snapshot from which a follower catches up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct CatchUp {
+    /// `Sent::number` of the request with the snapshot.
+    pub(super) number: u64,
+    /// The last entry in the snapshot.
+    pub(super) last: Index,
+}
+
+impl Node {
+    /// The first entry that a follower needs after its snapshot. Forgets the followers that have
+    /// caught up, are gone, or need another snapshot anyway.
+    pub(in crate::consensus) fn first_to_catch_up(&mut self) -> Option<Index> {
+        let Role::Leader(leader) = &mut self.role else { return None };
+        let log = self.durable.log();
+        let needs = leader.progress.iter_mut().filter_map(|progress| {
+            let has = progress.catch_up?.last.max(progress.matched);
+            let is_gone = self.now.since(progress.heard) >= self.config.timing.resend_max;
+            if is_gone || progress.matched >= log.base().index || log.sendable_after(has).is_none()
+            {
+                progress.catch_up = None;
+            }
+            progress.catch_up.map(|_| has.next())
+        });
+        needs.min()
+    }
+
+    /// Records that request `number` carries a snapshot up to `last`. On a slow link, an earlier
+    /// snapshot may still arrive although the leader has stopped waiting for it. That one counts.
+    pub(in crate::consensus) fn note_snapshot_sent(
+        &mut self,
+        peer: ServerId,
+        number: u64,
+        last: Index,
+    ) {
+        if self.config.retained_bytes > 0
+            && let Some(progress) = self.progress_mut(peer)
+        {
+            progress.catch_up.get_or_insert(CatchUp { number, last });
+        }
+    }
+
+    /// Records that a call has failed, or that its receiver has dropped the request.
+    pub(in crate::consensus) fn note_not_stored(&mut self, peer: ServerId, sent: Sent) {
+        if sent.term == self.term()
+            && let Some(progress) = self.progress_mut(peer)
+        {
+            progress.catch_up.take_if(|catch_up| catch_up.number == sent.number);
+        }
+    }
+}
