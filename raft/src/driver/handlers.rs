@@ -121,6 +121,13 @@ fn answer(
     request: Request,
     then: impl FnOnce(Option<Reply>) + Send + 'static,
 ) -> Ended {
+    if state.is_contradicted_by(&request) {
+        let ended = shared.stop(&mut state);
+        drop(state);
+        shared.wake_stopped();
+        then(None);
+        return ended;
+    }
     let snapshots_meet = matches!(request, Request::Snapshot(_)) && state.own_snapshots.writing;
     if state.killed
         || state.saving.is_full()

@@ -358,8 +358,10 @@ impl Raft {
         let others = if is_changed { Vec::new() } else { self.other_members() };
         for (id, end) in others {
             match end.call_within::<ListMembers>(BUILD_TIMEOUT, &()) {
-                Ok(_) | Err(CallError::NoReply) => {}
-                Err(_) => return Err(ChangeError::OlderBuild(id)),
+                // A server whose members are fixed answers with an empty list.
+                Ok(list) if Member::decode(&list).is_some_and(|list| !list.is_empty()) => {}
+                Err(CallError::NoReply) => {}
+                Ok(_) | Err(_) => return Err(ChangeError::OlderBuild(id)),
             }
         }
         Ok(())

@@ -21,6 +21,7 @@
 
 mod apply_effects;
 mod calls;
+mod contradiction;
 mod delivery;
 mod handlers;
 mod members;
@@ -58,6 +59,7 @@ use crate::timing::{Time, Timing};
 use crate::types::{Command, Index, ServerId, Term};
 
 use calls::{Calls, LastAppend};
+use contradiction::Contradictions;
 use delivery::Delivery;
 use members::Known;
 pub use members::{Change, ChangeError, Connect, Directory};
@@ -327,6 +329,7 @@ impl Raft {
             saving: Saving::default(),
             own_snapshots: OwnSnapshots::default(),
             lacks_room: false,
+            contradictions: Contradictions::default(),
             peers: peers.into_iter().map(Some).collect(),
             known: directory.map(Known::new),
             calls: vec![Calls::default(); most],

@@ -15,6 +15,7 @@ use crate::timing::{TICK, Time};
 use crate::types::{Index, ServerId};
 
 use super::calls::{Calls, LastAppend};
+use super::contradiction::Contradictions;
 use super::delivery::Delivery;
 use super::members::Known;
 use super::parts::Parts;
@@ -66,6 +67,7 @@ pub(super) struct State {
     pub(super) own_snapshots: OwnSnapshots,
     /// Whether the disk had no room for what the leader has sent last.
     pub(super) lacks_room: bool,
+    pub(super) contradictions: Contradictions,
     /// Client ends to the members, by id.
     pub(super) peers: Vec<Option<ClientEnd>>,
     /// `None` if the members are fixed.

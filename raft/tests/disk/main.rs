@@ -1,6 +1,7 @@
 //! The state that a server leaves on its disk, and its reaction to a disk that is damaged or
 //! incompletely written.
 
+mod contradictions;
 mod room;
 mod snapshots;
 
