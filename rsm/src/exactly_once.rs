@@ -226,6 +226,19 @@ impl<M: Service> Server<M> {
         Ok(Server { rsm: Rsm::start(options, ExactlyOnce::new(machine, window))? })
     }
 
+    /// [`start`](Server::start) for a group whose members can change ([`Rsm::start_changing`]).
+    ///
+    /// # Errors
+    /// Those of [`start`](Server::start).
+    pub fn start_changing(
+        options: Options,
+        directory: raft::Directory,
+        machine: M,
+    ) -> Result<Server<M>, Error> {
+        let machine = ExactlyOnce::new(machine, SESSION_WINDOW);
+        Ok(Server { rsm: Rsm::start_changing(options, directory, machine)? })
+    }
+
     /// Checks that a server can start from this disk of a stopped server ([`check`](crate::check)).
     /// Returns the machine, for [`start`](Server::start).
     ///
