@@ -87,6 +87,11 @@ impl Store {
         self.revision
     }
 
+    /// Leaves out revisions, for a restore.
+    pub(crate) fn skip_revisions(&mut self, count: u64) {
+        self.revision = self.revision.saturating_add(count);
+    }
+
     /// Bytes of all entries, as [`MAX_STORE_BYTES`] counts them.
     pub fn bytes(&self) -> u64 {
         self.bytes
