@@ -73,6 +73,31 @@ pub struct Config {
     pub record: Option<PathBuf>,
 }
 
+/// Which servers with empty folders may begin a new cluster. They cannot tell a first start from
+/// volumes that are not mounted yet.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum Founding {
+    /// All listed servers at once, or a majority after 3 s.
+    #[default]
+    Majority,
+    /// Only all listed servers together (`--wait-for-all`).
+    All,
+    /// Not this server: it joins a running cluster (`--join`).
+    Never,
+}
+
+impl Founding {
+    /// The value for these two options.
+    pub fn of(joins: bool, waits_for_all: bool) -> Founding {
+        match (joins, waits_for_all) {
+            (true, _) => Founding::Never,
+            (false, true) => Founding::All,
+            (false, false) => Founding::Majority,
+        }
+    }
+}
+
 /// Reads options from a TOML file.
 ///
 /// # Errors

@@ -7,109 +7,31 @@
 //! Raft numbers its servers from 0. The first members have their numbers in the order of their ids,
 //! and each new server gets the next number. Neither ids nor numbers are used again.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
 use labrpc::ClientEnd;
-use labrt::Mutex;
+use labrt::{Instant, Mutex, Persister};
 use raft::consensus::{Member, MemberKind};
-use raft::{Change, Command, Directory, Raft, ServerId};
-use serde::{Deserialize, Serialize};
+use raft::{Change, Command, Directory, Index, Raft, ServerId};
 
+use crate::advice::Advice;
 use crate::config::for_servers;
-use crate::identity::{Identity, Removed, Unfit};
-
-/// A member or former member of a cluster.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Peer {
-    /// Raft's number of the server.
-    pub number: u32,
-    /// From 1; 0 if the entry in the log does not name it.
-    pub id: u32,
-    /// As in [`Members`](crate::config::Members).
-    pub address: String,
-    pub role: Role,
-}
-
-/// The part of a server in its cluster. Each change leads to a later one.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Role {
-    /// Receives the log, and does not count yet.
-    Learner,
-    Voter,
-    Removed,
-}
-
-impl Peer {
-    /// The servers in a list of Raft, whose addresses have the form `id=address`.
-    pub fn all(list: &[Member]) -> Vec<Peer> {
-        let peer = |member: &Member| {
-            let (id, address) = member.address.split_once('=').unwrap_or(("0", &member.address));
-            Peer {
-                number: member.id.get() as u32,
-                id: id.parse().unwrap_or(0),
-                address: address.to_owned(),
-                role: match member.kind {
-                    MemberKind::Voter => Role::Voter,
-                    MemberKind::Learner => Role::Learner,
-                    MemberKind::Removed => Role::Removed,
-                },
-            }
-        };
-        list.iter().map(peer).collect()
-    }
-
-    /// The first members of a cluster.
-    pub fn first(members: &BTreeMap<u32, String>) -> Vec<Peer> {
-        let peer = |(number, (id, address)): (u32, (&u32, &String))| Peer {
-            number,
-            id: *id,
-            address: address.clone(),
-            role: Role::Voter,
-        };
-        (0..).zip(members).map(peer).collect()
-    }
-
-    pub fn is_member(&self) -> bool {
-        self.role != Role::Removed
-    }
-
-    /// For Raft's list.
-    pub(crate) fn to_member(&self) -> Member {
-        let kind = match self.role {
-            Role::Learner => MemberKind::Learner,
-            Role::Voter => MemberKind::Voter,
-            Role::Removed => MemberKind::Removed,
-        };
-        Member { id: ServerId::new(self.number), kind, address: self.to_string() }
-    }
-}
-
-/// As in Raft's list.
-impl fmt::Display for Peer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}={}", self.id, self.address)
-    }
-}
-
-/// The addresses of the present members by id.
-pub fn present(peers: &[Peer]) -> BTreeMap<u32, String> {
-    let present = peers.iter().filter(|peer| peer.is_member());
-    present.map(|peer| (peer.id, peer.address.clone())).collect()
-}
-
-/// The number of changes that have led to these members, without changed addresses. Of two lists,
-/// the one with more changes is newer.
-pub fn changes(peers: &[Peer]) -> usize {
-    peers.iter().map(|peer| 1 + peer.role as usize).sum()
-}
+use crate::identity::{Identity, Unfit};
+pub use crate::peer::{Peer, Role, changes, present};
+use crate::report::{self, Report};
 
 /// The longest wait for a new address to be committed.
-const MOVE: Duration = Duration::from_millis(500);
+const MOVE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A removed server keeps its connections for this time. It gets no heartbeats, so by then it has
+/// stopped forwarding requests, and has the answers to those that it has forwarded.
+const FAREWELL: Duration = Duration::from_secs(1);
+
+/// The log names the way out after this time without a leader.
+const LEADERLESS: Duration = Duration::from_secs(10);
 
 /// The members of a cluster, as a server knows them.
 pub struct Group {
@@ -122,6 +44,8 @@ pub struct Group {
     peers: Mutex<Arc<Vec<Peer>>>,
     /// The last committed change that was handled.
     committed: Mutex<Option<Command>>,
+    /// When this server last knew a leader. `None` once the log has named the way out.
+    led: Mutex<Option<Instant>>,
 }
 
 impl fmt::Debug for Group {
@@ -147,6 +71,7 @@ impl Group {
             first: peers.iter().take(first).map(member).collect(),
             peers: Mutex::new(Arc::new(peers)),
             committed: Mutex::default(),
+            led: Mutex::new(Some(labrt::now())),
         })
     }
 
@@ -175,25 +100,94 @@ impl Group {
         Directory { first: self.first.clone(), connect: Arc::new(connect) }
     }
 
+    /// Checks that the log of `raft` lists this server under the number `me`, with which it has
+    /// started.
+    ///
+    /// # Errors
+    /// [`Unfit`] otherwise. Without its `identity.json`, a folder seems to come from an older build,
+    /// which numbers the present members from 0.
+    pub fn check_number(&self, raft: &Raft, me: usize) -> Result<(), Unfit> {
+        let peers = Peer::all(&raft.members());
+        if peers.iter().all(|peer| peer.id != self.id || peer.number as usize == me) {
+            return Ok(());
+        }
+        Err(Unfit(format!(
+            "the data folder has lost its file identity.json, which knows the changes of the \
+             members. Copy the folder again, or else: {}",
+            Advice::Refill(self.id)
+        )))
+    }
+
     /// The members and former members, by number. The last change may not be committed.
     pub fn peers(&self) -> Arc<Vec<Peer>> {
         Arc::clone(&self.peers.lock())
     }
 
-    /// Saves changes that were committed since the last call, and informs removed servers. Call it
-    /// several times a second. It waits for the disk.
+    /// Saves changes that were committed since the last call, informs removed servers, and warns if
+    /// no server leads. Call it several times a second. It waits for the disk.
     pub fn look(&self, raft: &Raft) {
         if self.identity.as_ref().is_some_and(|it| !it.stored.lock().moved.is_empty()) {
             self.announce_addresses(raft);
         }
-        let entry = raft.inspect(|node| node.members_entry(node.commit()).cloned());
+        self.follow(raft);
+        let mut led = self.led.lock();
+        if raft.inspect(|node| node.leader().is_some()) {
+            *led = Some(labrt::now());
+        } else if led.take_if(|led| led.elapsed() > LEADERLESS).is_some() {
+            log::warn!(target: "server", "no server leads: {}", self.lack());
+        }
+    }
+
+    /// Why there may be no leader, and the way out.
+    fn lack(&self) -> String {
+        if let Some((text, _)) = self.identity.as_ref().and_then(|identity| identity.waits_for()) {
+            return text;
+        }
+        let absent = self.endpoint.peers().into_iter().filter(|peer| !peer.connected);
+        match absent.map(|peer| peer.peer).collect::<Vec<_>>() {
+            ids if ids.is_empty() => format!("too few servers have data. {}", Advice::Restore),
+            ids => format!("too few servers answer. {}", Advice::Start(ids)),
+        }
+    }
+
+    /// Prepares `raft` for the other servers: it stops if a leader contradicts a committed entry.
+    /// Returns the service that tells new servers and operators the members. Call this before
+    /// [`wire::Endpoint::serve`].
+    pub fn serve(self: &Arc<Group>, raft: &Raft, disk: &Persister) -> labrpc::Service {
+        let committed = self.identity.as_ref().map_or(0, |identity| identity.committed_before());
+        raft.stop_at_contradictions(Index::new(committed));
+        let (group, raft, disk) = (Arc::downgrade(self), raft.clone(), disk.clone());
+        report::service(move || Some(group.upgrade()?.report(&raft, &disk)))
+    }
+
+    pub(crate) fn report(&self, raft: &Raft, disk: &Persister) -> Report {
+        self.follow(raft);
+        let latest = Peer::all(&raft.members());
+        let (leads, commit) =
+            raft.inspect(|node| (node.is_leader().then(|| node.term().get()), node.commit().get()));
+        let stored = self.identity.as_ref().map(|identity| identity.stored.lock().clone());
+        let roster = stored.as_ref().and_then(|stored| stored.located());
+        Report {
+            cluster_id: stored.as_ref().and_then(|stored| stored.cluster_id()),
+            is_new: stored.as_ref().is_some_and(|stored| stored.is_new),
+            has_changed: roster.is_some(),
+            committed: roster.map_or_else(|| Peer::all(&self.first), |roster| roster.peers),
+            latest,
+            leads: leads.filter(|_| !raft.state().is_stopped()),
+            commit,
+            has_room: report::has_room(raft, disk),
+        }
+    }
+
+    /// Saves the committed members, if they have changed.
+    fn follow(&self, raft: &Raft) {
         let mut last = self.committed.lock();
+        let entry = raft.inspect(|node| node.members_entry(node.commit()).cloned());
         if entry == *last {
             return;
         }
         let list = entry.as_ref().and_then(|entry| Member::decode(entry)).unwrap_or_default();
         *last = entry;
-        drop(last);
         let peers = Peer::all(&list);
         if let Some(identity) = &self.identity
             && identity.follow(&peers)
@@ -203,15 +197,19 @@ impl Group {
             log::info!(target: "server", "the members are {}", members.join(","));
         }
         // They connect again, and learn from the introduction that they were removed.
-        for former in peers.iter().filter(|peer| !peer.is_member()) {
-            self.endpoint.disconnect(former.id);
-        }
+        let endpoint = self.endpoint.clone();
+        labrt::after(FAREWELL, move || {
+            let former = peers.iter().filter(|peer| !peer.is_member());
+            former.for_each(|peer| endpoint.disconnect(peer.id));
+        });
     }
 
-    /// Saves the end of the log. Call it when the server has stopped.
+    /// Saves the end of the log, and a contradiction that Raft has found. Call it when the server has
+    /// stopped.
     pub fn finish(&self, raft: &Raft) {
         if let Some(identity) = &self.identity {
-            identity.finish(raft.inspect(|node| node.commit().get()));
+            let committed = raft.inspect(|node| node.commit().min(node.durable_last()).get());
+            identity.finish(committed, raft.contradiction().map(Index::get));
         }
     }
 
@@ -223,16 +221,15 @@ impl Group {
             && let Some((_, peer)) = pairs.find(|(old, peer)| old.address != peer.address)
         {
             let change = Change::Move { id: ServerId::new(peer.number), address: peer.to_string() };
-            let _ = raft.change_members(&change, MOVE); // the next call tries again
+            let _ = raft.change_members(&change, MOVE_TIMEOUT); // the next call tries again
         }
     }
 
-    /// Why this server must not take part, if [`wire::Endpoint::unfit`] has a reason: [`Removed`]
-    /// or [`Unfit`].
+    /// Why this server must end, if [`wire::Endpoint::unfit`] or [`finish`](Group::finish) has found
+    /// a reason: [`Removed`](crate::identity::Removed), [`Unfit`], or another error if it only has
+    /// to start again.
     pub fn unfit(&self) -> Option<anyhow::Error> {
-        let reason = self.endpoint.unfit()?;
-        let is_removed =
-            self.identity.as_ref().is_some_and(|it| it.stored.lock().has_removed(self.id));
-        Some(if is_removed { anyhow!(Removed(self.id)) } else { anyhow!(Unfit(reason)) })
+        let known = self.identity.as_ref().and_then(|identity| identity.reason_to_end());
+        known.or_else(|| self.endpoint.unfit().map(|reason| anyhow!(Unfit(reason))))
     }
 }

@@ -3,6 +3,7 @@
 //!
 //! ```text
 //!   service serve --id 1 --cluster 1=…,2=…,3=… --data DIR     one server, until a signal comes
+//!   service member --cluster 1=…,2=…,3=… replace 3 4=…        changes the members while they serve
 //!   service call --cluster 1=…,2=…,3=… '{"Add": …}'           one request, written as JSON
 //! ```
 //!
@@ -17,13 +18,21 @@
 //! ([`identity`]). docs/CLUSTER.md describes certificates and the other options.
 #![forbid(unsafe_code)]
 
+mod address;
+pub mod advice;
 pub mod certs;
+pub mod changes;
 pub mod config;
 pub mod group;
 pub mod identity;
+pub mod join;
 pub mod logs;
+pub mod member_command;
 mod members;
+mod monitor;
+mod peer;
 mod recording;
+mod report;
 mod service;
 
 use std::collections::BTreeMap;
@@ -41,10 +50,13 @@ use labrt::Persister;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use config::{Config, Unresolved, for_servers};
-use group::Group;
+pub use address::OwnAddress;
+use advice::Advice;
+use config::{Config, Founding, Unresolved, for_servers};
+use group::{Group, present};
 use identity::{Identity, Removed, Roster, Unfit};
-pub use service::main;
+pub use report::has_room;
+pub use service::{main, main_from, main_with};
 
 /// The longest time for a snapshot to arrive and to be saved.
 const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(120);
@@ -74,8 +86,24 @@ pub struct Ground {
 ///
 /// Later, the other servers may know why this one must not take part. It must then stop
 /// ([`wire::Endpoint::unfit`]).
+///
+/// A server with an empty folder that lists only itself first listens for 3 s. If a server with data
+/// calls it meanwhile, it belongs to a cluster that has grown, and it waits for a majority of it.
 pub fn open(
     config: &Config,
+    after_sync: wal::AfterSync,
+    deadlines: BTreeMap<String, Duration>,
+) -> anyhow::Result<Ground> {
+    open_with(config, Founding::default(), after_sync, deadlines)
+}
+
+/// [`open`] with a choice of the servers that may begin a new cluster.
+///
+/// # Errors
+/// Those of [`open`].
+pub fn open_with(
+    config: &Config,
+    founding: Founding,
     after_sync: wal::AfterSync,
     mut deadlines: BTreeMap<String, Duration>,
 ) -> anyhow::Result<Ground> {
@@ -105,18 +133,27 @@ pub fn open(
     for method in ["Raft.InstallSnapshot", "Raft.InstallSnapshotAndMembers"] {
         deadlines.insert(method.to_owned(), SNAPSHOT_DEADLINE);
     }
-    let address = |(id, address): (&u32, &String)| (*id, for_servers(address).to_owned());
-    let members = config.members.iter().map(address).collect();
-    let wire = wire::Options::new(config.name.clone(), config.id, members);
-    let wire = wire::Options { deadlines, tls: config.tls.clone(), ..wire };
-    let open = |folder| Identity::open(config, folder, &persister).map(Arc::new);
-    let identity = config.data.as_deref().map(open).transpose()?;
-    let endpoint = match &identity {
-        Some(identity) => wire::Endpoint::introduced(wire, Arc::clone(identity) as _)?,
-        None => wire::Endpoint::start(wire)?,
+    let wire = |members: &BTreeMap<u32, String>| {
+        let address = |(id, address): (&u32, &String)| (*id, for_servers(address).to_owned());
+        let members = members.iter().map(address).collect();
+        let wire = wire::Options::new(config.name.clone(), config.id, members);
+        wire::Options { deadlines: deadlines.clone(), tls: config.tls.clone(), ..wire }
     };
-    let roster = identity.as_ref().and_then(|identity| identity.stored.lock().located());
+    let open = |folder| Identity::open(config, founding, folder, &persister).map(Arc::new);
+    let identity = config.data.as_deref().map(open).transpose()?;
+    let mut members = config.members.clone();
+    if let Some(identity) = identity.as_ref().filter(|identity| identity.is_new_and_alone()) {
+        listen_for_a_cluster(identity, wire(&members), &listener)?;
+    }
+    let roster = identity.as_ref().and_then(|identity| identity.run());
     let Roster { first, peers } = roster.unwrap_or_else(|| Roster::first(&config.members));
+    for (id, address) in present(&peers) {
+        members.entry(id).or_insert(address);
+    }
+    let endpoint = match &identity {
+        Some(identity) => wire::Endpoint::introduced(wire(&members), Arc::clone(identity) as _)?,
+        None => wire::Endpoint::start(wire(&members))?,
+    };
     let me = peers.iter().position(|peer| peer.id == config.id);
     let options = rsm::Options {
         peers: peers.iter().map(|peer| endpoint.end(peer.id)).collect(),
@@ -127,6 +164,39 @@ pub fn open(
     };
     let group = Group::new(config.id, endpoint.clone(), identity, peers, first);
     Ok(Ground { endpoint, options, listener, group })
+}
+
+/// The interval at which a new server looks whether it has its cluster.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Waits until a new server that lists only itself has begun a cluster, or has found its old one.
+/// Its Raft must not run before: it would elect itself.
+fn listen_for_a_cluster(
+    identity: &Arc<Identity>,
+    options: wire::Options,
+    listener: &TcpListener,
+) -> anyhow::Result<()> {
+    if identity.waits_for().is_none() {
+        return Ok(());
+    }
+    log::info!(target: "server", "the folder is empty: listening for servers that have data");
+    let endpoint = wire::Endpoint::introduced(options.clone(), Arc::clone(identity) as _)?;
+    endpoint.set_members(&options.members); // so that servers may call that it does not list
+    endpoint.listen(listener.try_clone()?)?;
+    let mut told = Advice::Wait;
+    while let Some((text, advice)) = identity.waits_for() {
+        if let Some(problem) = identity.reason_to_end() {
+            return Err(problem);
+        }
+        if advice != told && advice != Advice::Wait {
+            log::warn!(target: "server", "{text}");
+            told = advice;
+        }
+        labrt::sleep(POLL_INTERVAL);
+    }
+    endpoint.stop();
+    labrt::sleep(POLL_INTERVAL); // until the endpoint accepts no more connections
+    Ok(())
 }
 
 /// The sizes of a log file: a quarter of the log, so that the folder is not much larger.

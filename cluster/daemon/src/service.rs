@@ -1,6 +1,7 @@
-//! The command line of any service: `serve` and `call`.
+//! The command line of any service, and the life of one of its servers.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -11,11 +12,19 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::{Args, Parser, Subcommand};
 use log::info;
+use raft::Directory;
 use rsm::exactly_once::{Clerk, Server, Service};
+use rsm::{Rsm, StateMachine};
+use serde::Deserialize;
 
-use crate::config::{Config, Members, Settings, for_servers, read};
-use crate::identity::{self, Backup, Unfit, cannot_start, change_members, restore};
-use crate::{Ground, certs, exit_code, logs, open, prepare_process, text_of};
+use crate::config::{Config, Founding, Members, Settings, for_servers, read, resolve};
+use crate::identity::{self, Backup, cannot_start, change_members, restore};
+use crate::join::{Join, find_members};
+use crate::monitor::Monitor;
+use crate::{
+    Ground, OwnAddress, certs, exit_code, listen, logs, member_command, open_with, prepare_process,
+    text_of,
+};
 
 #[derive(Parser)]
 #[command(about = "A replicated service: its servers, and a client")]
@@ -27,7 +36,14 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Runs one server until SIGINT or SIGTERM
-    Serve(Settings),
+    Serve(Serve),
+    /// Lists or changes the members while the cluster serves
+    Member {
+        #[command(flatten)]
+        servers: Servers,
+        #[command(subcommand)]
+        command: member_command::Command,
+    },
     /// Makes the servers in --cluster the members of this stopped server's cluster. Stop all
     /// servers first, and repeat this on each
     Members(Settings),
@@ -42,10 +58,40 @@ enum Command {
     Call(Call),
 }
 
+/// The options of a server: on the command line, and in a TOML file with the same names.
+#[derive(Args, Default, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+struct Serve {
+    #[command(flatten)]
+    #[serde(flatten)]
+    settings: Settings,
+    /// In place of --cluster, members of a running cluster that adds this server: 1=host:port,2=…
+    #[arg(long, value_name = "MEMBERS")]
+    join: Option<String>,
+    /// An address that serves /livez, /readyz and /metrics over HTTP, to everybody who reaches it
+    #[arg(long, value_name = "ADDRESS")]
+    metrics: Option<String>,
+    /// Begin a new cluster only together with all servers in --cluster, not with a majority. So
+    /// servers whose volumes are not mounted yet do not begin one
+    #[arg(long)]
+    #[serde(default)]
+    wait_for_all: bool,
+}
+
 #[derive(Args)]
 struct Call {
     /// The request as JSON, such as '{"Read":{"name":"apples"}}'
     request: String,
+    #[command(flatten)]
+    servers: Servers,
+    /// The time to look for a server that answers, in seconds
+    #[arg(long, default_value_t = 10)]
+    seconds: u64,
+}
+
+/// The servers that a client calls.
+#[derive(Args)]
+struct Servers {
     /// All servers: 1=host:port,2=host:port,3=host:port
     #[arg(long, value_name = "MEMBERS")]
     cluster: Members,
@@ -55,25 +101,47 @@ struct Call {
     /// Folder with the certificates ca.pem, client.pem and client.key: connect with TLS
     #[arg(long, value_name = "DIR")]
     tls: Option<PathBuf>,
-    /// The time to look for a server that answers, in seconds
-    #[arg(long, default_value_t = 10)]
-    seconds: u64,
 }
 
 /// The `main` function of a service. It runs a server of `machine`, or sends it a request. `--help`
 /// lists the options.
 ///
 /// Exit codes: 0 for success; 1 if the server cannot continue or the request has no reply; 2 if the
-/// options are invalid or do not fit the data folder.
+/// options are invalid or do not fit the data folder; 3 if the server was removed.
+///
+/// The sections of docs/CLUSTER.md apply to these servers, too.
 pub fn main<M: Service>(machine: M) -> ExitCode {
-    let (outcome, wrong) = match Arguments::parse().command {
-        Command::Serve(settings) => {
+    main_with(machine, |_| Vec::new())
+}
+
+/// [`main`] for a service with tasks or RPCs of its own. `extend` is called once, when the server has
+/// started and before it gets requests. It may start tasks, and returns further services. Their
+/// names must differ from the service's own, `Raft` and `Cluster`.
+pub fn main_with<M: Service>(
+    machine: M,
+    extend: impl FnOnce(&Server<M>) -> Vec<labrpc::Service>,
+) -> ExitCode {
+    main_from(std::env::args_os(), machine, extend)
+}
+
+/// [`main_with`] for other arguments than those of the process. The first one is the program.
+pub fn main_from<M: Service>(
+    arguments: impl IntoIterator<Item = OsString>,
+    machine: M,
+    extend: impl FnOnce(&Server<M>) -> Vec<labrpc::Service>,
+) -> ExitCode {
+    let (outcome, wrong) = match Arguments::parse_from(arguments).command {
+        Command::Serve(options) => {
             prepare_process();
             logs::start(logs::Form::Text);
-            match complete(settings, M::NAME) {
-                Ok(config) => (serve(&config, machine), 1),
+            match options.complete(M::NAME) {
+                Ok(plan) => (serve(&plan, machine, extend), 1),
                 Err(problem) => (Err(problem), 2),
             }
+        }
+        Command::Member { servers, command } => {
+            let change = |options| member_command::run(&command, options, M::NAME);
+            (servers.options(M::NAME).and_then(change).map(|text| print!("{text}")), 1)
         }
         Command::Members(settings) => {
             let changed = complete(settings, M::NAME).and_then(|config| change_members(&config));
@@ -100,30 +168,93 @@ pub fn main<M: Service>(machine: M) -> ExitCode {
     }
 }
 
-fn complete(settings: Settings, name: &str) -> anyhow::Result<Config> {
-    let file = settings.config.as_deref().map(read).transpose()?.unwrap_or_default();
-    settings.or(file).complete(name)
+fn read_file(settings: &Settings) -> anyhow::Result<Serve> {
+    Ok(settings.config.as_deref().map(read).transpose()?.unwrap_or_default())
 }
 
-/// The interval at which the process checks whether the server has stopped.
-const LOOK: Duration = Duration::from_millis(50);
+fn complete(settings: Settings, name: &str) -> anyhow::Result<Config> {
+    let file = read_file(&settings)?;
+    settings.or(file.settings).complete(name)
+}
 
-fn serve<M: Service>(config: &Config, mut machine: M) -> anyhow::Result<()> {
-    if let Some(disk) = identity::of_older_build(config) {
+/// The complete options of a server.
+struct Plan {
+    config: Config,
+    founding: Founding,
+    metrics: Option<Vec<std::net::SocketAddr>>,
+}
+
+impl Serve {
+    /// Reads the file, and finds the present members. Waits until a server that joins is a member.
+    fn complete(self, name: &str) -> anyhow::Result<Plan> {
+        let file = read_file(&self.settings)?;
+        let mut settings = self.settings.or(file.settings);
+        let join = self.join.or(file.join).map(|at| at.parse::<Members>().context("--join"));
+        let servers = join.transpose()?.map(|Members(servers)| move || Ok(servers.clone()));
+        let metrics =
+            self.metrics.or(file.metrics).map(|at| resolve(&at, "--metrics")).transpose()?;
+        find_members(&mut settings, name, servers.as_ref().map(|servers| servers as Join<'_>))?;
+        let founding = Founding::of(servers.is_some(), self.wait_for_all || file.wait_for_all);
+        Ok(Plan { config: settings.complete(name)?, founding, metrics })
+    }
+}
+
+impl Servers {
+    fn options(&self, service: &str) -> anyhow::Result<wire::Options> {
+        let name = self.name.clone().unwrap_or_else(|| service.to_owned());
+        let members = self.cluster.0.iter().map(|(id, at)| (*id, for_servers(at).to_owned()));
+        let tls = self.tls.as_deref().map(|folder| certs::load(folder, "client"));
+        let options = wire::Options::new(name, wire::CLIENT, members.collect());
+        Ok(wire::Options { tls: tls.transpose()?, ..options })
+    }
+}
+
+/// The interval at which a server looks at itself.
+const WATCH_INTERVAL: Duration = Duration::from_millis(50);
+
+fn serve<M: Service>(
+    plan: &Plan,
+    mut machine: M,
+    extend: impl FnOnce(&Server<M>) -> Vec<labrpc::Service>,
+) -> anyhow::Result<()> {
+    if let Some(disk) = identity::of_older_build(&plan.config) {
         machine = Server::check(&disk, machine).map_err(cannot_start)?;
     }
-    let Ground { endpoint, options, listener, .. } =
-        open(config, wal::AfterSync::default(), BTreeMap::new())?;
-    let server = Server::start(options, machine).map_err(cannot_start)?;
+    run(plan, M::NAME, |options, directory| {
+        let server = Server::start_changing(options, directory, machine)?;
+        let services = server.services().into_iter().chain(extend(&server)).collect();
+        Ok((server.rsm().clone(), services))
+    })
+}
+
+/// Runs a server until a signal comes, or until it cannot continue. `start` starts its machine, and
+/// returns the services for its RPCs.
+fn run<S: StateMachine>(
+    Plan { config, founding, metrics }: &Plan,
+    name: &str,
+    start: impl FnOnce(rsm::Options, Directory) -> Result<(Rsm<S>, Vec<labrpc::Service>), rsm::Error>,
+) -> anyhow::Result<()> {
+    let Ground { endpoint, mut options, listener, group } =
+        open_with(config, *founding, wal::AfterSync::default(), BTreeMap::new())?;
+    let monitoring = metrics.as_deref().map(listen).transpose()?;
+    let (me, disk) = (options.me, options.persister.clone());
+    let directory = group.directory(std::mem::take(&mut options.peers));
+    let (rsm, mut services) = start(options, directory).map_err(cannot_start)?;
+    let raft = rsm.raft();
+    group.check_number(raft, me).inspect_err(|_| rsm.kill())?;
     crate::end_at_panics();
-    let services = server.services();
+    services.push(group.serve(raft, &disk));
     endpoint.serve(services.into_iter().fold(labrpc::Server::new(), labrpc::Server::add));
+    let monitor = Arc::new(Monitor::new(name, raft, &group, &endpoint, disk));
+    if let Some(listener) = monitoring {
+        monitor.listen(listener);
+    }
     let asked = Arc::new(AtomicBool::new(false));
-    let (at_signal, stopping) = (Arc::clone(&asked), server.clone());
+    let (at_signal, stopping) = (Arc::clone(&asked), rsm.clone());
     ctrlc::set_handler(move || {
         if !at_signal.swap(true, Ordering::AcqRel) {
             info!(target: "server", "stopping: transferring leadership");
-            stopping.rsm().shutdown();
+            stopping.shutdown();
         }
     })
     .context("signals cannot be handled")?;
@@ -131,25 +262,29 @@ fn serve<M: Service>(config: &Config, mut machine: M) -> anyhow::Result<()> {
     // the real port. The output may be closed or full.
     let address = endpoint.listen(listener)?;
     let _ = writeln!(std::io::stdout(), "server {} listens at {address}", config.id);
-    while !server.rsm().raft().state().is_stopped() {
-        if let Some(reason) = endpoint.unfit() {
-            server.rsm().kill();
-            return Err(Unfit(reason).into());
+    let mut own = OwnAddress::new(config);
+    while !raft.state().is_stopped() {
+        if endpoint.unfit().is_some() {
+            rsm.kill();
         }
-        labrt::sleep(LOOK);
+        group.look(raft);
+        if let Some(listener) = own.follow(&group) {
+            endpoint.listen(listener)?;
+        }
+        monitor.hand_over_if_full();
+        labrt::sleep(WATCH_INTERVAL);
     }
     endpoint.stop();
+    group.finish(raft);
+    if let Some(problem) = group.unfit() {
+        return Err(problem);
+    }
     anyhow::ensure!(asked.load(Ordering::Acquire), "this server has stopped: see the log above");
     Ok(())
 }
 
 fn ask<M: Service>(call: &Call, request: M::Request) -> anyhow::Result<()> {
-    let name = call.name.clone().unwrap_or_else(|| M::NAME.to_owned());
-    let members = call.cluster.0.iter().map(|(id, at)| (*id, for_servers(at).to_owned()));
-    let members = members.collect();
-    let tls = call.tls.as_deref().map(|folder| certs::load(folder, "client"));
-    let options = wire::Options::new(name, wire::CLIENT, members);
-    let endpoint = wire::Endpoint::start(wire::Options { tls: tls.transpose()?, ..options })?;
+    let endpoint = wire::Endpoint::start(call.servers.options(M::NAME)?)?;
     let clerk = Clerk::<M>::new(endpoint.ends())?;
     let reply = clerk.call_until(labrt::now() + Duration::from_secs(call.seconds), request)?;
     println!("{}", serde_json::to_string(&reply)?);

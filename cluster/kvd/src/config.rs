@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
-use daemon::config::{for_servers, read, resolve};
+use daemon::config::{Founding, for_servers, read, resolve};
 use daemon::group::present;
 use daemon::{certs, identity};
 use serde::Deserialize;
@@ -31,6 +31,19 @@ pub struct Settings {
     /// In place of --cluster, one or several members of a running cluster that has added this server
     #[arg(long, value_name = "ADDRESSES")]
     pub join: Option<String>,
+}
+
+/// The content of the TOML file: [`Settings`], which cannot get further fields, and later options.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+struct File {
+    #[serde(flatten)]
+    server: daemon::config::Settings,
+    metrics: Option<String>,
+    token_file: Option<PathBuf>,
+    join: Option<String>,
+    #[serde(default)]
+    wait_for_all: bool,
 }
 
 /// Complete options.
@@ -64,9 +77,23 @@ impl Settings {
         Ok(wire::Options { tls: tls.transpose()?, ..options })
     }
 
+    /// The servers that may begin a new cluster. `waits_for_all`: the command line has
+    /// `--wait-for-all`. The file may have it, too.
+    ///
+    /// # Errors
+    /// A text that names the file.
+    pub fn founding(&self, waits_for_all: bool) -> anyhow::Result<Founding> {
+        let file = self.file()?;
+        let joins = self.join.is_some() || file.join.is_some();
+        Ok(Founding::of(joins, waits_for_all || file.wait_for_all))
+    }
+
+    fn file(&self) -> anyhow::Result<File> {
+        Ok(self.server.config.as_deref().map(read).transpose()?.unwrap_or_default())
+    }
+
     fn with_file(self) -> anyhow::Result<Settings> {
-        let file = self.server.config.as_deref().map(read::<Settings>).transpose()?;
-        let file = file.unwrap_or_default();
+        let file = self.file()?;
         Ok(Settings {
             server: self.server.or(file.server),
             metrics: self.metrics.or(file.metrics),
@@ -82,7 +109,7 @@ impl Settings {
     /// Those of [`complete`](Settings::complete), and [`daemon::identity::Removed`].
     pub fn complete_to_serve(self) -> anyhow::Result<Config> {
         let mut settings = self.with_file()?;
-        find_members(&mut settings.server, settings.join.as_deref())?;
+        find_members(&mut settings.server, NAME, settings.join.as_deref())?;
         settings.complete()
     }
 
@@ -114,12 +141,12 @@ mod tests {
     fn a_file_has_the_same_options() {
         let members = "[cluster]\n1 = \"a:1\"\n2 = \"b:1\"";
         let options = "id = 2\ndata = \"/var/lib/kvd\"\nlog-bytes = 20000\nmetrics = \"c:1\"";
-        let file: Settings = toml::from_str(&format!("{options}\n{members}")).unwrap();
+        let file: File = toml::from_str(&format!("{options}\n{members}")).unwrap();
         assert_eq!((file.server.id, file.server.log_bytes), (Some(2), Some(20_000)));
         assert_eq!(file.metrics.as_deref(), Some("c:1"));
         assert_eq!(file.server.cluster.unwrap().to_string(), "1=a:1,2=b:1");
         for unknown in ["listn = \"a:1\"", "id = 1\ndatas = 1"] {
-            let error = toml::from_str::<Settings>(unknown).unwrap_err().to_string();
+            let error = toml::from_str::<File>(unknown).err().unwrap().to_string();
             assert!(error.contains("unknown field"), "{error}");
         }
     }

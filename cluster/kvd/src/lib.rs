@@ -28,6 +28,8 @@ pub mod local;
 pub mod members;
 #[cfg(test)]
 mod next_tests;
+pub mod restore;
+mod room;
 pub mod router;
 pub mod server;
 pub mod service;

@@ -28,11 +28,11 @@ pub struct Local {
 const SERVERS: u16 = 3;
 
 /// The interval at which the processes are checked.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// After Ctrl-C, servers transfer their leadership. After this time, they are killed, which loses
 /// no data either.
-const PATIENCE: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The processes. They end with this value.
 struct Servers(Vec<Child>);
@@ -93,7 +93,7 @@ pub fn run(options: &Local) -> anyhow::Result<()> {
         if asked.load(Ordering::Acquire) {
             return Ok(());
         }
-        labrt::sleep(LOOK);
+        labrt::sleep(POLL_INTERVAL);
     };
     // The reader of the output may have ended.
     let _ = writeln!(
@@ -108,12 +108,12 @@ pub fn run(options: &Local) -> anyhow::Result<()> {
     );
     while !asked.load(Ordering::Acquire) {
         ensure!(servers.running() > 0, "all servers have stopped: see {}", log_of(1).display());
-        labrt::sleep(LOOK);
+        labrt::sleep(POLL_INTERVAL);
     }
     // Ctrl-C on a terminal has reached the servers, too.
     let began = labrt::now();
-    while servers.running() > 0 && began.elapsed() < PATIENCE {
-        labrt::sleep(LOOK);
+    while servers.running() > 0 && began.elapsed() < STOP_TIMEOUT {
+        labrt::sleep(POLL_INTERVAL);
     }
     Ok(())
 }

@@ -1,253 +1,16 @@
-//! Changes of the members while the cluster serves (§6), for `kv member` and for etcd's calls.
-//!
-//! A change is a request to Raft's leader. Users name servers by their ids, and Raft by numbers
-//! ([`Peer`]). All changes can be repeated, so an interrupted sequence of them can go on.
+//! Finds the servers to which a change of the members goes. [`daemon::changes`] makes the change.
 
+use std::collections::BTreeMap;
+use std::net::{TcpStream, ToSocketAddrs as _};
 use std::path::Path;
 use std::time::Duration;
 
 use daemon::certs;
-use daemon::config::for_servers;
-use daemon::group::{Peer, Role, changes};
-use labrpc::{CallError, ClientEnd};
-use raft::consensus::{ChangeRejected, Member};
-use raft::{Change, ChangeError, ChangeMembers, ListMembers, Raft, ServerId};
+pub use daemon::changes::{Cluster, Problem, Wish};
 use serde_json::{Value, json};
 use wire::tls::Tls;
 
 use crate::client::{Client, number};
-
-/// The longest wait for the list of one server.
-pub(crate) const TRY: Duration = Duration::from_millis(500);
-
-/// The longest wait for a change to be committed on this server.
-const STEP: Duration = Duration::from_millis(1500);
-
-/// The longest search for a leader that accepts a change.
-const SEARCH: Duration = Duration::from_secs(10);
-
-/// The pause before the servers are asked again.
-pub(crate) const PAUSE: Duration = Duration::from_millis(50);
-
-/// A change that a user wants.
-#[derive(Clone, Debug)]
-pub enum Wish {
-    /// A new server receives the log. Without an id, it gets the next one.
-    Add {
-        id: Option<u32>,
-        address: String,
-    },
-    /// A server that has the log counts from now on.
-    Promote(u32),
-    Remove(u32),
-    Move {
-        id: u32,
-        address: String,
-    },
-}
-
-/// Why the members were not changed.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Problem {
-    #[error("server {0} is not a member")]
-    NoMember(u32),
-    #[error("server {0} is a member already")]
-    Exists(u32),
-    #[error("server {0} was a member, and no id is used again: choose a new one")]
-    Former(u32),
-    #[error("{1} is the address of server {0}")]
-    Address(u32, String),
-    #[error("server {0} is the only one that counts: promote another one first")]
-    Last(u32),
-    #[error("server {0} counts already")]
-    Voter(u32),
-    #[error("server {0} does not answer the leader: start it, and check its address")]
-    Unreachable(u32),
-    #[error("server {id} does not have the whole log yet{}", missing(*entries))]
-    Behind { id: u32, entries: usize },
-    #[error("server {0} runs an older build, which cannot change members: upgrade it first")]
-    OlderBuild(u32),
-    #[error("too few of the remaining servers answer the leader: start them first")]
-    NoMajority,
-    #[error("{0}")]
-    Rejected(ChangeRejected),
-    /// The change may take effect later.
-    #[error("no leader has confirmed the change: look at the members before you repeat it")]
-    Unknown,
-}
-
-fn missing(entries: usize) -> String {
-    if entries == 0 { String::new() } else { format!(": it is {entries} entries behind") }
-}
-
-impl Wish {
-    /// Whether the members are already as wished.
-    pub fn is_true(&self, peers: &[Peer]) -> bool {
-        let any = |is: &dyn Fn(&Peer) -> bool| peers.iter().any(is);
-        match self {
-            Wish::Add { id, address } => any(&|peer| {
-                peer.is_member() && id.is_none_or(|id| id == peer.id) && peer.address == *address
-            }),
-            Wish::Promote(id) => any(&|peer| peer.id == *id && peer.role == Role::Voter),
-            Wish::Remove(id) => any(&|peer| peer.id == *id && !peer.is_member()),
-            Wish::Move { id, address } => any(&|peer| peer.id == *id && peer.address == *address),
-        }
-    }
-
-    fn change(&self, peers: &[Peer]) -> Result<Change, Problem> {
-        let known = |id: u32| peers.iter().find(|peer| peer.id == id);
-        let member = |id| known(id).filter(|peer| peer.is_member()).ok_or(Problem::NoMember(id));
-        let is_free = |id: u32, address: &str| {
-            let has_it = |peer: &&Peer| {
-                let is_same = for_servers(&peer.address) == for_servers(address);
-                is_same && peer.is_member() && peer.id != id
-            };
-            match peers.iter().find(has_it) {
-                Some(other) => Err(Problem::Address(other.id, address.to_owned())),
-                None => Ok(format!("{id}={address}")),
-            }
-        };
-        Ok(match self {
-            Wish::Add { id, address } => {
-                let next = peers.iter().map(|peer| peer.id).max().unwrap_or(0) + 1;
-                let id = id.unwrap_or(next);
-                match known(id) {
-                    Some(peer) if peer.is_member() => return Err(Problem::Exists(id)),
-                    Some(_) => return Err(Problem::Former(id)),
-                    None => {}
-                }
-                let number = ServerId::new(peers.len() as u32);
-                Change::Add { id: number, address: is_free(id, address)? }
-            }
-            Wish::Promote(id) => match member(*id)? {
-                peer if peer.role == Role::Voter => return Err(Problem::Voter(*id)),
-                peer => Change::Promote(ServerId::new(peer.number)),
-            },
-            Wish::Remove(id) => {
-                let number = member(*id)?.number;
-                match peers.iter().any(|peer| peer.role == Role::Voter && peer.id != *id) {
-                    true => Change::Remove(ServerId::new(number)),
-                    false => return Err(Problem::Last(*id)),
-                }
-            }
-            Wish::Move { id, address } => {
-                let number = ServerId::new(member(*id)?.number);
-                Change::Move { id: number, address: is_free(*id, address)? }
-            }
-        })
-    }
-}
-
-/// Reaches the members of a cluster, from one of them or from a client.
-pub struct Cluster {
-    here: Option<Raft>,
-    others: Vec<ClientEnd>,
-    endpoint: Option<wire::Endpoint>,
-}
-
-impl Cluster {
-    /// From one of the servers.
-    pub fn of(raft: &Raft) -> Cluster {
-        let others = raft.other_members().into_iter().map(|(_, end)| end).collect();
-        Cluster { here: Some(raft.clone()), others, endpoint: None }
-    }
-
-    /// From a client.
-    ///
-    /// # Errors
-    /// Those of [`wire::Endpoint::start`].
-    pub fn at(options: wire::Options) -> Result<Cluster, wire::Error> {
-        let endpoint = wire::Endpoint::start(options)?;
-        Ok(Cluster { here: None, others: endpoint.ends(), endpoint: Some(endpoint) })
-    }
-
-    /// The newest list of those that the servers know: the members and former members. Empty if no
-    /// server answers.
-    pub fn list(&self) -> Vec<Peer> {
-        let asked = self.others.iter().filter_map(list_of);
-        let lists = self.here.iter().map(|raft| Peer::all(&raft.members())).chain(asked);
-        lists.max_by_key(|peers| changes(peers)).unwrap_or_default()
-    }
-
-    /// The list of one server. `None` if it does not answer.
-    pub fn list_of(&self, id: u32) -> Option<Vec<Peer>> {
-        list_of(self.others.iter().find(|end| end.server_id() == Some(id))?)
-    }
-
-    /// Why a client has no list.
-    pub fn problem(&self) -> String {
-        let mut peers = self.endpoint.iter().flat_map(wire::Endpoint::peers);
-        peers.find_map(|peer| peer.problem).unwrap_or_else(|| "are they older builds?".to_owned())
-    }
-
-    /// Asks the leader for a change, and waits until it is committed. Returns the new list.
-    ///
-    /// # Errors
-    /// [`Problem`].
-    pub fn change(&self, wish: &Wish) -> Result<Vec<Peer>, Problem> {
-        let until = labrt::now() + SEARCH;
-        let mut last = None;
-        while labrt::now() < until {
-            let peers = self.list();
-            if !peers.is_empty() {
-                // The last attempt may be in the log, but not committed. Repeating it confirms it.
-                let change = match last.take().filter(|_| wish.is_true(&peers)) {
-                    Some(last) => last,
-                    None => wish.change(&peers)?,
-                };
-                if self.ask(&change, &peers)? {
-                    return Ok(self.list());
-                }
-                last = Some(change);
-            }
-            labrt::sleep(PAUSE);
-        }
-        Err(Problem::Unknown)
-    }
-
-    /// Asks one server after the other. Returns whether the change is committed.
-    fn ask(&self, change: &Change, peers: &[Peer]) -> Result<bool, Problem> {
-        let here = self.here.iter().map(|raft| raft.change_members(change, STEP));
-        let there = self.others.iter().filter_map(|end| match end.call::<ChangeMembers>(change) {
-            Ok(outcome) => Some(outcome),
-            Err(CallError::NoReply) => None,
-            Err(_) => {
-                let number = peers.iter().find(|peer| Some(peer.id) == end.server_id());
-                Some(Err(ChangeError::OlderBuild(ServerId::new(number.map_or(0, |it| it.number)))))
-            }
-        });
-        for outcome in here.chain(there) {
-            let id = |number: ServerId| {
-                peers.iter().find(|it| it.number as usize == number.get()).map_or(0, |it| it.id)
-            };
-            return Err(match outcome {
-                Ok(()) => return Ok(true),
-                Err(ChangeError::Rejected(rejected)) => match rejected {
-                    ChangeRejected::NotLeader
-                    | ChangeRejected::NothingCommitted
-                    | ChangeRejected::InProgress
-                    | ChangeRejected::Busy(_) => continue,
-                    ChangeRejected::Unreachable(number) => Problem::Unreachable(id(number)),
-                    ChangeRejected::Behind { id: number, entries } => {
-                        Problem::Behind { id: id(number), entries }
-                    }
-                    ChangeRejected::NoMajority => Problem::NoMajority,
-                    other => Problem::Rejected(other),
-                },
-                Err(ChangeError::OlderBuild(number)) => Problem::OlderBuild(id(number)),
-                // A follower of an older build judges by its own list, which may lag.
-                Err(ChangeError::NoMember(_) | ChangeError::Exists(_)) => continue,
-                Err(_) => return Ok(false),
-            });
-        }
-        Ok(false)
-    }
-}
-
-fn list_of(end: &ClientEnd) -> Option<Vec<Peer>> {
-    let list = end.call_within::<ListMembers>(TRY, &()).ok()?;
-    Some(Peer::all(&Member::decode(&list)?))
-}
 
 /// The options to call the servers that `client` can list. `urls` is `clientURLs`, or `peerURLs`
 /// from a server.
@@ -265,8 +28,21 @@ pub fn options(
         let (_, address) = member[urls][0].as_str()?.split_once("://")?;
         Some((u32::try_from(number(&member["ID"])).ok()?, address.to_owned()))
     };
-    let members = list["members"].as_array().into_iter().flatten().filter_map(member).collect();
+    let members = list["members"].as_array().into_iter().flatten().filter_map(member);
+    let mut members: BTreeMap<u32, String> = members.collect();
+    // A server whose address was mistyped must be reached, so that the mistake can be taken back.
+    let answered = u32::try_from(number(&list["header"]["member_id"])).unwrap_or_default();
+    if let Some(address) = members.get_mut(&answered)
+        && !is_reachable(address)
+    {
+        client.server().clone_into(address);
+    }
     Ok(wire::Options { tls, ..wire::Options::new(name, wire::CLIENT, members) })
+}
+
+fn is_reachable(address: &str) -> bool {
+    let mut found = address.to_socket_addrs().into_iter().flatten();
+    found.any(|address| TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok())
 }
 
 /// [`options`] for a client. `certs`: the folder with its certificate.

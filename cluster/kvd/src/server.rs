@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use daemon::config::{for_servers, resolve};
-use daemon::group::Peer;
-use daemon::identity::{Unfit, cannot_start, of_older_build};
-use daemon::{Ground, listen};
+use daemon::config::Founding;
+use daemon::identity::{cannot_start, of_older_build};
+use daemon::{Ground, OwnAddress, listen};
 use labrt::Mutex;
-use log::{info, warn};
+use log::warn;
 use rsm::Rsm;
 
 use crate::backup::{self, Backups};
 use crate::config::Config;
 use crate::front::{Front, Limits};
-use crate::router::{Leader, Router};
+use crate::room::{Disks, Machine};
+use crate::router::Router;
 use crate::service::Service;
-use crate::stats::{Disks, Machine, Stats};
+use crate::stats::Stats;
 use crate::store::{Store, Txn};
 
 /// A leader answers within a second, even if it has lost its majority. If it is silent for longer,
@@ -25,10 +25,7 @@ use crate::store::{Store, Txn};
 const FORWARD_DEADLINE: Duration = Duration::from_millis(1200);
 
 /// The interval at which a server looks at itself.
-const LOOK: Duration = Duration::from_millis(100);
-
-/// The log names the way out after this time without a leader.
-const LEADERLESS: Duration = Duration::from_secs(10);
+const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A certificate should be replaced when it has less time left.
 const CERTIFICATE_SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
@@ -37,11 +34,7 @@ const CERTIFICATE_SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 fn watch(service: &Service, config: &Config) {
     let Service { router, stats, group, .. } = service;
     let (mut term, mut warn_at, mut disks) = (raft::Term::ZERO, labrt::now(), Disks::default());
-    let mut led = Some(labrt::now());
-    let mut address = config.server.members.get(&service.id).map(|own| for_servers(own).to_owned());
-    let has_own =
-        |own: &String| resolve(own, "--cluster").is_ok_and(|at| at == config.server.listen);
-    let follows = address.as_ref().is_some_and(has_own);
+    let mut address = OwnAddress::new(&config.server);
     let rsm = router.rsm();
     while !rsm.raft().state().is_stopped() {
         // The other servers may know why this one must not take part.
@@ -49,16 +42,8 @@ fn watch(service: &Service, config: &Config) {
             rsm.kill();
         }
         group.look(rsm.raft());
-        // A server that was down while its address changed learns it from the log.
-        let own = service.members().into_iter().find(|member| member.id == service.id);
-        let own = own.map(|own| own.inner_address);
-        if follows
-            && let Some(own) = own.filter(|own| Some(own) != address.as_ref())
-            && let Ok(listener) = resolve(&own, "--cluster").and_then(|at| listen(&at))
-        {
-            info!(target: "kvd", "this server has another address now: {own}");
+        if let Some(listener) = address.follow(group) {
             *service.moved.lock() = Some(listener);
-            address = Some(own);
         }
         // A new leader learns what is committed with the first entry of its own term (§5.4.2). If
         // nobody writes, the store would stay behind.
@@ -66,15 +51,6 @@ fn watch(service: &Service, config: &Config) {
         if status.is_leader() && status.term != term {
             term = status.term;
             rsm.submit_then(None, Txn::default(), |_| ());
-        }
-        if router.leader() != Leader::Nobody {
-            led = Some(labrt::now());
-        } else if led.take_if(|led| led.elapsed() > LEADERLESS).is_some() {
-            warn!(
-                target: "kvd",
-                "no server leads. Start the others. If most have lost their data for good, stop \
-                 all, and restore the folder of a remaining one on all (kvd restore)"
-            );
         }
         disks.look(service);
         if labrt::now() >= warn_at {
@@ -87,7 +63,7 @@ fn watch(service: &Service, config: &Config) {
                 );
             }
         }
-        labrt::sleep(LOOK);
+        labrt::sleep(WATCH_INTERVAL);
     }
 }
 
@@ -97,15 +73,28 @@ fn watch(service: &Service, config: &Config) {
 /// # Errors
 /// If an address, a thread or the disk is not available.
 pub fn start(config: &Config, limits: Limits) -> anyhow::Result<(Front, Arc<Service>)> {
+    start_with(config, Founding::default(), limits)
+}
+
+/// [`start`] with a choice of the servers that may begin a new cluster.
+///
+/// # Errors
+/// Those of [`start`].
+pub fn start_with(
+    config: &Config,
+    founding: Founding,
+    limits: Limits,
+) -> anyhow::Result<(Front, Arc<Service>)> {
     let stats = Arc::new(Stats::default());
     let counted = Arc::clone(&stats);
     let after_sync = wal::AfterSync::new(move |took| counted.syncs.add(took));
     if let Some(disk) = of_older_build(&config.server) {
         rsm::check(&disk, &mut Store::default()).map_err(cannot_start)?;
     }
-    let deadlines =
-        BTreeMap::from([("Store.Txn".to_owned(), FORWARD_DEADLINE), backup::deadline()]);
-    start_on(config, limits, stats, daemon::open(&config.server, after_sync, deadlines)?)
+    let forwarded = ["Store.Txn", "Store.Query"].map(|name| (name.to_owned(), FORWARD_DEADLINE));
+    let deadlines: BTreeMap<_, _> = forwarded.into_iter().chain([backup::deadline()]).collect();
+    let ground = daemon::open_with(&config.server, founding, after_sync, deadlines)?;
+    start_on(config, limits, stats, ground)
 }
 
 /// [`start`] with connections and a disk that are already open, such as those of a test.
@@ -121,28 +110,22 @@ pub fn start_on(
     let Config { server, metrics, access } = config;
     let Ground { endpoint, mut options, listener, group } = ground;
     let monitoring = metrics.as_deref().map(listen).transpose()?;
-    let me = options.me;
+    let (me, disk) = (options.me, options.persister.clone());
     let _ = stats.machine.set(Machine {
-        disk: options.persister.clone(),
+        disk: disk.clone(),
         tls: server.tls.clone(),
         data: server.data.clone(),
         log_bytes: server.log_bytes,
     }); // nobody has set it before
     let directory = group.directory(std::mem::take(&mut options.peers));
     let rsm = Rsm::start_changing(options, directory, Store::default()).map_err(cannot_start)?;
-    // Without its identity.json, a folder seems to come from an older build, which numbers the present
-    // members from 0.
-    let peers = Peer::all(&rsm.raft().members());
-    if peers.iter().any(|peer| peer.id == server.id && peer.number as usize != me) {
-        rsm.kill();
-        let text = "the data folder has lost its file identity.json, which knows the changes of the \
-                    members: copy the folder again, or start with an empty one, which the others \
-                    refill";
-        return Err(Unfit(text.to_owned()).into());
-    }
+    group.check_number(rsm.raft(), me).inspect_err(|_| rsm.kill())?;
     let router = Router::new(rsm.clone(), me, Arc::clone(&stats)).over(&endpoint);
     let backups = Backups::new(&router, &server.name);
-    let services = rsm.services(router.service()).into_iter().chain([backups.service()]);
+    let services = rsm
+        .services(router.service())
+        .into_iter()
+        .chain([backups.service(), group.serve(rsm.raft(), &disk)]);
     endpoint.serve(services.fold(labrpc::Server::new(), labrpc::Server::add));
     let service = Arc::new(Service {
         router,

@@ -2,6 +2,7 @@
 
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::time::Duration;
 
 use daemon::config::{for_clients, for_servers};
 use daemon::group::{Group, Peer, Role};
@@ -12,6 +13,7 @@ use crate::access::Access;
 use crate::backup::Backups;
 use crate::router::{Leader, Router};
 use crate::stats::{Page, Stats};
+use crate::store::{Store, Txn};
 
 /// A member of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -36,6 +38,15 @@ impl From<&Peer> for Member {
         }
     }
 }
+
+/// A server is not ready if it needs longer to execute what the leader has executed.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The interval at which a check of readiness looks at the store.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Receives the result of a check of readiness, or the reason why the server is not ready.
+type Readiness = Box<dyn FnOnce(Result<(), &'static str>) + Send>;
 
 type PeerNumber = fn(&wire::PeerStats) -> u64;
 
@@ -92,6 +103,34 @@ impl Service {
             past == Past::Member && self.stats.has_data()
         };
         self.group.peers().len() > 1 && !is_member()
+    }
+
+    /// Checks whether another server may be stopped in favour of this one: it reaches the leader,
+    /// votes, has room for entries, and has executed what the leader had when the check began.
+    pub(crate) fn check_ready(self: &Arc<Service>, then: Readiness) {
+        let service = Arc::clone(self);
+        let answered = move |outcome: crate::router::Outcome| match outcome {
+            Ok(reply) => service.await_revision(reply.revision, labrt::now(), then),
+            Err(_) => then(Err("no leader answers")),
+        };
+        self.router.anywhere(Txn::default(), Box::new(answered));
+    }
+
+    /// Looks at this server until its store has this revision, or until it is too late.
+    fn await_revision(self: Arc<Service>, revision: u64, began: Instant, then: Readiness) {
+        let rsm = self.router.rsm();
+        let machine = self.stats.machine.get();
+        if self.is_refilling() {
+            then(Err("this server is being refilled"));
+        } else if machine.is_some_and(|machine| !daemon::has_room(rsm.raft(), &machine.disk)) {
+            then(Err("the disk is full"));
+        } else if rsm.with_machine(Store::revision) >= revision {
+            then(Ok(()));
+        } else if began.elapsed() >= CATCH_UP_TIMEOUT {
+            then(Err("this server is behind the leader"));
+        } else {
+            labrt::after(POLL_INTERVAL, move || self.await_revision(revision, began, then));
+        }
     }
 
     /// The page `/metrics`.

@@ -17,7 +17,7 @@ pub(crate) const PING: Duration = Duration::from_secs(1);
 pub(crate) const SILENCE: Duration = Duration::from_secs(5);
 
 /// The interval at which a read returns to check the time.
-const LOOK: Duration = Duration::from_millis(500);
+const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The largest number of incomplete messages at the same time.
 const MAX_INCOMPLETE: usize = 256;
@@ -47,7 +47,7 @@ impl From<io::Error> for Ended {
 pub(crate) fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nonblocking(false)?;
     stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(LOOK))?;
+    stream.set_read_timeout(Some(READ_TIMEOUT))?;
     stream.set_write_timeout(Some(SILENCE))
 }
 

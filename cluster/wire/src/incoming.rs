@@ -208,6 +208,9 @@ fn converse(
             let is_first = is_served.is_none();
             // An older build does not introduce itself.
             let accepted = !introduces || introduced(shared, id, from, body.clone(), &outbox);
+            if let Some(introduction) = shared.introduction.as_ref().filter(|_| !introduces) {
+                introduction.is_missing();
+            }
             is_served = Some(accepted);
             if accepted && is_first {
                 shared.incoming.close_older(id, from);

@@ -34,6 +34,12 @@ pub trait Introduction: Send + Sync {
     /// id is open.
     fn judge(&self, from: u32, facts: &[u8], is_connected: bool) -> Verdict;
 
+    /// Called after each [`judge`](Introduction::judge). Returns whether something has just changed
+    /// that may end a refusal. Connections are then tried again at once.
+    fn has_news(&self) -> bool {
+        false
+    }
+
     /// Another server runs a build without introductions.
     fn is_missing(&self) {}
 

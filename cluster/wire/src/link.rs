@@ -131,7 +131,7 @@ impl Link {
 
     /// Records why the other server was refused. Returns whether the reason is new.
     pub(crate) fn is_new_refusal(&self, reason: &str) -> bool {
-        reason != std::mem::replace(&mut *self.refusal.lock(), reason.to_owned())
+        !is_same(reason, &std::mem::replace(&mut *self.refusal.lock(), reason.to_owned()))
     }
 
     pub(crate) fn learn(&self, address: Option<String>) {

@@ -54,7 +54,11 @@ impl Shared {
         facts: &[u8],
         is_connected: bool,
     ) -> Result<Option<String>, String> {
-        match introduction.judge(from, facts, is_connected) {
+        let verdict = introduction.judge(from, facts, is_connected);
+        if introduction.has_news() {
+            self.links().iter().for_each(|link| link.poke());
+        }
+        match verdict {
             Verdict::Fits { address } => Ok(address),
             Verdict::Refused(reason) => Err(reason),
             Verdict::Unfit(reason) => {

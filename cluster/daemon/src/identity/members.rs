@@ -9,7 +9,7 @@ use super::restore::give_to_owner_of;
 use super::stored::{Roster, Stored};
 use super::{Removed, fits, is_empty, list, majority};
 use crate::config::Config;
-use crate::group::{Peer, Role, present};
+use crate::peer::{Peer, Role, present};
 
 /// Whether a cluster can change its members in this way. New servers do not vote until they are
 /// filled. So the old ones must be a majority of the new cluster, and each majority of the new
@@ -42,7 +42,7 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
         // This server may not have saved the last change yet, so some may be missing in --cluster.
         ensure!(
             config.members.keys().all(|id| known.contains_key(id)),
-            "the members of this cluster change while it serves: use the command `kv member`. This \
+            "the members of this cluster change while it serves: use the command `member`. This \
              command only gives the members {} other addresses",
             list(&stored.members)
         );
@@ -71,7 +71,7 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
         list(&new)
     );
     ensure!(
-        !stored.is_changed && raft::is_settled(&persister)?,
+        !stored.is_changed && raft::offline::is_settled(&persister)?,
         "this server has no entry since its cluster got the members {}: start all servers with \
          these first, until /readyz answers 200. If the others have changed since, start this one \
          with an empty folder",
@@ -96,6 +96,28 @@ pub fn members(folder: &Path) -> anyhow::Result<Option<Vec<Peer>>> {
     Ok(stored.located().map(|roster| roster.peers))
 }
 
+/// The relation of a folder to its cluster, before its server starts.
+pub(crate) enum Standing {
+    /// The folder has no data, and no cluster.
+    Empty,
+    /// The folder is restored, and its cluster has not begun yet.
+    Restored(Vec<u32>),
+    /// The folder belongs to a cluster. Earlier releases save no id, and the first one no members.
+    Settled { cluster_id: Option<u64>, members: Option<Vec<u32>> },
+}
+
+pub(crate) fn standing(folder: &Path) -> anyhow::Result<Standing> {
+    Ok(match Stored::read(folder)? {
+        None if is_empty(folder) => Standing::Empty,
+        None => Standing::Settled { cluster_id: None, members: None },
+        Some(stored) if stored.is_new && stored.origin().is_none() => Standing::Empty,
+        Some(stored) if stored.is_new => Standing::Restored(stored.members),
+        Some(stored) => {
+            Standing::Settled { cluster_id: stored.cluster_id(), members: Some(stored.members) }
+        }
+    })
+}
+
 /// Replaces addresses that other servers have read in the log by those that this folder knows better,
 /// because all servers have moved at once.
 ///
@@ -106,12 +128,13 @@ pub fn locate(folder: &Path, peers: &mut [Peer]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Prepares the empty folder of server `id`, which joins a cluster with these members.
+/// Prepares the empty folder of server `id`, which joins a cluster with these members. The list is
+/// a hint: the server takes its cluster and its members from the majority that it meets.
 ///
 /// # Errors
 /// If the folder cannot be written.
 pub fn join(folder: &Path, cluster: &str, id: u32, mut peers: Vec<Peer>) -> anyhow::Result<()> {
-    // The last removal may not be committed yet, and former members are sent away.
+    // In the list of an earlier release, the last removal may not be committed yet.
     for peer in peers.iter_mut().filter(|peer| !peer.is_member()) {
         peer.role = Role::Learner;
     }

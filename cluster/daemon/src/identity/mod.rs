@@ -9,48 +9,58 @@
 //! the same members. So a server compares its options with its folder before it starts, and two
 //! servers compare their folders before their first call ([`wire::Introduction`]):
 //!
-//! * **Another cluster.** Each folder has a random number. Two folders with data belong together if
-//!   they know a common folder, or come from the same backup.
+//! * **Another cluster.** A new folder gets its cluster once, and until then its server takes no
+//!   part. Servers of different clusters refuse each other.
 //! * **An old folder.** Each start has a number and a random one, which the others remember. A
 //!   folder that lacks the start that another server remembers is an old copy, or was replaced by
-//!   another one. Its server stops. A running server gets a new start each minute in which its data
-//!   has changed, so a copy that was made while it ran is recognised, too.
+//!   another one. Its server stops. A running server gets a new start every 5 s if its data has
+//!   changed, so a copy that was made while it ran is recognised, too.
 //! * **Other members.** The two servers refuse each other.
 //!
-//! A folder without data always fits: Raft refills it before the server counts.
+//! The file `rules.rs` has these decisions as one pure function. This file gives it the folder, the
+//! clock and the connections.
 //!
-//! If the members change while the cluster serves, the file lists them and all former members. Then
-//! it counts, and not `--cluster`. A removed server learns its end from the list of another one.
+//! If the members change while the cluster serves, the file lists them and all former members. The
+//! server then uses this list in place of `--cluster`. A removed server learns of its removal from
+//! the list of another one.
 //!
 //! # Limits
-//! A copy that lacks only the last minute is not recognised. Neither is an old copy if no server
-//! that remembers a later start can be reached.
+//! A copy that lacks only the last seconds is not recognised. Neither is an old copy if no server
+//! that remembers a later start can be reached. docs/CLUSTER.md lists what no server can notice.
 
 mod members;
 mod restore;
+mod rules;
+#[cfg(test)]
+mod search;
 mod stored;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
-use std::collections::btree_map::Entry;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use anyhow::anyhow;
 use labrt::{Instant, Mutex, Persister};
 use raft::SavedHeader;
 use raft::consensus::Past;
-use serde::{Deserialize, Serialize};
 use wire::{Introduction, Verdict};
 
-use crate::config::{Config, for_servers};
-use crate::group::{Peer, changes, present};
+use crate::advice::{Advice, History, list};
+use crate::config::{Config, Founding, for_servers};
+use crate::peer::{Peer, changes, present};
 
+pub(crate) use members::{Standing, standing};
 pub use members::{change_members, join, locate, members};
-pub use restore::{Backup, check_end, describe, digest, is_empty, of_older_build, restore};
+pub use restore::{
+    Backup, check_end, describe, digest, is_empty, of_older_build, restore, restore_with,
+};
 pub(crate) use restore::{check_place, check_restored};
+use rules::{Caller, Disk, Facts, Objection, Situation, decide, majority};
 pub(crate) use stored::Roster;
-use stored::{ORIGIN, Start, Stored};
+use stored::{Founders, Stored};
 
 /// The folder does not fit the options. Repeating the start does not help.
 #[derive(Debug, thiserror::Error)]
@@ -60,13 +70,19 @@ pub struct Unfit(pub String);
 /// The server with this id is no longer a member. Repeating the start does not help.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "server {0} was removed from this cluster, and its id is not used again. To use the machine \
-     again, empty the data folder and join with a new id"
+    "server {0} was removed from this cluster, and its id is not used again. {advice}", advice = Advice::Retire
 )]
 pub struct Removed(pub u32);
 
 /// A running server gets a new start after this time, if its data has changed.
-const RENEWAL: Duration = Duration::from_secs(60);
+const RENEWAL: Duration = Duration::from_secs(5);
+
+/// All running servers have called a new one after this time. They pause for up to 1 s between two
+/// attempts, and an attempt can take 1 s.
+const FIRST_CALLS: Duration = Duration::from_secs(3);
+
+/// The facts of a server that was not admitted count for this time. If it runs, it calls again.
+const FACTS_LIFETIME: Duration = Duration::from_secs(5);
 
 /// The error of a server that cannot start: [`Unfit`] if its data is undamaged, but another build
 /// or another service has written it.
@@ -81,25 +97,34 @@ pub fn cannot_start(error: rsm::Error) -> anyhow::Error {
     }
 }
 
-/// What servers tell each other. Later builds may add fields.
-#[derive(Serialize, Deserialize)]
-struct Facts {
-    stored: Stored,
-    has_data: bool,
-    /// Where other servers can reach this one.
-    address: Option<String>,
-    refusal: Option<String>,
-}
-
+/// The identity of a running server.
 pub(crate) struct Identity {
     folder: PathBuf,
     persister: Persister,
     address: Option<String>,
+    founding: Founding,
     pub(crate) stored: Mutex<Stored>,
-    /// Servers whose folders belong to another cluster.
-    strangers: Mutex<BTreeSet<u32>>,
+    /// Locked after `stored`.
+    meetings: Mutex<Meetings>,
     /// The time of the present start, and the data at that time.
     renewed: Mutex<(Instant, Version)>,
+    /// Whether the cluster or the offer has changed since wire last asked.
+    has_news: AtomicBool,
+}
+
+/// What a server knows only until it ends.
+struct Meetings {
+    /// See [`Situation::met`].
+    met: BTreeMap<u32, Facts>,
+    /// The time of each of these facts.
+    times: BTreeMap<u32, Instant>,
+    offer: Founders,
+    /// From this time on, all running servers have called.
+    waits_until: Instant,
+    /// Whether Raft has started.
+    runs: bool,
+    /// Why this server must end.
+    end: Option<Objection>,
 }
 
 /// Changes whenever the disk gets a vote, a term or an entry: the header, and the number of records.
@@ -107,14 +132,6 @@ type Version = (Vec<u8>, usize);
 
 fn version(persister: &Persister) -> Version {
     persister.with_header(|header, records| (header.to_vec(), records))
-}
-
-fn list(ids: &[u32]) -> String {
-    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
-}
-
-fn majority(count: usize) -> usize {
-    count / 2 + 1
 }
 
 /// Whether the disk has something on which other servers may rely. A server that is being refilled
@@ -136,6 +153,23 @@ fn last_entry(persister: &Persister) -> u64 {
     })
 }
 
+fn summary(persister: &Persister) -> Disk {
+    let (has_data, last) = (has_data(persister), last_entry(persister));
+    let past = persister.with_header(|header, _| SavedHeader::read(header).map(|it| it.past));
+    Disk { has_data, is_blank: last == 0 && matches!(past, Ok(Past::Empty)), last }
+}
+
+/// The error of a server whose leader has contradicted the committed entry `index`.
+fn contradicted(stored: &Stored, index: u64, disk: &Persister) -> Unfit {
+    let other = stored.voters().into_iter().find(|other| *other != stored.id).unwrap_or_default();
+    let own = History { server: stored.id, last: Some(last_entry(disk)) };
+    Unfit(format!(
+        "a leader has contradicted entry {index}, which is committed in this folder: the others \
+         have lost acknowledged writes, probably to an old copy of a disk. {}",
+        Advice::Choose(own, History { server: other, last: None })
+    ))
+}
+
 impl Identity {
     /// Compares the folder with the options. A new folder gets an identity, and so does one of an
     /// older build.
@@ -144,21 +178,29 @@ impl Identity {
     /// [`Unfit`] if they do not belong together.
     pub(crate) fn open(
         config: &Config,
+        founding: Founding,
         folder: &Path,
         persister: &Persister,
     ) -> anyhow::Result<Identity> {
-        let has_data = has_data(persister);
+        let disk = summary(persister);
         let ids: Vec<u32> = config.members.keys().copied().collect();
-        let mut stored = match Stored::read(folder)? {
-            Some(stored) => {
+        let saved = Stored::read(folder)?;
+        let mut stored = match saved.clone() {
+            Some(mut stored) => {
                 fits(&stored, config, folder)?;
                 stored.check_end(folder, persister)?;
                 if stored.has_removed(stored.id) {
                     return Err(Removed(stored.id).into());
                 }
+                if let Some(index) = stored.contradicted {
+                    return Err(contradicted(&stored, index, persister).into());
+                }
                 if stored.roster.is_none() && stored.members != ids {
-                    let has = format!("the servers {}", list(&stored.members));
-                    return Err(other_members(folder, &has, &ids).into());
+                    if !disk.is_blank {
+                        let has = format!("the servers {}", list(&stored.members));
+                        return Err(other_members(folder, &has, &ids).into());
+                    }
+                    stored = Stored::new(&config.name, config.id, &ids, None);
                 }
                 stored
             }
@@ -168,25 +210,125 @@ impl Identity {
                 if vote >= ids.len() {
                     return Err(other_members(folder, "more servers", &ids).into());
                 }
-                // All folders of older builds have the same origin.
-                Stored::new(&config.name, config.id, config.members.keys(), has_data.then_some(0))
+                Stored::new(&config.name, config.id, &ids, None)
             }
         };
-        stored.start_again();
+        stored.begin(disk);
         if stored.is_changed {
-            raft::begin_era(persister)?;
+            raft::offline::begin_era(persister)?;
             stored.is_changed = false;
         }
-        stored.write(folder)?;
+        if let Err(problem) = stored.write(folder) {
+            // On a full disk, the server must still vote. It goes on with its last start.
+            let is_enough =
+                |saved: &Stored| stored == Stored { start: stored.start, ..saved.clone() };
+            let Some(saved) = saved.filter(is_enough) else { return Err(problem) };
+            log::warn!(target: "server", "{problem:#}. {}", Advice::MakeRoom(vec![config.id]));
+            stored = saved;
+        }
         let own = config.members.get(&config.id).map(|own| for_servers(own));
+        let address = own.filter(|address| !address.ends_with(":0")).map(str::to_owned);
+        // Nobody can know the address of a single server whose port the system chooses.
+        let wait = if ids.len() == 1 && address.is_none() { Duration::ZERO } else { FIRST_CALLS };
+        let meetings = Meetings {
+            met: BTreeMap::new(),
+            times: BTreeMap::new(),
+            offer: Founders::new(),
+            waits_until: labrt::now() + wait,
+            runs: false,
+            end: None,
+        };
         Ok(Identity {
             folder: folder.to_owned(),
             persister: persister.clone(),
-            address: own.filter(|address| !address.ends_with(":0")).map(str::to_owned),
+            address,
+            founding,
             stored: Mutex::new(stored),
-            strangers: Mutex::default(),
+            meetings: Mutex::new(meetings),
             renewed: Mutex::new((labrt::now(), version(persister))),
+            has_news: AtomicBool::new(false),
         })
+    }
+
+    /// Whether this server is new and its only member. Its Raft would elect it at once.
+    pub(crate) fn is_new_and_alone(&self) -> bool {
+        let stored = self.stored.lock();
+        stored.is_new && stored.members.len() == 1
+    }
+
+    /// Records that Raft starts. Returns its members, if they have changed while the cluster served.
+    pub(crate) fn run(&self) -> Option<Roster> {
+        let stored = self.stored.lock();
+        self.meetings.lock().runs = true;
+        stored.located()
+    }
+
+    /// What a new server waits for, and the way out. `None` once it has its cluster.
+    pub(crate) fn waits_for(&self) -> Option<(String, Advice)> {
+        self.decide(None).err().map(|objection| (objection.to_string(), objection.advice))
+    }
+
+    /// The error with which this server must end, if another server has shown a reason.
+    pub(crate) fn reason_to_end(&self) -> Option<anyhow::Error> {
+        let stored = self.stored.lock();
+        if let Some(index) = stored.contradicted {
+            return Some(contradicted(&stored, index, &self.persister).into());
+        }
+        let objection = self.meetings.lock().end.clone()?;
+        Some(match objection.advice {
+            Advice::Retire => Removed(stored.id).into(),
+            Advice::Restart(_) => anyhow!("{objection}"),
+            _ => Unfit(objection.to_string()).into(),
+        })
+    }
+
+    /// Applies the rules, with the facts of a caller or without one, and saves what they say.
+    fn decide(&self, call: Option<(Caller, Facts)>) -> Result<(), Objection> {
+        let (mut stored, now) = (self.stored.lock(), labrt::now());
+        let Meetings { met, times, offer, waits_until, runs, end } = &mut *self.meetings.lock();
+        if let Some(objection) = end {
+            return Err(objection.clone());
+        }
+        times.retain(|_, time| time.elapsed() < FACTS_LIFETIME);
+        met.retain(|id, _| times.contains_key(id));
+        let caller = call.map(|(caller, facts)| {
+            times.insert(caller.id, now);
+            met.insert(caller.id, facts);
+            caller
+        });
+        let situation = Situation {
+            stored: &stored,
+            disk: summary(&self.persister),
+            founding: self.founding,
+            met,
+            has_waited: now >= *waits_until,
+            runs: *runs,
+        };
+        let decision = decide(situation, caller);
+        let has_entered = stored.is_new && !decision.save.is_new;
+        if has_entered {
+            // Raft must save nothing before the folder knows its cluster.
+            decision.save.write(&self.folder).map_err(|problem| Objection {
+                ends: false,
+                finding: format!("{problem:#}"),
+                advice: Advice::MakeRoom(vec![stored.id]),
+            })?;
+        } else if decision.save != *stored {
+            self.save(&decision.save);
+        }
+        self.has_news.fetch_or(has_entered || decision.offer != *offer, Ordering::AcqRel);
+        (*stored, *offer) = (decision.save, decision.offer);
+        match (&decision.ruling, caller) {
+            (Ok(()), Some(caller)) => drop(met.remove(&caller.id)),
+            (Err(objection), _) if objection.ends => *end = Some(objection.clone()),
+            _ => {}
+        }
+        decision.ruling
+    }
+
+    /// The last entry that was committed when the server last ended regularly.
+    pub(crate) fn committed_before(&self) -> u64 {
+        self.stored.lock().end
     }
 
     /// Saves committed members. Returns whether they are new.
@@ -195,7 +337,7 @@ impl Identity {
         // After a restart, the log may not be committed up to the saved change yet.
         let is_old =
             |roster: &Roster| roster.peers == peers || changes(&roster.peers) > changes(peers);
-        if stored.roster.as_ref().is_some_and(is_old) {
+        if peers.is_empty() || stored.roster.as_ref().is_some_and(is_old) {
             return false;
         }
         let first = stored.roster.as_ref().map_or(stored.members.len(), |roster| roster.first);
@@ -207,9 +349,11 @@ impl Identity {
         true
     }
 
-    pub(crate) fn finish(&self, committed: u64) {
+    /// Saves the last committed entry on the disk, and the entry that a leader has contradicted.
+    pub(crate) fn finish(&self, committed: u64, contradicted: Option<u64>) {
         let mut stored = self.stored.lock();
         stored.end = stored.end.max(committed.min(last_entry(&self.persister)));
+        stored.contradicted = contradicted;
         self.save(&stored);
     }
 
@@ -238,110 +382,12 @@ impl Identity {
         }
         written.is_ok() // if the disk is full, the present start goes on
     }
-
-    /// Judges another server. The error says which of the two does not fit.
-    fn compare(
-        &self,
-        stored: &mut Stored,
-        from: u32,
-        facts: &Facts,
-        is_connected: bool,
-    ) -> Result<(), Verdict> {
-        let theirs = &facts.stored;
-        let refused = |reason: String| Err(Verdict::Refused(reason));
-        // This comes first: the list of another cluster says nothing about this server.
-        let has_data = has_data(&self.persister);
-        if has_data && facts.has_data && !stored.shares_a_folder_with(theirs) {
-            let reason = format!(
-                "the data folders of server {from} and server {} belong to different clusters",
-                stored.id
-            );
-            let mut strangers = self.strangers.lock();
-            strangers.insert(from);
-            // Most servers know each other, so the folder of this one is wrong.
-            if strangers.len() >= majority(stored.members.len()) {
-                return Err(Verdict::Unfit(format!(
-                    "{reason}. Keep this folder: it may have the only copy of the data. If the \
-                     others have started without their data, stop them, and give them their \
-                     folders or use the command `restore` with this one"
-                )));
-            }
-            return refused(reason);
-        }
-        if theirs.has_removed(stored.id) {
-            stored.roster.clone_from(&theirs.roster);
-            return Err(Verdict::Unfit(Removed(stored.id).to_string()));
-        }
-        if stored.has_removed(from) {
-            return refused(format!("server {from} was removed from this cluster"));
-        }
-        match (&stored.roster, &theirs.roster) {
-            (None, None) | (Some(_), Some(_)) => {}
-            // One of them has missed the changes. It must know its number nevertheless.
-            (Some(_), None) if stored.number(from) == theirs.number(from) => {}
-            (None, Some(_)) if stored.number(stored.id) == theirs.number(stored.id) => {}
-            (Some(_), None) => return refused(missed_changes(from)),
-            (None, Some(_)) => return Err(Verdict::Unfit(missed_changes(stored.id))),
-        }
-        let is_changed = stored.roster.is_some() || theirs.roster.is_some();
-        if !is_changed && theirs.members != stored.members {
-            return refused(format!(
-                "server {from} counts the members {}, and server {} counts {}: give all servers \
-                 the same --cluster",
-                list(&theirs.members),
-                stored.id,
-                list(&stored.members)
-            ));
-        }
-        let remembered = theirs.known.get(&stored.id).copied();
-        if !stored.continues(has_data, remembered.as_ref()) {
-            return Err(Verdict::Unfit(format!(
-                "server {from} knows a later start of server {} with another data folder: this \
-                 folder is an old copy, or was replaced. Move {} away and start the server with an \
-                 empty folder, which the others refill. A machine that was replaced must stay off",
-                stored.id,
-                self.folder.display()
-            )));
-        }
-        let known = stored.known.get(&from).copied();
-        if !theirs.continues(facts.has_data, known.as_ref()) {
-            return refused(format!(
-                "the data folder of server {from} is an old copy, or was replaced by another one"
-            ));
-        }
-        if is_connected
-            && !facts.has_data
-            && known.is_some_and(|known| known.folder != theirs.start.folder)
-        {
-            return refused(format!("another process with the id {from} is connected"));
-        }
-        if let Some(refusal) = &facts.refusal {
-            return refused(format!("refused by server {from}: {refusal}"));
-        }
-        self.strangers.lock().remove(&from);
-        stored.start = stored.start.after(remembered, has_data);
-        stored.accepted = stored.start;
-        if !has_data {
-            for (id, start) in theirs.known.iter().filter(|(id, _)| **id != stored.id) {
-                stored.known.entry(*id).or_insert(*start);
-            }
-        }
-        stored.known.insert(from, theirs.start.after(known, facts.has_data));
-        Ok(())
-    }
-}
-
-fn missed_changes(id: u32) -> String {
-    format!(
-        "the members have changed, and server {id} has started with others: start it with an empty \
-         folder and --join"
-    )
 }
 
 fn other_members(folder: &Path, has: &str, ids: &[u32]) -> Unfit {
     Unfit(format!(
         "{} belongs to a cluster of {has}, and --cluster lists {}. If the members shall change, \
-         start this server as before and use `kv member`, or stop all servers and run the command \
+         start this server as before and use the command `member`, or stop all servers and run the command \
          `members` with the new --cluster on each of them. To open a backup, use the command \
          `restore`",
         folder.display(),
@@ -371,13 +417,10 @@ fn fits(stored: &Stored, config: &Config, folder: &Path) -> Result<(), Unfit> {
 
 impl Introduction for Identity {
     fn facts(&self, _: u32, refusal: Option<&str>) -> Vec<u8> {
-        let facts = Facts {
-            stored: self.stored.lock().clone(),
-            has_data: has_data(&self.persister),
-            address: self.address.clone(),
-            refusal: refusal.map(str::to_owned),
-        };
-        serde_json::to_vec(&facts).unwrap_or_default()
+        let (stored, disk) = (self.stored.lock(), summary(&self.persister));
+        let facts = rules::facts(&stored, disk, self.founding, &self.meetings.lock().offer);
+        let (address, refusal) = (self.address.clone(), refusal.map(str::to_owned));
+        serde_json::to_vec(&Facts { address, refusal, ..facts }).unwrap_or_default()
     }
 
     fn judge(&self, from: u32, facts: &[u8], is_connected: bool) -> Verdict {
@@ -387,23 +430,27 @@ impl Introduction for Identity {
                 return Verdict::Refused(format!("the facts of server {from}: {problem}"));
             }
         };
-        let mut stored = self.stored.lock();
-        let before = stored.clone();
-        let compared = self.compare(&mut stored, from, &facts, is_connected);
-        if *stored != before {
-            self.save(&stored);
+        let address = facts.address.clone();
+        match self.decide(Some((Caller { id: from, is_connected }, facts))) {
+            Ok(()) => Verdict::Fits { address },
+            Err(objection) if objection.ends => Verdict::Unfit(objection.to_string()),
+            Err(objection) => Verdict::Refused(objection.to_string()),
         }
-        compared.map_or_else(|verdict| verdict, |()| Verdict::Fits { address: facts.address })
     }
 
     fn has_changed(&self) -> bool {
         self.renewed.lock().0.elapsed() >= RENEWAL && self.renew()
     }
 
+    fn has_news(&self) -> bool {
+        self.has_news.swap(false, Ordering::AcqRel)
+    }
+
     fn is_missing(&self) {
         let mut stored = self.stored.lock();
-        if let Entry::Vacant(place) = stored.known.entry(ORIGIN) {
-            place.insert(Start::default());
+        let before = stored.clone();
+        stored.meet_first_release();
+        if *stored != before {
             self.save(&stored);
         }
     }

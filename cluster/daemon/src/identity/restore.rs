@@ -11,9 +11,9 @@ use labrt::{Persister, Write};
 use raft::consensus::Member;
 
 use super::stored::{FILE, Roster, Stored};
-use super::{Unfit, list};
+use super::{Unfit, has_data, list};
 use crate::config::Config;
-use crate::group::{Peer, Role};
+use crate::peer::{Peer, Role};
 
 /// Whether a data folder is missing or has no files.
 pub fn is_empty(folder: &Path) -> bool {
@@ -92,8 +92,65 @@ pub enum Backup<'a> {
 /// of the members in `config`, all of which must begin with the same backup.
 ///
 /// # Errors
-/// If the folder has data, or if the backup cannot be read.
+/// If the folder has data, or if the backup cannot be read or lacks data.
 pub fn restore(config: &Config, backup: Backup<'_>) -> anyhow::Result<()> {
+    match backup {
+        Backup::Folder(from) => {
+            let (disk, roster) = read_folder(from)?;
+            fill(config, Content::Disk(disk), roster)
+        }
+        Backup::State(state) => fill(config, Content::State(state), None),
+    }
+}
+
+/// [`restore`] from a data folder, for a service that changes its state at a restore. `convert` gets
+/// a copy of the disk in memory, and returns the snapshot with which the new cluster begins. It
+/// must return the same bytes on all servers.
+///
+/// # Errors
+/// Those of [`restore`] and of `convert`.
+pub fn restore_with(
+    config: &Config,
+    from: &Path,
+    convert: impl FnOnce(Persister) -> anyhow::Result<Vec<u8>>,
+) -> anyhow::Result<()> {
+    let (disk, roster) = read_folder(from)?;
+    let in_memory = Persister::new();
+    copy(&disk, &in_memory)?;
+    drop(disk);
+    fill(config, Content::State(convert(in_memory)?), roster)
+}
+
+/// What a new cluster begins with.
+enum Content {
+    Disk(Persister),
+    /// A snapshot of the service.
+    State(Vec<u8>),
+}
+
+fn read_folder(from: &Path) -> anyhow::Result<(Persister, Option<Roster>)> {
+    let disk = wal::read(from).with_context(|| from.display().to_string())?;
+    ensure!(
+        has_data(&disk),
+        "{} is no backup: its server was new, or was being refilled. Use the folder of another \
+         server, or a backup file",
+        from.display()
+    );
+    Ok((disk, Stored::read(from)?.and_then(|stored| stored.roster)))
+}
+
+/// Copies a disk to an empty one. Returns a digest of the content.
+fn copy(from: &Persister, to: &Persister) -> anyhow::Result<u64> {
+    let (header, snapshot) = (from.header(), from.stored_snapshot());
+    let data = snapshot.as_ref().map_or(&[][..], |snapshot| &snapshot.data);
+    let origin = digest(&from.read_raft_state()) ^ digest(data).rotate_left(1);
+    let append = from.take_records().unwrap_or_default().into();
+    to.write(Write { header: Some(header), append, snapshot, ..Write::default() })?;
+    Ok(origin)
+}
+
+/// `roster`: the members of the old cluster, if they have changed while it served.
+fn fill(config: &Config, content: Content, mut roster: Option<Roster>) -> anyhow::Result<()> {
     let folder = config.data.as_deref().context("the command needs --data")?;
     let marker = folder.join(RESTORING);
     let existing = folder.ancestors().find(|path| path.exists()).unwrap_or(folder).to_owned();
@@ -112,34 +169,27 @@ pub fn restore(config: &Config, backup: Backup<'_>) -> anyhow::Result<()> {
         std::fs::remove_file(folder.join(name))?;
     }
     let mut disk = wal::open(folder, wal::Options::default())?;
-    let mut roster = None;
-    let origin = match backup {
-        Backup::Folder(from) => {
-            roster = Stored::read(from)?.and_then(|stored| stored.roster);
-            let from = wal::read(from).with_context(|| from.display().to_string())?;
-            let (header, snapshot) = (from.header(), from.stored_snapshot());
-            let data = snapshot.as_ref().map_or(&[][..], |snapshot| &snapshot.data);
-            let mut origin = digest(&from.read_raft_state()) ^ digest(data).rotate_left(1);
-            let append = from.take_records().unwrap_or_default().into();
-            disk.write(Write { header: Some(header), append, snapshot, ..Write::default() })?;
-            raft::begin_group(&disk)?;
-            // The log lists the members of the old cluster, which may be lost for good.
-            if let Some(Roster { peers, .. }) = &mut roster {
-                replace(peers, &config.members);
-                let list: Vec<_> = peers.iter().map(Peer::to_member).collect();
-                drop(disk);
-                disk = wal::open(folder, wal::Options::default())?; // to read its records
-                raft::replace_members(&disk, &list)?;
-                origin ^= digest(&Member::encode(&list));
-            }
+    let mut origin = match content {
+        Content::Disk(from) => {
+            let origin = copy(&from, &disk)?;
+            raft::offline::begin_group(&disk)?;
             origin
         }
-        Backup::State(state) => {
+        Content::State(state) => {
             let origin = digest(&state);
-            raft::begin_group_with(&disk, state)?;
+            raft::offline::begin_group_with(&disk, state)?;
             origin
         }
     };
+    // The members of the old cluster may be lost for good.
+    if let Some(Roster { peers, .. }) = &mut roster {
+        replace(peers, &config.members);
+        let list: Vec<_> = peers.iter().map(Peer::to_member).collect();
+        drop(disk);
+        disk = wal::open(folder, wal::Options::default())?; // to read its records
+        raft::offline::replace_members(&disk, &list)?;
+        origin ^= digest(&Member::encode(&list));
+    }
     let new = Stored::new(&config.name, config.id, config.members.keys(), Some(origin));
     Stored { roster, ..new }.write(folder)?;
     drop(disk);

@@ -9,8 +9,10 @@ use anyhow::{Context as _, bail, ensure};
 use labrt::Persister;
 use serde::{Deserialize, Serialize};
 
-use super::{Unfit, last_entry};
-use crate::group::Peer;
+use super::rules::Disk;
+use super::{Unfit, digest, last_entry};
+use crate::advice::Advice;
+use crate::peer::{Peer, Role};
 
 pub(super) const FILE: &str = "identity.json";
 
@@ -21,7 +23,7 @@ const VERSION: u32 = 1;
 pub(super) const ORIGIN: u32 = 0;
 
 /// A start of a server with a certain folder.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Start {
     /// Random, as old as the folder.
     pub(super) folder: u64,
@@ -30,7 +32,12 @@ pub(super) struct Start {
     random: u64,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+/// The random numbers of the folders that have begun a cluster, by the ids of their servers. They
+/// identify the cluster.
+pub(super) type Founders = BTreeMap<u32, u64>;
+
+/// The content of the file. Earlier releases ignore fields that they do not know, and drop them.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub(crate) struct Stored {
     pub(super) version: u32,
     pub(super) cluster: String,
@@ -55,10 +62,19 @@ pub(crate) struct Stored {
     /// The last committed entry at the last regular end of the server. The log never ends before it.
     #[serde(default)]
     pub(super) end: u64,
+    /// The folder is empty or restored, and does not belong to a cluster yet.
+    #[serde(default)]
+    pub(crate) is_new: bool,
+    /// Empty while the folder is new, and if an earlier release has begun its cluster.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) founders: Founders,
+    /// A leader has contradicted this committed entry. The server does not start again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) contradicted: Option<u64>,
 }
 
 /// All members and former members of a cluster.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub(crate) struct Roster {
     /// The number of members at the beginning of this server's log. 0 if it has joined later.
     pub(crate) first: usize,
@@ -115,6 +131,50 @@ impl Stored {
             roster: None,
             moved: BTreeMap::new(),
             end: 0,
+            is_new: true,
+            founders: Founders::new(),
+            contradicted: None,
+        }
+    }
+
+    /// The digest of the founders. `None` if there are none.
+    pub(crate) fn cluster_id(&self) -> Option<u64> {
+        let bytes: Vec<u8> = self.founders.values().flat_map(|it| it.to_le_bytes()).collect();
+        (!bytes.is_empty()).then(|| digest(&bytes))
+    }
+
+    /// See [`ORIGIN`].
+    pub(super) fn origin(&self) -> Option<u64> {
+        self.known.get(&ORIGIN).map(|origin| origin.folder)
+    }
+
+    /// Whether this folder is one of these founders.
+    pub(super) fn is_among(&self, founders: &Founders) -> bool {
+        founders.get(&self.id) == Some(&self.start.folder)
+    }
+
+    /// The ids of the members with a vote.
+    pub(super) fn voters(&self) -> Vec<u32> {
+        let Some(Roster { peers, .. }) = &self.roster else { return self.members.clone() };
+        peers.iter().filter(|peer| peer.role == Role::Voter).map(|peer| peer.id).collect()
+    }
+
+    /// Prepares the folder for a start of its server, with this disk.
+    pub(super) fn begin(&mut self, disk: Disk) {
+        if disk.is_blank {
+            // Nobody relies on it, so a founding that a crash has interrupted can be repeated.
+            (self.is_new, self.founders, self.known) = (true, Founders::new(), BTreeMap::new());
+        } else if self.is_new && self.origin().is_none() {
+            self.meet_first_release(); // only that one runs Raft and ignores this file
+        }
+        self.start_again();
+    }
+
+    /// Records that this cluster has servers of the first release, which know no identities.
+    pub(super) fn meet_first_release(&mut self) {
+        if self.founders.is_empty() {
+            self.known.entry(ORIGIN).or_default();
+            self.is_new = false;
         }
     }
 
@@ -150,8 +210,8 @@ impl Stored {
         ensure!(version <= u64::from(VERSION), "{path} is from a newer build: use that one");
         let stored = serde_json::from_slice(&text).with_context(|| {
             format!(
-                "{path} is damaged: move the folder away and start the server with an empty one, \
-                 which the others refill"
+                "{path} is damaged: move the folder aside. If most other servers have their data, \
+                 start this one with an empty folder, which they refill"
             )
         })?;
         Ok(Some(stored))
@@ -165,8 +225,9 @@ impl Stored {
         }
         Err(Unfit(format!(
             "{} was copied incompletely: its log ends with entry {has}, and had {had}. Copy it \
-             again. A server can also start with an empty folder, which the others refill",
-            folder.display()
+             again, or else: {}",
+            folder.display(),
+            Advice::Refill(self.id)
         )))
     }
 
@@ -210,7 +271,8 @@ impl Stored {
         is_seen
     }
 
-    /// Whether the folders belong to the same cluster, as far as these servers know.
+    /// Whether both folders know a common one, or come from the same backup. Then they belong to the
+    /// same cluster. This test is for folders without founders.
     pub(super) fn shares_a_folder_with(&self, other: &Stored) -> bool {
         let with_own = |stored: &Stored| {
             let mut known = stored.known.clone();

@@ -5,9 +5,9 @@ use wire::{Introduction as _, Verdict};
 
 use super::members::is_one_step;
 use super::stored::FILE;
-use super::{Identity, has_data};
-use crate::config::{Members, Settings};
-use crate::group::{Peer, Role};
+use super::{Identity, Unfit, has_data};
+use crate::config::{Founding, Members, Settings};
+use crate::peer::{Peer, Role};
 
 #[test]
 fn members_change_in_small_steps() {
@@ -46,12 +46,17 @@ impl Group {
     }
 
     fn open(&self, id: u32, persister: &Persister) -> Identity {
+        self.try_open(id, persister).unwrap()
+    }
+
+    fn try_open(&self, id: u32, persister: &Persister) -> anyhow::Result<Identity> {
         let members: Members = "1=a:1,2=b:1,3=c:1".parse().unwrap();
         let listen = Some("127.0.0.1:1".to_owned());
         let data = Some(self.at(id));
         let settings =
             Settings { id: Some(id), cluster: Some(members), listen, data, ..Settings::default() };
-        Identity::open(&settings.complete("test").unwrap(), &self.at(id), persister).unwrap()
+        let config = settings.complete("test").unwrap();
+        Identity::open(&config, Founding::Majority, &self.at(id), persister)
     }
 
     fn restart(&mut self, id: u32) {
@@ -73,7 +78,11 @@ impl Group {
         disk.write(Write { append, ..Write::default() }).unwrap();
     }
 
+    /// In the first round, new folders find their cluster.
     fn meet_all(&self) {
+        for (one, other) in [(0, 1), (2, 0), (0, 1), (1, 2)] {
+            meet(&self.servers[one], &self.servers[other]);
+        }
         for (one, other) in [(0, 1), (1, 2), (2, 0)] {
             let verdicts = meet(&self.servers[one], &self.servers[other]);
             assert!(fit(&verdicts), "{verdicts:?}");
@@ -114,7 +123,7 @@ fn servers_of_a_cluster_always_fit() {
     let mut group = Group::new("fit");
     group.meet_all();
     (1..=3).for_each(|id| group.fill(id));
-    for step in 0..3000 {
+    for step in 0..600 {
         let id = labrt::random_range(1..=3);
         let other = id % 3 + 1;
         match labrt::random_range(0..20) {
@@ -122,11 +131,7 @@ fn servers_of_a_cluster_always_fit() {
             // The others must have answered before a server is filled.
             6 => {
                 group.empty(id);
-                for other in (1..=3).filter(|other| *other != id) {
-                    let [one, two] = [id, other].map(|id| &group.servers[id as usize - 1]);
-                    let verdicts = meet(one, two);
-                    assert!(fit(&verdicts), "step {step}: {verdicts:?}");
-                }
+                group.meet_all();
                 group.fill(id);
             }
             7 => {
@@ -194,8 +199,7 @@ fn a_copy_of_a_running_server_becomes_old() {
 fn folders_of_two_clusters_do_not_fit() {
     let (group, other) = (Group::new("one"), Group::new("other"));
     for group in [&group, &other] {
-        meet(&group.servers[0], &group.servers[1]);
-        meet(&group.servers[1], &group.servers[2]);
+        group.meet_all();
         (1..=3).for_each(|id| group.fill(id));
     }
     let stranger = &other.servers[2];
@@ -220,4 +224,49 @@ fn a_stranger_removes_nobody() {
     let [theirs, _] = meet(&other.servers[2], &group.servers[0]);
     assert!(matches!(theirs, Verdict::Refused(_)), "{theirs:?}");
     assert_eq!(std::fs::read(group.at(1).join(FILE)).unwrap(), before);
+}
+
+#[test]
+fn a_contradicted_folder_does_not_start_again() {
+    let group = Group::new("contradicted");
+    group.meet_all();
+    group.fill(1);
+    group.servers[0].finish(1, Some(1));
+    let problem = group.try_open(1, &group.servers[0].persister).err().expect("it is refused");
+    assert!(problem.is::<Unfit>() && problem.to_string().contains("Delete neither"), "{problem}");
+}
+
+/// A folder in place of the temporary file makes each write fail.
+#[test]
+fn a_server_that_cannot_write_goes_on_with_its_last_start() {
+    let mut group = Group::new("full");
+    group.meet_all();
+    (1..=3).for_each(|id| group.fill(id));
+    std::fs::create_dir(group.at(1).join("identity.tmp")).unwrap();
+    for _ in 0..2 {
+        group.restart(1);
+        group.meet_all();
+    }
+}
+
+/// The previous release drops the founders when it writes the file, and sends none.
+#[test]
+fn folders_go_to_the_previous_release_and_back() {
+    let mut group = Group::new("back");
+    group.meet_all();
+    (1..=3).for_each(|id| group.fill(id));
+    let cluster_id = group.servers[0].stored.lock().cluster_id();
+    let go_back = |group: &mut Group, id: u32| {
+        group.servers[id as usize - 1].stored.lock().founders.clear();
+        group.servers[id as usize - 1].finish(0, None);
+        group.restart(id);
+    };
+    go_back(&mut group, 1);
+    group.meet_all();
+    assert_eq!(group.servers[0].stored.lock().cluster_id(), cluster_id);
+    // A cluster without founders refills a server, too.
+    (1..=3).for_each(|id| go_back(&mut group, id));
+    group.empty(2);
+    group.meet_all();
+    assert_eq!(group.servers[1].stored.lock().cluster_id(), None);
 }

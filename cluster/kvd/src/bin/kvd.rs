@@ -8,13 +8,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
-use daemon::config::Members;
-use daemon::identity::{self, Backup};
+use daemon::config::{Founding, Members};
+use daemon::identity;
 use daemon::{certs, exit_code, logs, text_of};
 use kvd::backup;
 use kvd::config::{Config, Settings};
 use kvd::front::Limits;
 use log::{error, info};
+use rustix::fs::Mode;
 
 /// Files that the server needs for itself: log, snapshots, and connections to the other servers.
 const OWN_FILES: usize = 400;
@@ -27,6 +28,10 @@ struct Arguments {
     command: Option<Command>,
     #[command(flatten)]
     settings: Settings,
+    /// Begin a new cluster only together with all servers in --cluster, not with a majority. So
+    /// servers whose volumes are not mounted yet do not begin one
+    #[arg(long)]
+    wait_for_all: bool,
     /// Format of the log on standard error
     #[arg(long, value_enum, default_value_t)]
     log: logs::Form,
@@ -76,19 +81,16 @@ enum Command {
 
 /// Executes a command. Returns the text to print.
 fn execute(command: Command) -> anyhow::Result<String> {
+    // Files with data are private, like those of a server. Certificates have modes of their own.
+    if !matches!(command, Command::Certs { .. }) {
+        rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    }
     match command {
         Command::Local(options) => kvd::local::run(&options).map(|()| String::new()),
         Command::Backup { file, settings } => backup::fetch(settings.client()?, &file),
         Command::Restore { backup, settings } => {
             let config = settings.complete()?.server;
-            let (about, from) = match backup.is_dir() {
-                true => (backup::check(&backup)?, Backup::Folder(&backup)),
-                false => {
-                    let (title, state) = backup::read(&backup)?;
-                    (title, Backup::State(state))
-                }
-            };
-            identity::restore(&config, from)?;
+            let about = kvd::restore::restore(&config, &backup)?;
             Ok(format!("server {} has the data of {}: {about}", config.id, backup.display()))
         }
         Command::Members { settings } => identity::change_members(&settings.complete()?.server),
@@ -106,7 +108,7 @@ fn execute(command: Command) -> anyhow::Result<String> {
 }
 
 fn main() -> ExitCode {
-    let Arguments { command, settings, log } = Arguments::parse();
+    let Arguments { command, settings, wait_for_all, log } = Arguments::parse();
     if let Some(command) = command {
         return match execute(command) {
             Ok(text) => {
@@ -122,14 +124,15 @@ fn main() -> ExitCode {
     }
     let files = daemon::prepare_process();
     logs::start(log);
-    let config = match settings.complete_to_serve() {
-        Ok(config) => config,
+    let founding = settings.founding(wait_for_all);
+    let (founding, config) = match founding.and_then(|it| Ok((it, settings.complete_to_serve()?))) {
+        Ok(options) => options,
         Err(problem) => {
             eprintln!("kvd: {}", text_of(&problem));
             return exit_code(&problem, 2);
         }
     };
-    match run(&config, files) {
+    match run(&config, founding, files) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => {
             error!(target: "kvd", "this server has stopped: the log above has the reason");
@@ -144,10 +147,11 @@ fn main() -> ExitCode {
 
 /// Runs until it gets a signal (`true`), or until the server cannot continue (`false`). `files`: the
 /// number of files that it may open.
-fn run(config: &Config, files: usize) -> anyhow::Result<bool> {
+fn run(config: &Config, founding: Founding, files: usize) -> anyhow::Result<bool> {
     let limits = Limits::default();
     let connections = limits.connections.min(files.saturating_sub(OWN_FILES));
-    let (front, service) = kvd::server::start(config, Limits { connections, ..limits })?;
+    let (front, service) =
+        kvd::server::start_with(config, founding, Limits { connections, ..limits })?;
     daemon::end_at_panics();
     let (stopper, rsm) = (front.stopper(), service.router.rsm().clone());
     let asked = Arc::new(AtomicBool::new(false));

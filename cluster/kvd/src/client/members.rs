@@ -1,46 +1,11 @@
 //! The command `kv member`.
 
 use std::path::Path;
-use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
-use clap::Subcommand;
-use daemon::config::{Members, for_clients, for_servers};
-use daemon::group::{Peer, Role, present};
+pub use daemon::member_command::Command;
 
 use super::Client;
-use crate::members::{Cluster, PAUSE, Problem, TRY, Wish, options_for_client};
-
-/// The longest wait for a new server to start and to receive the log.
-const START: Duration = Duration::from_secs(15 * 60);
-
-#[derive(Subcommand)]
-pub enum Command {
-    /// Prints the members
-    List,
-    /// Adds a new server. It receives the log, and does not count yet
-    Add {
-        /// The id, which no server has had, and the address: 4=host:port
-        server: String,
-    },
-    /// Lets a new server count as soon as it has the log
-    Promote { id: u32 },
-    /// Removes a server, which then ends
-    Remove { id: u32 },
-    /// Changes the address of a server
-    Move {
-        /// 3=host:port
-        server: String,
-    },
-    /// Adds a new server in place of another one, which may be dead. Repeat this if it was
-    /// interrupted
-    Replace {
-        /// The id of the old server
-        old: u32,
-        /// The new server: 4=host:port
-        new: String,
-    },
-}
+use crate::members::options_for_client;
 
 /// Executes the command. Returns the members after it, one a line.
 ///
@@ -52,121 +17,5 @@ pub fn run(
     name: String,
     certs: Option<&Path>,
 ) -> anyhow::Result<String> {
-    let options = options_for_client(client, name, certs)?;
-    let cluster = Cluster::at(options.clone())?;
-    let present = cluster.list();
-    ensure!(!present.is_empty(), "no server lists its members: {}", cluster.problem());
-    let peers = match command {
-        Command::List => present,
-        Command::Add { server } => {
-            let (id, address) = parse(server)?;
-            change(&cluster, &Wish::Add { id: Some(id), address })?
-        }
-        Command::Promote { id } => change(&cluster, &Wish::Promote(*id))?,
-        Command::Remove { id } => change(&cluster, &Wish::Remove(*id))?,
-        Command::Move { server } => {
-            let (id, address) = parse(server)?;
-            change(&cluster, &Wish::Move { id, address })?
-        }
-        Command::Replace { old, new } => replace(&cluster, options, *old, parse(new)?)?,
-    };
-    let line = |peer: &Peer| {
-        let role = match peer.role {
-            Role::Learner => " (receives the log, does not count yet)",
-            _ => "",
-        };
-        format!("{peer}{role}\n")
-    };
-    Ok(peers.iter().filter(|peer| peer.is_member()).map(line).collect())
-}
-
-/// The id and the address in `4=host:port`.
-fn parse(server: &str) -> anyhow::Result<(u32, String)> {
-    let Members(members) = server.parse().with_context(|| format!("{server:?}"))?;
-    ensure!(members.len() == 1, "{server:?}: give one server, such as 4=host:port");
-    members.into_iter().next().context("give a server, such as 4=host:port")
-}
-
-/// Makes a change. Waits until the server to promote has the log, and until enough servers run.
-fn change(cluster: &Cluster, wish: &Wish) -> anyhow::Result<Vec<Peer>> {
-    let (until, mut told) = (labrt::now() + START, None);
-    loop {
-        let problem = match cluster.change(wish) {
-            Ok(peers) => return Ok(peers),
-            // An earlier attempt has taken effect in the meantime.
-            Err(_) if told.is_some() && wish.is_true(&cluster.list()) => return Ok(cluster.list()),
-            Err(problem) => problem,
-        };
-        let passes = matches!(
-            problem,
-            Problem::Unreachable(_) | Problem::Behind { .. } | Problem::NoMajority
-        );
-        if !passes || labrt::now() >= until {
-            return Err(problem.into());
-        }
-        let kind = std::mem::discriminant(&problem);
-        if told.replace(kind) != Some(kind) {
-            eprintln!("kv: waiting: {problem}");
-        }
-        labrt::sleep(2 * PAUSE);
-    }
-}
-
-/// Replaces server `old` by a new one: adds the new one, waits until it has started, removes the old
-/// one, and promotes the new one. Leaves out steps that were made before. At each moment, no more
-/// servers must run than before.
-fn replace(
-    cluster: &Cluster,
-    options: wire::Options,
-    old: u32,
-    (id, address): (u32, String),
-) -> anyhow::Result<Vec<Peer>> {
-    let mut peers = cluster.list();
-    let former = peers.iter().find(|peer| peer.id == old).cloned();
-    let former = former.with_context(|| format!("server {old} is not a member"))?;
-    let counts = Wish::Promote(id).is_true(&peers);
-    // It would only remove the old server.
-    ensure!(
-        id != old && !(counts && former.is_member()),
-        "server {id} is a member already, and a new server needs a new id. If only the disk of \
-         server {old} was replaced, start server {old} with an empty folder"
-    );
-    let add = Wish::Add { id: Some(id), address };
-    if !add.is_true(&peers) {
-        ensure!(former.is_member(), Problem::NoMember(old));
-        peers = change(cluster, &add)?;
-    }
-    // From now on, the new server may lead.
-    let address = |(id, address): (u32, String)| (id, for_clients(&address).to_owned());
-    let members = present(&peers).into_iter().map(address).collect();
-    let cluster = Cluster::at(wire::Options { members, ..options })?;
-    if !counts {
-        wait_for(id, &peers, &cluster)?;
-    }
-    if former.is_member() {
-        // Another command may have replaced it.
-        change(&cluster, &Wish::Remove(old)).with_context(|| {
-            format!("server {id} receives the log, and does not count: promote or remove it")
-        })?;
-    }
-    if counts { Ok(cluster.list()) } else { change(&cluster, &Wish::Promote(id)) }
-}
-
-/// Waits until a new server knows that it is a member: then it has the log up to its addition.
-fn wait_for(id: u32, peers: &[Peer], cluster: &Cluster) -> anyhow::Result<()> {
-    let (began, mut is_told) = (labrt::now(), false);
-    while !cluster.list_of(id).is_some_and(|list| list.iter().any(|peer| peer.id == id)) {
-        ensure!(
-            began.elapsed() < START,
-            "server {id} has not started: start it, and repeat this command"
-        );
-        if !is_told && began.elapsed() > TRY {
-            is_told = true;
-            let other = peers.iter().find(|peer| peer.role == Role::Voter);
-            let at = other.map_or("HOST:PORT", |other| for_servers(&other.address));
-            eprintln!("kv: waiting for server {id}: start it with --id {id} --join {at}");
-        }
-        labrt::sleep(PAUSE);
-    }
-    Ok(())
+    daemon::member_command::run(command, options_for_client(client, name, certs)?, "kv")
 }

@@ -226,8 +226,25 @@ fn a_server_without_room_to_catch_up_shows_a_full_disk() {
     cluster.start_server(2);
     let shows = |line: &str| get(cluster.address(2), "/metrics").contains(line);
     wait_until("the disk does not seem full", || shows("\nkvd_disk_full 1\n"));
+    let ready = get(cluster.address(2), "/readyz");
+    assert!(ready.contains("503 Service Unavailable"), "{ready}");
     std::fs::remove_file(filler).unwrap();
     wait_until("it does not catch up", || shows("\nkvd_disk_full 0\n") && shows("\nkvd_keys 30\n"));
+}
+
+/// Another program fills the leader's disk. Its log still fits, but no snapshot would.
+#[test]
+fn a_full_leader_hands_over_to_servers_with_room() {
+    let cluster = Cluster::start(3);
+    let folders = [0, 1, 2].map(|server| (server, cluster.folder(server)));
+    let Some(_disks) = give_small_disks(&cluster, &folders) else { return };
+    let servers = (0..3).map(|server| cluster.address(server).to_string()).collect();
+    let mut client = Client::new(servers, Duration::from_secs(10));
+    (0..10).for_each(|number| wait_for_write(&mut client, number));
+    let full = cluster.wait_for_leader();
+    fill(&folders[full].1, 500_000);
+    wait_until("it goes on leading", || cluster.leader().is_some_and(|leader| leader != full));
+    wait_for_write(&mut client, 10);
 }
 
 /// The disks of all servers are full, which is usual, because they hold the same.

@@ -26,6 +26,7 @@ mod identity;
 mod manual;
 mod members;
 mod memory;
+mod mistakes;
 mod names;
 mod namespaces;
 mod planted;

@@ -138,7 +138,7 @@ impl Machines {
         for (id, [port, _]) in self.ports.iter().enumerate() {
             text = text.replace(&format!("10.0.0.{id}:7001"), &format!("127.0.0.1:{port}"));
         }
-        text.replace("127.0.0.1:9100", &format!("127.0.0.1:{}", self.ports[id as usize][1]))
+        text.replace("127.0.0.1:9479", &format!("127.0.0.1:{}", self.ports[id as usize][1]))
             .replace("127.0.0.1:7009", &format!("127.0.0.1:{}", self.ports[0][0]))
     }
 

@@ -16,18 +16,28 @@ use serde_json::json;
 use crate::{CLIENTS, clients, judge, variable};
 
 /// The longest time for an election, a start, or a change.
-const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-struct Servers {
-    folder: PathBuf,
+pub struct Servers {
+    pub folder: PathBuf,
     /// By id, from 0 on, which no server has.
-    addresses: Vec<SocketAddr>,
+    pub addresses: Vec<SocketAddr>,
     processes: Vec<Mutex<Option<Child>>>,
+    /// The end of a connection. Its port accepts no calls, and no other test can get it.
+    dead_end: (TcpListener, TcpStream),
 }
 
 impl Servers {
     /// Starts servers 1 to 3. Up to nine can run.
-    fn start() -> Servers {
+    pub fn start() -> Servers {
+        let servers = Servers::none();
+        (1..=3).for_each(|id| servers.run(id));
+        servers.leader();
+        servers
+    }
+
+    /// Chooses the addresses, and starts no server.
+    pub fn none() -> Servers {
         let ports: Vec<_> = (0..10).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
         let name = format!("kvd-members-{}-{:x}", std::process::id(), labrt::random_u64());
         let folder = std::env::temp_dir().join(name);
@@ -35,28 +45,40 @@ impl Servers {
         let addresses = ports.iter().map(|port| port.local_addr().unwrap()).collect();
         let processes = ports.iter().map(|_| Mutex::new(None)).collect();
         drop(ports);
-        let servers = Servers { folder, addresses, processes };
-        (1..=3).for_each(|id| servers.run(id));
-        servers.leader();
-        servers
+        let other = TcpListener::bind("127.0.0.1:0").unwrap();
+        let end = TcpStream::connect(other.local_addr().unwrap()).unwrap();
+        Servers { folder, addresses, processes, dead_end: (other, end) }
     }
 
-    fn server(&self, id: usize) -> String {
+    /// An address at which nobody answers, and nobody can listen.
+    pub fn dead_address(&self) -> SocketAddr {
+        self.dead_end.1.local_addr().unwrap()
+    }
+
+    pub fn server(&self, id: usize) -> String {
         format!("{id}={}", self.addresses[id])
     }
 
     /// Starts a server. Servers 1 to 3 know each other, and later ones join at one of them. Their
     /// option also lists a server that does not run.
-    fn run(&self, id: usize) {
+    pub fn run(&self, id: usize) {
         let first: Vec<String> = (1..=3).map(|id| self.server(id)).collect();
-        let at = [3, 2].into_iter().find(|id| self.is_running(*id)).unwrap_or(1);
+        let running = [3, 2, 1].into_iter().filter(|id| self.is_running(*id));
+        let at = [self.dead_address()].into_iter().chain(running.map(|id| self.addresses[id]));
+        let at: Vec<String> = at.map(|address| address.to_string()).collect();
         let (option, value) = match id {
             1..=3 => ("--cluster", first.join(",")),
-            _ => ("--join", format!("{},{}", self.addresses[9], self.addresses[at])),
+            _ => ("--join", at.join(",")),
         };
+        self.run_with(id, &[option, &value]);
+    }
+
+    /// Starts a server with these options.
+    pub fn run_with(&self, id: usize, options: &[&str]) {
         let log = OpenOptions::new().create(true).append(true).open(self.log_file(id)).unwrap();
         let process = Command::new(env!("CARGO_BIN_EXE_kvd"))
-            .args(["--id", &id.to_string(), option, &value, "--log-bytes", "100000", "--data"])
+            .args(options)
+            .args(["--id", &id.to_string(), "--log-bytes", "100000", "--data"])
             .arg(self.folder.join(id.to_string()))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -65,20 +87,20 @@ impl Servers {
         *self.processes[id].lock() = Some(process.unwrap());
     }
 
-    fn log_file(&self, id: usize) -> PathBuf {
+    pub fn log_file(&self, id: usize) -> PathBuf {
         self.folder.join(format!("{id}.log"))
     }
 
-    fn log(&self, id: usize) -> String {
+    pub fn log(&self, id: usize) -> String {
         std::fs::read_to_string(self.log_file(id)).unwrap_or_default()
     }
 
-    fn is_running(&self, id: usize) -> bool {
+    pub fn is_running(&self, id: usize) -> bool {
         let mut process = self.processes[id].lock();
         process.as_mut().is_some_and(|process| process.try_wait().unwrap().is_none())
     }
 
-    fn kill(&self, id: usize) {
+    pub fn kill(&self, id: usize) {
         if let Some(mut process) = self.processes[id].lock().take() {
             process.kill().unwrap();
             process.wait().unwrap();
@@ -86,29 +108,29 @@ impl Servers {
     }
 
     /// Waits until a server ends by itself. Returns its exit code.
-    fn end(&self, id: usize) -> Option<i32> {
+    pub fn end(&self, id: usize) -> Option<i32> {
         self.wait(&format!("the end of server {id}"), || (!self.is_running(id)).then_some(()));
         self.processes[id].lock().take().unwrap().wait().unwrap().code()
     }
 
-    fn wait<T>(&self, what: &str, look: impl Fn() -> Option<T>) -> T {
+    pub fn wait<T>(&self, what: &str, look: impl Fn() -> Option<T>) -> T {
         let began = labrt::now();
         loop {
             if let Some(found) = look() {
                 return found;
             }
-            assert!(began.elapsed() < PATIENCE, "{what}: see {}", self.folder.display());
+            assert!(began.elapsed() < TIMEOUT, "{what}: see {}", self.folder.display());
             labrt::sleep(Duration::from_millis(20));
         }
     }
 
-    fn all(&self) -> Vec<String> {
+    pub fn all(&self) -> Vec<String> {
         let running = (1..self.addresses.len()).filter(|id| self.is_running(*id));
         running.map(|id| self.addresses[id].to_string()).collect()
     }
 
     /// The id of the server that leads in the highest term.
-    fn leader(&self) -> usize {
+    pub fn leader(&self) -> usize {
         self.wait("a leader", || {
             let leads = |id: usize| {
                 let address = self.addresses[id].to_string();
@@ -122,13 +144,13 @@ impl Servers {
         })
     }
 
-    fn term(&self) -> u64 {
-        let mut client = Client::new(vec![self.addresses[self.leader()].to_string()], PATIENCE);
+    pub fn term(&self) -> u64 {
+        let mut client = Client::new(vec![self.addresses[self.leader()].to_string()], TIMEOUT);
         number(&client.call_here("/v3/maintenance/status", &json!({})).unwrap()["raftTerm"])
     }
 
     /// `kv member …`
-    fn command(&self, words: &[&str]) -> Command {
+    pub fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new("timeout");
         command.args([
             "60",
@@ -142,7 +164,7 @@ impl Servers {
     }
 
     /// Runs `kv member …`, and returns its output.
-    fn member(&self, words: &[&str]) -> String {
+    pub fn member(&self, words: &[&str]) -> String {
         let Output { status, stdout, stderr } = self.command(words).output().unwrap();
         let text = String::from_utf8_lossy(&stderr);
         assert!(status.success(), "{words:?}: {text}; see {}", self.folder.display());
@@ -150,14 +172,14 @@ impl Servers {
     }
 
     /// Runs `kv member …`, which must fail. Returns the reason.
-    fn refused(&self, words: &[&str]) -> String {
+    pub fn refused(&self, words: &[&str]) -> String {
         let Output { status, stdout, stderr } = self.command(words).output().unwrap();
         assert_eq!(status.code(), Some(2), "{words:?}: {}", String::from_utf8_lossy(&stdout));
         String::from_utf8_lossy(&stderr).into_owned()
     }
 
     /// Runs a command of kvd on the folder of a stopped server.
-    fn prepare(&self, id: usize, words: &[&str], members: &[String]) {
+    pub fn prepare(&self, id: usize, words: &[&str], members: &[String]) {
         let Output { status, stderr, .. } = Command::new(env!("CARGO_BIN_EXE_kvd"))
             .args(words)
             .args(["--id", &id.to_string(), "--cluster", &members.join(","), "--data"])
@@ -167,7 +189,7 @@ impl Servers {
         assert!(status.success(), "{}", String::from_utf8_lossy(&stderr));
     }
 
-    fn ids(&self) -> Vec<String> {
+    pub fn ids(&self) -> Vec<String> {
         let list = self.member(&["list"]);
         list.lines().filter_map(|line| Some(line.split_once('=')?.0.to_owned())).collect()
     }
@@ -188,7 +210,7 @@ impl Drop for Servers {
 fn members_are_changed_by_commands() {
     let servers = Servers::start();
     let put = json!({ "key": base64("a"), "value": base64("1") });
-    Client::new(servers.all(), PATIENCE).call("/v3/kv/put", &put).unwrap();
+    Client::new(servers.all(), TIMEOUT).call("/v3/kv/put", &put).unwrap();
     let four = servers.server(4);
     assert!(servers.refused(&["promote", "4"]).contains("server 4 is not a member"));
     // It waits until it is added.
@@ -221,7 +243,7 @@ fn members_are_changed_by_commands() {
     servers.addresses.swap(4, 5);
     servers.run(4);
     let count = || {
-        let mut four = Client::new(vec![servers.addresses[4].to_string()], PATIENCE);
+        let mut four = Client::new(vec![servers.addresses[4].to_string()], TIMEOUT);
         let found = four.call("/v3/kv/range", &json!({ "key": base64("a") })).ok()?;
         Some(number(&found["count"]))
     };
@@ -239,7 +261,7 @@ fn members_are_changed_by_commands() {
         servers.kill(down);
         // Nobody leads for a moment if the leader is down.
         let range = json!({ "key": base64("a") });
-        let ask = || Client::new(servers.all(), PATIENCE).call("/v3/kv/range", &range).ok();
+        let ask = || Client::new(servers.all(), TIMEOUT).call("/v3/kv/range", &range).ok();
         let found = servers.wait("two servers answer", ask);
         assert_eq!(number(&found["count"]), 1, "without server {down}");
         servers.run(down);
@@ -302,7 +324,7 @@ fn a_removed_server_sends_its_clients_away() {
     let [is_removed, is_over] = [(); 2].map(|()| Arc::new(AtomicBool::new(false)));
     let writers: Vec<_> = (0..8)
         .map(|writer| {
-            let mut client = Client::new(vec![servers.addresses[old].to_string()], PATIENCE);
+            let mut client = Client::new(vec![servers.addresses[old].to_string()], TIMEOUT);
             let put = json!({ "key": base64(writer.to_string()), "value": base64("1") });
             let (is_removed, is_over) = (Arc::clone(&is_removed), Arc::clone(&is_over));
             labrt::spawn(move || {
@@ -310,7 +332,7 @@ fn a_removed_server_sends_its_clients_away() {
                 while !is_over.load(Ordering::Relaxed) {
                     match client.call_here("/v3/kv/put", &put) {
                         Ok(_) => written += 1,
-                        Err(problem) if problem.to_string().contains("leader was lost") => {
+                        Err(problem) if problem.to_string().contains("may or may not") => {
                             unknown += u64::from(is_removed.load(Ordering::Relaxed));
                         }
                         Err(_) => labrt::sleep(Duration::from_millis(1)),
@@ -372,7 +394,7 @@ fn a_server_learns_its_new_address_from_the_log() {
 fn all_servers_move_at_once() {
     let mut servers = Servers::start();
     let put = json!({ "key": base64("a"), "value": base64("1") });
-    Client::new(servers.all(), PATIENCE).call("/v3/kv/put", &put).unwrap();
+    Client::new(servers.all(), TIMEOUT).call("/v3/kv/put", &put).unwrap();
     servers.member(&["add", &servers.server(4)]);
     servers.member(&["remove", "4"]);
     let has_saved = |id: usize| {
@@ -388,7 +410,7 @@ fn all_servers_move_at_once() {
     }
     (1..=3).for_each(|id| servers.run(id));
     let ask = || {
-        let mut client = Client::new(servers.all(), PATIENCE);
+        let mut client = Client::new(servers.all(), TIMEOUT);
         client.call("/v3/kv/range", &json!({ "key": base64("a") })).ok()
     };
     assert_eq!(number(&servers.wait("the cluster serves", ask)["count"]), 1);
@@ -406,7 +428,7 @@ fn a_remaining_folder_begins_a_new_cluster() {
     servers.member(&["replace", "3", &servers.server(4)]);
     servers.kill(4);
     let put = json!({ "key": base64("a"), "value": base64("1") });
-    Client::new(servers.all(), PATIENCE).call("/v3/kv/put", &put).unwrap();
+    Client::new(servers.all(), TIMEOUT).call("/v3/kv/put", &put).unwrap();
     servers.kill(2);
     let way_out = || servers.log(1).contains("restore the folder of a remaining one").then_some(());
     servers.wait("server 1 names the way out", way_out);
@@ -419,7 +441,7 @@ fn a_remaining_folder_begins_a_new_cluster() {
         .for_each(|id| servers.prepare(*id, &["restore", backup.to_str().unwrap()], &members));
     new.iter().for_each(|id| servers.run(*id));
     let range = json!({ "key": base64("a") });
-    let ask = || Client::new(servers.all(), PATIENCE).call("/v3/kv/range", &range).ok();
+    let ask = || Client::new(servers.all(), TIMEOUT).call("/v3/kv/range", &range).ok();
     assert_eq!(number(&servers.wait("the new cluster serves", ask)["count"]), 1);
     assert_eq!(servers.member(&["list"]).trim(), members.join("\n"));
     servers.run(7);
@@ -558,7 +580,7 @@ fn an_older_build_is_named() {
     let servers = Servers::start();
     // Before the first write, an older build would have to lead.
     let put = json!({ "key": base64("a"), "value": base64("1") });
-    Client::new(servers.all(), PATIENCE).call("/v3/kv/put", &put).unwrap();
+    Client::new(servers.all(), TIMEOUT).call("/v3/kv/put", &put).unwrap();
     let old = servers.leader() % 3 + 1;
     servers.kill(old);
     let members = (1..=3).map(|id| (id as u32, servers.addresses[id].to_string())).collect();
@@ -576,7 +598,7 @@ fn an_older_build_is_named() {
 #[test]
 fn etcd_changes_members() {
     let servers = Servers::start();
-    let mut client = Client::new(servers.all(), PATIENCE);
+    let mut client = Client::new(servers.all(), TIMEOUT);
     let mut call = |what: &str, body| client.call(&format!("/v3/cluster/member/{what}"), &body);
     let url = |id: usize| format!("http://{}", servers.addresses[id]);
     let added = call("add", json!({ "peerURLs": [url(4)] })).unwrap();

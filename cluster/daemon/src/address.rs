@@ -1,0 +1,54 @@
+//! The address of a server can change while it runs (`member move`).
+
+use std::net::TcpListener;
+
+use log::{info, warn};
+
+use crate::config::{Config, for_servers, resolve};
+use crate::group::Group;
+
+/// Follows the address that the members list for this server.
+#[derive(Debug)]
+pub struct OwnAddress {
+    id: u32,
+    /// The address that was handled last. `None` if `--listen` has chosen another one for good.
+    present: Option<String>,
+    /// Whether the options allow connections from other machines.
+    is_open: bool,
+}
+
+impl OwnAddress {
+    /// For a server that has started with these options.
+    pub fn new(config: &Config) -> OwnAddress {
+        let own = config.members.get(&config.id).map(|own| for_servers(own).to_owned());
+        let listens_there = |own: &String| resolve(own, "").is_ok_and(|at| at == config.listen);
+        // Without TLS, such an address has needed --insecure.
+        let is_outside = config.listen.iter().any(|address| !address.ip().is_loopback());
+        let is_open = config.tls.is_some() || is_outside;
+        OwnAddress { id: config.id, present: own.filter(listens_there), is_open }
+    }
+
+    /// Returns a further port if the server has got another address, and can listen there. Call it
+    /// again and again: the machine may get the address later.
+    pub fn follow(&mut self, group: &Group) -> Option<TcpListener> {
+        let (peers, present) = (group.peers(), self.present.as_mut()?);
+        let own = for_servers(&peers.iter().find(|peer| peer.id == self.id)?.address);
+        if own == present {
+            return None;
+        }
+        let addresses = resolve(own, "--cluster").ok()?;
+        if !self.is_open && addresses.iter().any(|address| !address.ip().is_loopback()) {
+            warn!(
+                target: "server",
+                "other machines could reach this server at its new address {own}: start it again \
+                 with --tls or --insecure"
+            );
+            own.clone_into(present);
+            return None;
+        }
+        let listener = crate::listen(&addresses).ok()?;
+        info!(target: "server", "this server has another address now: {own}");
+        own.clone_into(present);
+        Some(listener)
+    }
+}

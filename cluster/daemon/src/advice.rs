@@ -1,0 +1,92 @@
+//! What an operator should do about a server that cannot serve.
+//!
+//! The rules return an [`Advice`], and the messages derive from it. So tests can obey it literally.
+//! No advice deletes anything: folders are moved aside.
+
+use std::fmt;
+
+/// The way out of a problem. Servers are named by their ids.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Advice {
+    /// Nothing: the problem ends by itself.
+    Wait,
+    /// Start these servers, with their data if they had any.
+    Start(Vec<u32>),
+    /// Start this server again as it is.
+    Restart(u32),
+    /// The servers were given different members: correct their options.
+    EditOptions,
+    /// Move the folder of this server aside, and start it with an empty one.
+    Refill(u32),
+    /// Begin a new cluster from the folder of a remaining server.
+    Restore,
+    /// The server is no longer a member: leave it off, or let it join under a new id.
+    Retire,
+    /// Free space on the disks of these servers.
+    MakeRoom(Vec<u32>),
+    /// Two folders have different histories. Only the operator knows which one shall go on.
+    Choose(History, History),
+}
+
+/// The data of one server, for an operator who must choose.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct History {
+    /// The id of the server.
+    pub server: u32,
+    /// The index of its last log entry. `None` if it is not known.
+    pub last: Option<u64>,
+}
+
+/// Ids as `1, 2, 3`.
+pub(crate) fn list(ids: &[u32]) -> String {
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
+const RESTORE: &str = "stop all servers, and restore the folder of a remaining one on all (the \
+                       command `restore`)";
+
+impl fmt::Display for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "server {}", self.server)?;
+        self.last.map_or(Ok(()), |last| write!(f, " (up to entry {last})"))
+    }
+}
+
+impl fmt::Display for Advice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Advice::Wait => f.write_str("This ends by itself"),
+            Advice::Start(ids) => write!(
+                f,
+                "Start server {}. If there was data, check that the volumes are mounted. If most \
+                 servers have lost their data for good, {RESTORE}",
+                list(ids)
+            ),
+            Advice::Restart(id) => write!(f, "Start server {id} again as it is"),
+            Advice::EditOptions => f.write_str(
+                "Give all servers the same --cluster, or start a new server with --join",
+            ),
+            Advice::Refill(id) => write!(
+                f,
+                "Move the data folder of server {id} aside and start it with an empty one, which \
+                 the others refill. A machine that was replaced must stay off"
+            ),
+            Advice::Restore => write!(f, "Bring the lost data back, or {RESTORE}"),
+            Advice::Retire => f.write_str(
+                "To use the machine again, move its data folder aside and join with a new id",
+            ),
+            Advice::MakeRoom(ids) => write!(f, "Make room on the disk of server {}", list(ids)),
+            Advice::Choose(own, other) => write!(
+                f,
+                "Delete neither folder: each may have the only copy of some writes. To go on with \
+                 the data of {other}, move the folder of server {id} aside, and start that server \
+                 with its right folder or a new one. To go on with the data of {own}, stop all \
+                 servers. Then give the others their right folders (are their volumes mounted?), \
+                 or use the command `restore` with the folder of server {id} on all",
+                id = own.server
+            ),
+        }
+    }
+}

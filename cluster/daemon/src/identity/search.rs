@@ -1,0 +1,526 @@
+//! Tries the [rules](super::rules) in all orders of meetings, crashes and mistakes of an operator.
+//!
+//! Raft is a model here: a majority of servers that admit each other commits, and so begins a
+//! *history*, or refills an empty server with its own. In each state:
+//!
+//! 1. No server admits one with another history, or with its own number in Raft.
+//! 2. A stranger changes nothing in a folder, and no minority of strangers ends a server.
+//! 3. No server is told to start empty while it has the only copy of a history, and none is told
+//!    that it was removed unless it was.
+//! 4. If the operator now takes all mistakes back and obeys each advice, all members serve.
+//!
+//! `SEARCH_FAULTS=2` allows more faults in a run than the usual one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::rc::Rc;
+
+use super::rules::{Caller, Disk, Facts, Situation, decide, facts, majority};
+use super::stored::{Founders, Roster, Start, Stored};
+use crate::advice::Advice;
+use crate::config::Founding;
+use crate::peer::{Peer, Role, present};
+
+/// The history of the operator's cluster, of another cluster, and of a restored folder on which
+/// nothing is committed yet. Later histories have higher numbers.
+const OWN: u8 = 1;
+const FOREIGN: u8 = 2;
+const BACKUP: u8 = 3;
+
+#[derive(Clone, Debug, Hash)]
+struct Folder {
+    stored: Stored,
+    /// `None`: the disk is blank.
+    history: Option<u8>,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Machine {
+    /// The ids in `--cluster`.
+    options: Vec<u32>,
+    folder: Folder,
+    /// The right folder, while a mistake has put another one in its place.
+    aside: Option<Folder>,
+    met: BTreeMap<u32, Facts>,
+    offer: Founders,
+    has_waited: bool,
+    admitted: BTreeSet<u32>,
+    /// It has ended, and waits for the operator.
+    has_ended: bool,
+    must_be_refilled: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    /// The first server calls the second one.
+    Meet(u32, u32),
+    Wait(u32),
+    /// This server leads, if it can.
+    Commit(u32),
+    /// A meeting whose answer is lost.
+    HalfMeet(u32, u32),
+    Crash(u32),
+    /// The volume is not mounted.
+    Empty(u32),
+    /// The folder comes from a cluster that has removed all the other ids.
+    Foreign(u32),
+    /// A backup is restored on this machine. Its list has removed the ids that the options lack.
+    Restore(u32),
+}
+
+#[derive(Clone)]
+struct World {
+    /// With the hash of each machine.
+    machines: BTreeMap<u32, (u64, Rc<Machine>)>,
+    founding: Founding,
+    /// The members of the operator's cluster.
+    members: Vec<u32>,
+    histories: u8,
+    faults: u8,
+    steps: Vec<Step>,
+}
+
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+fn start(folder: u64) -> Start {
+    let mut start = Start::default();
+    start.folder = folder;
+    start
+}
+
+/// `number` takes the place of the folder's random number.
+fn new_folder(id: u32, members: &[u32], number: u64, origin: Option<u64>) -> Folder {
+    let stored = Stored { start: start(number), ..Stored::new("test", id, members, origin) };
+    Folder { stored, history: origin.map(|_| BACKUP) }
+}
+
+/// The servers 1 to `last`, of which all but `members` are removed.
+fn roster(last: u32, members: &[u32]) -> Roster {
+    let role = |id| if members.contains(&id) { Role::Voter } else { Role::Removed };
+    let peer = |id| Peer { number: id - 1, id, address: String::new(), role: role(id) };
+    Roster { first: 0, peers: (1..=last).map(peer).collect() }
+}
+
+/// The folder of a server that has served with `founders` and `members`.
+fn used_folder(id: u32, history: u8, founders: &[u32], roster: Option<Roster>) -> Folder {
+    let number = |id: &u32| u64::from(history) * 10 + u64::from(*id);
+    let listed = roster.as_ref().map(|roster| present(&roster.peers).into_keys().collect());
+    let members: Vec<u32> = listed.unwrap_or_else(|| founders.to_vec());
+    let others = members.iter().filter(|other| **other != id);
+    let stored = Stored {
+        is_new: false,
+        accepted: start(number(&id)),
+        founders: founders.iter().map(|id| (*id, number(id))).collect(),
+        known: others.map(|other| (*other, start(number(other)))).collect(),
+        roster,
+        ..new_folder(id, &members, number(&id), None).stored
+    };
+    Folder { stored, history: Some(history) }
+}
+
+impl Machine {
+    fn start(options: Vec<u32>, mut folder: Folder, aside: Option<Folder>) -> Machine {
+        // The same start again, as on a full disk: a random one would make all states differ.
+        let start = folder.stored.start;
+        folder.stored.begin(folder.disk());
+        folder.stored.start = start;
+        Machine {
+            options,
+            folder,
+            aside,
+            met: BTreeMap::new(),
+            offer: Founders::new(),
+            has_waited: false,
+            admitted: BTreeSet::new(),
+            has_ended: false,
+            must_be_refilled: false,
+        }
+    }
+}
+
+impl Folder {
+    fn disk(&self) -> Disk {
+        Disk { has_data: self.history.is_some(), is_blank: self.history.is_none(), last: 0 }
+    }
+
+    /// Whether the two have committed different things.
+    fn conflicts_with(&self, other: &Folder) -> bool {
+        let committed = |folder: &Folder| folder.history.filter(|history| *history != BACKUP);
+        committed(self).zip(committed(other)).is_some_and(|(one, other)| one != other)
+    }
+}
+
+impl World {
+    /// `folders`: each with the ids in the options of its machine.
+    fn new(members: &[u32], folders: Vec<(&[u32], Folder)>) -> World {
+        let mut world = World {
+            machines: BTreeMap::new(),
+            founding: Founding::Majority,
+            members: members.to_vec(),
+            histories: BACKUP,
+            faults: 0,
+            steps: Vec::new(),
+        };
+        for (options, folder) in folders {
+            world.set(Machine::start(options.to_vec(), folder, None));
+        }
+        world
+    }
+
+    fn get(&self, id: u32) -> &Machine {
+        &self.machines[&id].1
+    }
+
+    fn set(&mut self, machine: Machine) {
+        self.machines.insert(machine.folder.stored.id, (hash(&machine), Rc::new(machine)));
+    }
+
+    fn change(&mut self, id: u32, change: impl FnOnce(&mut Machine)) {
+        let mut machine = self.get(id).clone();
+        change(&mut machine);
+        self.set(machine);
+    }
+
+    fn ids(&self) -> Vec<u32> {
+        self.machines.keys().copied().collect()
+    }
+
+    #[track_caller]
+    fn check(&self, holds: bool, what: &str) {
+        assert!(holds, "{what}, after {:?}", self.steps);
+    }
+
+    /// Ends the connections of a server.
+    fn disconnect(&mut self, id: u32) {
+        for other in self.ids() {
+            if self.get(other).admitted.contains(&id) {
+                self.change(other, |other| other.admitted.retain(|it| *it != id));
+            }
+        }
+    }
+
+    /// Starts a server again, with another folder or the same one.
+    fn restart(&mut self, id: u32, folder: Option<Folder>) {
+        let Machine { options, folder: present, mut aside, .. } = self.get(id).clone();
+        if folder.is_some() && present.history == Some(OWN) {
+            aside = Some(present.clone());
+        }
+        self.set(Machine::start(options, folder.unwrap_or(present), aside));
+        self.disconnect(id);
+    }
+
+    fn facts(&self, id: u32, refusal: Option<String>) -> Facts {
+        let Machine { folder, offer, .. } = self.get(id);
+        Facts { refusal, ..facts(&folder.stored, folder.disk(), self.founding, offer) }
+    }
+
+    /// Lets server `id` decide, as `Identity` does. Returns the facts for its answer.
+    fn decide(&mut self, id: u32, theirs: Option<Facts>) -> Facts {
+        let mut machine = self.get(id).clone();
+        let caller = theirs.map(|facts| {
+            let from = facts.stored.id;
+            machine.met.insert(from, facts);
+            Caller { id: from, is_connected: false }
+        });
+        let Folder { stored, history } = &machine.folder;
+        let situation = Situation {
+            stored,
+            disk: machine.folder.disk(),
+            founding: self.founding,
+            met: &machine.met,
+            has_waited: machine.has_waited,
+            runs: !stored.is_new || stored.members.len() > 1,
+        };
+        let decision = decide(situation, caller);
+        let objection = decision.ruling.err();
+        let end = objection.as_ref().filter(|it| it.ends).map(|it| it.advice.clone());
+        if let Some(caller) = caller {
+            let other = &self.get(caller.id).folder;
+            if machine.folder.conflicts_with(other) {
+                self.check(objection.is_some(), "another history is admitted");
+                self.check(decision.save == *stored, "a stranger has changed a folder");
+                let voters = stored.voters();
+                let strangers = machine.met.keys().filter(|id| voters.contains(id)).count();
+                self.check(end.is_none() || strangers >= majority(voters.len()), "a minority ends");
+            }
+            let is_twice = decision.save.number(id) == other.stored.number(caller.id);
+            self.check(objection.is_some() || !is_twice, "two servers have one number");
+        }
+        let has_copy = |other: &u32| *other != id && self.get(*other).folder.history == *history;
+        match &end {
+            Some(Advice::Refill(_)) => {
+                self.check(self.ids().iter().any(has_copy), "the last copy shall go");
+            }
+            Some(Advice::Retire) => self.check(!self.members.contains(&id), "a member shall go"),
+            _ => {}
+        }
+        (machine.folder.stored, machine.offer) = (decision.save, decision.offer);
+        if let Some(Caller { id: from, .. }) = caller {
+            machine.admitted.remove(&from);
+            if objection.is_none() {
+                machine.admitted.insert(from);
+                machine.met.remove(&from);
+            }
+        }
+        // Facts that the rules do not read again would only make equal states differ.
+        machine.met.values_mut().for_each(|facts| facts.refusal = None);
+        if !machine.folder.stored.is_new {
+            machine.met.retain(|_, facts| !facts.stored.is_new);
+            machine.has_waited = false;
+        }
+        machine.has_ended = end.is_some();
+        machine.must_be_refilled = matches!(end, Some(Advice::Refill(_)));
+        self.set(machine);
+        let answer = self.facts(id, objection.map(|_| String::new()));
+        match end {
+            Some(Advice::Restart(_)) => self.restart(id, None), // systemd does that
+            Some(_) => self.disconnect(id),
+            None => {}
+        }
+        answer
+    }
+
+    /// The running voters that this server admits, and that admit it. It is one of them.
+    fn connected(&self, id: u32) -> Vec<u32> {
+        let own = self.get(id);
+        let is_mutual = |other: &u32| {
+            *other == id || own.admitted.contains(other) && self.get(*other).admitted.contains(&id)
+        };
+        own.folder.stored.voters().into_iter().filter(is_mutual).collect()
+    }
+
+    fn commit(&mut self, id: u32) {
+        let Folder { stored, history } = self.get(id).folder.clone();
+        let connected = self.connected(id);
+        let equal = connected.iter().filter(|other| self.get(**other).folder.history == history);
+        // A server that has joined knows no members until it has the log.
+        let knows_none = history.is_none() && stored.roster.is_some();
+        if stored.is_new || knows_none || equal.count() < majority(stored.voters().len()) {
+            return;
+        }
+        let history = history.filter(|history| *history != BACKUP).unwrap_or_else(|| {
+            self.histories += 1;
+            self.histories
+        });
+        for other in connected {
+            let present = self.get(other).folder.history.filter(|history| *history != BACKUP);
+            self.check(present.is_none_or(|it| it == history), "two histories are mixed");
+            if present.is_none() {
+                self.change(other, |other| other.folder.history = Some(history));
+            }
+        }
+    }
+
+    fn can_call(&self, from: u32, to: u32) -> bool {
+        let runs = |id| self.machines.contains_key(&id) && !self.get(id).has_ended;
+        from != to && runs(from) && runs(to) && self.get(from).folder.stored.members.contains(&to)
+    }
+
+    fn take(&mut self, step: Step) {
+        self.steps.push(step);
+        let number = |id: u32| 100 * u64::from(self.faults + 1) + u64::from(id);
+        let options = |id: u32| &self.get(id).options;
+        let (id, folder) = match step {
+            Step::Meet(from, to) => {
+                let answer = self.decide(to, Some(self.facts(from, None)));
+                self.decide(from, Some(answer));
+                return;
+            }
+            Step::Wait(id) => {
+                self.change(id, |machine| machine.has_waited = true);
+                self.decide(id, None);
+                return;
+            }
+            Step::Commit(id) => return self.commit(id),
+            Step::HalfMeet(from, to) => {
+                self.decide(to, Some(self.facts(from, None)));
+                self.faults += 1;
+                return;
+            }
+            Step::Crash(id) => (id, None),
+            Step::Empty(id) => (id, Some(new_folder(id, options(id), number(id), None))),
+            Step::Foreign(id) => {
+                let mut folder = used_folder(id, FOREIGN, &[id], Some(roster(4, &[id])));
+                folder.stored.members.clone_from(&self.members); // so that it calls them
+                (id, Some(folder))
+            }
+            Step::Restore(id) => {
+                let mut folder = new_folder(id, options(id), number(id), Some(7));
+                folder.stored.roster = Some(roster(4, options(id)));
+                (id, Some(folder))
+            }
+        };
+        self.faults += 1;
+        self.restart(id, folder);
+    }
+
+    /// The steps that are no faults.
+    fn regular_steps(&self) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for id in self.ids().into_iter().filter(|id| !self.get(*id).has_ended) {
+            let called = self.ids().into_iter().filter(|to| self.can_call(id, *to));
+            steps.extend(called.map(|to| Step::Meet(id, to)));
+            steps.push(Step::Commit(id));
+        }
+        steps
+    }
+
+    fn waits(&self) -> Vec<Step> {
+        let waits = |id: &u32| self.get(*id).folder.stored.is_new && !self.get(*id).has_ended;
+        self.ids().into_iter().filter(waits).map(Step::Wait).collect()
+    }
+
+    /// Takes the mistakes back, obeys each advice, and checks that all members serve.
+    fn settle(mut self) {
+        for id in self.members.clone() {
+            let Machine { folder, aside, .. } = self.get(id);
+            let right = aside.clone().filter(|_| folder.history != Some(OWN));
+            self.restart(id, right);
+        }
+        for round in 0..6 {
+            for step in self.regular_steps() {
+                match step {
+                    Step::Meet(from, to) if !self.can_call(from, to) => {}
+                    step => self.take(step),
+                }
+            }
+            let first = self.members[0];
+            let history = self.get(first).folder.history;
+            let is_filled = |id: &u32| history.is_some() && self.get(*id).folder.history == history;
+            if self.connected(first) == self.members && self.members.iter().all(is_filled) {
+                return;
+            }
+            for id in self.members.clone() {
+                let Machine { options, must_be_refilled, .. } = self.get(id);
+                if *must_be_refilled {
+                    let empty = new_folder(id, options, 1000 + round, None);
+                    self.restart(id, Some(empty));
+                }
+            }
+        }
+        self.check(false, "the members do not all serve again");
+    }
+
+    /// Visits all states with at most `most` of these faults. Returns their number.
+    fn search(self, most: u8, faults: &[fn(u32) -> Step]) -> usize {
+        let key = |world: &World| {
+            let machines: Vec<u64> = world.machines.values().map(|(hash, _)| *hash).collect();
+            hash((machines, world.faults))
+        };
+        let (mut seen, mut open) = (BTreeSet::from([key(&self)]), vec![self]);
+        while let Some(world) = open.pop() {
+            let mut steps = world.regular_steps();
+            if world.faults < most {
+                let half = |step: &Step| match *step {
+                    Step::Meet(from, to) => Some(Step::HalfMeet(from, to)),
+                    _ => None,
+                };
+                let is_anyone_new =
+                    world.ids().iter().any(|id| world.get(*id).folder.stored.is_new);
+                let halves: Vec<Step> = steps.iter().filter_map(half).collect();
+                steps.extend(halves.into_iter().filter(|_| is_anyone_new));
+                steps.extend(
+                    faults.iter().flat_map(|fault| world.members.iter().copied().map(fault)),
+                );
+            }
+            for step in steps.into_iter().chain(world.waits()) {
+                let mut next = world.clone();
+                next.take(step);
+                if seen.insert(key(&next)) {
+                    open.push(next);
+                }
+            }
+            world.settle();
+        }
+        seen.len()
+    }
+}
+
+const MISTAKES: [fn(u32) -> Step; 4] = [Step::Crash, Step::Empty, Step::Foreign, Step::Restore];
+
+const THREE: &[u32] = &[1, 2, 3];
+
+fn search(world: World, faults: &[fn(u32) -> Step]) {
+    let most = std::env::var("SEARCH_FAULTS").map_or(1, |text| text.parse().expect("a number"));
+    let states = world.search(most, faults);
+    println!("{states} states");
+    assert!(states > 100, "only {states} states: the servers do not meet");
+}
+
+/// Lets all servers of a running cluster meet, so that the search begins with one state.
+fn running(mut world: World) -> World {
+    for step in world.regular_steps() {
+        if matches!(step, Step::Meet(from, to) if world.members.contains(&from) && world.members.contains(&to))
+        {
+            world.take(step);
+        }
+    }
+    world
+}
+
+fn three() -> World {
+    let folders = THREE.iter().map(|id| (THREE, used_folder(*id, OWN, THREE, None)));
+    running(World::new(THREE, folders.collect()))
+}
+
+fn grown_from_one() -> World {
+    let folder = |id| used_folder(id, OWN, &[1], Some(roster(3, THREE)));
+    running(World::new(THREE, vec![(&[1], folder(1)), (THREE, folder(2)), (THREE, folder(3))]))
+}
+
+#[test]
+fn new_servers_found_one_cluster() {
+    let folders = THREE.iter().map(|id| (THREE, new_folder(*id, THREE, u64::from(*id), None)));
+    search(World::new(THREE, folders.collect()), &[Step::Crash]);
+}
+
+#[test]
+fn restored_servers_found_one_cluster() {
+    let folders = THREE.iter().map(|id| (THREE, new_folder(*id, THREE, u64::from(*id), Some(7))));
+    search(
+        World { founding: Founding::All, ..World::new(THREE, folders.collect()) },
+        &[Step::Crash],
+    );
+}
+
+#[test]
+fn mistakes_in_a_cluster_of_three() {
+    search(three(), &MISTAKES);
+}
+
+/// The options of server 1 list only itself.
+#[test]
+fn mistakes_in_a_cluster_that_has_grown_from_one() {
+    search(grown_from_one(), &MISTAKES);
+}
+
+/// Server 4 has replaced server 3, whose machine runs again. Servers 1 and 2 have their old options.
+#[test]
+fn mistakes_after_a_replacement() {
+    const NOW: &[u32] = &[1, 2, 4];
+    let folder = |id| used_folder(id, OWN, THREE, Some(roster(4, NOW)));
+    let old = used_folder(3, OWN, THREE, None);
+    let folders = vec![(THREE, folder(1)), (THREE, folder(2)), (THREE, old), (NOW, folder(4))];
+    search(running(World::new(NOW, folders)), &MISTAKES);
+}
+
+/// Whether server 1 has a cluster after these steps.
+fn founds(mut world: World, steps: &[Step]) -> bool {
+    steps.iter().for_each(|step| world.take(*step));
+    !world.get(1).folder.stored.is_new
+}
+
+#[test]
+fn a_call_of_a_server_with_data_prevents_a_founding() {
+    use Step::{Empty, Meet, Wait};
+    assert!(founds(grown_from_one(), &[Empty(1), Wait(1)]));
+    assert!(!founds(grown_from_one(), &[Empty(1), Meet(2, 1), Wait(1)]));
+    let late = [Empty(1), Empty(2), Meet(1, 2), Wait(1), Meet(1, 2)];
+    assert!(founds(three(), &late));
+    assert!(!founds(three(), &[&late[..2], &[Meet(3, 1)], &late[2..]].concat()));
+    assert!(!founds(World { founding: Founding::All, ..three() }, &late), "--wait-for-all");
+}

@@ -1,0 +1,189 @@
+//! The command `member`, of `kv` and of any service.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use clap::Subcommand;
+
+use crate::changes::{Cluster, Problem, RETRY_INTERVAL, Wish};
+use crate::config::{Members, for_clients, for_servers};
+use crate::join::replace_cluster_by_join;
+use crate::peer::{Peer, Role, present};
+use crate::report::ANSWER_TIMEOUT;
+
+/// The longest wait for a new server to start and to receive the log.
+const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// What the command `member` shall do.
+#[derive(Subcommand)]
+pub enum Command {
+    /// Prints the members
+    List,
+    /// Adds a new server. It receives the log, and does not count yet
+    Add {
+        /// The id, which no server has had, and the address: 4=host:port
+        server: String,
+    },
+    /// Lets a new server count as soon as it has the log
+    Promote { id: u32 },
+    /// Removes a server, which then ends
+    Remove { id: u32 },
+    /// Changes the address of a server
+    Move {
+        /// 3=host:port
+        server: String,
+    },
+    /// Adds a new server in place of another one, which may be dead. Repeat this if it was
+    /// interrupted
+    Replace {
+        /// The id of the old server
+        old: u32,
+        /// The new server: 4=host:port
+        new: String,
+    },
+}
+
+/// Executes the command on the servers in `options`. Returns the members after it, one a line.
+/// While it waits, it prints the reason to standard error, after the name of the `program`.
+///
+/// # Errors
+/// A text that says what to do.
+pub fn run(command: &Command, mut options: wire::Options, program: &str) -> anyhow::Result<String> {
+    let asked = Cluster::at(options.clone())?;
+    let present = asked.list();
+    ensure!(!present.is_empty(), "no server lists its members: {}", asked.problem());
+    add_members(&mut options, &present);
+    let cluster = Cluster::at(options.clone())?;
+    let only_voter = match present[..] {
+        [Peer { id, role: Role::Voter, .. }, ref later @ ..] => {
+            Some(id).filter(|_| later.iter().all(|peer| peer.role != Role::Voter))
+        }
+        _ => None,
+    };
+    let change = |wish| change(&cluster, &wish, program);
+    let peers = match command {
+        Command::List => present,
+        Command::Add { server } => {
+            let (id, address) = parse(server)?;
+            change(Wish::Add { id: Some(id), address })?
+        }
+        Command::Promote { id } => change(Wish::Promote(*id))?,
+        Command::Remove { id } => change(Wish::Remove(*id))?,
+        Command::Move { server } => {
+            let (id, address) = parse(server)?;
+            change(Wish::Move { id, address })?
+        }
+        Command::Replace { old, new } => replace(&cluster, options, *old, parse(new)?, program)?,
+    };
+    let voters = |peers: &[Peer]| peers.iter().filter(|peer| peer.role == Role::Voter).count();
+    if let Some(first) = only_voter.filter(|_| voters(&peers) > 1) {
+        eprintln!("{program}: {}", replace_cluster_by_join(first));
+    }
+    let line = |peer: &Peer| {
+        let role = match peer.role {
+            Role::Learner => " (receives the log, does not count yet)",
+            _ => "",
+        };
+        format!("{peer}{role}\n")
+    };
+    Ok(peers.iter().filter(|peer| peer.is_member()).map(line).collect())
+}
+
+/// Adds the members that the options lack: any of them may lead.
+fn add_members(options: &mut wire::Options, peers: &[Peer]) {
+    for (id, address) in present(peers) {
+        options.members.entry(id).or_insert_with(|| for_clients(&address).to_owned());
+    }
+}
+
+/// The id and the address in `4=host:port`.
+fn parse(server: &str) -> anyhow::Result<(u32, String)> {
+    let Members(members) = server.parse().with_context(|| format!("{server:?}"))?;
+    ensure!(members.len() == 1, "{server:?}: give one server, such as 4=host:port");
+    members.into_iter().next().context("give a server, such as 4=host:port")
+}
+
+/// Makes a change. Waits until the server to promote has the log, and until enough servers run.
+fn change(cluster: &Cluster, wish: &Wish, program: &str) -> anyhow::Result<Vec<Peer>> {
+    let (until, mut told) = (labrt::now() + START_TIMEOUT, None);
+    loop {
+        let problem = match cluster.change(wish) {
+            Ok(peers) => return Ok(peers),
+            // An earlier attempt has taken effect in the meantime.
+            Err(_) if told.is_some() && wish.is_true(&cluster.list()) => return Ok(cluster.list()),
+            Err(problem) => problem,
+        };
+        let passes = matches!(
+            problem,
+            Problem::Unreachable(_) | Problem::Behind { .. } | Problem::NoMajority
+        );
+        if !passes || labrt::now() >= until {
+            return Err(problem.into());
+        }
+        let kind = std::mem::discriminant(&problem);
+        if told.replace(kind) != Some(kind) {
+            eprintln!("{program}: waiting: {problem}");
+        }
+        labrt::sleep(2 * RETRY_INTERVAL);
+    }
+}
+
+/// Replaces server `old` by a new one: adds the new one, waits until it has started, removes the old
+/// one, and promotes the new one. Leaves out steps that were made before. At each moment, no more
+/// servers must run than before.
+fn replace(
+    cluster: &Cluster,
+    mut options: wire::Options,
+    old: u32,
+    (id, address): (u32, String),
+    program: &str,
+) -> anyhow::Result<Vec<Peer>> {
+    let mut peers = cluster.list();
+    let former = peers.iter().find(|peer| peer.id == old).cloned();
+    let former = former.with_context(|| format!("server {old} is not a member"))?;
+    let counts = Wish::Promote(id).is_true(&peers);
+    // It would only remove the old server.
+    ensure!(
+        id != old && !(counts && former.is_member()),
+        "server {id} is a member already, and a new server needs a new id. If only the disk of \
+         server {old} was replaced, start server {old} with an empty folder"
+    );
+    let add = Wish::Add { id: Some(id), address };
+    if !add.is_true(&peers) {
+        ensure!(former.is_member(), Problem::NoMember(old));
+        peers = change(cluster, &add, program)?;
+    }
+    // From now on, the new server may lead.
+    add_members(&mut options, &peers);
+    let cluster = Cluster::at(options)?;
+    if !counts {
+        wait_for(id, &peers, &cluster, program)?;
+    }
+    if former.is_member() {
+        // Another command may have replaced it.
+        change(&cluster, &Wish::Remove(old), program).with_context(|| {
+            format!("server {id} receives the log, and does not count: promote or remove it")
+        })?;
+    }
+    if counts { Ok(cluster.list()) } else { change(&cluster, &Wish::Promote(id), program) }
+}
+
+/// Waits until a new server knows that it is a member: then it has the log up to its addition.
+fn wait_for(id: u32, peers: &[Peer], cluster: &Cluster, program: &str) -> anyhow::Result<()> {
+    let (began, mut is_told) = (labrt::now(), false);
+    while !cluster.list_of(id).is_some_and(|list| list.iter().any(|peer| peer.id == id)) {
+        ensure!(
+            began.elapsed() < START_TIMEOUT,
+            "server {id} has not started: start it, and repeat this command"
+        );
+        if !is_told && began.elapsed() > ANSWER_TIMEOUT {
+            is_told = true;
+            let other = peers.iter().find(|peer| peer.role == Role::Voter);
+            let at = other.map(|other| format!("{}={}", other.id, for_servers(&other.address)));
+            let at = at.as_deref().unwrap_or("ID=HOST:PORT");
+            eprintln!("{program}: waiting for server {id}: start it with --id {id} --join {at}");
+        }
+        labrt::sleep(RETRY_INTERVAL);
+    }
+    Ok(())
+}

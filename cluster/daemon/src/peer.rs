@@ -1,0 +1,94 @@
+//! The members of a cluster with the ids that operators use, and their form in Raft's log.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use raft::ServerId;
+use raft::consensus::{Member, MemberKind};
+use serde::{Deserialize, Serialize};
+
+/// A member or former member of a cluster.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Peer {
+    /// Raft's number of the server.
+    pub number: u32,
+    /// From 1; 0 if the entry in the log does not name it.
+    pub id: u32,
+    /// As in [`Members`](crate::config::Members).
+    pub address: String,
+    pub role: Role,
+}
+
+/// The part of a server in its cluster. Each change leads to a later one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    /// Receives the log, and does not count yet.
+    Learner,
+    Voter,
+    Removed,
+}
+
+impl Peer {
+    /// The servers in a list of Raft, whose addresses have the form `id=address`.
+    pub fn all(list: &[Member]) -> Vec<Peer> {
+        let peer = |member: &Member| {
+            let (id, address) = member.address.split_once('=').unwrap_or(("0", &member.address));
+            Peer {
+                number: member.id.get() as u32,
+                id: id.parse().unwrap_or(0),
+                address: address.to_owned(),
+                role: match member.kind {
+                    MemberKind::Voter => Role::Voter,
+                    MemberKind::Learner => Role::Learner,
+                    MemberKind::Removed => Role::Removed,
+                },
+            }
+        };
+        list.iter().map(peer).collect()
+    }
+
+    /// The first members of a cluster.
+    pub fn first(members: &BTreeMap<u32, String>) -> Vec<Peer> {
+        let peer = |(number, (id, address)): (u32, (&u32, &String))| Peer {
+            number,
+            id: *id,
+            address: address.clone(),
+            role: Role::Voter,
+        };
+        (0..).zip(members).map(peer).collect()
+    }
+
+    pub fn is_member(&self) -> bool {
+        self.role != Role::Removed
+    }
+
+    /// For Raft's list.
+    pub(crate) fn to_member(&self) -> Member {
+        let kind = match self.role {
+            Role::Learner => MemberKind::Learner,
+            Role::Voter => MemberKind::Voter,
+            Role::Removed => MemberKind::Removed,
+        };
+        Member { id: ServerId::new(self.number), kind, address: self.to_string() }
+    }
+}
+
+/// As in Raft's list.
+impl fmt::Display for Peer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}={}", self.id, self.address)
+    }
+}
+
+/// The addresses of the present members by id.
+pub fn present(peers: &[Peer]) -> BTreeMap<u32, String> {
+    let present = peers.iter().filter(|peer| peer.is_member());
+    present.map(|peer| (peer.id, peer.address.clone())).collect()
+}
+
+/// The number of changes that have led to these members, without changed addresses. Of two lists,
+/// the one with more changes is newer.
+pub fn changes(peers: &[Peer]) -> usize {
+    peers.iter().map(|peer| 1 + peer.role as usize).sum()
+}

@@ -1,0 +1,99 @@
+//! The RPC `Cluster.Report`, with which new servers, operators and other members ask a server about
+//! its cluster.
+
+use std::time::Duration;
+
+use labrpc::{CallError, ClientEnd, Method};
+use labrt::Persister;
+use raft::consensus::Member;
+use raft::{ListMembers, Raft};
+use serde::{Deserialize, Serialize};
+
+use crate::peer::{Peer, present};
+
+/// The longest wait for the answer of one server.
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A server's view of its cluster. It travels as JSON, so later builds may add fields.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Report {
+    /// `None` if the server is new, or if an earlier release has begun its cluster.
+    pub(crate) cluster_id: Option<u64>,
+    /// The server does not belong to a cluster yet, so its lists are only its options.
+    pub(crate) is_new: bool,
+    /// Whether `committed` comes from the log. Otherwise it comes from the server's options.
+    pub(crate) has_changed: bool,
+    pub(crate) committed: Vec<Peer>,
+    /// With a change that may not be committed.
+    pub(crate) latest: Vec<Peer>,
+    /// The term in which this server leads.
+    pub(crate) leads: Option<u64>,
+    /// Its commit index.
+    pub(crate) commit: u64,
+    /// See [`has_room`].
+    pub(crate) has_room: bool,
+}
+
+#[derive(Debug)]
+struct Ask;
+
+impl Method for Ask {
+    const SERVICE: &'static str = "Cluster";
+    const METHOD: &'static str = "Report";
+    type Args = ();
+    type Reply = String;
+}
+
+/// Whether a server's disk has room for entries, and has taken the last ones from its leader.
+pub fn has_room(raft: &Raft, disk: &Persister) -> bool {
+    disk.has_room(1) && !raft.lacks_room()
+}
+
+/// `report` returns `None` after the end of the server.
+pub(crate) fn service(
+    report: impl Fn() -> Option<Report> + Send + Sync + 'static,
+) -> labrpc::Service {
+    let text = move |()| serde_json::to_string(&report()).unwrap_or_default();
+    labrpc::Service::new(Ask::SERVICE).method::<Ask>(text)
+}
+
+/// The members that a server knows, committed or not. `None` if it does not answer.
+pub(crate) fn list_of(end: &ClientEnd) -> Option<Vec<Peer>> {
+    let list = end.call_within::<ListMembers>(ANSWER_TIMEOUT, &()).ok()?;
+    Some(Peer::all(&Member::decode(&list)?))
+}
+
+/// The report of one server. `None` if it does not answer, or runs the first release.
+pub(crate) fn ask(end: &ClientEnd) -> Option<Report> {
+    match end.call_within::<Ask>(ANSWER_TIMEOUT, &()) {
+        Ok(text) => serde_json::from_str(&text).ok().flatten(),
+        Err(CallError::NoReply) => None,
+        // An earlier release knows only its latest members.
+        Err(_) => list_of(end).filter(|list| !list.is_empty()).map(|latest| Report {
+            has_changed: latest != Peer::first(&present(&latest)),
+            committed: latest.clone(),
+            latest,
+            ..Report::default()
+        }),
+    }
+}
+
+/// Asks all these servers at once. Returns the reports with the ends that gave them.
+pub(crate) fn ask_all(ends: &[ClientEnd]) -> Vec<(ClientEnd, Report)> {
+    let start = |end: &ClientEnd| {
+        let end = end.clone();
+        labrt::spawn_named("report", move || ask(&end).map(|report| (end, report)))
+    };
+    let tasks: Vec<_> = ends.iter().map(start).collect();
+    tasks.into_iter().filter_map(|task| task.join().ok().flatten()).collect()
+}
+
+/// Keeps the reports of the cluster to which most of these servers belong. One of the addresses may
+/// lead to a stranger.
+pub(crate) fn keep_largest_cluster(reports: &mut Vec<(ClientEnd, Report)>) {
+    reports.retain(|(_, report)| !report.is_new);
+    let ids: Vec<Option<u64>> = reports.iter().map(|(_, report)| report.cluster_id).collect();
+    let most = ids.iter().max_by_key(|id| ids.iter().filter(|other| other == id).count());
+    reports.retain(|(_, report)| Some(&report.cluster_id) == most);
+}

@@ -1,0 +1,151 @@
+//! Mistakes of an operator, and procedures in which an empty or restored folder meets old data.
+
+use std::net::TcpListener;
+use std::process::Command;
+
+use kvd::client::{Client, base64, number};
+use kvd::restore::SKIPPED_REVISIONS;
+use serde_json::{Value, json};
+
+use crate::disks::copy;
+use crate::members::{Servers, TIMEOUT};
+
+impl Servers {
+    fn list(&self, ids: &[usize]) -> Vec<String> {
+        ids.iter().map(|id| self.server(*id)).collect()
+    }
+
+    /// Repeats a request to one server until it is answered.
+    fn ask(&self, id: usize, path: &str, body: &Value) -> Value {
+        let call = || Client::new(vec![self.addresses[id].to_string()], TIMEOUT).call(path, body);
+        self.wait(&format!("an answer of server {id}"), || call().ok())
+    }
+
+    /// Returns the revision of the write.
+    fn put(&self, id: usize, key: &str) -> u64 {
+        let put = json!({ "key": base64(key), "value": base64("x") });
+        number(&self.ask(id, "/v3/kv/put", &put)["header"]["revision"])
+    }
+
+    fn has(&self, id: usize, key: &str) -> bool {
+        number(&self.ask(id, "/v3/kv/range", &json!({ "key": base64(key) }))["count"]) == 1
+    }
+
+    /// Stops a server, and moves its folder aside. Returns the new path.
+    fn take_folder(&self, id: usize) -> String {
+        self.kill(id);
+        let aside = self.folder.join(format!("aside-{id}"));
+        std::fs::rename(self.folder.join(id.to_string()), &aside).unwrap();
+        aside.to_str().unwrap().to_owned()
+    }
+
+    fn wait_for_log(&self, id: usize, words: &str) {
+        self.wait(words, || self.log(id).contains(words).then_some(()));
+    }
+}
+
+/// The restored list has removed server 4, which the old options of server 1 lack.
+#[test]
+fn a_restore_on_one_server_disturbs_no_other() {
+    let servers = Servers::start();
+    servers.run(4);
+    servers.member(&["replace", "3", &servers.server(4)]);
+    servers.put(1, "old");
+    let aside = servers.take_folder(1);
+    servers.prepare(1, &["restore", &aside], &servers.list(&[1, 2, 3]));
+    servers.run(1);
+    servers.wait_for_log(1, "belong to different clusters");
+    servers.wait_for_log(4, "does not belong to a cluster yet");
+    servers.put(4, "new");
+    assert!(servers.is_running(2) && servers.has(2, "old"));
+}
+
+#[test]
+fn the_first_server_of_a_grown_cluster_is_refilled() {
+    let servers = Servers::none();
+    let alone = || servers.run_with(1, &["--cluster", &servers.server(1)]);
+    alone();
+    servers.put(1, "old");
+    for id in [2, 3] {
+        servers.member(&["add", &servers.server(id)]);
+        servers.run_with(id, &["--join", &servers.server(1)]);
+        servers.member(&["promote", &id.to_string()]);
+    }
+    servers.take_folder(1);
+    servers.put(2, "new");
+    alone();
+    assert!(servers.has(1, "old") && servers.has(1, "new"), "it has begun a cluster of its own");
+}
+
+/// After a power cut, two servers start before their volumes are mounted.
+#[test]
+fn late_volumes_begin_no_cluster_with_wait_for_all() {
+    let servers = Servers::start();
+    servers.put(1, "old");
+    servers.kill(3);
+    let aside = [1, 2].map(|id| servers.take_folder(id));
+    let options = ["--wait-for-all", "--cluster", &servers.list(&[1, 2, 3]).join(",")];
+    (1..=2).for_each(|id| servers.run_with(id, &options));
+    servers
+        .wait_for_log(1, "Start server 3. If there was data, check that the volumes are mounted");
+    servers.run_with(3, &options);
+    for id in 1..=2 {
+        servers.kill(id);
+        std::fs::remove_dir_all(servers.folder.join(id.to_string())).unwrap();
+        std::fs::rename(&aside[id - 1], servers.folder.join(id.to_string())).unwrap();
+        servers.run_with(id, &options);
+    }
+    assert!((1..=3).all(|id| servers.has(id, "old")));
+}
+
+/// The machine has lost its old address, and this is the first change of the cluster.
+#[test]
+fn a_server_asks_for_its_address_before_it_listens() {
+    let mut servers = Servers::start();
+    servers.put(1, "old");
+    servers.kill(3);
+    servers.member(&["move", &format!("3={}", servers.addresses[5])]);
+    let _gone = TcpListener::bind(servers.addresses[3]).unwrap();
+    servers.run(3);
+    servers.addresses.swap(3, 5);
+    assert!(servers.has(3, "old"));
+}
+
+/// The only server cannot listen at the address in its log, so no other one can take that back.
+#[test]
+fn a_wrong_address_can_be_taken_back() {
+    let servers = Servers::none();
+    let alone = || servers.run_with(1, &["--cluster", &servers.server(1)]);
+    alone();
+    servers.put(1, "old");
+    servers.member(&["move", &format!("1={}", servers.dead_address())]);
+    servers.kill(1);
+    alone();
+    assert!(servers.has(1, "old"));
+    assert_eq!(servers.member(&["move", &servers.server(1)]).trim(), servers.server(1));
+}
+
+#[test]
+fn no_revision_is_used_again_after_a_restore() {
+    let servers = Servers::start();
+    let saved = servers.put(1, "old");
+    let (file, folder) = (servers.folder.join("file"), servers.folder.join("copy"));
+    let mut backup = Command::new(env!("CARGO_BIN_EXE_kv"));
+    backup.args(["--servers", &servers.all().join(","), "backup"]).arg(&file);
+    assert!(backup.output().unwrap().status.success());
+    let leader = servers.leader();
+    (1..=3).for_each(|id| servers.kill(id));
+    std::fs::create_dir(&folder).unwrap();
+    copy(&servers.folder.join(leader.to_string()), &folder);
+    for backup in [file, folder] {
+        for id in 1..=3 {
+            servers.kill(id);
+            std::fs::remove_dir_all(servers.folder.join(id.to_string())).unwrap();
+            servers.prepare(id, &["restore", backup.to_str().unwrap()], &servers.list(&[1, 2, 3]));
+        }
+        (1..=3).for_each(|id| servers.run(id));
+        let old = servers.ask(1, "/v3/kv/range", &json!({ "key": base64("old") }));
+        assert_eq!(number(&old["kvs"][0]["mod_revision"]), saved);
+        assert_eq!(number(&old["header"]["revision"]), saved + SKIPPED_REVISIONS);
+    }
+}
