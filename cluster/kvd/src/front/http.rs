@@ -3,7 +3,7 @@
 //! | request | answer |
 //! |---|---|
 //! | `GET /livez` | 200 while the server runs |
-//! | `GET /readyz`, `GET /health` | 200 if a read through the leader succeeds |
+//! | `GET /readyz`, `GET /health` | 200 if the server reaches the leader, has its entries and has room |
 //! | `GET /metrics` | counts and times for Prometheus |
 //! | `GET /version` | the version of etcd's API |
 //! | `POST /v3/…` | the calls of [`etcd`](super::etcd), as JSON |
@@ -20,8 +20,6 @@ use super::answer::Output;
 use super::etcd::{Calls, VERSION};
 use super::protocol::{Context, Parsed};
 use crate::access::Access;
-use crate::router::Outcome;
-use crate::store::Txn;
 
 const MAX_HEADERS: usize = 64;
 
@@ -150,23 +148,18 @@ pub(super) fn refuse(text: &str) -> Output {
     response("400 Bad Request", "text/plain", format!("{text}\n").as_bytes(), form)
 }
 
-/// Sends an empty read to the leader.
+/// Answers once the server has checked whether it is ready.
 fn ready(as_json: bool, form: Form, context: &Context<'_>) {
     let answer = context.answer();
-    let service = Arc::clone(context.service);
-    let then = Box::new(move |outcome: Outcome| {
-        let (status, ready) = match outcome {
-            Ok(_) if !service.is_refilling() => ("200 OK", true),
-            _ => ("503 Service Unavailable", false),
-        };
+    context.service.check_ready(Box::new(move |checked| {
+        let status = if checked.is_ok() { "200 OK" } else { "503 Service Unavailable" };
         answer.give(if as_json {
-            json_response(status, &json!({ "health": ready.to_string() }), form)
+            json_response(status, &json!({ "health": checked.is_ok().to_string() }), form)
         } else {
-            let text: &[u8] = if ready { b"ok\n" } else { b"no leader answers\n" };
-            response(status, "text/plain", text, form)
+            let text = format!("{}\n", checked.err().unwrap_or("ok"));
+            response(status, "text/plain", text.as_bytes(), form)
         });
-    });
-    context.service.router.anywhere(Txn::default(), then);
+    }));
 }
 
 /// An error, with the status that etcd's gateway has for it.
