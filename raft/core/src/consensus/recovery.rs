@@ -29,12 +29,15 @@
 //!    of the loss: at least one of every majority to which the emptied server can have belonged. If
 //!    the members can change, the leader knows these majorities only after it has committed an entry
 //!    of its term. Before that, all other members must have answered.
-//! 3. The longest election timeout has passed since its start. Candidates for which it may have
-//!    voted have then won or given up.
+//! 3. The longest election timeout had passed since its start *before* the leader asked these other
+//!    servers. Candidates for which it may have voted had then won or given up, so the answers show
+//!    a winner. Earlier answers do not: among five servers, one can confirm the leader and then
+//!    complete a candidate's majority, in which the forgotten vote counts.
 //!
 //! Messages from before the loss prove nothing. So the server chooses a random nonce when the
 //! recovery begins and includes it in its answers. The leader returns the nonce once the second
-//! condition holds.
+//! condition holds. If the server has chosen the nonce before the timeout had passed, it changes
+//! the nonce afterwards, and the leader asks the others again.
 //!
 //! **Limits.** A server that starts for the first time in a group with a history is treated like an
 //! emptied one, because the two cannot be distinguished. If a majority loses its disks at once, its
@@ -49,6 +52,9 @@ use crate::marks::Mark;
 use crate::messages::RequestVoteArgs;
 use crate::timing::Rng;
 use crate::types::{Index, ServerId};
+
+/// The bit of a nonce that was chosen when the server's forgotten votes were too old to count.
+const LATE: u64 = 1 << 63;
 
 /// A server's knowledge about its own past in the group. Saved with term and vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -140,8 +146,14 @@ impl Node {
             Past::Member | Past::Recovering => {}
         }
         if self.is_recovering() && self.nonce.is_none() {
-            self.nonce = Some(rng.roll(1, u64::MAX));
+            let late = if self.are_votes_old() { LATE } else { 0 };
+            self.nonce = Some(rng.roll(1, LATE - 1) | late);
         }
+    }
+
+    /// Whether each election in which this server may have voted before its start is over.
+    fn are_votes_old(&self) -> bool {
+        self.now.since(self.started) >= self.config.timing.election_max
     }
 
     /// On a leader: the message that ends the recovery of a follower. `None` until enough other
@@ -195,12 +207,16 @@ impl Node {
         effects: &mut Effects,
     ) {
         let Some(refill) = refill else { return };
-        let votes_are_old = self.now.since(self.started) >= self.config.timing.election_max;
         if !self.is_recovering()
             || Some(refill.nonce) != self.nonce
             || checked < refill.last
-            || !votes_are_old
+            || !self.are_votes_old()
         {
+            return;
+        }
+        // Only now, because a new nonce makes the leader forget what it has in flight.
+        if refill.nonce & LATE == 0 {
+            self.nonce = Some(refill.nonce | LATE);
             return;
         }
         self.durable.set_past(Past::Member);

@@ -101,7 +101,11 @@ fn a_refilled_server_votes_again() {
     assert_eq!(ends(&mut actor, beat()), None, "the leader does not know of the loss");
     assert_eq!(ends(&mut actor, refill(beat(), nonce + 1, 2)), None, "of an earlier start");
     assert_eq!(ends(&mut actor, refill(beat(), nonce, 3)), None, "an entry is missing");
-    let ended = ends(&mut actor, refill(beat(), nonce, 2));
+    let again = actor.step(Event::Request(refill(beat(), nonce, 2)));
+    assert_eq!(again.recovery, None, "the others may have answered during an election");
+    let late = self::nonce(&again.reply.unwrap()).expect("it recovers");
+    assert_eq!(ends(&mut actor, refill(beat(), nonce, 2)), None, "the same answers");
+    let ended = ends(&mut actor, refill(beat(), late, 2));
     assert_eq!(ended, Some(Recovery::Ended { last: ix(2) }));
     assert_eq!(actor.node.voted_for(), Some(id(1)), "no second vote in this term");
     actor.restart();
@@ -149,6 +153,28 @@ fn a_leader_refills_a_follower_and_does_not_count_it() {
     assert_eq!(actor.node.commit(), ix(4));
 }
 
+/// Among five servers, S2 and S3 confirm the leader for S1. Then S3 may still give S4 its third
+/// vote, beside the one that S1 has forgotten. So for a new nonce the leader asks them again.
+#[test]
+fn a_new_nonce_needs_new_answers() {
+    let mut actor = leader(5, &[1]);
+    let round = |actor: &mut Actor, nonce: u64, others: &[u32]| {
+        let beat = actor.tick_after(HEARTBEAT);
+        let call = to(&beat, 1).clone();
+        let (term, outcome) = (actor.node.term(), AppendOutcome::Matched);
+        let reply = AppendEntriesReply { term, outcome, recovering: Some(nonce) };
+        actor.reply(&call, Reply::Append(reply));
+        others.iter().for_each(|other| _ = actor.matched(to(&beat, *other)));
+        append_in(&call).refill.map(|refill| refill.nonce)
+    };
+    round(&mut actor, 7, &[2, 3]);
+    round(&mut actor, 7, &[2, 3]);
+    assert_eq!(round(&mut actor, 8, &[2, 3]), Some(7));
+    assert_eq!(round(&mut actor, 8, &[2]), None);
+    assert_eq!(round(&mut actor, 8, &[2, 3]), None, "S1, S3 and S4 may have elected a leader");
+    assert_eq!(round(&mut actor, 8, &[]), Some(8));
+}
+
 /// A deposed leader reaches only the server with the emptied disk and cannot refill it, because
 /// that server may have elected another leader and forgotten it. Nor may the leader answer reads
 /// with its help.
@@ -188,10 +214,10 @@ fn the_papers_rules_trust_every_disk() {
 #[test]
 fn a_snapshot_is_part_of_the_refill() {
     let mut actor = empty();
+    actor.wait(Timing::default().election_max);
     let reply = actor.ask(crate::stage::install(1, 5, 1));
     let nonce = nonce(&reply).expect("it recovers");
     assert_eq!(actor.node.snapshot().map(|Snapshot { last, .. }| *last), Some(at(5, 1)));
-    actor.wait(Timing::default().election_max);
     actor.ask(refill(append(1, at(5, 1), &[1], 5), nonce, 6));
     assert_eq!(actor.node.past(), Past::Member);
 }
