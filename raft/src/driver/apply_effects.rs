@@ -13,12 +13,12 @@ use super::shared::{Shared, State, rng};
 use super::status::status_of;
 use crate::consensus::{
     ConfirmedReads, Effects, Event, Node, Outgoing, ProposeRejected, ReadError, ReadId, Recovery,
-    Save, TransferRejected,
+    Save, TransferRejected, View,
 };
 use crate::messages::{AppendOutcome, Reply, Request};
 use crate::observers::Before;
 use crate::timing::Time;
-use crate::types::{Index, LogPosition, ServerId};
+use crate::types::{Index, LogPosition, ServerId, Term};
 
 pub(super) enum Answer {
     /// There is none: the event was not a request, or the server was stopped.
@@ -59,9 +59,7 @@ impl State {
         };
         durable && self.saving.has_saved_header()
     }
-}
 
-impl State {
     /// Wakes the caller of a leadership transfer if another server leads now, or if this server has
     /// given up.
     fn end_handover(&mut self) {
@@ -103,8 +101,9 @@ impl Shared {
         self.take_step(state, shown, asked, |node, now| node.step(now, event, &mut rng))
     }
 
-    /// Takes this step of the core. `shown` is the state before, for observers. `asked` is the last
-    /// index that an AppendEntries request covers.
+    /// Takes this step of the core, and applies its effects in the one safe order: save, send,
+    /// deliver. `shown` is the state before, for observers. `asked` is the last index that an
+    /// AppendEntries request covers.
     #[inline(always)] // the effects are large, and most steps have the same caller
     pub(super) fn take_step(
         self: &Arc<Shared>,
@@ -115,7 +114,7 @@ impl Shared {
     ) -> Outcome {
         let now = self.time();
         let term = state.node.term();
-        let effects = step(&mut state.node, now);
+        let mut effects = step(&mut state.node, now);
         if state.follow_members() {
             crate::events::members(&self.home, &state.node);
         }
@@ -123,34 +122,46 @@ impl Shared {
             Ok(saved) => saved,
             Err(error) => return self.disk_failed(state, error),
         };
+        let view = self.report(state, shown, saved, &effects);
+        let reply = self.send_or_hold(state, &mut effects, saved, view, asked);
+        self.deliver(state, &mut effects);
+        let (confirmed, ended) = self.after_step(state, &effects, saved, term, now);
+        let Effects { proposed, rejected, transfer, read, .. } = effects;
+        Outcome { reply, proposed, rejected, transfer, read, confirmed, ended }
+    }
+
+    /// Shows a step to the status, to observers and to the operator, before any of its messages
+    /// leaves. Returns the numbers after it if an observer will compare them with the disk later.
+    #[inline(always)] // a part of `take_step`
+    fn report(
+        &self,
+        state: &mut State,
+        shown: Option<Before>,
+        saved: bool,
+        effects: &Effects,
+    ) -> Option<View> {
         self.status.set(status_of(&state.node));
-        let step = state.observers.stepped(
-            shown,
-            saved,
-            &self.home,
-            &state.node,
-            &effects,
-            &self.persister,
-        );
-        let Effects {
-            save,
-            save_number,
-            rejected,
-            transfer,
-            reply,
-            messages,
-            install,
-            committed,
-            proposed,
-            read,
-            confirmed,
-            recovery,
-            new_role: _,
-            marks,
-        } = effects;
-        crate::marks::reach(marks);
-        self.report_recovery(recovery);
-        let (first, waiting): (Vec<_>, Vec<_>) = if saved {
+        let (node, disk) = (&state.node, &self.persister);
+        let view = state.observers.stepped(shown, saved, &self.home, node, effects, disk);
+        crate::marks::reach(effects.marks);
+        self.report_recovery(effects.recovery);
+        view
+    }
+
+    /// Sends the messages and the reply of a step. If its save is not durable yet, holds back those
+    /// that depend on the save (Figure 2: "Updated on stable storage before responding to RPCs").
+    /// [`release`](Shared::release) sends them later.
+    #[inline(always)] // a part of `take_step`
+    fn send_or_hold(
+        self: &Arc<Shared>,
+        state: &mut State,
+        effects: &mut Effects,
+        saved: bool,
+        view: Option<View>,
+        asked: Index,
+    ) -> Answer {
+        let messages = std::mem::take(&mut effects.messages);
+        let (first, held): (Vec<_>, Vec<_>) = if saved {
             (messages, Vec::new())
         } else {
             messages.into_iter().partition(Outgoing::may_precede_save)
@@ -158,44 +169,60 @@ impl Shared {
         for message in first {
             self.send(state, message);
         }
-        let reply = match reply {
+        let save = effects.save_number;
+        let waiting = |reply, messages, acknowledged| {
+            let shown = view.map(|view| (view, acknowledged));
+            Waiting { save, reply, caller: None, messages, shown }
+        };
+        let answer = match effects.reply.take() {
             None => Answer::None,
             Some(reply) if saved || state.shows_only_saved(&reply, asked) => Answer::Now(reply),
             Some(reply) => {
-                let matched = matches!(&reply, Reply::Append(reply) if reply.outcome == AppendOutcome::Matched);
-                let acknowledged = if matched { asked } else { Index::ZERO };
-                let shown = step.map(|view| (view, acknowledged));
-                state.saving.wait(Waiting {
-                    save: save_number,
-                    reply: Some(reply),
-                    caller: None,
-                    messages: Vec::new(),
-                    shown,
-                });
+                let acknowledged = match &reply {
+                    Reply::Append(reply) if reply.outcome == AppendOutcome::Matched => asked,
+                    _ => Index::ZERO,
+                };
+                state.saving.wait(waiting(Some(reply), Vec::new(), acknowledged));
                 Answer::Later
             }
         };
-        if !waiting.is_empty() {
-            let shown = step.map(|view| (view, Index::ZERO));
-            state.saving.wait(Waiting {
-                save: save_number,
-                reply: None,
-                caller: None,
-                messages: waiting,
-                shown,
-            });
+        if !held.is_empty() {
+            state.saving.wait(waiting(None, held, Index::ZERO));
         }
+        answer
+    }
+
+    /// Passes an installed snapshot and the newly committed entries to the service (Figure 2, All
+    /// Servers).
+    #[inline(always)] // a part of `take_step`
+    fn deliver(&self, state: &State, effects: &mut Effects) {
         if let Some(delivery) = &state.delivery
-            && let Some(last) = delivery.send(&state.node, install, committed)
+            && let Some(last) =
+                delivery.send(&state.node, effects.install.take(), effects.committed)
         {
             crate::events::applied(&self.home, self.me, last);
         }
+    }
+
+    /// Wakes those who wait for the result of a step, and takes the steps that follow from it at
+    /// once. `term` is the term before the step. Returns the reads that may be answered now, and
+    /// the callbacks that are due.
+    #[inline(always)] // a part of `take_step`
+    fn after_step(
+        self: &Arc<Shared>,
+        state: &mut State,
+        effects: &Effects,
+        saved: bool,
+        term: Term,
+        now: Time,
+    ) -> (Option<ConfirmedReads>, Ended) {
         if state.node.wake_at() < state.ticker_wakes {
             self.tick_earlier.notify_one();
         }
         state.end_handover();
         // The service does not receive the last entry if it changes the members.
-        let confirmed = confirmed
+        let confirmed = effects
+            .confirmed
             .map(|reads| ConfirmedReads { index: state.node.last_delivered(reads.index), ..reads });
         let failed = std::mem::take(&mut state.failed_calls);
         let mut ended = state.reads.end(confirmed, state.node.is_leader(), now);
@@ -206,8 +233,8 @@ impl Shared {
         }
         // In a group of one, the server's own copy commits an entry. In larger groups, the answer
         // of a follower that has a copy does.
-        if saved && !save.is_empty() && state.node.members().voters.is_single() {
-            let number = save_number;
+        if saved && !effects.save.is_empty() && state.node.members().voters.is_single() {
+            let number = effects.save_number;
             ended.append(self.step_locked(state, Event::Saved { number }).ended);
         }
         for (from, sent) in failed {
@@ -216,7 +243,7 @@ impl Shared {
             }
             ended.append(self.step_locked(state, Event::Failed { from, sent }).ended);
         }
-        Outcome { reply, proposed, rejected, transfer, read, confirmed, ended }
+        (confirmed, ended)
     }
 
     /// Passes the state that must be durable to the disk: first the snapshot, then the header

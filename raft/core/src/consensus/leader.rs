@@ -1,38 +1,20 @@
 //! Leaders: replicating and committing (Figure 2, Leaders; §5.3, §5.4.2).
 //!
 //! This file has the rules: what a leader does with a command, an answer and the time. `sending`
-//! builds the requests, and lists when each of them leaves.
+//! builds the requests, and lists when each of them leaves. `state` has what a leader remembers.
 
 mod sending;
+mod state;
 
 use serde::{Deserialize, Serialize};
 
-use super::progress::Progress;
+pub(super) use self::state::Leader;
 use super::read::Reads;
-use super::transfer::Transfer;
-use super::{Config, Effects, Members, Node, Role};
+use super::{Effects, Node, Role};
 use crate::marks::Mark;
 use crate::messages::AppendOutcome;
 use crate::timing::{Rng, Time};
 use crate::types::{Command, Entry, Index, ServerId};
-
-/// The state of a leader.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Leader {
-    /// By server. Those that do not follow this leader are not used.
-    pub(super) progress: Vec<Progress>,
-    /// When to send the commit index to followers that have not received it with another message.
-    spread_at: Time,
-    /// Bytes of the commands after the commit index.
-    uncommitted_bytes: usize,
-    /// When to send entries that wait because a slow link has too many requests in flight.
-    pipeline_at: Time,
-    /// When to check whether a majority still answers (check-quorum). Not later than the time at
-    /// which an election timeout without such answers elapses.
-    quorum_check_at: Time,
-    pub(super) reads: Reads,
-    pub(super) transfer: Option<Transfer>,
-}
 
 /// The reason why a leader rejects a command. The command is not in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -42,82 +24,6 @@ pub enum ProposeRejected {
     Transferring,
     /// The command begins like an entry with members.
     Reserved,
-}
-
-impl Leader {
-    /// The progress of another member.
-    #[inline]
-    pub(super) fn follower(&self, id: ServerId) -> Option<&Progress> {
-        self.progress.get(id.get()).filter(|progress| progress.follows)
-    }
-
-    #[inline]
-    fn follower_mut(&mut self, id: ServerId) -> Option<&mut Progress> {
-        self.progress.get_mut(id.get()).filter(|progress| progress.follows)
-    }
-
-    pub(super) fn followers(&self) -> impl Iterator<Item = &Progress> {
-        self.progress.iter().filter(|progress| progress.follows)
-    }
-
-    /// Adjusts the followers to the members. New ones start without progress.
-    pub(super) fn follow(&mut self, config: &Config, members: Members, last: Index, now: Time) {
-        let followers = members.all().without(config.id);
-        let ids = followers.iter().last().map_or(0, |id| id.get() + 1);
-        let ids = ids.max(self.progress.len());
-        self.progress.resize(ids, Progress::new(last, now));
-        for (id, progress) in (0..).map(ServerId::new).zip(&mut self.progress) {
-            let follows = followers.contains(id);
-            if progress.follows != follows {
-                *progress = Progress::new(last, now);
-                progress.follows = follows;
-            }
-        }
-        self.quorum_check_at = self.quorum_lost_at(config, members);
-    }
-
-    pub(super) fn wake_at(&self, config: &Config) -> Time {
-        let at = self
-            .pipeline_at
-            .min(self.spread_at)
-            .min(self.reads.due(&config.timing))
-            .min(self.quorum_check_at)
-            .min(self.transfer.map_or(Time::NEVER, |transfer| transfer.until));
-        self.followers().fold(at, |at, progress| at.min(progress.heartbeat_due))
-    }
-}
-
-impl Leader {
-    /// The time at which this leader steps down, unless a majority answers before (check-quorum).
-    fn quorum_lost_at(&self, config: &Config, members: Members) -> Time {
-        if !config.rules.check_quorum || members.are_majority(|id| id == config.id) {
-            return Time::NEVER;
-        }
-        let heard = |peer: &Progress, at: Time| peer.recovering.is_none() && peer.heard >= at;
-        let by_majority = |at: Time| {
-            members.are_majority(|id| {
-                id == config.id || self.follower(id).is_some_and(|peer| heard(peer, at))
-            })
-        };
-        let since = self.followers().map(|peer| peer.heard).filter(|&at| by_majority(at)).max();
-        since.unwrap_or(Time::ZERO) + config.timing.election_max
-    }
-}
-
-impl Leader {
-    /// Applies `shift` to every point in time except those of reads.
-    pub(super) fn shift_times(&mut self, shift: impl Fn(&mut Time)) {
-        shift(&mut self.spread_at);
-        shift(&mut self.pipeline_at);
-        shift(&mut self.quorum_check_at);
-        for progress in &mut self.progress {
-            progress.shift_times(&shift);
-        }
-        if let Some(transfer) = &mut self.transfer {
-            shift(&mut transfer.until);
-            shift(&mut transfer.send_at);
-        }
-    }
 }
 
 impl Node {
@@ -193,15 +99,8 @@ impl Node {
             .sum()
     }
 
-    /// Records that a server has answered request `number` in this term. So it is connected and
-    /// accepts this leader.
-    pub(super) fn note_contact(&mut self, from: ServerId, number: u64) {
-        let now = self.now;
-        if let Some(progress) = self.progress_mut(from) {
-            progress.answered_at(number, now);
-        }
-    }
-
+    /// Does what is due: stepping down without a majority, heartbeats (Figure 2, Leaders: idle
+    /// periods), and the requests that have waited.
     pub(super) fn tick_leader(&mut self, effects: &mut Effects, rng: &mut dyn Rng) {
         let (now, members) = (self.now, self.members());
         if self.disk_is_stuck() {
@@ -286,34 +185,6 @@ impl Node {
         }
     }
 
-    /// Records whether the sender of the answer to request `number` is recovering from the loss of
-    /// its disk. Returns whether the answer counts. An answer from before the loss does not.
-    pub(super) fn note_recovering(
-        &mut self,
-        from: ServerId,
-        number: u64,
-        nonce: Option<u64>,
-    ) -> bool {
-        let (next_number, now) = (self.next_number, self.now);
-        let Some(progress) = self.progress_mut(from) else { return false };
-        if number < progress.valid_from {
-            return false;
-        }
-        if progress.recovering == nonce {
-            return true;
-        }
-        if number < progress.answered {
-            return false; // older than the latest answer
-        }
-        progress.recovering = nonce;
-        if nonce.is_some() {
-            progress.start_over(next_number, now);
-        } else {
-            self.advance_commit();
-        }
-        true
-    }
-
     /// Records that a follower's log equals this one up to `index` (Figure 2, Leaders: success).
     pub(super) fn take_match(&mut self, from: ServerId, index: Index, effects: &mut Effects) {
         let Some(progress) = self.progress_mut(from) else { return };
@@ -373,13 +244,6 @@ impl Node {
             self.plan_spreading_commit();
         } else {
             self.marks.insert(Mark::CommitWaits);
-        }
-    }
-
-    pub(super) fn progress_mut(&mut self, peer: ServerId) -> Option<&mut Progress> {
-        match &mut self.role {
-            Role::Leader(leader) => leader.follower_mut(peer),
-            _ => None,
         }
     }
 }

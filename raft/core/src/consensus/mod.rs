@@ -94,8 +94,8 @@ use members::History;
 
 use crate::marks::{Mark, Marks};
 use crate::messages::{
-    AppendEntriesReply, AppendOutcome, InstallSnapshotReply, Reply, Request, RequestVoteReply,
-    TimeoutNowReply, VoteKind,
+    AppendEntriesReply, AppendOutcome, InstallSnapshotReply, Reply, Request, RequestVoteArgs,
+    RequestVoteReply, TimeoutNowReply, VoteKind,
 };
 use crate::timing::{Rng, Time};
 use crate::types::{Index, IndexRange, ServerId, Term};
@@ -284,21 +284,13 @@ impl Node {
 
     /// Answers a request of another server. A request with a higher term makes this server a
     /// follower first (Figure 2, All Servers). A request with a lower term is rejected.
-    ///
-    /// Pre-vote requests, and vote requests that would depose a live leader, change no term.
     fn answer(&mut self, request: Request, effects: &mut Effects, rng: &mut dyn Rng) {
         let from_peer = self.is_peer(request.from());
-        if let Request::Vote(args) = &request {
-            let pre_vote = args.kind == VoteKind::PreVote;
-            if pre_vote || from_peer && args.term > self.term() && self.is_kept_by_leader(args) {
-                self.mark_if(!pre_vote, Mark::VoteRefusedLiveLeader);
-                let granted = pre_vote && from_peer && self.grant_pre_vote(args, effects);
-                if granted {
-                    self.note_rival(args);
-                }
-                effects.reply = Some(Reply::Vote(RequestVoteReply { term: self.term(), granted }));
-                return;
-            }
+        if let Request::Vote(args) = &request
+            && let Some(reply) = self.answer_without_new_term(args, from_peer, effects)
+        {
+            effects.reply = Some(Reply::Vote(reply));
+            return;
         }
         if from_peer && request.term() > self.term() {
             self.mark_if(self.is_leader(), Mark::LeaderDeposedByRequest);
@@ -334,6 +326,28 @@ impl Node {
                 Reply::TimeoutNow(TimeoutNowReply { term: self.term() })
             }
         });
+    }
+
+    /// The answer to a pre-vote, or to a request for a vote that would depose a live leader (§6,
+    /// last paragraph). Neither changes this server's term. `None` for all other requests.
+    fn answer_without_new_term(
+        &mut self,
+        args: &RequestVoteArgs,
+        from_peer: bool,
+        effects: &mut Effects,
+    ) -> Option<RequestVoteReply> {
+        let granted = if args.kind == VoteKind::PreVote {
+            from_peer && self.grant_pre_vote(args, effects)
+        } else if from_peer && args.term > self.term() && self.is_kept_by_leader(args) {
+            self.marks.insert(Mark::VoteRefusedLiveLeader);
+            false
+        } else {
+            return None;
+        };
+        if granted {
+            self.note_rival(args);
+        }
+        Some(RequestVoteReply { term: self.term(), granted })
     }
 
     /// Handles an answer. It counts only if its request was sent in the current term and in the

@@ -1,0 +1,152 @@
+//! What a leader remembers: the progress of each follower, and its timers (Figure 2, "Volatile
+//! state on leaders"). It is made anew after each election.
+
+use crate::consensus::progress::Progress;
+use crate::consensus::read::Reads;
+use crate::consensus::transfer::Transfer;
+use crate::consensus::{Config, Members, Node, Role};
+use crate::timing::Time;
+use crate::types::{Index, ServerId};
+
+/// The state of a leader.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(in crate::consensus) struct Leader {
+    /// By server. Those that do not follow this leader are not used.
+    pub(in crate::consensus) progress: Vec<Progress>,
+    /// When to send the commit index to followers that have not received it with another message.
+    pub(super) spread_at: Time,
+    /// Bytes of the commands after the commit index.
+    pub(super) uncommitted_bytes: usize,
+    /// When to send entries that wait because a slow link has too many requests in flight.
+    pub(super) pipeline_at: Time,
+    /// When to check whether a majority still answers (check-quorum). Not later than the time at
+    /// which an election timeout without such answers elapses.
+    pub(super) quorum_check_at: Time,
+    pub(in crate::consensus) reads: Reads,
+    pub(in crate::consensus) transfer: Option<Transfer>,
+}
+
+impl Leader {
+    /// The progress of another member.
+    #[inline]
+    pub(in crate::consensus) fn follower(&self, id: ServerId) -> Option<&Progress> {
+        self.progress.get(id.get()).filter(|progress| progress.follows)
+    }
+
+    #[inline]
+    pub(super) fn follower_mut(&mut self, id: ServerId) -> Option<&mut Progress> {
+        self.progress.get_mut(id.get()).filter(|progress| progress.follows)
+    }
+
+    pub(in crate::consensus) fn followers(&self) -> impl Iterator<Item = &Progress> {
+        self.progress.iter().filter(|progress| progress.follows)
+    }
+
+    /// Adjusts the followers to the members. New ones start without progress.
+    pub(in crate::consensus) fn follow(
+        &mut self,
+        config: &Config,
+        members: Members,
+        last: Index,
+        now: Time,
+    ) {
+        let followers = members.all().without(config.id);
+        let ids = followers.iter().last().map_or(0, |id| id.get() + 1);
+        let ids = ids.max(self.progress.len());
+        self.progress.resize(ids, Progress::new(last, now));
+        for (id, progress) in (0..).map(ServerId::new).zip(&mut self.progress) {
+            let follows = followers.contains(id);
+            if progress.follows != follows {
+                *progress = Progress::new(last, now);
+                progress.follows = follows;
+            }
+        }
+        self.quorum_check_at = self.quorum_lost_at(config, members);
+    }
+
+    /// The earliest time at which this leader has something to do.
+    pub(in crate::consensus) fn wake_at(&self, config: &Config) -> Time {
+        let at = self
+            .pipeline_at
+            .min(self.spread_at)
+            .min(self.reads.due(&config.timing))
+            .min(self.quorum_check_at)
+            .min(self.transfer.map_or(Time::NEVER, |transfer| transfer.until));
+        self.followers().fold(at, |at, progress| at.min(progress.heartbeat_due))
+    }
+
+    /// The time at which this leader steps down, unless a majority answers before (check-quorum).
+    pub(super) fn quorum_lost_at(&self, config: &Config, members: Members) -> Time {
+        if !config.rules.check_quorum || members.are_majority(|id| id == config.id) {
+            return Time::NEVER;
+        }
+        let heard = |peer: &Progress, at: Time| peer.recovering.is_none() && peer.heard >= at;
+        let by_majority = |at: Time| {
+            members.are_majority(|id| {
+                id == config.id || self.follower(id).is_some_and(|peer| heard(peer, at))
+            })
+        };
+        let since = self.followers().map(|peer| peer.heard).filter(|&at| by_majority(at)).max();
+        since.unwrap_or(Time::ZERO) + config.timing.election_max
+    }
+
+    /// Applies `shift` to every point in time except those of reads.
+    pub(in crate::consensus) fn shift_times(&mut self, shift: impl Fn(&mut Time)) {
+        shift(&mut self.spread_at);
+        shift(&mut self.pipeline_at);
+        shift(&mut self.quorum_check_at);
+        for progress in &mut self.progress {
+            progress.shift_times(&shift);
+        }
+        if let Some(transfer) = &mut self.transfer {
+            shift(&mut transfer.until);
+            shift(&mut transfer.send_at);
+        }
+    }
+}
+
+impl Node {
+    /// Records that a server has answered request `number` in this term. So it is connected and
+    /// accepts this leader.
+    pub(in crate::consensus) fn note_contact(&mut self, from: ServerId, number: u64) {
+        let now = self.now;
+        if let Some(progress) = self.progress_mut(from) {
+            progress.answered_at(number, now);
+        }
+    }
+
+    /// Records whether the sender of the answer to request `number` is recovering from the loss of
+    /// its disk. Returns whether the answer counts. An answer from before the loss does not.
+    pub(in crate::consensus) fn note_recovering(
+        &mut self,
+        from: ServerId,
+        number: u64,
+        nonce: Option<u64>,
+    ) -> bool {
+        let (next_number, now) = (self.next_number, self.now);
+        let Some(progress) = self.progress_mut(from) else { return false };
+        if number < progress.valid_from {
+            return false;
+        }
+        if progress.recovering == nonce {
+            return true;
+        }
+        if number < progress.answered {
+            return false; // older than the latest answer
+        }
+        progress.recovering = nonce;
+        if nonce.is_some() {
+            progress.start_over(next_number, now);
+        } else {
+            self.advance_commit();
+        }
+        true
+    }
+
+    pub(in crate::consensus) fn progress_mut(&mut self, peer: ServerId) -> Option<&mut Progress> {
+        match &mut self.role {
+            Role::Leader(leader) => leader.follower_mut(peer),
+            _ => None,
+        }
+    }
+}
