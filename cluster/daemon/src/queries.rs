@@ -1,5 +1,6 @@
 //! The `main` functions of services with queries, and with time.
 
+use std::env::args_os;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
@@ -13,18 +14,30 @@ use crate::service::{Ask, main_of};
 /// [`main`](crate::main) for a service that answers queries. `call --query` sends one, and `call
 /// --wait` waits for its answer.
 pub fn main_with_queries<M: Queries>(machine: M) -> ExitCode {
-    main_of(machine, Server::check, Some(read_query::<M>), |options, machine| {
-        let server = Server::start(options, machine)?;
-        Ok((server.rsm().clone(), server.services_with_queries().into()))
-    })
+    main_of(
+        args_os(),
+        machine,
+        Server::check,
+        Some(read_query::<M>),
+        |options, directory, machine| {
+            let server = Server::start_changing(options, directory, machine)?;
+            Ok((server.rsm().clone(), server.services_with_queries().into()))
+        },
+    )
 }
 
 /// [`main_with_queries`] for a service with deadlines.
 pub fn main_timed<M: Timed>(machine: M) -> ExitCode {
-    main_of(machine, timed::Server::check, Some(read_query::<M>), |options, machine| {
-        let server = timed::Server::start(options, machine)?;
-        Ok((server.rsm().clone(), server.services().into()))
-    })
+    main_of(
+        args_os(),
+        machine,
+        timed::Server::check,
+        Some(read_query::<M>),
+        |options, directory, machine| {
+            let server = timed::Server::start_changing(options, directory, machine)?;
+            Ok((server.rsm().clone(), server.services().into()))
+        },
+    )
 }
 
 /// Reads a query from JSON. Its answer is `null` if it has none.

@@ -3,7 +3,7 @@
 //! | request | answer |
 //! |---|---|
 //! | `GET /livez` | 200 while the server runs |
-//! | `GET /readyz`, `GET /health` | 200 if a read through the leader succeeds |
+//! | `GET /readyz`, `GET /health` | 200 if the server reaches the leader, has its entries and has room |
 //! | `GET /metrics` | counts and times for Prometheus |
 //! | `GET /version` | the version of etcd's API |
 //! | `POST /v3/…`, `POST /v3beta/…` | the calls of [`etcd`](super::etcd), as JSON |
@@ -23,8 +23,6 @@ use super::answer::Output;
 use super::etcd::{Calls, VERSION};
 use super::protocol::{Context, Parsed};
 use crate::access::Access;
-use crate::router::Outcome;
-use crate::store::Txn;
 pub(super) use request::Progress;
 use request::{Head, MAX_HEAD, MAX_HEADERS, Missing};
 
@@ -159,24 +157,19 @@ pub(super) fn no_room() -> Output {
     problem(&grpc::no_room(), LAST)
 }
 
-/// Sends an empty read to the leader.
+/// Answers once the server has checked whether it is ready.
 fn ready(as_json: bool, form: Form, context: &Context<'_>) {
     let answer = context.answer();
-    let service = Arc::clone(context.service);
-    let then = Box::new(move |outcome: Outcome| {
-        let (status, ready) = match outcome {
-            Ok(_) if !service.is_refilling() => ("200 OK", true),
-            _ => ("503 Service Unavailable", false),
-        };
+    context.service.check_ready(Box::new(move |checked| {
+        let status = if checked.is_ok() { "200 OK" } else { "503 Service Unavailable" };
         answer.give(if as_json {
-            let reason = if ready { "" } else { "no leader answers" };
-            json_response(status, &json!({ "health": ready.to_string(), "reason": reason }), form)
+            let (health, reason) = (checked.is_ok().to_string(), checked.err().unwrap_or(""));
+            json_response(status, &json!({ "health": health, "reason": reason }), form)
         } else {
-            let text: &[u8] = if ready { b"ok\n" } else { b"no leader answers\n" };
-            response(status, "text/plain", text, form)
+            let text = format!("{}\n", checked.err().unwrap_or("ok"));
+            response(status, "text/plain", text.as_bytes(), form)
         });
-    });
-    context.service.router.anywhere(Txn::default(), then);
+    }));
 }
 
 /// An error, with the status that etcd's gateway has for it.
