@@ -25,6 +25,7 @@ mod format;
 mod level;
 pub mod raft;
 pub mod rpc;
+mod service;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -38,6 +39,7 @@ pub use format::Format;
 pub use level::Level;
 pub use raft::Raft;
 pub use rpc::Rpc;
+pub use service::Service;
 
 /// One event of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -51,6 +53,7 @@ pub enum Event {
     Operation(Operation),
     Mark(Mark),
     Log(Log),
+    Service(Service),
 }
 
 /// A line of code that a good set of runs should reach (see `labrt::mark`).
@@ -84,7 +87,8 @@ impl Parts {
     pub const OPERATION: Parts = Parts(16);
     pub const MARK: Parts = Parts(32);
     pub const LOG: Parts = Parts(64);
-    pub const ALL: Parts = Parts(127);
+    pub const SERVICE: Parts = Parts(128);
+    pub const ALL: Parts = Parts(255);
 
     /// The events of both sets.
     #[must_use]
@@ -102,9 +106,9 @@ impl Parts {
         self.0
     }
 
-    /// The set with these bits. Unknown bits are ignored.
+    /// The set with these bits.
     pub const fn from_bits(bits: u8) -> Parts {
-        Parts(bits & Parts::ALL.0)
+        Parts(bits)
     }
 }
 
@@ -162,6 +166,7 @@ kinds!(
     Operation = OPERATION,
     Mark = MARK,
     Log = LOG,
+    Service = SERVICE,
 );
 
 /// The subject of an event. Readers show and hide events by topic.
@@ -189,7 +194,7 @@ impl Event {
             Event::Raft(event) => event.topic(),
             Event::Rpc(_) => Topic::Rpc,
             Event::Cluster(_) | Event::Fault(_) => Topic::Fault,
-            Event::Operation(_) | Event::Log(_) => Topic::Service,
+            Event::Operation(_) | Event::Log(_) | Event::Service(_) => Topic::Service,
             Event::Mark(_) => Topic::Mark,
         }
     }
@@ -208,6 +213,7 @@ impl Event {
             Event::Operation(_) => "kv",
             Event::Mark(_) => "mark",
             Event::Log(log) => &log.target,
+            Event::Service(_) => "service",
         }
     }
 
@@ -220,6 +226,7 @@ impl Event {
             Event::Cluster(_) | Event::Fault(_) => Level::Info,
             Event::Mark(_) => Level::Trace,
             Event::Log(log) => log.level,
+            Event::Service(event) => event.level(),
         }
     }
 
@@ -244,6 +251,7 @@ impl fmt::Display for Event {
             Event::Operation(event) => event.fmt(f),
             Event::Mark(mark) => f.write_str(&mark.name),
             Event::Log(log) => f.write_str(&log.text),
+            Event::Service(event) => event.fmt(f),
         }
     }
 }

@@ -45,7 +45,7 @@ use parking_lot::RwLock;
 
 pub use ::events::{
     Cluster, Event, Fault, Format, Kind, Level, Log, Mark, Member, Operation, Parts, Raft, Record,
-    Rpc, Sink, Topic, raft, rpc,
+    Rpc, Service, Sink, Topic, raft, rpc,
 };
 
 use crate::node::Node;

@@ -34,6 +34,8 @@ pub(crate) fn work(test: &TestId, options: &TestOptions, body: &Body) -> io::Res
         let outcome = run();
         judgement.count(&outcome);
         let mut record = outcome.record(test);
+        // The grader reads this line, and no grade may depend on a finding.
+        record.what = outcome.failed_check.clone().or(record.what);
         let is_runaway = outcome.kind == Some(FailureKind::Runaway);
         if twice && !is_runaway {
             let divergence = Divergence::between(seed, &outcome.events, &run().events);

@@ -28,6 +28,7 @@
 
 mod cause;
 mod clock;
+mod finding;
 mod graded;
 mod judge;
 mod judgement;
@@ -46,6 +47,7 @@ mod worker;
 
 pub use cause::{Cause, Failed, some_of};
 pub use clock::Stopwatch;
+pub use finding::{Finding, run_time};
 pub use judge::{InputHead, judge, run_lab_test};
 pub use judgement::Judgement;
 pub use record::{FailedRun, Highlight, Outcome, Run, Verdict};

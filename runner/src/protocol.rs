@@ -36,6 +36,9 @@ pub struct RunRecord {
     pub at: Option<String>,
     /// First line of the report, if the run did not pass.
     pub what: Option<String>,
+    /// The guesses of the report, without `hint: `.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hints: Vec<String>,
     /// Whether a second run was compared with this one.
     pub twice: bool,
     /// The first event in which the second run differed.

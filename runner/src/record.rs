@@ -11,10 +11,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use labrt::events::{self, Service};
 use labrt::sim::FailureKind;
 use parking_lot::Mutex;
 
 use crate::cause::Cause;
+use crate::finding::{Finding, HINT, Notes};
 use crate::protocol::RunRecord;
 use crate::settings::Backend;
 use crate::test_id::TestId;
@@ -48,6 +50,7 @@ pub(crate) struct Record {
     pub(crate) cpu: Option<std::time::Duration>,
     /// The number of times that this run has reached each [mark](labrt::mark).
     pub(crate) marks: BTreeMap<&'static str, u64>,
+    pub(crate) notes: Notes,
     artifacts: Vec<Artifact>,
     pub(crate) on_failure: Vec<OnFailure>,
 }
@@ -123,6 +126,22 @@ impl Run {
         record.failed_at.get_or_insert_with(|| at.to_string());
     }
 
+    /// Records a broken rule. The run continues. The first finding leads the report if the run
+    /// fails, and is a warning otherwise. A run keeps the first finding of each of four rules.
+    pub fn record_finding(&self, finding: &Finding) {
+        let is_kept = self.record.lock().notes.add(finding);
+        if is_kept {
+            let Finding { rule, observed, .. } = finding;
+            events::emit(|| Service::Finding { rule: (*rule).into(), observed: observed.clone() });
+        }
+    }
+
+    /// Adds a guess at the cause to the report, if the run fails. A run keeps four hints.
+    pub fn hint(&self, guess: String) {
+        self.record.lock().notes.add_hint(guess);
+    }
+
+    /// Whether [`fail`](Run::fail) was called.
     pub fn has_failed(&self) -> bool {
         self.failed.load(Ordering::SeqCst)
     }
@@ -278,6 +297,8 @@ pub struct Outcome {
     /// threads, runs that overlap in time are counted together.
     pub marks: BTreeMap<&'static str, u64>,
     pub(crate) run: Arc<Run>,
+    /// The first line about the failure itself. In the report, findings may precede it.
+    pub(crate) failed_check: Option<String>,
     /// The failure that stopped a simulated run, with all details.
     pub(crate) failure: Option<Arc<labrt::sim::Failure>>,
     /// Every event, if events were to be kept.
@@ -314,6 +335,7 @@ impl Outcome {
     /// The run as a record, without a comparison.
     pub(crate) fn record(&self, test: &TestId) -> RunRecord {
         let reached = self.marks.iter().filter(|(_, count)| **count > 0);
+        let hints = self.verdict.report().lines().filter_map(|line| line.strip_prefix(HINT));
         RunRecord {
             test: test.name().to_owned(),
             package: test.package().to_owned(),
@@ -323,6 +345,7 @@ impl Outcome {
             kind: self.kind.map(|kind| kind.to_string()),
             at: self.cause.as_ref().and_then(|cause| cause.at.clone()),
             what: self.verdict.first_line().map(str::to_owned),
+            hints: hints.map(str::to_owned).collect(),
             twice: false,
             divergence: None,
             virtual_s: self.trace_hash.map(|_| self.time.as_secs_f64()),

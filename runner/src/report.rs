@@ -111,7 +111,7 @@ fn brief(test: &TestId, outcome: &Outcome, cause: Option<String>) -> Vec<String>
     };
     let mut lines = failure.message.lines().map(str::to_owned);
     let first: Vec<String> = cause.into_iter().chain(lines.next()).collect();
-    let mut report = vec![start(test, outcome) + &what + &first.join("; ")];
+    let mut report = vec![what + &first.join("; ")];
     report.push(format!("at {:.6} s in {task}", failure.at.as_secs_f64()));
     report.extend(lines);
     if !matches!(failure.kind, FailureKind::TaskPanic | FailureKind::Breach) {
@@ -120,6 +120,10 @@ fn brief(test: &TestId, outcome: &Outcome, cause: Option<String>) -> Vec<String>
             0 => {}
             more => report.push(format!("and {more} more tasks")),
         }
+    }
+    let mut report = outcome.run.record.lock().notes.report(report);
+    if let Some(first) = report.first_mut() {
+        first.insert_str(0, &start(test, outcome));
     }
     report
 }

@@ -283,15 +283,23 @@ fn outcome(
     });
     let (rpcs, bytes, ops) = run.totals();
     let record = run.record.lock();
+    let first_line = problem.as_ref().and_then(|(_, problem)| problem.lines().next());
+    let failed_check = first_line.filter(|_| record.inconclusive.is_none()).map(str::to_owned);
     let (cause, verdict) = match (problem, &record.inconclusive) {
         (None, _) => (None, Verdict::Pass),
         (Some(_), Some(reason)) => {
             let cause = Cause { kind: "inconclusive".to_owned(), at: record.failed_at.clone() };
             (Some(cause), Verdict::Inconclusive(reason.clone()))
         }
-        (Some((cause, problem)), None) => (Some(cause), Verdict::Fail(problem)),
+        (Some((cause, problem)), None) => {
+            let lines = record.notes.report(problem.lines().map(str::to_owned));
+            (Some(cause), Verdict::Fail(lines.join("\n")))
+        }
     };
-    let (output, cpu, marks) = (record.output.clone(), record.cpu, record.marks.clone());
+    let (mut output, cpu, marks) = (record.output.clone(), record.cpu, record.marks.clone());
+    if !matches!(verdict, Verdict::Fail(_)) {
+        output.push_str(&record.notes.warnings());
+    }
     drop(record);
     Outcome {
         verdict,
@@ -311,6 +319,7 @@ fn outcome(
         switches: 0,
         marks,
         run,
+        failed_check,
         events: Arc::default(),
     }
 }

@@ -48,6 +48,8 @@
 //!   disk.rs        the disk of a server, and its content after a crash
 //!   client.rs      client ends for one clerk
 //!   annotations.rs faults and checks on a time line
+//!   findings.rs    broken rules, hints and configurations, for the report and the page
+//!   stalls.rs      long delays for the tasks of one crate
 //!   checks.rs      passes the service's view of its Raft to the crate raftcheck
 //!   invariants.rs  passes the steps of our Raft to the crate raftcheck
 //!   wire.rs        finds messages that leave before their state is saved
@@ -76,6 +78,7 @@ mod checks;
 mod client;
 mod cluster;
 mod disk;
+mod findings;
 mod group;
 mod history;
 mod invariants;
@@ -86,6 +89,7 @@ pub mod oracle;
 mod randstring;
 mod report;
 mod server;
+mod stalls;
 mod twins;
 mod waits;
 mod wire;
@@ -95,13 +99,16 @@ pub use checks::ServiceChecks;
 pub use client::Client;
 pub use cluster::{Cluster, ClusterOptions, GROUP_0};
 pub use disk::DiskKind;
+pub use findings::Findings;
 pub use group::Group;
 pub use history::History;
 pub use randstring::randstring;
 pub use report::Lines;
 pub use runner::{
-    Backend, Outcome, TIME_LIMIT, TestOptions, Verdict, fatal, inconclusive, lab_test, run, spawn,
+    Backend, Finding, Outcome, TIME_LIMIT, TestOptions, Verdict, fatal, inconclusive, lab_test,
+    run, run_time, spawn,
 };
 pub use server::{Hosted, ParseServerNameError, ServerName, ServerSetup, Starter, hosted};
+pub use stalls::{Stalling, stall_tasks};
 pub use twins::check_snapshots;
 pub use waits::Waiting;

@@ -26,6 +26,23 @@ impl Pauses {
     pub const LABS: Pauses = Pauses { one_in: 16, longest: Duration::from_millis(30) };
 }
 
+/// Long delays for the tasks of some source files: see [`set_stalls`](super::set_stalls).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Stalls {
+    pub(super) folder: &'static str,
+    pub(super) one_in: u32,
+    pub(super) longest: Duration,
+}
+
+impl Stalls {
+    /// Stalls at one in `one_in` of the points at which a task could [pause](Pauses), if the path
+    /// of this point, or of the line that spawned the task, contains `folder`. A stall lasts
+    /// between half of `longest` and all of it, but at most an hour.
+    pub fn new(folder: &'static str, one_in: u32, longest: Duration) -> Stalls {
+        Stalls { folder, one_in, longest: longest.min(Duration::from_secs(3600)) }
+    }
+}
+
 /// How a simulation is to be run.
 #[derive(Clone, Debug)]
 #[non_exhaustive]

@@ -294,7 +294,7 @@ fn maybe_yield<R>(
             (AtPoint::Die, None)
         } else if world.passes(at) {
             (AtPoint::Stop, None)
-        } else if let Some(length) = world.pause_here() {
+        } else if let Some(length) = world.pause_here(at) {
             (AtPoint::Pause(world.prepare(), world.local_now() + length), None)
         } else if yields {
             (AtPoint::Yield, None)

@@ -37,7 +37,7 @@ use std::any::TypeId;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use config::{Config, Pauses};
+pub use config::{Config, Pauses, Stalls};
 pub(crate) use context::{Context, context, current_run};
 pub(crate) use executor::{
     block, block_on_lock, crash_node, give_up, is_unwinding, lock_point, may_block, pause_node,
@@ -114,6 +114,12 @@ pub fn unread_channel() -> Option<String> {
 /// the run's [`Config`]. Has no effect on threads.
 pub fn set_pauses(pauses: Option<Pauses>) {
     if_simulated(|world| world.set_pauses(pauses));
+}
+
+/// Stalls some tasks for long from now on, in addition to the pauses. `None` ends that. Has no
+/// effect on threads.
+pub fn set_stalls(stalls: Option<Stalls>) {
+    if_simulated(|world| world.stalls = stalls);
 }
 
 /// Fails the run, because a task is about to wait at `at` for an object outside of this simulation.

@@ -126,11 +126,14 @@ fn describe_panic(info: &PanicHookInfo<'_>) -> Panic {
     let at = info.location().map_or_else(String::new, |line| format!(" at {line}"));
     let line = info.location().map(ToString::to_string);
     let backtrace = std::backtrace::Backtrace::capture();
+    // The source line belongs to the facts, not to the hints behind them.
+    let (facts, hints) = text.split_at(text.find("\nhint: ").unwrap_or(text.len()));
+    let text = format!("{facts}{at}{hints}");
     let text = match backtrace.status() {
         std::backtrace::BacktraceStatus::Captured => {
-            format!("{text}{at}\n{}", own_frames(&backtrace.to_string())).trim_end().to_owned()
+            format!("{text}\n{}", own_frames(&backtrace.to_string())).trim_end().to_owned()
         }
-        _ => format!("{text}{at}"),
+        _ => text,
     };
     Panic { thrown, text, line }
 }

@@ -6,6 +6,7 @@ mod cluster;
 mod connectivity;
 mod course_lines;
 mod failure;
+mod findings;
 mod kv;
 mod lives;
 mod nemesis;

@@ -32,7 +32,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng as _, SeedableRng};
 
 use super::TaskContext;
-use super::config::{Config, Pauses};
+use super::config::{Config, Pauses, Stalls};
 use super::context::{Context, context};
 use super::coroutine::Coroutine;
 use super::failure::Failure;
@@ -125,6 +125,7 @@ pub(crate) struct World {
     timers: Timers,
     chooser: Chooser,
     pauses: Countdown,
+    pub(super) stalls: Option<Stalls>,
     drawing: Xoshiro256PlusPlus,
     pub(super) trace: Trace,
     /// The node for tasks that a timer callback spawns: `test`, except inside `Node::enter`.
@@ -165,6 +166,7 @@ impl World {
         World {
             chooser,
             pauses: Countdown::new(config.pauses, &mut streams),
+            stalls: None,
             drawing,
             trace: Trace::new(config.seed, config.record),
             time_limit: u64::try_from(config.time_limit.as_nanos()).unwrap_or(u64::MAX),
@@ -318,15 +320,34 @@ impl World {
 
     /// Whether the running task is delayed here, and for how many nanoseconds.
     #[inline]
-    pub(super) fn pause_here(&mut self) -> Option<u64> {
+    pub(super) fn pause_here(&mut self, at: Line) -> Option<u64> {
+        if self.stalls.is_some()
+            && let Some(length) = self.stall_here(at)
+        {
+            return Some(length);
+        }
         if !self.pauses.is_due() {
             return None;
         }
-        let holds_lock = self.tasks.running().is_some_and(|slot| self.tasks.holds_lock(slot));
-        let may_pause = self.tasks.current().number != ROOT_TASK && !holds_lock;
+        let may_pause = self.may_pause();
         // A fast clock must not make its node faster.
         let rate = self.clock_here().map_or(100, |clock| clock.rate);
         may_pause.then(|| self.pauses.draw() * u64::from(rate) / 100)
+    }
+
+    /// Whether the running task may be delayed: it is not the test itself, and holds no lock.
+    fn may_pause(&mut self) -> bool {
+        let holds_lock = self.tasks.running().is_some_and(|slot| self.tasks.holds_lock(slot));
+        self.tasks.current().number != ROOT_TASK && !holds_lock
+    }
+
+    /// Whether the running task [stalls](Stalls) here, and for how many nanoseconds.
+    #[cold]
+    fn stall_here(&mut self, at: Line) -> Option<u64> {
+        let stalls = self.stalls?;
+        let lines = [at, self.tasks.current().spawned];
+        let is_chosen = lines.iter().any(|line| line.file().contains(stalls.folder));
+        (is_chosen && self.may_pause()).then(|| self.pauses.draw_stall(stalls))?
     }
 
     // ---- tasks ---------------------------------------------------------------------------------

@@ -5,7 +5,7 @@
 
 use rand::rngs::Xoshiro256PlusPlus;
 
-use crate::sim::config::Pauses;
+use crate::sim::config::{Pauses, Stalls};
 use crate::sim::policy::Random;
 
 pub(super) struct Countdown {
@@ -52,5 +52,12 @@ impl Countdown {
         self.restart();
         let at_most = self.longest >> self.rng.below(6);
         1000 * (1 + self.rng.below(at_most) as u64)
+    }
+
+    /// Decides whether a task stalls. Returns the length of the stall in nanoseconds.
+    pub(super) fn draw_stall(&mut self, stalls: Stalls) -> Option<u64> {
+        let half = stalls.longest.as_micros() as usize / 2;
+        let is_due = stalls.one_in > 0 && self.rng.below(stalls.one_in as usize) == 0;
+        is_due.then(|| 1000 * (half + self.rng.below(half)) as u64)
     }
 }

@@ -1,0 +1,136 @@
+//! Findings and hints: the parts of a report that a test collects while it runs.
+//!
+//! A mistake often shows long before a check fails. A *finding* records that moment: a rule, and
+//! the observation that breaks it. If the run fails, the first finding leads its report. If the run
+//! passes, the finding is a warning. So a finding changes neither the verdict nor the kind of
+//! failure, on which grades depend.
+//!
+//! A *hint* is a guess at the cause. It has a line of its own, which begins with `hint:`.
+
+use std::fmt;
+use std::time::Duration;
+
+/// The beginning of a line with a guess.
+pub(crate) const HINT: &str = "hint: ";
+
+/// A run keeps this many findings, and this many hints. Later ones are dropped.
+const KEPT: usize = 4;
+
+/// A broken rule, and the observation that shows it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[must_use = "a finding has no effect until it is recorded"]
+pub struct Finding {
+    pub(crate) rule: &'static str,
+    pub(crate) observed: String,
+    pub(crate) nodes: Vec<String>,
+    pub(crate) caused_at: Option<Duration>,
+    /// The time at which it was recorded.
+    pub(crate) seen_at: Duration,
+    pub(crate) hint: Option<String>,
+}
+
+impl Finding {
+    /// `rule` states the rule in a few words: "a shard arrives whole". `observed` is one line of
+    /// facts, without a guess: servers, keys, versions, times.
+    pub fn new(rule: &'static str, observed: impl Into<String>) -> Finding {
+        let (observed, seen_at) = (observed.into(), Duration::ZERO);
+        Finding { rule, observed, nodes: Vec::new(), caused_at: None, seen_at, hint: None }
+    }
+
+    /// Adds the nodes that are involved, by name. The page opens with their lanes.
+    pub fn nodes(mut self, nodes: impl IntoIterator<Item = impl fmt::Display>) -> Finding {
+        self.nodes.extend(nodes.into_iter().map(|node| node.to_string()));
+        self
+    }
+
+    /// Sets the [time](run_time) of the earlier event that the observation contradicts. The page
+    /// opens on the span from then to the observation.
+    pub fn caused_at(mut self, time: Duration) -> Finding {
+        self.caused_at = Some(time);
+        self
+    }
+
+    /// Sets a guess at the cause. Give one only if its premise has held in this run.
+    pub fn hint(mut self, hint: impl Into<String>) -> Finding {
+        self.hint = Some(hint.into());
+        self
+    }
+
+    /// The rule that is broken.
+    pub fn rule(&self) -> &'static str {
+        self.rule
+    }
+
+    /// The observation.
+    pub fn observed(&self) -> &str {
+        &self.observed
+    }
+}
+
+/// The rule and the observation.
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.rule, self.observed)
+    }
+}
+
+/// The time of the run, as its log and its page show it. Unlike [`labrt::now`], it is the same on
+/// all nodes, whatever their clocks show.
+pub fn run_time() -> Duration {
+    let simulated = labrt::sim::task_context().map(|context| context.time);
+    simulated.unwrap_or_else(|| Duration::from_nanos(labrt::now().as_nanos()))
+}
+
+/// The findings and hints of a run, in the order in which they were recorded.
+#[derive(Clone, Default)]
+pub(crate) struct Notes {
+    findings: Vec<Finding>,
+    hints: Vec<String>,
+}
+
+impl Notes {
+    /// Keeps the first finding of each rule. Returns whether this one is kept.
+    pub(crate) fn add(&mut self, finding: &Finding) -> bool {
+        let is_new = self.findings.iter().all(|known| known.rule != finding.rule);
+        let is_kept = is_new && self.findings.len() < KEPT;
+        if is_kept {
+            self.findings.push(Finding { seen_at: run_time(), ..finding.clone() });
+        }
+        is_kept
+    }
+
+    pub(crate) fn add_hint(&mut self, hint: String) {
+        if self.hints.len() < KEPT && !self.hints.contains(&hint) {
+            self.hints.push(hint);
+        }
+    }
+
+    /// The lines for a run that has not failed.
+    pub(crate) fn warnings(&self) -> String {
+        self.findings.iter().map(|finding| format!("warning: {finding}\n")).collect()
+    }
+
+    /// Adds the findings and the hints to the lines that describe a failure. All hints come behind
+    /// the facts.
+    pub(crate) fn report(&self, failure: impl IntoIterator<Item = String>) -> Vec<String> {
+        let (own_hints, mut facts): (Vec<String>, Vec<String>) =
+            failure.into_iter().partition(|line| line.starts_with(HINT));
+        let ends_the_run = |finding: &&Finding| {
+            facts.first().is_some_and(|first| first.ends_with(&finding.to_string()))
+        };
+        let earlier = self.findings.iter().take_while(|finding| !ends_the_run(finding));
+        let mut lines: Vec<String> = earlier.map(Finding::to_string).collect();
+        for line in lines.iter_mut().chain(facts.first_mut()).skip(1) {
+            line.insert_str(0, "then: ");
+        }
+        lines.append(&mut facts);
+        let of_finding = self.findings.first().and_then(|finding| finding.hint.as_ref());
+        let recorded = of_finding.into_iter().chain(&self.hints);
+        for hint in recorded.map(|hint| format!("{HINT}{hint}")).chain(own_hints) {
+            if !lines.contains(&hint) {
+                lines.push(hint);
+            }
+        }
+        lines
+    }
+}
