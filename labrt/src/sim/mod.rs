@@ -122,6 +122,17 @@ pub fn set_stalls(stalls: Option<Stalls>) {
     if_simulated(|world| world.stalls = stalls);
 }
 
+/// Delays the calling task by `time`, at the `nth` point of a [pause](Pauses) that it reaches from
+/// now on without a lock, counted from 1. Replaces an earlier plan of this task; 0 cancels it. Has
+/// no effect on threads.
+///
+/// A test that tries each `nth` puts a long delay between any two locks of the code that it calls.
+pub fn stall_task(nth: u32, time: Duration) {
+    if context() == Context::Task {
+        with(|world| world.stall_task(nth, time));
+    }
+}
+
 /// Fails the run, because a task is about to wait at `at` for an object outside of this simulation.
 /// Such a wait would block all tasks.
 #[cold]

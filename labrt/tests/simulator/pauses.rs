@@ -75,3 +75,18 @@ fn holders_of_locks_and_the_root_task_go_on() {
 fn pauses_repeat_with_the_seed() {
     sim::check_determinism(&Config::new(5).pauses(OFTEN), check_then_act).unwrap();
 }
+
+/// Points at which the task holds a lock do not count, and the stall happens once.
+#[test]
+fn a_task_stalls_at_the_planned_point() {
+    let waits = sim::run(Config::new(1), || {
+        let (outer, inner) = (labrt::Mutex::new(()), labrt::Mutex::new(()));
+        sim::stall_task(3, Duration::from_secs(2));
+        [(); 4].map(|()| {
+            let begun = labrt::now();
+            let _held = (outer.lock(), inner.lock());
+            begun.elapsed().as_secs()
+        })
+    });
+    assert_eq!(waits.result.unwrap(), [0, 0, 2, 0]);
+}

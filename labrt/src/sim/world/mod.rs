@@ -318,6 +318,12 @@ impl World {
         self.pauses.set(pauses.unwrap_or(self.config.pauses));
     }
 
+    /// See [`stall_task`](crate::sim::stall_task).
+    pub(crate) fn stall_task(&mut self, nth: u32, time: std::time::Duration) {
+        let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+        self.pauses.plan_stall(self.tasks.current().number, nth, nanos);
+    }
+
     /// Whether the running task is delayed here, and for how many nanoseconds.
     #[inline]
     pub(super) fn pause_here(&mut self, at: Line) -> Option<u64> {
@@ -325,6 +331,12 @@ impl World {
             && let Some(length) = self.stall_here(at)
         {
             return Some(length);
+        }
+        if self.pauses.has_planned_stalls()
+            && self.tasks.running().is_some_and(|slot| !self.tasks.holds_lock(slot))
+            && let Some(nanos) = self.pauses.stall_of(self.tasks.current().number)
+        {
+            return Some(nanos);
         }
         if !self.pauses.is_due() {
             return None;

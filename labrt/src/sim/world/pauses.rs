@@ -3,6 +3,8 @@
 //! The number of points until the next pause is chosen in advance, so a point without a pause costs
 //! only one subtraction.
 
+use std::collections::BTreeMap;
+
 use rand::rngs::Xoshiro256PlusPlus;
 
 use crate::sim::config::{Pauses, Stalls};
@@ -15,13 +17,16 @@ pub(super) struct Countdown {
     /// The number of points until the next pause. At 0, the next task that may be delayed is.
     left: u64,
     rng: Random,
+    /// By number of a task: the points until its stall, and the length of that in nanoseconds.
+    stalls: BTreeMap<u64, (u32, u64)>,
 }
 
 impl Countdown {
     /// Takes its generator from the generators of the run.
     pub(super) fn new(pauses: Pauses, streams: &mut Xoshiro256PlusPlus) -> Countdown {
         let rng = Random::of_run(streams);
-        let mut countdown = Countdown { pauses, longest: 1, left: u64::MAX, rng };
+        let stalls = BTreeMap::new();
+        let mut countdown = Countdown { pauses, longest: 1, left: u64::MAX, rng, stalls };
         countdown.set(pauses);
         countdown
     }
@@ -44,6 +49,27 @@ impl Countdown {
     pub(super) fn is_due(&mut self) -> bool {
         self.left = self.left.saturating_sub(1);
         self.left == 0
+    }
+
+    /// Plans a stall of a task at its `nth` point from now on; 0 cancels it.
+    pub(super) fn plan_stall(&mut self, task: u64, nth: u32, nanos: u64) {
+        match nth {
+            0 => self.stalls.remove(&task),
+            _ => self.stalls.insert(task, (nth, nanos)),
+        };
+    }
+
+    #[inline]
+    pub(super) fn has_planned_stalls(&self) -> bool {
+        !self.stalls.is_empty()
+    }
+
+    /// Counts a point of a task. Returns the length of its stall if that is due.
+    #[cold]
+    pub(super) fn stall_of(&mut self, task: u64) -> Option<u64> {
+        let (left, _) = self.stalls.get_mut(&task)?;
+        *left -= 1;
+        if *left > 0 { None } else { self.stalls.remove(&task).map(|(_, nanos)| nanos) }
     }
 
     /// A random length for a pause, in nanoseconds. Short ones are more frequent, so the pauses of
