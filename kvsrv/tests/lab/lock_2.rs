@@ -24,10 +24,7 @@ fn one_client(me: usize, clerk: &TestClerk, done: &Receiver<()>) -> u64 {
         lock.acquire();
         let version = match clerk.get(GUARDED) {
             Ok((value, version)) if value.is_empty() => version,
-            Ok((other, _)) => fatal!(
-                "two clients acquired the lock, {me} and {other}: did two Puts of one version take \
-                 effect?"
-            ),
+            Ok((other, _)) => fatal!("two clients acquired the lock, {me} and {other}"),
             Err(error) => fatal!("Get({GUARDED}) gave {error}"),
         };
         guarded_put(clerk, &me.to_string(), version);
@@ -44,8 +41,8 @@ fn guarded_put(clerk: &TestClerk, value: &str, version: Version) {
     match clerk.put(GUARDED, value, version) {
         Ok(()) | Err(Error::Maybe) => {}
         Err(Error::Version) => fatal!(
-            "the holder of the lock got ErrVersion for Put({GUARDED}, version {version}): either \
-             two clients hold it, or this Put was sent twice, and the answer must be ErrMaybe"
+            "the holder of the lock got ErrVersion for Put({GUARDED}, version {version})\n\
+             hint: two clients hold it, or this Put was sent twice, and the result must be ErrMaybe"
         ),
         Err(error) => fatal!("Put({GUARDED}, version {version}) gave {error}"),
     }

@@ -7,8 +7,7 @@ use tester::{assert_eq, lab_test};
 
 use crate::harness::set_up;
 
-/// A client that does not hold the lock cannot release it. If the holder acquires the lock again,
-/// it does not wait for itself.
+/// A client that does not hold the lock cannot release it.
 #[test]
 fn only_the_holder_releases_2() {
     lab_test!(|| {
@@ -16,13 +15,25 @@ fn only_the_holder_releases_2() {
         let lock = |clerk| Lock::new(clerk, "l");
         let (mine, other) = (lock(h.make_clerk()), lock(h.make_clerk()));
         assert_eq!(mine.release(), Err(NotHeld));
-        let acquire = || mine.acquire_until(labrt::now() + Duration::from_secs(10));
-        assert_eq!(acquire(), Ok(()), "a lock that nobody holds");
-        assert_eq!(acquire(), Ok(()), "a lock that this client holds already");
+        let deadline = labrt::now() + Duration::from_secs(10);
+        assert_eq!(mine.acquire_until(deadline), Ok(()), "a lock that nobody holds");
         assert_eq!(other.release(), Err(NotHeld), "a client has released the lock of another one");
         assert_eq!(mine.release(), Ok(()));
         assert_eq!(mine.release(), Err(NotHeld));
         other.acquire();
+        h.cleanup();
+    });
+}
+
+/// This lock promises it. The lab does not ask for it.
+#[test]
+fn the_holder_does_not_wait_for_itself() {
+    lab_test!(|| {
+        let h = set_up("Test: the holder acquires again", true);
+        let lock = Lock::new(h.make_clerk(), "l");
+        let acquire = || lock.acquire_until(labrt::now() + Duration::from_secs(10));
+        assert_eq!(acquire(), Ok(()), "a lock that nobody holds");
+        assert_eq!(acquire(), Ok(()), "a lock that this client holds already");
         h.cleanup();
     });
 }

@@ -1,6 +1,7 @@
-//! The course's tests of the single server and of the lock (2025 lab 2), in the simulation and
+//! The course's tests of the single server and of the lock (lab 2), in the simulation and
 //! on threads. The test that measures memory is in `tests/memory`.
 
+mod extra;
 mod harness;
 mod lock_2;
 mod lock_misuse;

@@ -1,4 +1,6 @@
-//! Lab 2, memory. This test has a process of its own, because it counts all allocated memory.
+//! Lab 2, memory. These tests have a process of their own, because they count all allocations.
+
+mod extra;
 
 use std::time::Duration;
 
@@ -11,6 +13,9 @@ use tester::{Cluster, ClusterOptions, TestOptions, hosted, lab_test};
 
 #[global_allocator]
 static MEMORY: Cap<std::alloc::System> = Cap::new(std::alloc::System, usize::MAX);
+
+/// Held by one test at a time. Its runs may take longer than a run may wait for [`ALONE`].
+static ONE_TEST: Mutex<()> = Mutex::new(());
 
 /// Held by one run at a time, because a sweep makes several runs at once.
 static ALONE: Mutex<()> = Mutex::new(());
@@ -26,6 +31,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(300);
 /// a Put of 1000 letters each, less than 200 bytes remain for each client.
 #[test]
 fn mem_put_many_clients_reliable_2() {
+    let _one_test = ONE_TEST.lock();
     lab_test!(TestOptions::default().time_limit(TIME_LIMIT), || {
         let _alone = ALONE.lock();
         let cluster = Cluster::new(ClusterOptions::new(1).time_limit(TIME_LIMIT), |_setup| {

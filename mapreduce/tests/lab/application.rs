@@ -18,6 +18,8 @@ pub struct Watched {
     pub map_ms: RangeInclusive<u64>,
     /// How long `reduce` takes for each of the [`SLOW`] words, in ms.
     pub reduce_ms: RangeInclusive<u64>,
+    /// Whether it takes that long for all other words, too.
+    pub all_are_slow: bool,
     /// The failures in the second phase.
     pub in_reduce: Vec<Failure>,
     pub failures: Arc<Failures>,
@@ -72,7 +74,7 @@ impl App for Watched {
                 fatal!("reduce begins before all map tasks have ended: {file} is not mapped yet");
             }
         }
-        if SLOW.contains(&key) {
+        if self.all_are_slow || SLOW.contains(&key) {
             self.take_time(1, &self.reduce_ms);
         }
         self.failures.point();

@@ -35,6 +35,7 @@ pub struct Conditions {
     /// See [`Watched`].
     pub map_ms: RangeInclusive<u64>,
     pub reduce_ms: RangeInclusive<u64>,
+    pub all_are_slow: bool,
     /// The failures in each phase, the last one first.
     pub failures: [Vec<Failure>; 2],
     /// The faults of the links between workers and coordinator.
@@ -47,6 +48,7 @@ impl Default for Conditions {
             workers: 3,
             map_ms: 1..=100,
             reduce_ms: 1..=20,
+            all_are_slow: false,
             failures: [Vec::new(), Vec::new()],
             links: LinkFaults::default(),
         }
@@ -97,7 +99,8 @@ impl Job {
             vec![hosted([served.service()], || {})]
         });
         cluster.begin(title);
-        let Conditions { map_ms, reduce_ms, failures: [in_map, in_reduce], links, .. } = conditions;
+        let Conditions { map_ms, reduce_ms, all_are_slow, failures, links, .. } = conditions;
+        let [in_map, in_reduce] = failures;
         cluster.set_client_links(links);
         let failures = Arc::new(Failures::default());
         failures.plan(&in_map);
@@ -108,7 +111,8 @@ impl Job {
         }
         let seen = Mutex::new(Seen { maps, ..Seen::default() });
         let app = Box::new(app);
-        let app = Arc::new(Watched { app, map_ms, reduce_ms, in_reduce, failures, seen });
+        let app = Watched { app, map_ms, reduce_ms, all_are_slow, in_reduce, failures, seen };
+        let app = Arc::new(app);
         Job { cluster, coordinator, folder, app, workers: Vec::new(), expected }
     }
 

@@ -35,7 +35,9 @@ fn map_parallelism_1() {
 #[test]
 fn reduce_parallelism_1() {
     lab_test!(|| {
-        let conditions = Conditions { workers: 2, reduce_ms: 900..=1000, ..Conditions::default() };
+        // All words are slow, because the workers decide which task gets a word.
+        let (reduce_ms, all_are_slow) = (90..=100, true);
+        let conditions = Conditions { workers: 2, reduce_ms, all_are_slow, ..Default::default() };
         let seen = run("Test: reduce parallelism", WordCount, conditions);
         assert_eq!(seen.most[1], 2, "2 workers never execute 2 reduce tasks at the same time");
     });
