@@ -1,19 +1,21 @@
 //! Clusters of key/value servers for both services, each with a test harness.
-#![allow(dead_code, reason = "tests/lab-more uses this file, too")]
+#![allow(dead_code, reason = "tests/lab-extensions uses this file, too")]
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvapi::{Clerk as _, Error, Version};
 use kvraft::append::SESSION_WINDOW;
 use kvraft::{Reads, append};
 use kvraft::{Replica, versioned};
+use labrpc::LinkFaults;
 use raft::Raft;
 use rsm::StateMachine;
 use tester::Lines;
 use tester::kv::append::AppendHarness;
 use tester::kv::{GenericTest, KvHarness};
-use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, hosted};
+use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, fatal, hosted};
 
 /// The size of the Raft state, in bytes, at which servers take snapshots in the tests of snapshots.
 pub const MAX_RAFT_STATE: usize = 1000;
@@ -142,19 +144,13 @@ impl<M: StateMachine> Running<M> {
         servers.iter().map(|it| it.rsm().with_machine(|machine| machine.snapshot())).collect()
     }
 
-    /// Describes a server whose state differs from that of most others. `None` if all are equal.
-    pub fn differing(&self) -> Option<String> {
+    /// A server whose state has other bytes than that of most others. `None` if all are equal.
+    pub fn differing(&self) -> Option<usize> {
         let states = self.states();
         let equal = |i: usize| states.iter().filter(|state| **state == states[i]).count();
         let has_received = |i: usize| self.node(i).has_received_snapshot();
         let other = (0..states.len()).min_by_key(|&i| (equal(i), !has_received(i)))?;
-        let cause = match has_received(other) {
-            true => {
-                ", and has received a snapshot: does that have the whole state, and is it restored?"
-            }
-            false => ": is each operation executed once, and does a snapshot have the whole state?",
-        };
-        (equal(other) < states.len()).then(|| format!("S{other} has another state{cause}"))
+        (equal(other) < states.len()).then_some(other)
     }
 
     /// The first server that claims to lead; server 0 if none does.
@@ -182,6 +178,47 @@ impl<M: StateMachine> Running<M> {
             labrt::sleep(Duration::from_millis(10));
         }
         panic!("no leader besides {old} in ten seconds")
+    }
+}
+
+/// The longest wait for the election of a particular server, and for its answers.
+const ELECTION_TIME: Duration = Duration::from_secs(30);
+
+/// What a Get returns.
+pub type Found = Result<(String, Version), Error>;
+
+/// Reads keys from the machine of one server, which must have the whole log. Only a leader answers,
+/// so no other server may ask for votes meanwhile.
+pub fn read_at(h: &KvHarness, server: usize, keys: &[String]) -> Vec<Found> {
+    let group = h.cluster().group(0);
+    let mute_others = |cut_requests| {
+        for from in (0..group.n()).filter(|&from| from != server) {
+            for to in 0..group.n() {
+                group.set_link(from, to, LinkFaults { cut_requests, ..LinkFaults::default() });
+            }
+        }
+    };
+    mute_others(true);
+    let (clerk, deadline) = (h.make_clerk_to(&[server]), labrt::now() + ELECTION_TIME);
+    let get = |key: &String| match clerk.get_until(deadline, key) {
+        Err(Error::TimedOut) => fatal!(
+            "liveness: only S{server} can ask for votes, and it answers no Get in {} s: {}",
+            ELECTION_TIME.as_secs(),
+            group.situation()
+        ),
+        found => found,
+    };
+    let found = keys.iter().map(get).collect();
+    mute_others(false);
+    h.delete_clerk(&clerk);
+    found
+}
+
+/// A result of a Get as text for a report.
+pub fn in_words(found: &Found) -> String {
+    match found {
+        Ok((value, version)) => format!("{value:.20} at version {version}"),
+        Err(error) => error.to_string(),
     }
 }
 

@@ -8,6 +8,7 @@
 mod append;
 mod basic_4b;
 mod clerks_4b;
+mod extra;
 mod harness;
 mod nemesis;
 mod partition_4b;

@@ -15,7 +15,7 @@ use tester::nemesis::Lasting;
 use tester::nemesis::{self, LIVENESS, Limits, Nemesis, Schedule};
 use tester::{Cluster, lab_test};
 
-use crate::harness::{MAX_RAFT_STATE, Running, Servers};
+use crate::harness::{MAX_RAFT_STATE, Running, Servers, in_words, read_at};
 
 /// Few, so that clients meet.
 const KEYS: usize = 3;
@@ -147,7 +147,7 @@ pub fn leader_of<M: StateMachine>(
 }
 
 /// After the faults: all clients come to an end, `serve` does, and all servers come to have the
-/// same state. One limit for all.
+/// same state. One limit for all. Returns a server whose state still has other bytes.
 ///
 /// A leader commits what earlier leaders have left behind only together with an entry of its own
 /// term (§5.4.2). So clients must go on while the servers come to agree: `serve` is called until
@@ -156,7 +156,7 @@ fn liveness<M: StateMachine>(
     running: &Running<M>,
     clients: &[labrt::JoinHandle<()>],
     serve: impl Fn() + Send + 'static,
-) {
+) -> Option<usize> {
     let healed = labrt::now();
     let left = || LIVENESS.saturating_sub(healed.elapsed());
     nemesis::within(left(), "a client is still waiting for an answer", || {
@@ -175,14 +175,38 @@ fn liveness<M: StateMachine>(
     nemesis::within(left(), "a new clerk is still waiting for an answer", || {
         served.load(Ordering::SeqCst)
     });
-    while let Some(difference) = running.differing() {
-        if left().is_zero() {
-            tester::fatal!("liveness: the servers have not come to agree: {difference}");
-        }
+    let mut differing = running.differing();
+    while differing.is_some() && !left().is_zero() {
         labrt::sleep(Duration::from_millis(10));
+        differing = running.differing();
     }
     agreed.store(true, Ordering::SeqCst);
     serving.join().expect("it ends when it is told");
+    differing
+}
+
+/// Equal states may have different bytes. So the answers of `server` and of another one decide.
+fn compare_answers(h: &tester::kv::KvHarness, server: usize, keys: &[String]) {
+    let group = h.cluster().group(0);
+    let other = (server + 1) % group.n();
+    let [own, others] = [server, other].map(|i| {
+        labrt::sleep(Duration::from_secs(1)); // until it has the last entries
+        read_at(h, i, keys)
+    });
+    let Some(at) = (0..keys.len()).find(|&at| own[at] != others[at]) else { return };
+    let hint = match [server, other].iter().any(|&i| group.node(i).has_received_snapshot()) {
+        true => {
+            "\nhint: a snapshot was delivered: does it have the whole state, and is it restored?"
+        }
+        false => "",
+    };
+    tester::fatal!(
+        "each request is executed once and in order: after the same log, Get({}) returns {} at \
+         S{server}, and {} at S{other}{hint}",
+        keys[at],
+        in_words(&own[at]),
+        in_words(&others[at])
+    );
 }
 
 fn servers_of(schedule: &Schedule) -> Servers {
@@ -199,7 +223,7 @@ fn versioned(schedule: &Schedule) {
     });
     nemesis.finish();
     let last = h.clone();
-    liveness(&running, &clients, move || {
+    let differing = liveness(&running, &clients, move || {
         let clerk = last.make_clerk();
         for key in make_keys(KEYS) {
             let version = last.get(&clerk, &key).map_or(Version::ZERO, |(_, version)| version);
@@ -207,6 +231,9 @@ fn versioned(schedule: &Schedule) {
             let _ = last.get(&clerk, &key);
         }
     });
+    if let Some(server) = differing {
+        compare_answers(&h, server, &keys_of(schedule));
+    }
     h.cleanup();
 }
 
@@ -258,7 +285,7 @@ fn append(reads: Reads, schedule: &Schedule) {
     });
     nemesis.finish();
     let last = h.clone();
-    liveness(&running, &clients, move || {
+    let differing = liveness(&running, &clients, move || {
         let clerk = last.make_clerk();
         for key in make_keys(KEYS) {
             last.append(&clerk, &key, "last");
@@ -266,5 +293,8 @@ fn append(reads: Reads, schedule: &Schedule) {
             assert!(value.ends_with("last"), "{key}: {value}");
         }
     });
+    if let Some(server) = differing {
+        tester::fatal!("liveness: the servers have not come to agree: S{server} has another state");
+    }
     h.cleanup();
 }

@@ -1,20 +1,27 @@
-//! The machine of these tests: a counter.
+//! The machine of these tests: a counter, which shows each of its steps to the witness.
+
+#[path = "witness.rs"]
+pub mod witness;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use rsm::StateMachine;
+use rsm::{RestoreError, Snapshot, StateMachine};
 use serde::{Deserialize, Serialize};
+
+use witness::{Life, Step, Witness};
 
 /// The requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Request {
     /// Adds one.
     Inc,
-    /// Do nothing.
+    /// Does nothing.
     Null,
     /// Must never be executed. The tests submit it only where it cannot be committed.
     Dec,
+    /// An `Inc` with its number in the table of the witness.
+    Numbered(usize),
 }
 
 /// The replies.
@@ -26,12 +33,35 @@ pub enum Reply {
     Null,
 }
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+/// The state of one server.
+#[derive(Default)]
 pub struct Counter {
     pub value: u64,
     /// The duration of an operation on this server, in milliseconds.
-    #[serde(skip)]
     pub takes_millis: AtomicU64,
+    /// For how long the task that has used this machine may stall before its next lock.
+    pub stall: Duration,
+    pub watched: Option<(Witness, Life)>,
+}
+
+/// A snapshot: the counter, the number of requests in it, its maker, and the time when it was made.
+type Saved = (u64, usize, usize, Duration);
+
+impl Counter {
+    fn take_time(&self) {
+        let takes = self.takes_millis.load(Ordering::Relaxed);
+        if takes > 0 {
+            labrt::sleep(Duration::from_millis(takes));
+        }
+    }
+
+    /// Lets other tasks run between this use of the machine and the caller's next step, such as
+    /// reading or writing the index that belongs to the state.
+    fn stall_caller(&self, probability: f64) {
+        if !self.stall.is_zero() && labrt::random_bool(probability) {
+            labrt::sim::stall_task(1, self.stall);
+        }
+    }
 }
 
 impl StateMachine for Counter {
@@ -39,17 +69,36 @@ impl StateMachine for Counter {
     type Reply = Reply;
 
     fn do_op(&mut self, request: Request) -> Reply {
-        let takes = self.takes_millis.load(Ordering::Relaxed);
-        if takes > 0 {
-            labrt::sleep(Duration::from_millis(takes));
-        }
+        self.take_time();
         match request {
-            Request::Inc => {
-                self.value += 1;
-                Reply::Inc(self.value)
-            }
-            Request::Null => Reply::Null,
+            Request::Inc | Request::Numbered(_) => self.value += 1,
+            Request::Null => return Reply::Null,
             Request::Dec => panic!("a request was executed that cannot have been committed"),
         }
+        if let (Request::Numbered(number), Some((witness, life))) = (request, &mut self.watched) {
+            witness.executes(life, number, self.value);
+            (life.count, life.last) = (life.count + 1, Step::Request);
+        }
+        self.stall_caller(0.2);
+        Reply::Inc(self.value)
+    }
+}
+
+impl Snapshot for Counter {
+    fn snapshot(&self) -> Vec<u8> {
+        let (count, maker) = self.watched.as_ref().map_or((0, 0), |(_, it)| (it.count, it.server));
+        let saved: Saved = (self.value, count, maker, tester::run_time());
+        self.stall_caller(1.0);
+        labgob::encode(&saved).expect("four numbers")
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
+        let (value, count, maker, made_at): Saved = labgob::decode(snapshot)?;
+        self.value = value;
+        if let Some((_, life)) = &mut self.watched {
+            (life.count, life.last) = (count, Step::Restore { maker, made_at });
+        }
+        self.stall_caller(1.0);
+        Ok(())
     }
 }

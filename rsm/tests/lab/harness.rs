@@ -1,20 +1,37 @@
 //! Three servers with a counter each, and the course's helper functions.
-#![allow(dead_code, reason = "tests/lab-more uses this file, too")]
+#![allow(dead_code, reason = "each test program uses a part of this file")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use rsm::{Options, Rsm};
-use tester::{Cluster, ClusterOptions, Group, Hosted, ServerSetup, hosted};
+use rsm::{Options, Rsm, SubmitError};
+use tester::{Cluster, ClusterOptions, Group, Hosted, ServerSetup, fatal, hosted};
 
+use crate::counter::witness::{Life, ONCE, OWN_REPLY, SNAPSHOT, Witness};
 use crate::counter::{Counter, Reply, Request};
 
 /// How many servers the tests run.
 pub const SERVERS: usize = 3;
 
 /// How long a helper looks for a leader.
-pub const PATIENCE: Duration = Duration::from_secs(10);
+pub const SEARCH_TIME: Duration = Duration::from_secs(10);
+
+/// If a leader executes a request within this time, no time limit of `submit` has passed.
+const IN_TIME: Duration = Duration::from_millis(300);
+
+/// The conditions of a test.
+#[derive(Clone, Copy, Default)]
+pub struct Conditions {
+    pub max_raft_state: Option<usize>,
+    /// Whether a finding of the witness ends the run at once.
+    pub strict: bool,
+    /// See [`Counter`].
+    pub takes_millis: u64,
+    pub stall: Duration,
+    /// Whether tasks stall for so long that the time limit of any `submit` may pass.
+    pub has_long_stalls: bool,
+}
 
 type Servers = Arc<labrt::Mutex<Vec<Option<Rsm<Counter>>>>>;
 
@@ -22,6 +39,8 @@ type Servers = Arc<labrt::Mutex<Vec<Option<Rsm<Counter>>>>>;
 #[derive(Clone)]
 pub struct Fixture {
     pub cluster: Cluster,
+    pub witness: Witness,
+    conditions: Conditions,
     servers: Servers,
     /// The server that answered last.
     leader: Arc<AtomicUsize>,
@@ -32,12 +51,17 @@ pub struct Fixture {
 fn start(
     servers: &Servers,
     setup: ServerSetup,
-    max_raft_state: Option<usize>,
+    conditions: Conditions,
+    witness: &Witness,
 ) -> Vec<Box<dyn Hosted>> {
     let ServerSetup { peers, me, persister, tuning, checks, .. } = setup;
+    let Conditions { max_raft_state, takes_millis, stall, .. } = conditions;
+    let watched = Some((witness.clone(), Life::new(me, persister.snapshot_size() > 0)));
+    let counter = Counter { value: 0, takes_millis: takes_millis.into(), stall, watched };
     let options = Options { peers, me, persister, max_raft_state, tuning };
-    let rsm = Rsm::start(options, Counter::default())
-        .unwrap_or_else(|error| panic!("server {me}: {error}"));
+    let rsm = Rsm::start(options, counter).unwrap_or_else(|error| panic!("server {me}: {error}"));
+    // `restore` may have planned a stall, and this task belongs to the test.
+    labrt::sim::stall_task(0, Duration::ZERO);
     let raft = rsm.raft().clone();
     checks.watch(&raft);
     servers.lock()[me] = Some(rsm);
@@ -46,12 +70,17 @@ fn start(
 
 impl Fixture {
     pub fn new(title: &str, max_raft_state: Option<usize>) -> Fixture {
+        Fixture::with(title, Conditions { max_raft_state, ..Conditions::default() })
+    }
+
+    pub fn with(title: &str, conditions: Conditions) -> Fixture {
         let servers: Servers = Arc::new(labrt::Mutex::new((0..SERVERS).map(|_| None).collect()));
-        let to_starter = Arc::clone(&servers);
+        let witness = Witness::new(conditions.strict);
+        let (started, told) = (Arc::clone(&servers), witness.clone());
         let options = ClusterOptions::new(SERVERS);
-        let cluster = Cluster::new(options, move |setup| start(&to_starter, setup, max_raft_state));
+        let cluster = Cluster::new(options, move |setup| start(&started, setup, conditions, &told));
         cluster.begin(title);
-        Fixture { cluster, servers, leader: Arc::default() }
+        Fixture { cluster, witness, conditions, servers, leader: Arc::default() }
     }
 
     pub fn finish(&self) {
@@ -73,16 +102,61 @@ impl Fixture {
         (0..SERVERS).find(|&i| self.server(i).raft().state().is_leader()).unwrap_or(0)
     }
 
+    /// Submits a request to one server. The witness judges increments.
+    pub fn submit(&self, i: usize, request: Request) -> Result<Reply, SubmitError> {
+        match request {
+            Request::Inc => self.submit_numbered(i, self.witness.submits(i), 0, Duration::ZERO),
+            _ => self.server(i).submit(request),
+        }
+    }
+
+    /// Submits the increment with this number. The caller stalls at the `nth` point of `submit` at
+    /// which it holds no lock; 0 stands for no stall.
+    pub fn submit_numbered(
+        &self,
+        i: usize,
+        number: usize,
+        nth: u32,
+        stall: Duration,
+    ) -> Result<Reply, SubmitError> {
+        let server = self.server(i);
+        let before = server.raft().state();
+        labrt::sim::stall_task(nth, stall);
+        let outcome = server.submit(Request::Numbered(number));
+        labrt::sim::stall_task(0, Duration::ZERO);
+        match &outcome {
+            Ok(Reply::Inc(value)) => self.witness.answered(number, *value),
+            Ok(other) => fatal!("{OWN_REPLY}: `submit` at S{i} returns {other:?} for an increment"),
+            Err(error) => {
+                let is_timely = labrt::is_simulated() && !self.conditions.has_long_stalls;
+                if let Some(took) = self.witness.failed(number)
+                    && is_timely
+                    && took < IN_TIME
+                    && before.is_leader()
+                    && server.raft().state() == before
+                {
+                    fatal!(
+                        "{OWN_REPLY}: `submit` at S{i} returns {error:?}, but S{i} has led all the \
+                         time, and has executed the request after {} ms\n\
+                         hint: can the reply be there before the caller is registered?",
+                        took.as_millis()
+                    );
+                }
+            }
+        }
+        outcome
+    }
+
     /// Submits to the servers in `among`, one after the other, until one of them executes the
     /// request or 10 s have passed.
     pub fn one(&self, request: Request, among: &[usize]) -> Option<Reply> {
         let started = labrt::now();
-        while started.elapsed() < PATIENCE {
+        while started.elapsed() < SEARCH_TIME {
             let first = self.leader.load(Ordering::SeqCst);
             for i in (0..SERVERS).map(|i| (first + i) % SERVERS) {
                 if among.contains(&i)
                     && self.group().is_connected(i)
-                    && let Ok(reply) = self.server(i).submit(request)
+                    && let Ok(reply) = self.submit(i, request)
                 {
                     self.leader.store(i, Ordering::SeqCst);
                     return Some(reply);
@@ -97,8 +171,27 @@ impl Fixture {
     pub fn inc(&self) -> u64 {
         match self.one(Request::Inc, &[0, 1, 2]) {
             Some(Reply::Inc(value)) => value,
-            other => panic!("an increment gave {other:?}"),
+            _ => fatal!("no `submit` has succeeded in 10 s: {}", self.group().situation()),
         }
+    }
+
+    /// The counter after `successes` increments. A request whose caller got an error may have taken
+    /// effect, too, and [`one`](Fixture::one) has then submitted another one.
+    pub fn expected(&self, successes: u64) -> u64 {
+        successes + self.witness.executed_in_spite_of_errors()
+    }
+
+    /// Makes the increment that is the `nth` successful one. Returns the counter.
+    #[track_caller]
+    pub fn nth_inc(&self, nth: u64) -> u64 {
+        let (value, expected) = (self.inc(), self.expected(nth));
+        assert!(value == expected, "expected {expected} instead of {value}");
+        value
+    }
+
+    /// The counter of each server.
+    pub fn counters(&self) -> [u64; SERVERS] {
+        [0, 1, 2].map(|i| self.server(i).with_machine(|counter| counter.value))
     }
 
     /// Submits `Null` on any server that answers in time.
@@ -109,9 +202,8 @@ impl Fixture {
     /// Waits until the counters of at least `servers` servers have this value.
     pub fn check_counter(&self, value: u64, servers: usize) {
         let mut pause = Duration::from_millis(10);
-        let counters = || [0, 1, 2].map(|i| self.server(i).with_machine(|counter| counter.value));
         for _ in 0..30 {
-            if counters().iter().filter(|&&it| it == value).count() >= servers {
+            if self.counters().iter().filter(|&&it| it == value).count() >= servers {
                 return;
             }
             labrt::sleep(pause);
@@ -119,20 +211,27 @@ impl Fixture {
                 pause *= 2;
             }
         }
+        self.fail_to_reach(value, servers);
+    }
+
+    /// Fails the test, because fewer than `servers` servers have executed `value` increments.
+    pub fn fail_to_reach(&self, value: u64, servers: usize) -> ! {
+        let counters = self.counters();
         let missed =
-            |&i: &usize| counters()[i] != value && self.group().node(i).has_received_snapshot();
+            |&i: &usize| counters[i] < value && self.group().node(i).has_received_snapshot();
         if let Some(i) = (0..SERVERS).find(missed) {
-            panic!(
-                "server {i} has received a snapshot, and its counter is {}, not {value}: is the \
-                 machine restored from `ApplyMsg::Snapshot`?",
-                counters()[i]
+            fatal!(
+                "{SNAPSHOT}: S{i} has received a snapshot, and its counter stays at {}, not \
+                 {value}\nhint: is the machine restored from each `ApplyMsg::Snapshot`?",
+                counters[i]
             );
         }
-        panic!(
-            "the counters are {:?}, but {servers} servers must have {value}: each server executes each \
-             operation once, whether it leads or not, and goes on from its snapshot after a restart",
-            counters()
-        );
+        let leads = |i: usize| self.server(i).raft().state().is_leader();
+        let hint = match (0..SERVERS).all(|i| (counters[i] >= value) == leads(i)) {
+            true => "\nhint: does a server execute commands whether it leads or not?",
+            false => "",
+        };
+        fatal!("{ONCE}: the counters stay at {counters:?}, but {servers} must reach {value}{hint}");
     }
 
     /// Cuts the server off that answered last.

@@ -3,6 +3,7 @@
 
 mod callers_4a;
 mod counter;
+mod extra;
 mod harness;
 mod restart_4a;
 mod snapshot_4c;

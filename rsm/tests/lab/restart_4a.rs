@@ -12,15 +12,12 @@ const INCREMENTS: u64 = 100;
 /// A hundred increments, a restart of all servers, and one more increment.
 fn increments_and_restart(f: &Fixture) {
     for i in 0..INCREMENTS {
-        let value = f.inc();
-        assert_eq!(value, i + 1, "expected {} instead of {value}", i + 1);
-        f.check_counter(value, 3);
+        f.check_counter(f.nth_inc(i + 1), 3);
     }
     f.group().shutdown();
     labrt::sleep(Duration::from_secs(1));
     f.group().start_servers();
-    let value = f.inc();
-    assert_eq!(value, INCREMENTS + 1, "expected {} instead of {value}", INCREMENTS + 1);
+    f.nth_inc(INCREMENTS + 1);
     labrt::sleep(Duration::from_secs(1));
 }
 
@@ -30,7 +27,7 @@ fn restart_replay_4a() {
     lab_test!(|| {
         let f = Fixture::new("Test Restart", None);
         increments_and_restart(&f);
-        f.check_counter(INCREMENTS + 1, 3);
+        f.check_counter(f.expected(INCREMENTS + 1), 3);
         f.finish();
     });
 }

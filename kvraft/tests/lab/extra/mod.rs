@@ -1,0 +1,4 @@
+//! Tests beyond those of the course. Each creates a situation that the others meet only by chance.
+
+mod repeated_4b;
+mod restored_4c;

@@ -1,0 +1,163 @@
+//! Part 4A: tasks that stall between two locks, while the world goes on. On threads nothing stalls.
+
+use std::time::Duration;
+
+use labrpc::LinkFaults;
+use labrt::JoinHandle;
+use tester::{fatal, lab_test};
+
+use super::{Load, catch_up, strict, within};
+use crate::counter::Request;
+use crate::harness::{Conditions, Fixture, SERVERS};
+
+/// One caller stalls at each of the first so many points of `submit`.
+const POINTS: u32 = 8;
+
+/// An election and some commits fit into this stall.
+const LONG_STALL: Duration = Duration::from_secs(4);
+
+/// How long a caller may wait after its stall, once its server knows that it no longer leads.
+const SOON: Duration = Duration::from_secs(2);
+
+/// Callers of one server, of which the first one does not stall.
+struct Callers {
+    server: usize,
+    /// Each with the number of its request.
+    tasks: Vec<(usize, JoinHandle<()>)>,
+    stall: Duration,
+}
+
+impl Callers {
+    fn start(f: &Fixture, server: usize, stall: Duration) -> Callers {
+        let start = |nth| {
+            let (f, number) = (f.clone(), f.witness.submits(server));
+            let submit = move || drop(f.submit_numbered(server, number, nth, stall));
+            (number, labrt::spawn_named("submitter", submit))
+        };
+        Callers { server, tasks: (0..=POINTS).map(start).collect(), stall }
+    }
+
+    /// All callers must return soon after `event`, which has just happened.
+    fn must_return(self, f: &Fixture, event: &str) {
+        let waiting = || self.tasks.iter().position(|(_, task)| !task.is_finished());
+        within(self.stall + SOON, || waiting().is_none());
+        let Some(nth) = waiting() else { return };
+        let (server, waited) = (self.server, (self.stall + SOON).as_secs());
+        let executed = match f.witness.is_executed(self.tasks[nth].0) {
+            true => format!(", and S{server} has executed its request"),
+            false => String::new(),
+        };
+        let stalled = match nth {
+            0 => String::new(),
+            _ => format!(
+                "; it was stalled for {:?} before its lock or send number {nth}\n\
+                 hint: what can the caller miss at that point, between `propose` and its wait?",
+                self.stall
+            ),
+        };
+        fatal!("`submit` at S{server} still waits {waited} s after {event}{executed}{stalled}");
+    }
+}
+
+/// The entry of a stalled caller is committed and executed before the caller goes on.
+#[test]
+fn a_reply_comes_before_its_caller_waits_4a() {
+    lab_test!(|| {
+        let f = Fixture::with("Test replies for stalled callers", strict(None));
+        for _ in 0..3 {
+            f.inc();
+            let callers = Callers::start(&f, f.raft_leader(), Duration::from_millis(150));
+            callers.must_return(&f, "its call at a healthy leader");
+        }
+        catch_up(&f);
+        f.finish();
+    });
+}
+
+/// The leader is deposed while its callers are stalled. The next leader commits `commits` entries,
+/// and then nothing more.
+pub fn depose_with_callers(f: &Fixture, commits: usize) {
+    catch_up(f);
+    let leader = f.disconnect_leader();
+    let callers = Callers::start(f, leader, LONG_STALL);
+    for _ in 0..commits {
+        f.inc();
+    }
+    f.group().connect_one(leader);
+    callers.must_return(f, "its server came back to a new leader");
+}
+
+/// Other entries take one of the callers' indexes, and then all of them.
+#[test]
+fn a_leader_is_deposed_while_its_callers_stall_4a() {
+    lab_test!(|| {
+        let f = Fixture::with("Test stalled callers of a deposed leader", strict(None));
+        depose_with_callers(&f, 1);
+        depose_with_callers(&f, 2 * POINTS as usize);
+        catch_up(&f);
+        f.finish();
+    });
+}
+
+/// The server is shut down while its callers are stalled, and none of them can be answered.
+#[test]
+fn a_server_ends_while_its_callers_stall_4a() {
+    lab_test!(|| {
+        let f = Fixture::with("Test stalled callers at a shutdown", strict(None));
+        f.inc();
+        let leader = f.disconnect_leader();
+        let callers = Callers::start(&f, leader, Duration::from_secs(1));
+        labrt::sleep(Duration::from_millis(200));
+        f.group().shutdown_server(leader);
+        callers.must_return(&f, "the shutdown of its server");
+        f.finish();
+    });
+}
+
+/// The same server leads before and after a restart. Its first caller waits while it executes the
+/// requests of its earlier life again.
+#[test]
+fn an_old_entry_answers_no_new_caller_4a() {
+    lab_test!(|| {
+        let f = Fixture::with("Test callers after a restart", strict(None));
+        // Only S0 can ask for votes.
+        for (from, to) in [(1, 0), (1, 2), (2, 0), (2, 1)] {
+            f.group().set_link(from, to, LinkFaults { cut_requests: true, ..Default::default() });
+        }
+        for _ in 0..2 {
+            // A call at a server that does not lead might use up an id.
+            let leads = || f.server(0).raft().state().is_leader();
+            for _ in 0..3 {
+                if !within(Duration::from_secs(40), leads) {
+                    fatal!("only S0 can ask for votes, and is not elected in 40 s");
+                }
+                let _ = f.submit(0, Request::Inc);
+            }
+            f.group().shutdown();
+            f.group().start_servers();
+        }
+        f.finish();
+    });
+}
+
+/// Any task of rsm may stall for a second, while one server after the other is cut off.
+pub fn stall_all_tasks(title: &str, max_raft_state: Option<usize>) {
+    let f = Fixture::with(title, Conditions { has_long_stalls: true, ..strict(max_raft_state) });
+    let load = Load::start(&f, 5, Duration::from_millis(20));
+    let stalling = tester::stall_tasks("rsm/src", 100, Duration::from_secs(1));
+    for away in (0..SERVERS).cycle().take(6) {
+        labrt::sleep(Duration::from_secs(1));
+        f.group().disconnect_all(away);
+        labrt::sleep(Duration::from_millis(1500));
+        f.group().connect_one(away);
+    }
+    drop(stalling);
+    load.end();
+    catch_up(&f);
+    f.finish();
+}
+
+#[test]
+fn any_task_may_stall_4a() {
+    lab_test!(|| stall_all_tasks("Test stalled tasks", None));
+}

@@ -1,0 +1,229 @@
+//! The witness: a table of all requests of a run, which judges any rsm from outside.
+//!
+//! Each submitted increment has a number of its own. The first server that executes a request gives
+//! it the next *place* in the table. Every machine knows how many requests its state includes, also
+//! after a snapshot, so the table tells which request it must execute next.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use labrt::{Mutex, Node};
+use tester::{Finding, Findings, run_time};
+
+pub const ONCE: &str = "each request is executed once and in order";
+pub const SNAPSHOT: &str = "a snapshot stands for its index";
+pub const OWN_REPLY: &str = "a caller gets the reply to its own request";
+
+/// The table of one run. Clones are handles to the same one.
+#[derive(Clone)]
+pub struct Witness {
+    table: Arc<Mutex<Table>>,
+    findings: Findings,
+    /// Whether a broken rule ends the run. Otherwise it leads the report if the test fails.
+    ends_run: bool,
+}
+
+#[derive(Default)]
+struct Table {
+    /// By number.
+    requests: Vec<Submitted>,
+    /// The first execution of each request, in the order of the group.
+    order: Vec<Execution>,
+    /// Set by the first finding. Later ones would only be its consequences.
+    broken: bool,
+}
+
+struct Submitted {
+    server: usize,
+    at: Duration,
+    /// Its position in `Table::order`.
+    place: Option<usize>,
+    /// The time from its submission until `server` has executed it.
+    took: Option<Duration>,
+    /// Whether `submit` has returned an error.
+    failed: bool,
+}
+
+struct Execution {
+    number: usize,
+    /// The counter afterwards.
+    value: u64,
+    at: Duration,
+    /// The machine before it.
+    by: Life,
+}
+
+/// The machine of one server, from a start to the next shutdown.
+#[derive(Clone)]
+pub struct Life {
+    pub server: usize,
+    node: Node,
+    /// The number of requests that its state includes.
+    pub count: usize,
+    /// The last thing that has happened to it.
+    pub last: Step,
+}
+
+#[derive(Clone, Copy)]
+pub enum Step {
+    Start { has_snapshot: bool },
+    Request,
+    Restore { maker: usize, made_at: Duration },
+}
+
+impl Life {
+    /// Call it on the server's node.
+    pub fn new(server: usize, has_snapshot: bool) -> Life {
+        Life { server, node: Node::current(), count: 0, last: Step::Start { has_snapshot } }
+    }
+
+    fn has_met_a_snapshot(&self) -> bool {
+        matches!(self.last, Step::Restore { .. } | Step::Start { has_snapshot: true })
+            || self.node.has_received_snapshot()
+    }
+
+    /// The finding if this machine executes the request at `place` next, which is the wrong one.
+    fn misplaced(&self, place: usize) -> Finding {
+        let Life { server, count, .. } = *self;
+        let next = place + 1;
+        let effect = match place.checked_sub(count) {
+            None => format!("executes request {next} again"),
+            Some(1) => format!("executes request {next} next: request {place} is missing"),
+            Some(gap) => format!("executes request {next} next: {gap} requests are missing"),
+        };
+        let skips = place > count;
+        let finding = match self.last {
+            Step::Restore { maker, made_at } => {
+                let observed = format!(
+                    "S{server} has restored the snapshot that S{maker} took after request {count}, \
+                     and {effect}"
+                );
+                let hint = match skips {
+                    true => "was its index too high, or is a command after a snapshot skipped?",
+                    false => "was its index too low? Index and state must be read in one step",
+                };
+                let finding = Finding::new(SNAPSHOT, observed).caused_at(made_at).hint(hint);
+                finding.nodes([format!("server-0-{maker}")])
+            }
+            Step::Start { has_snapshot: true } if skips => {
+                let observed = format!(
+                    "S{server} has started with a snapshot on its disk, has not called `restore`, \
+                     and {effect}"
+                );
+                Finding::new(SNAPSHOT, observed).hint("Raft does not deliver the saved snapshot")
+            }
+            _ if place > count + 1 && self.node.has_received_snapshot() => {
+                let observed = format!(
+                    "S{server} has received a snapshot, has not called `restore` since request \
+                     {count}, and {effect}"
+                );
+                Finding::new(SNAPSHOT, observed).hint("is each `ApplyMsg::Snapshot` restored?")
+            }
+            _ => {
+                Finding::new(ONCE, format!("S{server} has executed {count} requests, and {effect}"))
+            }
+        };
+        finding.nodes([self.node.name()])
+    }
+}
+
+impl Table {
+    /// Records an execution, and returns the rule that it breaks.
+    fn execute(&mut self, life: &Life, number: usize, value: u64) -> Option<Finding> {
+        let (at, request) = (run_time(), &mut self.requests[number]);
+        if request.server == life.server {
+            request.took.get_or_insert(at.saturating_sub(request.at));
+        }
+        let is_new = request.place.is_none();
+        let place = *request.place.get_or_insert(self.order.len());
+        if is_new {
+            self.order.push(Execution { number, value, at, by: life.clone() });
+        }
+        if place == life.count {
+            return None;
+        }
+        // If nobody else has executed this request, the table may be wrong: the server that has
+        // filled its place may have skipped it.
+        let filled = self.order.get(life.count).filter(|_| is_new && !life.has_met_a_snapshot());
+        let Some(first) = filled else { return Some(life.misplaced(place)) };
+        let (one, other, next) = (first.by.server, life.server, life.count + 1);
+        let observed = format!("S{other} and S{one} execute different ones as request {next}");
+        let finding = match first.by.last {
+            Step::Restore { .. } => {
+                Finding::new(SNAPSHOT, format!("{observed}, S{one} directly after a `restore`"))
+            }
+            _ => Finding::new(ONCE, observed),
+        };
+        Some(finding.nodes([first.by.node.name(), life.node.name()]).caused_at(first.at))
+    }
+}
+
+impl Witness {
+    /// Call it in a task of the test.
+    pub fn new(ends_run: bool) -> Witness {
+        Witness { table: Arc::default(), findings: Findings::of_run(), ends_run }
+    }
+
+    /// Returns the number for a request that is about to be submitted to `server`.
+    pub fn submits(&self, server: usize) -> usize {
+        let requests = &mut self.table.lock().requests;
+        requests.push(Submitted { server, at: run_time(), place: None, took: None, failed: false });
+        requests.len() - 1
+    }
+
+    /// The machine `life` executes a request, and its counter becomes `value`.
+    pub fn executes(&self, life: &Life, number: usize, value: u64) {
+        let finding = self.table.lock().execute(life, number, value);
+        self.report(finding);
+    }
+
+    /// `submit` has returned this counter.
+    pub fn answered(&self, number: usize, value: u64) {
+        let table = self.table.lock();
+        let Submitted { server, at, place, .. } = table.requests[number];
+        let observed = match place.map(|place| table.order[place].value) {
+            Some(own) if own == value => return,
+            Some(own) => format!("this request has set the counter to {own}"),
+            None => "no server has executed this request".to_owned(),
+        };
+        drop(table);
+        let observed = format!("`submit` at S{server} returns the counter {value}, but {observed}");
+        let finding = Finding::new(OWN_REPLY, observed).caused_at(at);
+        let finding = finding.nodes([format!("server-0-{server}")]);
+        self.report(Some(finding.hint("can another request have the same index, or the same id?")));
+    }
+
+    /// `submit` has returned an error. Returns how long its server took to execute the request, if
+    /// it has done so.
+    pub fn failed(&self, number: usize) -> Option<Duration> {
+        let request = &mut self.table.lock().requests[number];
+        request.failed = true;
+        request.took
+    }
+
+    /// Whether the server of a request has executed it.
+    pub fn is_executed(&self, number: usize) -> bool {
+        self.table.lock().requests[number].took.is_some()
+    }
+
+    /// The number of requests that the group has executed.
+    pub fn executed(&self) -> usize {
+        self.table.lock().order.len()
+    }
+
+    /// The number of requests that took effect although their callers got an error.
+    pub fn executed_in_spite_of_errors(&self) -> u64 {
+        let table = self.table.lock();
+        table.order.iter().filter(|it| table.requests[it.number].failed).count() as u64
+    }
+
+    fn report(&self, finding: Option<Finding>) {
+        let Some(finding) = finding else { return };
+        if self.ends_run {
+            self.findings.fail(finding);
+        }
+        if !std::mem::replace(&mut self.table.lock().broken, true) {
+            self.findings.record(finding);
+        }
+    }
+}
