@@ -21,6 +21,7 @@ impl Clerk {
     }
 }
 
+/// `kvapi::Clerk` has the contract, and docs/labs/4-service.md the requirements of the tests.
 impl kvapi::Clerk for Clerk {
     fn get_until(&self, deadline: Instant, key: &str) -> Result<(String, Version), Error> {
         todo!("4B: ask one server after the other until the leader answers")

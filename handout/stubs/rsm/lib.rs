@@ -6,6 +6,7 @@
 //!     ▲                                                        │
 //!     └──────── reply ◀── do_op(request), on every server ◀────┘ apply channel
 //! ```
+//! docs/labs/4-service.md explains the design, and lists what the tests require.
 #![forbid(unsafe_code)]
 
 mod error;
@@ -54,6 +55,7 @@ impl<M: StateMachine> Rsm<M> {
     /// # Errors
     /// When what was saved cannot be understood.
     pub fn start(options: Options, machine: M) -> Result<Rsm<M>, Error> {
+        // 4C: restore the machine from the snapshot on the disk, if there is one.
         todo!("4A: start Raft, and a task that executes the commands it delivers")
     }
 
@@ -62,7 +64,8 @@ impl<M: StateMachine> Rsm<M> {
     ///
     /// # Errors
     /// [`SubmitError::WrongLeader`] when this server does not lead, or stopped leading while the
-    /// request waited; [`SubmitError::ShutDown`] when the server was killed.
+    /// request waited; [`SubmitError::ShutDown`] when the server was killed. After an error, a
+    /// request that was proposed may still take effect.
     pub fn submit(&self, request: M::Request) -> Result<M::Reply, SubmitError> {
         todo!("4A: propose the request, and wait for the reply of the machine")
     }

@@ -7,6 +7,7 @@
 mod cuts;
 pub mod edits;
 mod plan;
+mod texts;
 mod tree;
 mod update;
 

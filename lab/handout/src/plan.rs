@@ -8,8 +8,8 @@ use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 
 use crate::cuts::Cuts;
-use crate::git;
 use crate::tree::EDITABLE;
+use crate::{git, texts};
 
 /// What learners write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum, Deserialize)]
@@ -257,6 +257,7 @@ impl Plan {
                 let (text, solution) =
                     cuts.apply(source, text, holds).with_context(|| source.clone())?;
                 leave_out(source, &mut solution.into_iter(), false);
+                let text = if path.ends_with(".md") { texts::without_make(&text) } else { text };
                 bytes = text.into_bytes();
             }
             files.insert(path.into(), File { source: source.into(), bytes });
@@ -275,7 +276,9 @@ impl Plan {
         let listed = |part: &&Part| is_open(part) && asked.labs.contains(&part.name);
         let parts: Vec<Part> = settings.part.iter().filter(listed).cloned().collect();
         if let Some(file) = files.get_mut(Path::new("README.md")) {
-            file.bytes = readme(file.text(), &parts, &editable).into_bytes();
+            let first = parts.first().map(|part| &part.name).or(asked.labs.first());
+            let first = first.map_or("3a", String::as_str);
+            file.bytes = texts::readme(file.text(), &parts, first, &editable).into_bytes();
         }
         Ok(Plan { parts, files, editable, left_out, common: settings.common })
     }
@@ -284,16 +287,6 @@ impl Plan {
     pub fn is_editable(&self, path: &Path) -> bool {
         self.editable.iter().any(|place| path.starts_with(place))
     }
-}
-
-/// The README with the list of parts in the place of `{parts}`, and that of files for `{editable}`.
-fn readme(template: &str, parts: &[Part], editable: &[String]) -> String {
-    let row = |Part { name, title, .. }: &Part| {
-        format!("| {} | {title} | `cargo lab test {name}` |", name.to_uppercase())
-    };
-    let rows: Vec<String> = parts.iter().map(row).collect();
-    let files: Vec<String> = editable.iter().map(|path| format!("- `{path}`")).collect();
-    template.replace("{parts}", &rows.join("\n")).replace("{editable}", &files.join("\n"))
 }
 
 /// The files under version control, and new ones that are not ignored, in the order of their paths.

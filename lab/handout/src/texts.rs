@@ -1,0 +1,79 @@
+//! Texts that depend on the handout: its README, and commands in its documents.
+
+use crate::plan::Part;
+
+/// The README: `template` with the table of `parts` in the place of `{parts}`, the list of files for
+/// `{editable}`, and the name of the part to begin with for `{first}` and `{FIRST}`.
+pub(crate) fn readme(template: &str, parts: &[Part], first: &str, editable: &[String]) -> String {
+    let row = |Part { name, title, .. }: &Part| {
+        format!("| {} | {title} | `cargo lab test {name}` |", name.to_uppercase())
+    };
+    let rows: Vec<String> = parts.iter().map(row).collect();
+    let files: Vec<String> = editable.iter().map(|path| format!("- `{path}`")).collect();
+    // Labs 1 and 2 have no cluster to play with. Lab 3 is the next one that has.
+    let played = first.get(..1).filter(|lab| *lab > "3").unwrap_or("3");
+    let (package, test) = match first {
+        "1" => ("mapreduce", "wc_1"),
+        "2" => ("kvsrv", "reliable_put_2"),
+        "4b" => ("kvraft", "basic_4b"),
+        _ if played == "3" => ("raft", "initial_election_3a"),
+        _ if played == "4" => ("rsm", "basic_4a"),
+        _ => ("shardkv", "static_one_shard_group_5a"),
+    };
+    template
+        .replace("{parts}", &rows.join("\n"))
+        .replace("{editable}", &files.join("\n"))
+        .replace("{first}", first)
+        .replace("{FIRST}", &first.to_uppercase())
+        .replace("{played}", played)
+        .replace("{package}", package)
+        .replace("{test}", test)
+}
+
+/// A handout has no Makefile. Returns the document with `cargo lab` in the place of each `make` that
+/// begins a quoted command or follows a prompt.
+pub(crate) fn without_make(document: &str) -> String {
+    let (mut text, mut rest) = (String::new(), document);
+    while let Some((before, after)) = rest.split_once("make ") {
+        text += before;
+        if before.ends_with('`') || before.ends_with("$ ") {
+            let (arguments, after) = after.split_at(after.find(['`', '\n']).unwrap_or(after.len()));
+            text += &lab_command(arguments);
+            rest = after;
+        } else {
+            text += "make ";
+            rest = after;
+        }
+    }
+    text + rest
+}
+
+/// The command `cargo lab` that does the same as `make` with these arguments.
+fn lab_command(arguments: &str) -> String {
+    let words = || arguments.split_whitespace();
+    let parts: Vec<&str> = words().filter_map(|word| word.strip_prefix("test-")).collect();
+    let mut command = "cargo lab".to_owned();
+    if !parts.is_empty() {
+        command += &format!(" test {}", parts.join(","));
+    }
+    for word in words().filter(|word| !word.starts_with("test-")) {
+        command += &match word.split_once('=') {
+            Some((name, value)) => format!(" --{} {value}", name.to_lowercase()),
+            None => format!(" {word}"),
+        };
+    }
+    command
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_of_make_become_those_of_lab() {
+        assert_eq!(
+            without_make("They make it: `make test-4b test-4c`.\n$ make explore CRASHES=1\n"),
+            "They make it: `cargo lab test 4b,4c`.\n$ cargo lab explore --crashes 1\n"
+        );
+    }
+}
