@@ -20,7 +20,7 @@ use labrt::Instant;
 
 /// Shortest and longest pause between two attempts, in ms. The pause is random, so that waiting
 /// clients do not stay in step.
-const PAUSE: std::ops::RangeInclusive<u64> = 5..=20;
+const BETWEEN_ATTEMPTS: std::ops::RangeInclusive<u64> = 5..=20;
 
 /// The value of a free lock.
 const FREE: &str = "";
@@ -73,7 +73,7 @@ impl<C: Clerk> Lock<C> {
             match self.clerk.get_until(deadline, &self.name) {
                 Ok((holder, _)) if holder == self.holder => return Ok(()),
                 Ok((holder, _)) if holder != FREE => {
-                    labrt::sleep(Duration::from_millis(labrt::random_range(PAUSE)));
+                    labrt::sleep(Duration::from_millis(labrt::random_range(BETWEEN_ATTEMPTS)));
                 }
                 Err(Error::TimedOut) => {}
                 free => {

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use unicode_normalization::UnicodeNormalization as _;
+use unicode_normalization::char::is_combining_mark;
+
 /// An application. Both functions must always return the same result for the same arguments,
 /// because two workers may execute the same task.
 pub trait App: Send + Sync {
@@ -13,8 +16,12 @@ pub trait App: Send + Sync {
     fn reduce(&self, key: &str, values: Vec<String>) -> String;
 }
 
-fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|letter: char| !letter.is_alphabetic()).filter(|word| !word.is_empty())
+/// The words of a text: letters with their accents and other marks, in Unicode's composed form.
+fn words(text: &str) -> impl Iterator<Item = String> {
+    let is_in_word = |it: char| it.is_alphabetic() || !it.is_ascii() && is_combining_mark(it);
+    let words = text.split(move |it| !is_in_word(it));
+    let words = words.filter(|word| word.chars().any(char::is_alphabetic));
+    words.map(|word| if word.is_ascii() { word.to_owned() } else { word.nfc().collect() })
 }
 
 /// Counts how often each word occurs.
@@ -23,7 +30,7 @@ pub struct WordCount;
 
 impl App for WordCount {
     fn map(&self, _file: &str, content: &str) -> Vec<(String, String)> {
-        words(content).map(|word| (word.to_owned(), "1".to_owned())).collect()
+        words(content).map(|word| (word, "1".to_owned())).collect()
     }
 
     fn reduce(&self, _key: &str, values: Vec<String>) -> String {
@@ -37,8 +44,8 @@ pub struct Indexer;
 
 impl App for Indexer {
     fn map(&self, file: &str, content: &str) -> Vec<(String, String)> {
-        let words: BTreeSet<&str> = words(content).collect();
-        words.into_iter().map(|word| (word.to_owned(), file.to_owned())).collect()
+        let words: BTreeSet<String> = words(content).collect();
+        words.into_iter().map(|word| (word, file.to_owned())).collect()
     }
 
     fn reduce(&self, _key: &str, mut files: Vec<String>) -> String {

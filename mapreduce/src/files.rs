@@ -1,7 +1,7 @@
 //! The folder that all workers share. The tests use a simulated one, `tests/lab/folder.rs`.
 
 use std::fs;
-use std::io::{Error, Result, Write as _};
+use std::io::{Error, ErrorKind, Result, Write as _};
 use std::path::PathBuf;
 
 /// Files that all workers can read and write. The functions return the errors of the device, and
@@ -19,13 +19,14 @@ pub trait Files: Send + Sync {
 }
 
 /// A directory of the operating system. Absolute names lead out of it.
+///
+/// It reads UTF-8, and UTF-16 that begins with its byte order mark. Other bytes are `InvalidData`.
 #[derive(Clone, Debug)]
 pub struct Directory(pub PathBuf);
 
 impl Files for Directory {
     fn read(&self, name: &str) -> Result<String> {
-        let bytes = fs::read(self.0.join(name)).map_err(|error| named(name, &error))?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
+        fs::read(self.0.join(name)).and_then(decode).map_err(|error| named(name, &error))
     }
 
     fn write(&self, name: &str, content: &str) -> Result<()> {
@@ -40,6 +41,28 @@ impl Files for Directory {
     fn rename(&self, from: &str, to: &str) -> Result<()> {
         fs::rename(self.0.join(from), self.0.join(to)).map_err(|error| named(to, &error))
     }
+}
+
+fn decode(bytes: Vec<u8>) -> Result<String> {
+    let invalid = |problem: String| Error::new(ErrorKind::InvalidData, problem);
+    let (unit, units): (fn([u8; 2]) -> u16, _) = match &bytes[..] {
+        [0xff, 0xfe, rest @ ..] => (u16::from_le_bytes, rest),
+        [0xfe, 0xff, rest @ ..] => (u16::from_be_bytes, rest),
+        _ => {
+            return String::from_utf8(bytes).map_err(|error| {
+                let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+                let line = 1 + valid.iter().filter(|&&byte| byte == b'\n').count();
+                invalid(format!(
+                    "line {line} is not UTF-8: unpack the file, or convert it, for example with \
+                     iconv -f latin1 -t utf-8"
+                ))
+            });
+        }
+    };
+    let (pairs, odd) = units.as_chunks();
+    let text = char::decode_utf16(pairs.iter().copied().map(unit)).map(|letter| letter.ok());
+    let text = text.collect::<Option<String>>().filter(|_| odd.is_empty());
+    text.ok_or_else(|| invalid("it begins like UTF-16, but is damaged".to_owned()))
 }
 
 fn named(file: &str, error: &Error) -> Error {

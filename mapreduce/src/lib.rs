@@ -15,7 +15,7 @@
 //! 3. `coordinator.rs`: the state of each task, and who gets the next one
 //! 4. `worker.rs`: executes one task after the other
 //! 5. `files.rs`: the folder that all workers share
-//! 6. `main.rs`, `socket.rs`: the same job as real processes
+//! 6. `main.rs`, `job.rs`, `socket.rs`: the same job as real processes
 //!
 //! If the coordinator itself crashes, start the job again.
 #![forbid(unsafe_code)]

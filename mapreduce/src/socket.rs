@@ -1,5 +1,8 @@
 //! labrpc between processes of one machine, over a Unix socket. Each call has its own connection:
 //! the request and the end of the stream, then the reply and the end of the stream.
+//!
+//! A request names its job. The next job in the same folder has a socket of the same name, and must
+//! not take the report of an old worker for that of one of its own tasks.
 
 use std::io::{Error, Read as _, Result, Write as _};
 use std::net::Shutdown;
@@ -9,18 +12,25 @@ use std::time::Duration;
 
 use labrpc::{Answer, CallError, Caller, Request, Server, Transport};
 
-/// The longest message in bytes, and the longest wait for its next bytes.
-const LIMITS: (u64, Duration) = (1 << 20, Duration::from_secs(5));
+/// The longest message, in bytes.
+const MAX_MESSAGE_BYTES: u64 = 1 << 20;
 
-/// Passes the calls that arrive at the socket `path` to `server`, until the process ends.
-pub fn serve(path: &Path, server: Server) -> Result<()> {
+/// The longest wait for the next bytes of a message.
+const READ_TIME: Duration = Duration::from_secs(5);
+
+/// A request: the job, the service, the method, and the arguments.
+type Call = (String, String, String, Vec<u8>);
+
+/// Passes the calls of `job` that arrive at the socket `path` to `server`, until the process ends.
+pub fn serve(path: &Path, job: String, server: Server) -> Result<()> {
     let listener = UnixListener::bind(path)?;
     labrt::spawn_named("socket", move || {
         loop {
             // A call that fails here gets no reply, and the worker repeats it.
             if let Ok((stream, _)) = listener.accept()
                 && let Ok(request) = receive(&stream)
-                && let Ok((service, method, args)) = labgob::decode::<(String, String, _)>(&request)
+                && let Ok((named, service, method, args)) = labgob::decode::<Call>(&request)
+                && named == job
             {
                 server.serve(&service, &method, args, Box::new(Waiting(stream)));
             }
@@ -42,14 +52,18 @@ impl Caller for Waiting {
     }
 }
 
-/// Calls the server at this socket.
-pub struct Socket(pub PathBuf);
+/// Calls the coordinator of a job.
+pub struct Socket {
+    pub path: PathBuf,
+    pub job: String,
+}
 
 impl Transport for Socket {
     fn send(&self, Request { service, method, args, .. }: Request, answer: Answer) {
-        let path = self.0.clone();
+        let (path, job) = (self.path.clone(), self.job.clone());
         let call = move || {
-            let request = labgob::encode(&(service.to_owned(), method.to_owned(), args));
+            let request =
+                labgob::encode::<Call>(&(job, service.to_owned(), method.to_owned(), args));
             let mut stream = UnixStream::connect(path)?;
             stream.write_all(&request.map_err(Error::other)?)?;
             stream.shutdown(Shutdown::Write)?;
@@ -60,8 +74,8 @@ impl Transport for Socket {
 }
 
 fn receive(stream: &UnixStream) -> Result<Vec<u8>> {
-    stream.set_read_timeout(Some(LIMITS.1))?;
+    stream.set_read_timeout(Some(READ_TIME))?;
     let mut bytes = Vec::new();
-    stream.take(LIMITS.0).read_to_end(&mut bytes)?;
+    stream.take(MAX_MESSAGE_BYTES).read_to_end(&mut bytes)?;
     Ok(bytes)
 }

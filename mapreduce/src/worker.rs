@@ -10,10 +10,10 @@ use crate::rpc::{Finish, GetTask, Task};
 use crate::{App, Files};
 
 /// The pause before a worker asks again.
-const PAUSE: Duration = Duration::from_millis(100);
+const BETWEEN_CALLS: Duration = Duration::from_millis(100);
 
 /// A coordinator that gives no answer for this time has ended.
-const PATIENCE: Duration = Duration::from_secs(10);
+const LONGEST_SILENCE: Duration = Duration::from_secs(10);
 
 /// Executes tasks until the job or the coordinator has ended.
 ///
@@ -25,7 +25,7 @@ pub fn work(coordinator: &ClientEnd, files: &dyn Files, app: &dyn App) -> Result
             Task::Map { number, file, reduces } => map(files, app, *number, file, *reduces)?,
             Task::Reduce { number, maps } => reduce(files, app, *number, *maps)?,
             Task::Wait => {
-                labrt::sleep(PAUSE);
+                labrt::sleep(BETWEEN_CALLS);
                 continue;
             }
             Task::Exit => break,
@@ -37,11 +37,11 @@ pub fn work(coordinator: &ClientEnd, files: &dyn Files, app: &dyn App) -> Result
 
 /// Repeats a call until there is an answer. `None` if the coordinator has ended.
 fn call<M: Method>(coordinator: &ClientEnd, args: &M::Args) -> Option<M::Reply> {
-    let deadline = labrt::now() + PATIENCE;
+    let deadline = labrt::now() + LONGEST_SILENCE;
     while labrt::now() < deadline {
         match coordinator.call::<M>(args) {
             Ok(reply) => return Some(reply),
-            Err(_) => labrt::sleep(PAUSE),
+            Err(_) => labrt::sleep(BETWEEN_CALLS),
         }
     }
     None
