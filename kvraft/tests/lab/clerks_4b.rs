@@ -32,7 +32,14 @@ fn a_clerk_goes_on_after_a_deadline_4b() {
                 .unwrap_or_else(|error| panic!("a Get 10 s after the return of all: {error}"));
             assert!(["first", "late"].contains(&value.as_str()), "nobody has written {value:?}");
             let wrong = Version::new(version.get() + 1);
-            assert_eq!(ck.put("k", "x", wrong), Err(Error::Version), "a Put with a wrong version");
+            let put = ck.put("k", "x", wrong);
+            if put == Err(Error::Maybe) {
+                tester::fatal!(
+                    "a Put with a wrong version returns ErrMaybe, directly after a Get and without \
+                     a fault\nhint: does the clerk begin with the server that answered last?"
+                );
+            }
+            assert_eq!(put, Err(Error::Version), "a Put with a wrong version");
             assert_eq!(ck.put("k", "first", version), Ok(()), "a Put with the right version");
         }
         h.cleanup();

@@ -138,7 +138,8 @@ impl Fixture {
                     fatal!(
                         "{OWN_REPLY}: `submit` at S{i} returns {error:?}, but S{i} has led all the \
                          time, and has executed the request after {} ms\n\
-                         hint: can the reply be there before the caller is registered?",
+                         hint: can the reply come before the caller is registered? Can the change \
+                         to this term end a caller of this term?",
                         took.as_millis()
                     );
                 }

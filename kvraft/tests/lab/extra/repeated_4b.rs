@@ -1,52 +1,80 @@
-//! Part 4B: a Put whose first copy takes effect at one server, and whose second copy is rejected by
-//! another one.
+//! Part 4B: a Put whose first copy takes effect, and whose second copy is therefore rejected.
 
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
 use labrpc::LinkFaults;
-use tester::{fatal, lab_test};
+use tester::kv::{KvHarness, TestClerk};
+use tester::{assert_eq, fatal, lab_test};
 
 use crate::harness::Servers;
 
-/// The leader replicates a Put, but hears no reply. The other servers elect a new leader, which
-/// commits the Put. The clerk gets `WrongLeader` from the old one, or no answer in time.
+fn deaf() -> LinkFaults {
+    LinkFaults { cut_replies: true, ..LinkFaults::default() }
+}
+
+/// Creates the key while `meanwhile` runs. `first_copy` says what the clerk has got for that copy.
+fn create(clerk: &TestClerk, key: &str, first_copy: &str, meanwhile: impl FnOnce()) {
+    let (writer, written) = (clerk.clone(), key.to_owned());
+    let deadline = labrt::now() + Duration::from_secs(20);
+    let put = tester::spawn(move || writer.put_until(deadline, &written, "v", Version::ZERO));
+    meanwhile();
+    let outcome = KvHarness::join(put);
+    let found = clerk.get_until(deadline, key);
+    match outcome {
+        Ok(()) | Err(Error::Maybe) => {}
+        Err(Error::Version) => fatal!(
+            "a Put that returns ErrVersion has no effect: the only Put of {key} returns it, and a \
+             Get then returns {found:?}\n\
+             hint: {first_copy}. Must the result be ErrMaybe?"
+        ),
+        Err(error) => fatal!("Put({key}, version 0) gave {error}"),
+    }
+    assert_eq!(found, Ok(("v".to_owned(), Version::new(1))), "Get({key}) after its only Put");
+}
+
+/// The leader replicates a Put to one follower, and hears no reply. The other follower returns with a
+/// later term, so the clerk soon gets `WrongLeader`. The next leader commits the Put.
 #[test]
 fn a_put_outlives_its_leader_4b() {
     lab_test!(|| {
-        let (h, running) = Servers::new(3).set_up_versioned("Test: a repeated Put (4B)", false);
-        let (ck, group) = (h.make_clerk(), h.cluster().group(0));
-        let mut version = Version::ZERO;
-        // How long the leader goes on without replies, in ms: a clerk may give up meanwhile.
-        for deaf in [150, 150, 3000] {
-            labrt::sleep(Duration::from_secs(1));
-            // Also finds the leader. No other client writes, so ErrMaybe means that it took effect.
-            let _ = ck.put("k", "old", version);
-            version = version.next();
+        let (h, running) = Servers::new(3).set_up_versioned("Test: a deposed Put (4B)", false);
+        let (clerk, group) = (h.make_clerk(), h.cluster().group(0));
+        for key in ["a", "b", "c"] {
+            let _ = h.get(&clerk, key);
             let leader = running.leader();
-            let set_links = |faults: LinkFaults| {
-                (0..3).for_each(|other| group.set_link(leader, other, faults.clone()));
-            };
-            set_links(LinkFaults { cut_replies: true, ..LinkFaults::default() });
-            let (writer, deadline) = (ck.clone(), labrt::now() + Duration::from_secs(30));
-            let put = tester::spawn(move || writer.put_until(deadline, "k", "new", version));
-            labrt::sleep(Duration::from_millis(deaf));
-            set_links(LinkFaults { cut_requests: true, ..LinkFaults::default() });
-            let outcome = tester::kv::KvHarness::join(put);
-            set_links(LinkFaults::default());
-            let found = ck.get_until(deadline, "k");
-            match outcome {
-                Ok(()) | Err(Error::Maybe) => {}
-                Err(Error::Version) => fatal!(
-                    "a Put that returns ErrVersion has no effect: Put(k, new, version {version}) \
-                     returns it after a change of the leader, and Get(k) then returns {found:?}\n\
-                     hint: its first copy went to S{leader}. Must the result be ErrMaybe?"
-                ),
-                Err(error) => fatal!("Put(k, new, version {version}) gave {error}"),
-            }
-            version = version.next();
-            assert_eq!(found, Ok(("new".to_owned(), version)), "Get(k) after the Put");
+            let (near, away) = ((leader + 1) % 3, (leader + 2) % 3);
+            group.disconnect_all(away);
+            labrt::sleep(Duration::from_secs(2));
+            group.set_link(leader, near, deaf());
+            create(&clerk, key, "the leader was deposed with the first copy in its log", || {
+                labrt::sleep(Duration::from_millis(120));
+                group.connect_one(away);
+                labrt::sleep(Duration::from_millis(300));
+                group.set_link(leader, near, LinkFaults::default());
+            });
+            labrt::sleep(Duration::from_secs(1));
         }
+        h.cleanup();
+    });
+}
+
+/// The clerk reaches only the leader, whose first replies are lost. It never gets `WrongLeader`.
+#[test]
+fn the_reply_to_a_put_is_lost_4b() {
+    lab_test!(|| {
+        let (h, running) = Servers::new(3).set_up_versioned("Test: a lost reply (4B)", false);
+        let _ = h.get(&h.make_clerk(), "k");
+        labrt::sleep(Duration::from_secs(1));
+        let clerk = h.make_clerk_to(&[running.leader()]);
+        let _ = clerk.get_until(labrt::now() + Duration::from_secs(5), "k");
+        clerk.client().set_links(&deaf());
+        create(&clerk, "k", "the reply to the first copy was lost", || {
+            labrt::sleep(Duration::from_millis(300));
+            clerk.client().set_links(&LinkFaults::default());
+            labrt::sleep(Duration::from_secs(3));
+            clerk.client().connect_all(); // in case that another server leads by now
+        });
         h.cleanup();
     });
 }

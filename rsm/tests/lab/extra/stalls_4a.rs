@@ -74,8 +74,16 @@ fn a_reply_comes_before_its_caller_waits_4a() {
     });
 }
 
+/// Lets no request of a server arrive, or all of them again. It still answers requests of others.
+fn mute(f: &Fixture, server: usize, cut_requests: bool) {
+    for to in 0..SERVERS {
+        f.group().set_link(server, to, LinkFaults { cut_requests, ..LinkFaults::default() });
+    }
+}
+
 /// The leader is deposed while its callers are stalled. The next leader commits `commits` entries,
-/// and then nothing more.
+/// and then nothing more. The old one is muted, so it learns of the new term and of these entries at
+/// nearly the same moment.
 pub fn depose_with_callers(f: &Fixture, commits: usize) {
     catch_up(f);
     let leader = f.disconnect_leader();
@@ -83,8 +91,10 @@ pub fn depose_with_callers(f: &Fixture, commits: usize) {
     for _ in 0..commits {
         f.inc();
     }
+    mute(f, leader, true);
     f.group().connect_one(leader);
     callers.must_return(f, "its server came back to a new leader");
+    mute(f, leader, false);
 }
 
 /// Other entries take one of the callers' indexes, and then all of them.
@@ -92,8 +102,9 @@ pub fn depose_with_callers(f: &Fixture, commits: usize) {
 fn a_leader_is_deposed_while_its_callers_stall_4a() {
     lab_test!(|| {
         let f = Fixture::with("Test stalled callers of a deposed leader", strict(None));
-        depose_with_callers(&f, 1);
-        depose_with_callers(&f, 2 * POINTS as usize);
+        for commits in [1, 1, POINTS + 1, POINTS + 1, POINTS + 1] {
+            depose_with_callers(&f, commits as usize);
+        }
         catch_up(&f);
         f.finish();
     });
@@ -121,9 +132,8 @@ fn an_old_entry_answers_no_new_caller_4a() {
     lab_test!(|| {
         let f = Fixture::with("Test callers after a restart", strict(None));
         // Only S0 can ask for votes.
-        for (from, to) in [(1, 0), (1, 2), (2, 0), (2, 1)] {
-            f.group().set_link(from, to, LinkFaults { cut_requests: true, ..Default::default() });
-        }
+        mute(&f, 1, true);
+        mute(&f, 2, true);
         for _ in 0..2 {
             // A call at a server that does not lead might use up an id.
             let leads = || f.server(0).raft().state().is_leader();
