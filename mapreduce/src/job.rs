@@ -7,8 +7,8 @@
 //!       input-0 …          the input in pieces, as UTF-8: one map task each
 //!       sources            the file from which each piece comes
 //! ```
-//! Workers write in the hidden folder, and rename their output from there. The next job removes that
-//! folder, so a worker of an interrupted job cannot write into the next one.
+//! Workers write in the hidden folder, and rename their output from there. The next job removes
+//! that folder, so a worker of an interrupted job cannot write into the next one.
 
 use std::collections::BTreeMap;
 use std::fs;

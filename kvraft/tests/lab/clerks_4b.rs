@@ -27,9 +27,14 @@ fn a_clerk_goes_on_after_a_deadline_4b() {
             down.into_iter().for_each(|i| group.start_server(i));
             group.connect_all();
             let deadline = labrt::now() + Duration::from_secs(10);
-            let (value, version) = ck
-                .get_until(deadline, "k")
-                .unwrap_or_else(|error| panic!("a Get 10 s after the return of all: {error}"));
+            let (value, version) = match ck.get_until(deadline, "k") {
+                Ok(found) => found,
+                Err(Error::NoKey) => tester::fatal!(
+                    "not linearizable: after a restart, Get(k) returns ErrNoKey, but a Put of k \
+                     was OK\nhint: does each Get go through the log?"
+                ),
+                Err(error) => panic!("a Get 10 s after the return of all: {error}"),
+            };
             assert!(["first", "late"].contains(&value.as_str()), "nobody has written {value:?}");
             let wrong = Version::new(version.get() + 1);
             let put = ck.put("k", "x", wrong);

@@ -201,8 +201,8 @@ fn compare_answers(h: &tester::kv::KvHarness, server: usize, keys: &[String]) {
         false => "",
     };
     tester::fatal!(
-        "each request is executed once and in order: after the same log, Get({}) returns {} at \
-         S{server}, and {} at S{other}{hint}",
+        "the same log gives the same state: Get({}) returns {} at S{server}, and {} at \
+         S{other}{hint}",
         keys[at],
         in_words(&own[at]),
         in_words(&others[at])

@@ -1,6 +1,6 @@
 //! The run behind `cargo lab play --lab 4`: servers of the versioned service, and a client that
-//! writes and reads the key `x`. The user may place further operations, each at one server. The test
-//! expects only that the answers do not contradict each other.
+//! writes and reads the key `x`. The user may place further operations, each at one server. The
+//! test expects only that the answers do not contradict each other.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -20,6 +20,8 @@ pub struct Watched {
     pub reduce_ms: RangeInclusive<u64>,
     /// Whether it takes that long for all other words, too.
     pub all_are_slow: bool,
+    /// The first worker that maps this file stands still until another one has begun to reduce.
+    pub late_file: Option<&'static str>,
     /// The failures in the second phase.
     pub in_reduce: Vec<Failure>,
     pub failures: Arc<Failures>,
@@ -55,7 +57,15 @@ impl Watched {
 
 impl App for Watched {
     fn map(&self, file: &str, content: &str) -> Vec<(String, String)> {
-        self.seen.lock().maps.entry(file.to_owned()).or_default().0 += 1;
+        let is_first = {
+            let mut seen = self.seen.lock();
+            let (begun, _) = seen.maps.entry(file.to_owned()).or_default();
+            *begun += 1;
+            *begun == 1
+        };
+        while is_first && self.late_file == Some(file) && self.seen.lock().reduces.is_empty() {
+            labrt::sleep(Duration::from_millis(20));
+        }
         self.take_time(0, &self.map_ms);
         self.failures.point();
         let pairs = self.app.map(file, content);

@@ -34,7 +34,7 @@ impl Files for SharedFolder {
             fatal!("a worker reads {name} half-written: give a file its name when it is complete");
         }
         let Some(bytes) = self.files.read(name) else {
-            let problem = format!("no worker has written {name} yet: does reduce begin too early?");
+            let problem = format!("no worker has written {name} yet");
             return Err(Error::new(ErrorKind::NotFound, problem));
         };
         String::from_utf8(bytes).map_err(Error::other)

@@ -36,6 +36,7 @@ pub struct Conditions {
     pub map_ms: RangeInclusive<u64>,
     pub reduce_ms: RangeInclusive<u64>,
     pub all_are_slow: bool,
+    pub late_file: Option<&'static str>,
     /// The failures in each phase, the last one first.
     pub failures: [Vec<Failure>; 2],
     /// The faults of the links between workers and coordinator.
@@ -49,6 +50,7 @@ impl Default for Conditions {
             map_ms: 1..=100,
             reduce_ms: 1..=20,
             all_are_slow: false,
+            late_file: None,
             failures: [Vec::new(), Vec::new()],
             links: LinkFaults::default(),
         }
@@ -99,7 +101,8 @@ impl Job {
             vec![hosted([served.service()], || {})]
         });
         cluster.begin(title);
-        let Conditions { map_ms, reduce_ms, all_are_slow, failures, links, .. } = conditions;
+        let Conditions { map_ms, reduce_ms, all_are_slow, late_file, failures, links, .. } =
+            conditions;
         let [in_map, in_reduce] = failures;
         cluster.set_client_links(links);
         let failures = Arc::new(Failures::default());
@@ -111,7 +114,8 @@ impl Job {
         }
         let seen = Mutex::new(Seen { maps, ..Seen::default() });
         let app = Box::new(app);
-        let app = Watched { app, map_ms, reduce_ms, all_are_slow, in_reduce, failures, seen };
+        let app =
+            Watched { app, map_ms, reduce_ms, all_are_slow, late_file, in_reduce, failures, seen };
         let app = Arc::new(app);
         Job { cluster, coordinator, folder, app, workers: Vec::new(), expected }
     }
@@ -149,9 +153,12 @@ impl Job {
             }
             if labrt::now() > deadline {
                 let mapped = self.app.seen.lock().maps.values().filter(|it| it.1 > 0).count();
+                let hint = match self.workers.len() > workers {
+                    true => "\nhint: does another worker get the task of one that has crashed?",
+                    false => "",
+                };
                 fatal!(
-                    "the job does not end: {mapped} of {TEXTS} files are mapped after {} s. Does \
-                     another worker get the task of one that has failed?",
+                    "the job does not end: {mapped} of {TEXTS} files are mapped after {} s{hint}",
                     JOB_TIME.as_secs()
                 );
             }
@@ -205,7 +212,7 @@ impl Job {
             if got != Some(expected) {
                 let got = got.unwrap_or("nothing");
                 let repeats = self.app.seen.lock().maps.values().any(|(begun, _)| *begun > 1);
-                let hint = if repeats { ". Does a repeated task count twice?" } else { "" };
+                let hint = if repeats { "\nhint: does a repeated task count twice?" } else { "" };
                 fatal!(
                     "the output has {got} for {key:?}, that of a sequential run {expected}{hint}"
                 );

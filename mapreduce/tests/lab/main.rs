@@ -5,6 +5,7 @@
 
 mod application;
 mod crash_1;
+mod extra;
 mod failures;
 mod faults;
 mod folder;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tester::lab_test;
 
 use crate::counter::Request;
+use crate::counter::witness::OWN_REPLY;
 use crate::harness::{Fixture, SEARCH_TIME, when_done};
 
 /// Ten increments, one after the other, on all servers.
@@ -50,8 +51,8 @@ fn leader_failure_4a() {
     });
 }
 
-/// The callers of a leader in a minority get an error: at the latest when it learns of the new term,
-/// or earlier if `submit` has a time limit.
+/// The callers of a leader in a minority get an error: at the latest when it learns of the new
+/// term, or earlier if `submit` has a time limit.
 #[test]
 fn leader_partition_4a() {
     lab_test!(|| {
@@ -63,7 +64,7 @@ fn leader_partition_4a() {
         f.group().partition(&majority, &minority);
         let done = when_done(f.spawn(100, move |f| {
             let outcome = f.server(leader).submit(Request::Dec);
-            assert!(outcome.is_err(), "submit in a minority succeeded");
+            assert!(outcome.is_err(), "{OWN_REPLY}: `submit` in a minority returns {outcome:?}");
         }));
         labrt::sleep(Duration::from_millis(10));
         let Some(crate::counter::Reply::Inc(value)) = f.one(Request::Inc, &majority) else {

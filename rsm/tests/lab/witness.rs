@@ -3,6 +3,7 @@
 //! Each submitted increment has a number of its own. The first server that executes a request gives
 //! it the next *place* in the table. Every machine knows how many requests its state includes, also
 //! after a snapshot, so the table tells which request it must execute next.
+#![allow(dead_code, reason = "each test program uses a part of this file")]
 
 use std::sync::Arc;
 use std::time::Duration;

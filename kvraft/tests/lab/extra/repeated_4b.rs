@@ -33,8 +33,8 @@ fn create(clerk: &TestClerk, key: &str, first_copy: &str, meanwhile: impl FnOnce
     assert_eq!(found, Ok(("v".to_owned(), Version::new(1))), "Get({key}) after its only Put");
 }
 
-/// The leader replicates a Put to one follower, and hears no reply. The other follower returns with a
-/// later term, so the clerk soon gets `WrongLeader`. The next leader commits the Put.
+/// The leader replicates a Put to one follower, and hears no reply. The other follower returns with
+/// a later term, so the clerk soon gets `WrongLeader`. The next leader commits the Put.
 #[test]
 fn a_put_outlives_its_leader_4b() {
     lab_test!(|| {

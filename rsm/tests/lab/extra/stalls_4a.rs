@@ -82,8 +82,8 @@ fn mute(f: &Fixture, server: usize, cut_requests: bool) {
 }
 
 /// The leader is deposed while its callers are stalled. The next leader commits `commits` entries,
-/// and then nothing more. The old one is muted, so it learns of the new term and of these entries at
-/// nearly the same moment.
+/// and then nothing more. The old one is muted, so it learns of the new term and of these entries
+/// at nearly the same moment.
 pub fn depose_with_callers(f: &Fixture, commits: usize) {
     catch_up(f);
     let leader = f.disconnect_leader();
