@@ -17,7 +17,7 @@
 //! `harmless` instead of `bug` begins a variant that must pass all tests. `switch` begins a change
 //! that belongs to no bug. `caught by` lists words from the first line of reports that name the
 //! rule or the cause. Optional lines `seen in:` name systems or people with this bug. An optional
-//! line `part: 3a` is for a mistake that docs/LABS.md names in this part: only the tests of the part
+//! line `part: 3a` is for a mistake that the guide names in this part: only the tests of the part
 //! run on it. Lines with `#` are comments.
 
 use std::path::Path;

@@ -275,7 +275,8 @@ fn hunt(
         variables.extend(of_paper.then(|| (PAPER_RULES.0, PAPER_RULES.1.to_owned())));
         (meant.collect::<Vec<Test>>(), variables)
     });
-    let mut catch = Catch { limit: asked.cpu as f64, ..Catch::default() };
+    let is_course = bug.file.starts_with("course/");
+    let mut catch = Catch { limit: asked.cpu as f64, is_course, ..Catch::default() };
     // All tests first run with a few seeds, so that "seed n" in the table is the first seed that
     // catches the bug.
     let mut first = 1;
@@ -386,15 +387,21 @@ impl Listener for Runs {
 #[derive(Default)]
 struct Catch {
     limit: f64,
+    /// Whether the bug is in the course track, where only a second run looks inside the servers.
+    is_course: bool,
     cpu_s: f64,
     caught: Option<Caught>,
     /// The variables of the runs.
     variables: Vec<(&'static str, String)>,
 }
 
-/// The report that a learner gets of a run that reached its time limit. Its first line has a cause
-/// that only the trace of a second run shows.
-fn described(test: &Test, seed: u64, variables: &[(&'static str, String)]) -> Option<String> {
+/// The first line and the hints of the report that a learner gets. They may have a cause that only
+/// the trace of a second run shows.
+fn described(
+    test: &Test,
+    seed: u64,
+    variables: &[(&'static str, String)],
+) -> Option<(String, Vec<String>)> {
     let (key, mut command) = (report_key(), test.command());
     command.envs(variables.iter().cloned());
     command.env("LAB_SEED", seed.to_string()).env("LAB_REPORT", &key);
@@ -406,19 +413,22 @@ fn described(test: &Test, seed: u64, variables: &[(&'static str, String)]) -> Op
                 _ => None,
             }
         })?;
-    failed.report.first()?.split_once("): ").map(|(_, what)| what.to_owned())
+    let (_, what) = failed.report.first()?.split_once("): ")?;
+    let hints = failed.report.iter().filter_map(|line| line.trim_start().strip_prefix("hint: "));
+    Some((what.to_owned(), hints.map(str::to_owned).collect()))
 }
 
 impl Listener for Catch {
     fn run(&mut self, test: &Test, seed: u64, outcome: Outcome) {
+        let mut hints = outcome.run.hints.clone();
         let (cpu_s, failure) = judge(outcome);
         self.cpu_s += cpu_s;
         if let Some((kind, mut what)) = failure.filter(|_| self.caught.is_none()) {
-            if kind == "time limit" {
-                what = described(test, seed, &self.variables).unwrap_or(what);
+            if self.is_course || kind == "time limit" {
+                (what, hints) = described(test, seed, &self.variables).unwrap_or((what, hints));
             }
             let test = test.name().to_owned();
-            self.caught = Some(Caught { seed, test, kind, what });
+            self.caught = Some(Caught { seed, test, kind, what, hints });
         }
     }
 

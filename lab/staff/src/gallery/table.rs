@@ -16,12 +16,15 @@ const MARKER: &str = "<!-- Written by `make gallery WRITE=yes`. -->";
 const COLUMNS: &str = "bugs of\tname\tresult\ttest\tfirst line names rule or cause\tbroken rule";
 
 /// The run that has caught a bug.
+#[derive(Clone)]
 pub struct Caught {
     pub seed: u64,
     pub test: String,
     pub kind: String,
     /// First line of its report.
     pub what: String,
+    /// The guesses in its report.
+    pub hints: Vec<String>,
 }
 
 /// The result for one bug.
@@ -36,10 +39,16 @@ pub struct Row {
 impl Row {
     /// Whether the first line of the report names the rule or the cause.
     fn is_named(&self) -> bool {
-        self.caught.as_ref().is_some_and(|caught| {
-            let line = format!("{} {}", caught.kind, caught.what).to_lowercase();
-            self.bug.caught_by.iter().any(|part| line.contains(&part.to_lowercase()))
-        })
+        self.caught.as_ref().is_some_and(|it| self.names(&format!("{} {}", it.kind, it.what)))
+    }
+
+    /// Whether a hint of the report does.
+    fn is_hinted(&self) -> bool {
+        self.caught.iter().flat_map(|caught| &caught.hints).any(|hint| self.names(hint))
+    }
+
+    fn names(&self, line: &str) -> bool {
+        self.bug.caught_by.iter().any(|part| line.to_lowercase().contains(&part.to_lowercase()))
     }
 
     fn result(&self) -> String {
@@ -56,7 +65,11 @@ impl Row {
         let mut line = format!("{:28} {:10} {:5.1} s", self.bug.id, self.result(), self.cpu_s);
         match &self.caught {
             Some(Caught { test, what, .. }) => {
-                let named = if self.is_named() { "" } else { " (not named)" };
+                let named = match (self.is_named(), self.is_hinted()) {
+                    (true, _) => "",
+                    (false, true) => " (named by a hint)",
+                    (false, false) => " (not named)",
+                };
                 let _ = write!(line, "  {test}{named}: {what}");
             }
             None => {
@@ -70,7 +83,11 @@ impl Row {
     fn record(&self) -> String {
         let Bug { file, id, breaks, .. } = &self.bug;
         let test = self.caught.as_ref().map_or("", |caught| caught.test.as_str());
-        let named = if self.is_named() { "yes" } else { "" };
+        let named = match (self.is_named(), self.is_hinted()) {
+            (true, _) => "yes",
+            (false, true) => "hint",
+            (false, false) => "",
+        };
         format!("{file}\t{id}\t{}\t{test}\t{named}\t{breaks}", self.result())
     }
 }
@@ -98,6 +115,8 @@ struct Count {
     caught: usize,
     at_once: usize,
     named: usize,
+    /// Bugs whose rule or cause only a hint names.
+    hinted: usize,
     harmless: usize,
     blamed: usize,
 }
@@ -112,6 +131,7 @@ impl Count {
                 self.caught += usize::from(result.starts_with("seed"));
                 self.at_once += usize::from(result == "seed 1");
                 self.named += usize::from(record.split('\t').nth(4) == Some("yes"));
+                self.hinted += usize::from(record.split('\t').nth(4) == Some("hint"));
             }
         }
     }
@@ -122,12 +142,12 @@ impl Count {
 pub fn score(rows: &[Row]) -> String {
     let mut count = Count::default();
     rows.iter().for_each(|row| count.add(&row.record()));
-    let Count { bugs, caught, at_once, named, harmless, blamed } = count;
+    let Count { bugs, caught, at_once, named, hinted, harmless, blamed } = count;
     let percent = |part: usize, whole: usize| 100 * part / whole.max(1);
     format!(
         "{caught} of {bugs} bugs are caught ({} %), {at_once} of them at once ({} %). The first \
-         line of the report names the rule or the cause for {named} of {caught} ({} %). {blamed} \
-         of {harmless} harmless variants are blamed.",
+         line of the report names the rule or the cause for {named} of {caught} ({} %), and a hint \
+         for {hinted} more. {blamed} of {harmless} harmless variants are blamed.",
         percent(caught, bugs),
         percent(at_once, bugs),
         percent(named, caught),
@@ -145,12 +165,13 @@ pub fn with_summary(page: &str, records: &str) -> Result<String> {
     }
     let mut text = format!(
         "{head}{MARKER}\n\n| bugs of | caught | under the first seed | first line names rule or \
-         cause | harmless, but blamed |\n|---|---|---|---|---|\n"
+         cause | only a hint does | harmless, but blamed |\n|---|---|---|---|---|---|\n"
     );
-    for (file, Count { bugs, caught, at_once, named, harmless, blamed }) in counts {
+    for (file, Count { bugs, caught, at_once, named, hinted, harmless, blamed }) in counts {
         let _ = writeln!(
             text,
-            "| {file} | {caught} of {bugs} | {at_once} | {named} | {blamed} of {harmless} |"
+            "| {file} | {caught} of {bugs} | {at_once} | {named} | {hinted} | {blamed} of \
+             {harmless} |"
         );
     }
     Ok(text)
@@ -190,12 +211,16 @@ mod tests {
             "head\n\tone\tseed 1\tt\tyes\ty\n\ttwo\tseed 7\tt\t\ty\n\tgone\tmissed\t\t\ty\n";
         let (test, kind, what) = ("t".to_owned(), "panic".to_owned(), "the Rule".to_owned());
         let row = |at: usize, caught| Row { bug: all[at].clone(), caught, seeds: 9, cpu_s: 1.0 };
-        let rows = [row(0, None), row(2, Some(Caught { seed: 3, test, kind, what }))];
+        let (named, hints) = (what.clone(), vec![what]);
+        let hinted = Caught { seed: 1, test, kind, what: "a fact".to_owned(), hints };
+        let caught = Caught { seed: 3, what: named, ..hinted.clone() };
+        assert!(row(2, Some(hinted)).record().ends_with("\tseed 1\tt\thint\ty"));
+        let rows = [row(0, None), row(2, Some(caught))];
         let after = records(&rows, before, &all);
         let results: Vec<_> = after.lines().skip(1).map(result_of).collect();
         assert_eq!(results, [("one", "missed"), ("two", "seed 7"), ("new", "seed 3")]);
         assert_eq!(worse(&rows, before), ["one was caught before, and is missed now"]);
         let page = with_summary(&format!("text\n{MARKER}\nold"), &after).unwrap();
-        assert!(page.contains("| together | 2 of 3 | 0 | 1 | 0 of 0 |"), "{page}");
+        assert!(page.contains("| together | 2 of 3 | 0 | 1 | 0 | 0 of 0 |"), "{page}");
     }
 }
