@@ -7,6 +7,8 @@
 mod cuts;
 pub mod edits;
 mod plan;
+#[deprecated(note = "`Plan::new` cuts the regions that handout/*.cuts lists")]
+pub mod regions;
 mod texts;
 mod tree;
 mod update;
@@ -17,8 +19,10 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, bail};
 
-pub use plan::{Asked, File, LeftOut, Part, Plan, Track, lies_in, names, tracked};
-pub use tree::{EDITABLE, write, write_tree};
+pub use plan::{Asked, EDITABLE, File, LeftOut, Part, Plan, Track, lies_in, names, tracked};
+#[allow(deprecated)]
+pub use regions::Content;
+pub use tree::{write, write_tree};
 
 /// What `cargo handout` is asked for.
 #[derive(clap::Args)]

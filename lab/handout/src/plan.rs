@@ -8,8 +8,10 @@ use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 
 use crate::cuts::Cuts;
-use crate::tree::EDITABLE;
 use crate::{git, texts};
+
+/// The list of the learner's files, at the root of a handout. `lab test` and grading read it.
+pub const EDITABLE: &str = "editable.txt";
 
 /// What learners write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum, Deserialize)]
@@ -121,6 +123,12 @@ impl AsRef<[u8]> for File {
 }
 
 impl File {
+    /// Its content.
+    #[deprecated(note = "use the field `bytes`")]
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
     /// Its text; empty if it is none.
     pub fn text(&self) -> &str {
         str::from_utf8(&self.bytes).unwrap_or_default()
@@ -278,7 +286,8 @@ impl Plan {
         if let Some(file) = files.get_mut(Path::new("README.md")) {
             let first = parts.first().map(|part| &part.name).or(asked.labs.first());
             let first = first.map_or("3a", String::as_str);
-            file.bytes = texts::readme(file.text(), &parts, first, &editable).into_bytes();
+            let rows: Vec<_> = parts.iter().map(|it| (&*it.name, &*it.title)).collect();
+            file.bytes = texts::readme(file.text(), &rows, first, &editable).into_bytes();
         }
         Ok(Plan { parts, files, editable, left_out, common: settings.common })
     }

@@ -1,11 +1,15 @@
 //! Texts that depend on the handout: its README, and commands in its documents.
 
-use crate::plan::Part;
-
-/// The README: `template` with the table of `parts` in the place of `{parts}`, the list of files for
-/// `{editable}`, and the name of the part to begin with for `{first}` and `{FIRST}`.
-pub(crate) fn readme(template: &str, parts: &[Part], first: &str, editable: &[String]) -> String {
-    let row = |Part { name, title, .. }: &Part| {
+/// The README. In `template`, `{parts}` stands for the table of the parts, which have a name and a
+/// title, and `{editable}` for the list of files. The other names in braces depend on the `first`
+/// part: its name, the lab to play with, and a test with its package.
+pub(crate) fn readme(
+    template: &str,
+    parts: &[(&str, &str)],
+    first: &str,
+    editable: &[String],
+) -> String {
+    let row = |(name, title): &(&str, &str)| {
         format!("| {} | {title} | `cargo lab test {name}` |", name.to_uppercase())
     };
     let rows: Vec<String> = parts.iter().map(row).collect();
@@ -30,8 +34,8 @@ pub(crate) fn readme(template: &str, parts: &[Part], first: &str, editable: &[St
         .replace("{test}", test)
 }
 
-/// A handout has no Makefile. Returns the document with `cargo lab` in the place of each `make` that
-/// begins a quoted command or follows a prompt.
+/// A handout has no Makefile. Returns the document with `cargo lab` in the place of each `make`
+/// that begins a quoted command or follows a prompt.
 pub(crate) fn without_make(document: &str) -> String {
     let (mut text, mut rest) = (String::new(), document);
     while let Some((before, after)) = rest.split_once("make ") {

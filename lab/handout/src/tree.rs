@@ -8,9 +8,6 @@ use anyhow::{Context as _, Result};
 
 use crate::plan::File;
 
-/// The list of the learner's files, at the root of a handout. `lab test` and grading read it.
-pub const EDITABLE: &str = "editable.txt";
-
 /// Writes files. Those with the same content are not touched, so that cargo does not build them
 /// again.
 pub fn write(

@@ -1,0 +1,235 @@
+//! Cuts regions that comments mark out of a text, and puts them back. Handouts are no longer made
+//! this way: [`Plan`](crate::Plan) applies the lists `handout/*.cuts`.
+//!
+//! ```text
+//!   // handout 3B: task          the words before the colon are conditions; all must hold
+//!                                (`cut` instead of `task`: left out, and not a learner's task)
+//!   …the solution…               kept if a condition does not hold; may have regions itself
+//!   // else                      optional
+//!   // todo!("3B: …")            what takes its place, as comments
+//!   // end
+//! ```
+//! The markers are comments, so the solution compiles as it stands. In TOML files they begin with
+//! `#`; in Markdown they are `<!-- handout all: cut -->` and `<!-- end -->`. A condition is a part
+//! of the labs, which holds while the part is to be done; a track; or `all`. Markers never appear
+//! in a handout.
+#![allow(deprecated, reason = "the items of this module use each other")]
+
+use anyhow::{Result, bail};
+
+/// The content of a file: [`File::text`](crate::File::text) and `File::bytes` replace it.
+#[derive(Debug)]
+pub enum Content {
+    Text(Cut),
+    Binary(Vec<u8>),
+}
+
+/// A text without its regions, and what is needed to undo that.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Cut {
+    pub text: String,
+    pub changes: Vec<Change>,
+}
+
+/// Lines that were replaced: markers, and whatever of a region is not in the handout.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Change {
+    /// Number of lines of the handout before the change.
+    pub at: usize,
+    /// Number of lines that the handout has instead.
+    pub inserted: usize,
+    pub original: Vec<String>,
+    /// Whether the original lines are part of a solution: those of a `task` are, markers and what
+    /// was `cut` are not.
+    pub is_solution: bool,
+}
+
+enum Marker<'a> {
+    Begin { conditions: &'a str, is_task: bool },
+    Else,
+    End,
+}
+
+/// The marker in a line.
+fn marker(line: &str) -> Option<Marker<'_>> {
+    let line = line.trim();
+    let in_markdown = || line.strip_prefix("<!-- ")?.strip_suffix(" -->");
+    let rest = line.strip_prefix("// ").or_else(|| line.strip_prefix("# ")).or_else(in_markdown)?;
+    Some(match rest {
+        "else" => Marker::Else,
+        "end" => Marker::End,
+        _ => {
+            let (conditions, word) = rest.strip_prefix("handout ")?.split_once(": ")?;
+            if !matches!(word, "task" | "cut") {
+                return None;
+            }
+            Marker::Begin { conditions, is_task: word == "task" }
+        }
+    })
+}
+
+/// A region that is open while its lines are read.
+struct Open {
+    line: usize,
+    holds: bool,
+    is_task: bool,
+    in_else: bool,
+}
+
+/// Applies the regions of a file. `holds` evaluates one condition.
+///
+/// # Errors
+/// When a region has no end, an end no region, or a condition is unknown.
+pub fn cut(source: &str, mut holds: impl FnMut(&str) -> Result<bool>) -> Result<Cut> {
+    let mut text = String::with_capacity(source.len());
+    let mut lines = 0;
+    let mut changes: Vec<Change> = Vec::new();
+    let mut open: Vec<Open> = Vec::new();
+    for (number, line) in source.split_inclusive('\n').enumerate() {
+        // A solution in which no region is open has no `else` and `end` of ours.
+        let found = marker(line)
+            .filter(|marker| matches!(marker, Marker::Begin { .. }) || !open.is_empty());
+        let outer_cut = |open: &[Open]| open.iter().any(|it| it.holds && !it.in_else);
+        let mut change = |original: &str, inserted: usize, is_solution: bool| {
+            let continues = |last: &&mut Change| {
+                last.at + last.inserted == lines && last.is_solution == is_solution
+            };
+            match changes.last_mut().filter(continues) {
+                Some(last) => {
+                    last.original.push(original.to_owned());
+                    last.inserted += inserted;
+                }
+                None => {
+                    let original = vec![original.to_owned()];
+                    changes.push(Change { at: lines, inserted, original, is_solution });
+                }
+            }
+        };
+        match found {
+            Some(Marker::Begin { conditions, is_task }) => {
+                let hidden = outer_cut(&open) || open.iter().any(|it| it.in_else && !it.holds);
+                let mut all = true;
+                for condition in conditions.split(' ') {
+                    all &= holds(condition)?;
+                }
+                change(line, 0, false);
+                let holds = all && !hidden;
+                open.push(Open { line: number + 1, holds, is_task, in_else: false });
+            }
+            Some(Marker::Else) => {
+                change(line, 0, false);
+                match open.last_mut() {
+                    Some(region) if !region.in_else => region.in_else = true,
+                    _ => bail!("line {}: `else` without a region", number + 1),
+                }
+            }
+            Some(Marker::End) => {
+                change(line, 0, false);
+                open.pop();
+            }
+            None if outer_cut(&open) => {
+                let is_solution = open.iter().any(|it| it.holds && !it.in_else && it.is_task);
+                change(line, 0, is_solution);
+            }
+            None if open.iter().any(|it| it.in_else) => {
+                let shown = open.last().is_some_and(|region| region.holds);
+                change(line, usize::from(shown), false);
+                if shown {
+                    text.push_str(&uncomment(line));
+                    lines += 1;
+                }
+            }
+            None => {
+                text.push_str(line);
+                lines += 1;
+            }
+        }
+    }
+    if let Some(region) = open.first() {
+        bail!("line {}: the region has no end", region.line);
+    }
+    Ok(Cut { text, changes })
+}
+
+/// `    // let x;` becomes `    let x;`.
+fn uncomment(line: &str) -> String {
+    let code = line.trim_start();
+    let indent = &line[..line.len() - code.len()];
+    let code = code.strip_prefix("//").or_else(|| code.strip_prefix('#')).unwrap_or(code);
+    match code.trim_end() {
+        "" => "\n".to_owned(),
+        _ => format!("{indent}{}", code.strip_prefix(' ').unwrap_or(code)),
+    }
+}
+
+/// Puts the regions back: the inverse of [`cut`].
+pub fn restore(cut: &Cut) -> String {
+    let mut lines = cut.text.split_inclusive('\n');
+    let mut source = String::new();
+    let mut at = 0;
+    for change in &cut.changes {
+        source.extend(lines.by_ref().take(change.at - at));
+        source.extend(change.original.iter().map(String::as_str));
+        lines.by_ref().take(change.inserted).for_each(drop);
+        at = change.at + change.inserted;
+    }
+    source.extend(lines);
+    source
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SOURCE: &str = "\
+fn elect() {
+    // handout 3A: task
+    vote();
+    // handout 3B: task
+    compare_logs();
+    // else
+    // // 3B: compare the logs
+    // end
+    // else
+    // todo!(\"3A: vote\")
+    //
+    // end
+}
+// an end of a sentence
+";
+
+    fn without(parts: &[&str]) -> Cut {
+        let cut = cut(SOURCE, |part| Ok(parts.contains(&part))).unwrap();
+        assert_eq!(restore(&cut), SOURCE);
+        cut
+    }
+
+    #[test]
+    fn regions_are_cut_by_their_conditions() {
+        let end = "// an end of a sentence\n";
+        let all = without(&["3A", "3B"]);
+        assert_eq!(all.text, format!("fn elect() {{\n    todo!(\"3A: vote\")\n\n}}\n{end}"));
+        let solution: Vec<&String> =
+            all.changes.iter().filter(|it| it.is_solution).flat_map(|it| &it.original).collect();
+        assert_eq!(solution[0], "    vote();\n");
+        assert!(solution.contains(&&"    compare_logs();\n".to_owned()));
+        let half = without(&["3B"]).text;
+        assert_eq!(
+            half,
+            format!("fn elect() {{\n    vote();\n    // 3B: compare the logs\n}}\n{end}")
+        );
+        assert_eq!(
+            without(&[]).text,
+            format!("fn elect() {{\n    vote();\n    compare_logs();\n}}\n{end}")
+        );
+    }
+
+    #[test]
+    fn broken_regions_are_errors() {
+        let error = |source| cut(source, |_| Ok(true)).unwrap_err().to_string();
+        assert_eq!(error("x\n// handout 3A: task\n"), "line 2: the region has no end");
+        let twice = "// handout 3A: task\n// else\n// else\n// end\n";
+        assert_eq!(error(twice), "line 3: `else` without a region");
+        assert!(cut("// handout 9: task\n// end\n", |_| bail!("unknown")).is_err());
+    }
+}
