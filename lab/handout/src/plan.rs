@@ -8,8 +8,10 @@ use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 
 use crate::cuts::Cuts;
-use crate::git;
-use crate::tree::EDITABLE;
+use crate::{git, texts};
+
+/// The list of the learner's files, at the root of a handout. `lab test` and grading read it.
+pub const EDITABLE: &str = "editable.txt";
 
 /// What learners write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum, Deserialize)]
@@ -121,6 +123,12 @@ impl AsRef<[u8]> for File {
 }
 
 impl File {
+    /// Its content.
+    #[deprecated(note = "use the field `bytes`")]
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
     /// Its text; empty if it is none.
     pub fn text(&self) -> &str {
         str::from_utf8(&self.bytes).unwrap_or_default()
@@ -257,6 +265,7 @@ impl Plan {
                 let (text, solution) =
                     cuts.apply(source, text, holds).with_context(|| source.clone())?;
                 leave_out(source, &mut solution.into_iter(), false);
+                let text = if path.ends_with(".md") { texts::without_make(&text) } else { text };
                 bytes = text.into_bytes();
             }
             files.insert(path.into(), File { source: source.into(), bytes });
@@ -275,7 +284,10 @@ impl Plan {
         let listed = |part: &&Part| is_open(part) && asked.labs.contains(&part.name);
         let parts: Vec<Part> = settings.part.iter().filter(listed).cloned().collect();
         if let Some(file) = files.get_mut(Path::new("README.md")) {
-            file.bytes = readme(file.text(), &parts, &editable).into_bytes();
+            let first = parts.first().map(|part| &part.name).or(asked.labs.first());
+            let first = first.map_or("3a", String::as_str);
+            let rows: Vec<_> = parts.iter().map(|it| (&*it.name, &*it.title)).collect();
+            file.bytes = texts::readme(file.text(), &rows, first, &editable).into_bytes();
         }
         Ok(Plan { parts, files, editable, left_out, common: settings.common })
     }
@@ -284,16 +296,6 @@ impl Plan {
     pub fn is_editable(&self, path: &Path) -> bool {
         self.editable.iter().any(|place| path.starts_with(place))
     }
-}
-
-/// The README with the list of parts in the place of `{parts}`, and that of files for `{editable}`.
-fn readme(template: &str, parts: &[Part], editable: &[String]) -> String {
-    let row = |Part { name, title, .. }: &Part| {
-        format!("| {} | {title} | `cargo lab test {name}` |", name.to_uppercase())
-    };
-    let rows: Vec<String> = parts.iter().map(row).collect();
-    let files: Vec<String> = editable.iter().map(|path| format!("- `{path}`")).collect();
-    template.replace("{parts}", &rows.join("\n")).replace("{editable}", &files.join("\n"))
 }
 
 /// The files under version control, and new ones that are not ignored, in the order of their paths.
