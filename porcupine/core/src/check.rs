@@ -195,7 +195,15 @@ pub(crate) fn check<M: Model>(
     }
     let task = |timeline| {
         let share = Share::new(options.progress);
-        Task { model, history, timeline, options, detail, share }
+        Task {
+            model,
+            history,
+            timeline,
+            budget: options.budget,
+            method: options.method,
+            detail,
+            share,
+        }
     };
     let tasks: Vec<Task<'_, M>> = timelines.iter().map(task).collect();
     let tasks: Vec<&dyn Solve> = tasks.iter().map(|task| task as &dyn Solve).collect();

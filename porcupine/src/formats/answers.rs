@@ -17,7 +17,6 @@ pub(super) fn change_answer<'a>(
     may_refuse: impl FnOnce() -> bool,
     notes: &mut Notes,
 ) -> Result<&'a Value, Problem> {
-    let Outcome::Ok { line, .. } = record.outcome else { return Ok(answer) };
     let what =
         || format!("the answer to {} {}", record.function, short_line(&argument.to_string()));
     if answer == argument {
@@ -34,7 +33,7 @@ pub(super) fn change_answer<'a>(
     if (is_unclear || means_no(answer)) && may_refuse() {
         return Err(wrong(what(), answer, "true, false or none"));
     }
-    notes.add("answers of writes", line);
+    notes.add("answers of writes", record.answer_line());
     Ok(answer)
 }
 

@@ -195,7 +195,7 @@ fn read<M: Readable, I>(
     Ok(history)
 }
 
-/// Whether the answer in a line of its own is a pair with the key of its call.
+/// Whether the answer in an event of its own is a pair with the key of its call.
 fn repeats_its_key(record: &Record) -> bool {
     let Outcome::Ok { value, .. } = &record.outcome else { return false };
     let keys = value.as_pair().zip(record.value.as_pair());
@@ -243,11 +243,11 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
                     return Ok(None);
                 }
             },
-            Outcome::Ok { time, line, .. } => {
-                let output = self.output(record, &input, argument, answer, *line);
+            Outcome::Ok { time, .. } => {
+                let output = self.output(record, &input, argument, answer);
                 Some(Returned {
                     time: *time,
-                    output: output.map_err(|problem| Error::at(*line, problem))?,
+                    output: output.map_err(|problem| Error::at(record.answer_line(), problem))?,
                 })
             }
             Outcome::Named { time, name } => {
@@ -303,9 +303,10 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
         key: Option<&Value>,
         value: &'r Value,
     ) -> Result<&'r Value, Error> {
-        let Outcome::Ok { value: answer, line, .. } = &record.outcome else { return Ok(NIL) };
+        let Outcome::Ok { value: answer, .. } = &record.outcome else { return Ok(NIL) };
+        let line = record.answer_line();
         let reads = M::READS.contains(&&*record.function);
-        let lacks = |name| Err(Error::at(*line, Problem::MissingField { name }));
+        let lacks = |name| Err(Error::at(line, Problem::MissingField { name }));
         if answer.is_missing() {
             return match record.is_one_line() {
                 true if reads && record.value.is_missing() => lacks("out_value"),
@@ -321,7 +322,7 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
             Some((its_key, answer)) if Some(its_key) == key => Ok(answer),
             Some((its_key, _)) if self.answers_have_keys && answer != value => {
                 let what = format!("the key of this answer to line {}", record.line);
-                Err(Error::at(*line, wrong(what, its_key, "that of the call")))
+                Err(Error::at(line, wrong(what, its_key, "that of the call")))
             }
             _ => Ok(answer),
         }
@@ -385,16 +386,15 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
         Ok(input)
     }
 
-    /// The answer of an operation that happened, which is in `line`.
+    /// The answer of an operation that happened.
     fn output(
         &mut self,
         record: &Record,
         input: &M::Input,
         argument: &Value,
         mut answer: &'r Value,
-        line: u32,
     ) -> Result<M::Output, Problem> {
-        let function = &*record.function;
+        let (function, line) = (&*record.function, record.answer_line());
         if M::READS.contains(&function) || function == "txn" {
             self.types.answer(function, answer, line);
             note_unused_fields(M::FIELDS, function, answer, line, self.notes);

@@ -20,7 +20,8 @@ use std::collections::BTreeMap;
 use super::error::wrong;
 use super::nearest::is_misspelt;
 use super::notes::{Notes, UNUSED_ANSWERS};
-use super::record::{BILLION, Renames, Scale, client_numbers};
+use super::record::{Renames, Scale, client_numbers};
+use super::value::BILLION;
 use super::{Error, Outcome, Problem, Record, Records, Unit, Value, each_value, edn};
 
 /// The loggers of operations. Jepsen 0.3.12 has renamed the first one to the second one.
@@ -386,7 +387,11 @@ impl Events {
             };
             event.check_against(&records[at], &function, notes)?;
             records[at].outcome = match event.kind {
-                Kind::Ok => Outcome::Ok { time, value: event.value, line: event.line },
+                Kind::Ok => {
+                    // A whole history may be one line.
+                    let line = if event.line == records[at].line { 0 } else { event.line };
+                    Outcome::Ok { time, value: event.value, line }
+                }
                 Kind::Fail => Outcome::Failed { time },
                 Kind::Invoke | Kind::Info => Outcome::Unknown,
             };

@@ -188,7 +188,7 @@ impl Readable for AppendKv {
 fn plain(value: &Value) -> Result<Arc<str>, Problem> {
     match text(value)? {
         (text, 0) => Ok(text),
-        _ => Err(wrong("the value", value, "none with a version, which --model versioned-kv has")),
+        _ => Err(wrong("the value", value, NO_VERSION)),
     }
 }
 
@@ -211,7 +211,7 @@ impl Readable for KeyValue<Value> {
             "put" if *call.value == Value::Nil => {
                 return Err(wrong("the value of put", call.value, "not nil"));
             }
-            "put" => key_value::Input::Put(call.value.clone()),
+            "put" => key_value::Input::Put(without_version(call.value)?.clone()),
             "delete" => key_value::Input::Delete,
             "cas" => {
                 let (old, new) = old_and_new(call)?;
@@ -224,7 +224,7 @@ impl Readable for KeyValue<Value> {
     fn output(&self, input: &Request<Self>, answer: &Value) -> Result<Answer<Self>, Problem> {
         use key_value::{Input, Output};
         match (input, answer) {
-            (Input::Get, _) => Ok(Output::Value(some(answer))),
+            (Input::Get, _) => Ok(Output::Value(some(without_version(answer)?))),
             (Input::Delete, Value::Bool(found)) => Ok(Output::Found(*found)),
             (Input::Cas(..), _) => done(answer, Output::Done, Some(Output::Differs)),
             _ => done(answer, Output::Done, None),
@@ -247,6 +247,19 @@ impl Readable for KeyValue<Value> {
         differs.then_some(key_value::Output::Differs)
     }
 }
+
+/// A value of any type in a store without versions. Some recorders write the version 0 for it.
+fn without_version(value: &Value) -> Result<&Value, Problem> {
+    match (value, value.unversioned()) {
+        (Value::Map(entries), (inner, 0)) if entries.len() == 2 => Ok(inner),
+        (Value::Map(entries), _) if entries.len() == 2 => {
+            Err(wrong("the value", value, NO_VERSION))
+        }
+        _ => Ok(value),
+    }
+}
+
+const NO_VERSION: &str = "none with a version, which --model versioned-kv has";
 
 fn some(value: &Value) -> Option<Value> {
     (*value != Value::Nil).then(|| value.clone())

@@ -7,7 +7,7 @@ use porcupine_core::models::keyed;
 use porcupine_core::{Operation, unused_clients};
 
 use super::notes::Notes;
-use super::value::Value;
+use super::value::{BILLION, Value};
 
 /// The unit of the times in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,15 @@ pub struct Record {
 }
 
 impl Record {
-    /// Whether the call and its answer are in one line, and not in two as in Jepsen's files.
+    /// The line of the answer, if the operation happened; or else that of the call.
+    pub(super) fn answer_line(&self) -> u32 {
+        match self.outcome {
+            Outcome::Ok { line: line @ 1.., .. } => line,
+            _ => self.line,
+        }
+    }
+
+    /// Whether the call and its answer are one object, and not two events as in Jepsen's files.
     pub(super) fn is_one_line(&self) -> bool {
         matches!(self.outcome, Outcome::Ok { line, .. } if line == self.line)
     }
@@ -61,6 +69,7 @@ impl Record {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     /// The operation happened. An answer that the file lacks is an empty [`Value::Other`].
+    /// `line` is 0 for an answer that is an event of its own in the same line as its call.
     Ok { time: u64, value: Value, line: u32 },
     /// The operation happened, and its answer has a name, such as `Differs` for a compare-and-set.
     Named { time: u64, name: Box<str> },
@@ -77,8 +86,6 @@ pub struct Records {
     pub records: Vec<Record>,
     pub unit: Unit,
 }
-
-pub(super) const BILLION: i128 = 1_000_000_000;
 
 /// Turns the times of a file, which are in billionths of an unknown unit, into whole numbers.
 ///

@@ -5,7 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::edn;
-use super::record::BILLION;
+
+/// Times are read in billionths of their unit.
+pub(super) const BILLION: i128 = 1_000_000_000;
 
 /// A value in a file. The same value in two formats is equal, except for keywords, which JSON does
 /// not have.

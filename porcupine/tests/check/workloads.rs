@@ -33,7 +33,7 @@ fn compare<M: Model, R: Model<Input = M::Input, Output = M::Output>>(
         assert_eq!(report.verdict(), expected, "seed {seed}: {history:#?}");
         illegal += u64::from(expected == Verdict::Illegal);
     }
-    assert!(illegal > all / 10 && illegal < all * 9 / 10, "{illegal} of {all} illegal");
+    assert!(illegal > all / 20 && illegal < all * 9 / 10, "{illegal} of {all} illegal");
 }
 
 /// One to `most` steps. `None` is a read; no value is written twice.

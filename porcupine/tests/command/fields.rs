@@ -307,6 +307,17 @@ fn fields_of_the_test_are_listed() {
 }
 
 #[test]
+fn events_in_one_line_are_events() {
+    let event = |kind, f, value| format!("{{:process 0, :type :{kind}, :f :{f}, :value {value}}} ");
+    let write = event("invoke", "write", "[:x 1]") + &event("ok", "write", "[:x 1]");
+    let read = |answer| {
+        write.clone() + &event("invoke", "read", "[:x nil]") + &event("ok", "read", answer)
+    };
+    expect("line.edn", &read("[:x 1]"), &[], 0, "linearizable (2 operations");
+    expect("line.edn", &read("[:y 1]"), &[], 2, "line 1: the key of this answer to line 1 is :y");
+}
+
+#[test]
 fn histories_for_elle_are_read() {
     let json = r#"{"index":0,"type":"invoke","process":0,"value":[["r","x",null]]}
 {"index":1,"type":"ok","process":0,"value":[["r","x",[1]]]}

@@ -278,6 +278,8 @@ fn fencing_tokens_may_have_gaps() {
     for model in ["lease", "lease-with-gaps"] {
         expect("falls.txt", &text.replace("23", "16"), &["--model", model], 1, "NOT linearizable");
     }
+    let expired = text.replace("1 :invoke :release 17\n1 :ok :release 17\n", "");
+    expect("expired.txt", &expired, &[], 0, "linearizable (2 operations of lease-with-gaps");
     let old = format!("{text}1 :invoke :renew 17\n1 :ok :renew 17\n");
     expect("old.txt", &old, &[], 1, "client 1's renew 17: ok (line 7)");
 }

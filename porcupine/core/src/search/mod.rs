@@ -6,8 +6,7 @@ mod configurations;
 pub(crate) mod space;
 mod states;
 
-use crate::budget::{Limit, Meter};
-use crate::check::Options;
+use crate::budget::{Budget, Limit, Meter};
 use crate::decide::Partition;
 use crate::history::Operation;
 use crate::model::Model;
@@ -93,7 +92,8 @@ pub(crate) struct Task<'h, M: Model> {
     pub(crate) model: &'h M,
     pub(crate) history: &'h [Operation<M::Input, M::Output>],
     pub(crate) timeline: &'h Timeline,
-    pub(crate) options: &'h Options<'h>,
+    pub(crate) budget: Budget<'h>,
+    pub(crate) method: Method,
     pub(crate) detail: Detail,
     pub(crate) share: Share<'h>,
 }
@@ -121,6 +121,9 @@ const STEPS_FOR_ORDER: u64 = 1_000_000;
 /// The maximum size of all states that those steps make, in bytes. A step copies its state, so
 /// steps alone do not limit the time.
 const BYTES_FOR_ORDER: usize = 1 << 29;
+/// The steps that a procedure gets for a prefix of an illegal history, beyond four times those that
+/// it took for the whole.
+const STEPS_FOR_PREFIX: u64 = 50_000;
 
 impl<M: Model> Solve for Task<'_, M> {
     fn timeline(&self) -> &Timeline {
@@ -128,8 +131,8 @@ impl<M: Model> Solve for Task<'_, M> {
     }
 
     fn solve(&self, width: usize, spent: u64, memory: usize) -> Found {
-        let meter = Meter::new(&self.options.budget, memory, spent);
-        let is_first = spent == 0 && self.options.method == Method::Auto;
+        let meter = Meter::new(&self.budget, memory, spent);
+        let is_first = spent == 0 && self.method == Method::Auto;
         let decided = if is_first { self.decide(&meter) } else { None };
         let ending = decided.unwrap_or_else(|| self.search(width, &meter));
         if !matches!(ending, Ending::Limit(_) | Ending::Narrow) {
@@ -158,15 +161,19 @@ impl<M: Model> Task<'_, M> {
         if linearizable {
             return Some(Ending::Order(Vec::new()));
         }
-        // Searches for the shortest prefix of the history that the procedure rejects, as far as the
-        // budget permits.
+        // Searches for the shortest prefix of the history that the procedure rejects. The verdict
+        // waits for this, so a prefix that takes much longer than the whole is passed over.
+        let steps = meter.steps().saturating_mul(4).saturating_add(STEPS_FOR_PREFIX);
         let (mut legal, mut illegal) = (0, events);
         while illegal - legal > 1 && self.detail >= Detail::Place {
             let middle = usize::midpoint(legal, illegal);
-            match self.ask(middle, meter) {
+            let own = meter.with_at_most(steps, usize::MAX);
+            match self.ask(middle, &own) {
                 Some(false) => illegal = middle,
-                Some(true) => legal = middle,
-                None => break,
+                Some(true) | None => legal = middle,
+            }
+            if meter.count(own.steps() - meter.steps(), || 0).is_err() {
+                break;
             }
         }
         Some(Ending::Stuck { event: illegal - 1, partial: Vec::new() })

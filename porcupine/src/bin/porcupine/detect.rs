@@ -84,7 +84,9 @@ fn has_version(record: &Record) -> bool {
         Outcome::Named { name, .. } => return name.starts_with("Err"),
         Outcome::Failed { .. } | Outcome::Unknown => &Value::Nil,
     };
-    [&record.value, answer].into_iter().any(|value| value.get("version").is_some())
+    [&record.value, answer]
+        .into_iter()
+        .any(|value| without_key(value, true).get("version").is_some())
 }
 
 /// The answer of an operation that happened.
@@ -111,10 +113,14 @@ fn kind_of_lock(records: &Records) -> ModelName {
     let inside = keys_are_inside::<Mutex>(records);
     let names = |record: &Record| is_name(without_key(&record.value, inside));
     let of = |function| records.records.iter().filter(move |record| &*record.function == function);
-    let is_token = |answer| without_key(answer, inside).as_int().is_some();
+    let answers = of("acquire").filter_map(answer);
+    let token = answers.filter_map(|answer| without_key(answer, inside).as_int()).max();
+    // Without releases, 0 and 1 may as well mean no and yes.
+    let has_tokens = token.is_some() && of("release").any(names)
+        || token > Some(1) && of("release").next().is_none();
     if of("acquire").any(names) {
         ModelName::Lock
-    } else if of("release").any(names) && of("acquire").filter_map(answer).any(is_token) {
+    } else if has_tokens {
         ModelName::Lease
     } else {
         ModelName::Mutex

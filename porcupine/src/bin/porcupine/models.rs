@@ -246,6 +246,7 @@ impl Input<'_> {
                     && std::mem::discriminant(other) == std::mem::discriminant(&owner)
                     && other.as_name() != Some("")
                 {
+                    let line = record.line.max(*line);
                     bail!("line {line}: the owner of this answer is {other}; its call has {owner}");
                 }
             }
