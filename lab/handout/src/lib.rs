@@ -7,7 +7,7 @@
 mod cuts;
 pub mod edits;
 mod plan;
-#[deprecated(note = "`Plan::new` cuts the regions that handout/*.cuts lists")]
+#[cfg_attr(not(test), deprecated(note = "`Plan::new` applies the lists handout/*.cuts"))]
 pub mod regions;
 mod texts;
 mod tree;
