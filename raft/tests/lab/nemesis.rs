@@ -13,7 +13,7 @@ use tester::nemesis::{self, LIVENESS, Limits, Nemesis, Schedule};
 use tester::oracle::Budgets;
 use tester::{Client, Cluster, ClusterOptions, GROUP_0, ServerName, hosted, lab_test};
 
-use crate::harness::ms;
+use crate::harness::{ms, random_command};
 use crate::servers::{Cmd, Peers};
 
 /// Proposes a command at a server, like a client that can be cut off and whose server can crash in
@@ -33,7 +33,7 @@ impl Method for Propose {
 /// entries that are lost or changed, clusters that do not recover.
 #[test]
 fn nemesis_raft() {
-    lab_test!(|| under(&nemesis::schedule(&Limits::default()), None));
+    lab_test!(|| under(&nemesis::schedule(&Limits::default().stranded_leaders(true)), None));
 }
 
 /// Like `nemesis_raft`, but one server may also lose its disk. Acknowledged commands must still be
@@ -131,13 +131,13 @@ fn set_up(servers: usize, options: ClusterOptions) -> (Cluster, Arc<Peers>) {
 fn propose(client: &Client, servers: usize, first: usize, command: &Cmd) -> Option<u64> {
     (0..servers).find_map(|i| {
         let server = client.end_to(ServerName::new(0, (first + i) % servers));
-        server.call_within::<Propose>(PATIENCE, command).ok().flatten()
+        server.call_within::<Propose>(PROPOSAL_TIMEOUT, command).ok().flatten()
     })
 }
 
 /// A server that has not answered after this time is considered stuck. Distant servers take up to a
 /// second.
-const PATIENCE: Duration = ms(1500);
+const PROPOSAL_TIMEOUT: Duration = ms(1500);
 
 /// Gets commands committed one after the other, with this pause between them, until `stop` is set.
 /// This is the service that the oracle expects from Raft during faults.
@@ -156,7 +156,7 @@ fn probe(cluster: &Cluster, peers: &Peers, pause: Duration, stop: &AtomicBool) {
                 continue;
             };
             let proposed = labrt::now();
-            while peers.committed(index).0 == 0 && proposed.elapsed() < PATIENCE {
+            while peers.committed(index).0 == 0 && proposed.elapsed() < PROPOSAL_TIMEOUT {
                 labrt::sleep(ms(10));
             }
             if peers.committed(index).1 == Some(command) {
@@ -195,6 +195,23 @@ fn run_client(cluster: &Cluster, peers: &Peers, schedule: &Schedule, me: usize) 
     }
     cluster.delete_client(&client);
     committed
+}
+
+/// The number of commands that a stranded leader gets. Its successor gets fewer in the same time.
+const STRANDED_COMMANDS: u64 = 40;
+
+/// Gives each stranded leader many commands, so that its log is the longest one when it returns.
+fn fill_stranded_logs(cluster: &Cluster, schedule: &Schedule, leader: impl Fn() -> Option<usize>) {
+    let (client, start) = (cluster.make_client(), labrt::now());
+    for at in schedule.strandings() {
+        labrt::sleep_until(start + at + ms(20));
+        let Some(leader) = leader() else { continue };
+        let (server, end) = (client.end_to(ServerName::new(0, leader)), start + at + ms(200));
+        for _ in (0..STRANDED_COMMANDS).take_while(|_| labrt::now() < end) {
+            let _ = server.call_within::<Propose>(ms(50), &random_command());
+        }
+    }
+    cluster.delete_client(&client);
 }
 
 /// Proposes new commands until all servers have applied one, for up to `limit`. Returns its index.
@@ -249,16 +266,21 @@ fn run(
     let options = options.time_limit(limit.unwrap_or(tester::TIME_LIMIT));
     let (cluster, peers) = set_up(n, options);
     let (watched, group) = (Arc::clone(&peers), cluster.group(0));
-    let leads = move |i: &usize| {
-        group.is_responsive(*i) && watched.state(*i).is_some_and(|(_, leads)| leads)
+    // A leader that is cut off may not know yet of its successor.
+    let leader = move || {
+        let states = (0..n).filter(|&i| group.is_responsive(i)).map(|i| (watched.state(i), i));
+        states.filter(|(state, _)| matches!(state, Some((_, true)))).max().map(|(_, i)| i)
     };
-    let leader = move || (0..n).find(&leads);
     if tuning.rules.recovery {
         // A server that meets its first leader late is refilled like one that has lost its disk. If
         // there are both in a group of three, no server can lead.
         commit_on_all(&cluster, &peers, LIVENESS);
     }
-    let nemesis = Nemesis::start_within(&cluster, GROUP_0, schedule, budgets, leader);
+    let nemesis = Nemesis::start_within(&cluster, GROUP_0, schedule, budgets, leader.clone());
+    let filling = {
+        let (cluster, schedule) = (cluster.clone(), schedule.clone());
+        tester::spawn(move || fill_stranded_logs(&cluster, &schedule, leader))
+    };
     let stop = Arc::new(AtomicBool::new(false));
     let probing = {
         let (cluster, peers, stop) = (cluster.clone(), Arc::clone(&peers), Arc::clone(&stop));
@@ -285,7 +307,9 @@ fn run(
     }
     let healed = labrt::now();
     nemesis::within(LIVENESS, "a client is still waiting for an answer", || {
-        clients.iter().all(labrt::JoinHandle::is_finished) && probing.is_finished()
+        clients.iter().all(labrt::JoinHandle::is_finished)
+            && probing.is_finished()
+            && filling.is_finished()
     });
     let acknowledged: Vec<Cmd> =
         clients.into_iter().flat_map(|client| client.join().expect("it has finished")).collect();

@@ -8,6 +8,7 @@
 //! replies arrive late, which hardly ever happens on a fast network.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use super::schedule::{Fault, FaultKind, Messages, Schedule, Target};
 
@@ -32,6 +33,11 @@ pub struct Limits {
     /// Whether requests of clients may arrive twice. Leave it off for a service that executes every
     /// request it receives: the course's network delivers a request at most once.
     pub client_duplicates: bool,
+    /// Whether half of the schedules end with a *stranded leader*, which takes up to 4 s more: the
+    /// leader is isolated until another one has committed entries, and returns when that one fails.
+    /// If the test fills its log meanwhile ([`Schedule::strandings`]), the longest log is not the
+    /// newest one (§5.4.1).
+    pub stranded_leaders: bool,
 }
 
 impl Default for Limits {
@@ -47,6 +53,7 @@ impl Default for Limits {
             empty_disks: false,
             absences: false,
             client_duplicates: false,
+            stranded_leaders: false,
         }
     }
 }
@@ -63,6 +70,13 @@ impl Limits {
     #[must_use]
     pub fn absences(mut self, on: bool) -> Limits {
         self.absences = on;
+        self
+    }
+
+    /// Sets whether schedules may end with a stranded leader.
+    #[must_use]
+    pub fn stranded_leaders(mut self, on: bool) -> Limits {
+        self.stranded_leaders = on;
         self
     }
 
@@ -130,7 +144,24 @@ const LEADER_FAULTS: [Kind; 9] = [
     Kind::Flap,
 ];
 
+/// An isolation of so many ms is long enough for the election of another leader.
+const STRANDED_MS: u64 = 1000;
+
 impl Schedule {
+    /// The times at which a leader is isolated for long enough to be replaced. Commands that it
+    /// accepts just afterwards stay in its log, and are never committed.
+    pub fn strandings(&self) -> Vec<Duration> {
+        let strands = |fault: &&Fault| {
+            fault.kind == FaultKind::Isolate { who: Target::Leader }
+                && fault.lasts_ms >= STRANDED_MS
+                && fault.at_ms.saturating_add(STRANDED_MS) <= self.duration_ms
+        };
+        let times = self.faults.iter().filter(strands).map(|it| Duration::from_millis(it.at_ms));
+        let mut times: Vec<Duration> = times.collect();
+        times.sort_unstable();
+        times
+    }
+
     #[deprecated(note = "use `generate`")]
     pub fn draw(seed: u64, limits: &Limits) -> Schedule {
         Schedule::generate(seed, limits)
@@ -182,6 +213,11 @@ impl Schedule {
                 let (lasts_ms, who) = (absent.duration(), absent.target(servers));
                 faults.push(Fault { at_ms, lasts_ms, kind: FaultKind::Absent { who } });
             }
+        }
+        let mut stranded = Rng::new(seed.rotate_left(16));
+        let mut duration_ms = duration_ms;
+        if limits.stranded_leaders && stranded.percent(50) {
+            duration_ms = stranded.strand_leader(duration_ms, &mut faults);
         }
         let mut clients = usize::try_from(clients).unwrap_or(1);
         let mut operations = operations;
@@ -277,6 +313,20 @@ impl Rng {
             at_ms += pause / 2 + self.below(pause);
         }
         faults
+    }
+
+    /// Adds a stranded leader after `end_ms`. Returns the new end of the schedule.
+    fn strand_leader(&mut self, end_ms: u64, faults: &mut Vec<Fault>) -> u64 {
+        let who = Target::Leader;
+        // The cluster first needs a leader again.
+        let (at_ms, lasts_ms) = (end_ms + 500 + self.below(500), STRANDED_MS + self.below(600));
+        faults.push(Fault { at_ms, lasts_ms, kind: FaultKind::Isolate { who } });
+        // The new leader fails before it can reach the old one.
+        let (at_ms, lasts_ms) = (at_ms + lasts_ms - 1, 700 + self.below(700));
+        let kind =
+            if self.percent(50) { FaultKind::Isolate { who } } else { FaultKind::Crash { who } };
+        faults.push(Fault { at_ms, lasts_ms, kind });
+        at_ms + lasts_ms
     }
 
     fn target(&mut self, servers: usize) -> Target {

@@ -208,3 +208,16 @@ fn a_failing_schedule_is_reduced_written_and_replayed() {
     assert!(other.passed);
     assert_eq!(seen.lock().take(), Some(Schedule::generate(1, &Limits::default())));
 }
+
+/// A stranded leader is added behind the faults that the seed has without it.
+#[test]
+fn about_half_of_the_schedules_strand_a_leader() {
+    let stranded = (0..200).filter(|&seed| {
+        let plain = Schedule::generate(seed, &Limits::default());
+        let schedule = Schedule::generate(seed, &Limits::default().stranded_leaders(true));
+        assert!(schedule.faults.starts_with(&plain.faults));
+        assert!(schedule.duration_ms <= plain.duration_ms + 4000);
+        schedule.strandings().last().is_some_and(|at| *at > plain.duration())
+    });
+    assert!((80..120).contains(&stranded.count()));
+}
