@@ -33,7 +33,7 @@ const LARGEST: u64 = 1 << 20;
 const REQUESTS: usize = 32;
 
 /// A client that is silent for this time is dropped.
-const PATIENCE: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The texts by which the test is chosen if the user names none: the first that occurs in a name.
 /// The others are the names of tests that follow a schedule.
@@ -248,7 +248,7 @@ fn refusal(request: &Request, address: SocketAddr) -> Option<&'static str> {
 }
 
 fn serve(mut stream: &TcpStream, address: SocketAddr, table: &Mutex<Table>) -> Result<()> {
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(READ_TIMEOUT))?;
     stream.set_nodelay(true)?; // otherwise the end of a page waits for 40 ms
     let request = Request::read(stream)?;
     let (status, kind, body) = match refusal(&request, address) {

@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use labrt::sim::FailureKind;
-use serde::Deserialize;
 
 use crate::cause::{Cause, Failed};
 use crate::graded;
+use crate::input::InputHead;
 use crate::judgement::Judgement;
 use crate::logging;
 use crate::play;
@@ -80,19 +80,6 @@ fn judge_body(case: Case<'_>) -> Judgement {
         judgement.fail_with(&problem);
     }
     judgement
-}
-
-/// The head of a file with an input: the test to which it belongs, and the seed.
-#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
-#[non_exhaustive]
-pub struct InputHead {
-    /// Package of the test; may be empty.
-    #[serde(default)]
-    pub package: String,
-    /// Name of the test; empty: any.
-    #[serde(default)]
-    pub test: String,
-    pub seed: u64,
 }
 
 /// The options, with the input from the file in [`Settings::input`] if the file belongs to this

@@ -11,7 +11,7 @@ use labrt::events::{Record, Sink};
 use labrt::sim::FailureKind;
 use parking_lot::Mutex;
 
-use crate::judge::InputHead;
+use crate::input::InputHead;
 use crate::judgement::Judgement;
 use crate::protocol::PAGE;
 use crate::report::shown;

@@ -45,9 +45,7 @@ pub fn conflict(index: u64, first: &Applied, second: &Applied, n: usize) -> Stri
             "was a server with an older log elected (§5.4.1)? Or has a follower kept an entry that \
              conflicts, or committed more than the request has checked (AppendEntries, 1 to 5)?"
         }
-        _ if new == old => {
-            "is an index shifted, or has the leader lost a part of its log (Figure 3, Log Matching)?"
-        }
+        _ if new == old => "is an index shifted, or has the leader lost a part of its log (§5.3)?",
         _ if new < first.in_term => {
             "has a leader committed an entry of an earlier term by counting copies (§5.4.2, Figure \
              8)?"

@@ -35,7 +35,7 @@ impl Method for Add {
 }
 
 /// The time that a client waits for one server. The server gives up a little earlier, and says why.
-const PATIENCE: Duration = ms(400);
+const CALL_TIMEOUT: Duration = ms(400);
 
 /// The beginning of the message of a `todo!`.
 const UNWRITTEN: &str = "not yet implemented";
@@ -93,7 +93,7 @@ fn start(setup: ServerSetup) -> (usize, Raft, Vec<Box<dyn Hosted>>) {
     });
     let service = Service::new(Add::SERVICE).method::<Add>(move |number| {
         let index = propose(&asked, number)?;
-        let (mut list, deadline) = (adding.0.lock(), labrt::now() + PATIENCE - ms(50));
+        let (mut list, deadline) = (adding.0.lock(), labrt::now() + CALL_TIMEOUT - ms(50));
         while (list.len() as u64) < index {
             if adding.1.wait_until(&mut list, deadline) {
                 return Err(format!("entry {index} is not committed"));
@@ -167,7 +167,8 @@ fn add_placed(client: &Client, schedule: &Schedule) {
 
 /// Asks one server to add the number.
 fn ask(client: &Client, server: usize, number: u64) -> Result<u64, String> {
-    let answer = client.end_to(ServerName::new(0, server)).call_within::<Add>(PATIENCE, &number);
+    let answer =
+        client.end_to(ServerName::new(0, server)).call_within::<Add>(CALL_TIMEOUT, &number);
     answer.unwrap_or_else(|error| Err(error.to_string()))
 }
 

@@ -256,8 +256,9 @@ impl Peers {
     ) -> Result<Option<(Raft, u64, Vec<u8>)>, String> {
         if bytes.is_empty() {
             return Err(format!(
-                "server {me} applied an empty command at index {index}\nhint: is it the placeholder \
-                 before the first entry, or a no-op of a new leader (§8)? The labs allow no no-op"
+                "server {me} applied an empty command at index {index}\nhint: is it the \
+                 placeholder before the first entry, or a no-op of a new leader (§8)? The labs \
+                 allow no no-op"
             ));
         }
         let command: Cmd = labgob::decode(bytes)
@@ -270,8 +271,8 @@ impl Peers {
             let expected = list[me].last_applied + 1;
             let hint = match expected {
                 1 => {
-                    "\nhint: no snapshot has the commands before it. Is the snapshot saved together \
-                     with the log, and read after a restart (§7)?"
+                    "\nhint: no snapshot has the commands before it. Is the snapshot saved \
+                     together with the log, and read after a restart (§7)?"
                 }
                 _ => {
                     "\nhint: does the log begin where the snapshot ends, also on the disk after \

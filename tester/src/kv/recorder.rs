@@ -130,7 +130,7 @@ impl<A: Api> Harness<A> {
         let groups = self.cluster().groups();
         if groups.iter().any(Group::has_restored_snapshot) {
             let content = if fallen.has_value { "the versions" } else { "the whole state" };
-            current().hint(format!("a server has restored a snapshot: does it have {content}?"));
+            current().hint(format!("a server had to load a snapshot: has it got {content}?"));
         }
         if fallen.is_read && !fallen.has_value && groups.len() == 1 && self.group.n() > 1 {
             current().hint("does each Get go through the log?".to_owned());

@@ -1,0 +1,16 @@
+//! The input of a run besides its seed, such as a schedule of faults.
+
+use serde::Deserialize;
+
+/// The head of a file with an input: the test to which it belongs, and the seed.
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+#[non_exhaustive]
+pub struct InputHead {
+    /// Package of the test; may be empty.
+    #[serde(default)]
+    pub package: String,
+    /// Name of the test; empty: any.
+    #[serde(default)]
+    pub test: String,
+    pub seed: u64,
+}
