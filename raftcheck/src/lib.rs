@@ -68,7 +68,7 @@ pub struct Checker {
 struct State {
     groups: Vec<Arc<Mutex<Members>>>,
     /// By the node on which the current life of a server runs.
-    servers: BTreeMap<u64, Server>,
+    servers: BTreeMap<u64, (GroupId, Server)>,
 }
 
 /// A group of servers that share one log.
@@ -94,6 +94,7 @@ impl Checker {
         GroupId(state.groups.len() - 1)
     }
 
+    /// A new life of server `me` of a group.
     pub fn life(&self, group: GroupId, me: usize) -> Server {
         Server::new(Arc::clone(&self.state.lock().groups[group.0]), me)
     }
@@ -101,11 +102,17 @@ impl Checker {
     /// Assigns the new life of server `me` to `node`, which must be new, too.
     pub fn assign(&self, node: &labrt::Node, group: GroupId, me: usize) {
         let server = self.life(group, me);
-        self.state.lock().servers.insert(node.id(), server);
+        self.state.lock().servers.insert(node.id(), (group, server));
     }
 
+    /// The server that is assigned to `node`.
     pub fn at(&self, node: &labrt::Node) -> Option<Server> {
-        self.state.lock().servers.get(&node.id()).cloned()
+        Some(self.state.lock().servers.get(&node.id())?.1.clone())
+    }
+
+    /// The group of the server that is assigned to `node`.
+    pub fn group_at(&self, node: &labrt::Node) -> Option<GroupId> {
+        Some(self.state.lock().servers.get(&node.id())?.0)
     }
 }
 

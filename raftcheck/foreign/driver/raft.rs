@@ -1,0 +1,207 @@
+//! A Raft library without I/O behind the API of the labs. In a handout, this file takes the place
+//! of the learner's Raft.
+//!
+//! ```text
+//!   tests of lab 3 ──▶ Raft (here): clock, RPCs ──▶ adapter (library.rs) ──▶ the library
+//!                        │ after each step (state.rs)
+//!                        └─▶ save ─▶ raftcheck ─▶ deliver ─▶ send (parcel.rs)
+//! ```
+//!
+//! The variable `LAB_FOREIGN` selects the adapter. The driver works only in the simulation.
+
+mod adapters;
+pub mod library;
+mod parcel;
+mod state;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use labrpc::{ClientEnd, Service};
+use labrt::channel::{self, Receiver};
+use labrt::events::{self, raft::Message, raft::Reply, raft::What};
+use labrt::{Mutex, Persister};
+use raftcheck::{Checker, GroupId};
+
+use self::library::{Outbox, Outgoing, TICK};
+use self::parcel::{Messages, Parcel, Step};
+use self::state::State;
+use crate::apply_msg::ApplyMsg;
+use crate::inside::Inside;
+use crate::options::{Error, Options, ProposeError, Proposed};
+use crate::status::{Role, Status};
+use crate::types::{Command, Index, Term};
+
+/// The values that the servers of a run share.
+#[derive(Default)]
+struct Run {
+    messages: Messages,
+    /// For each group of the test, a second one in the checker: the test counts indexes without
+    /// no-ops.
+    groups: parking_lot::Mutex<BTreeMap<Option<GroupId>, GroupId>>,
+}
+
+struct Server {
+    me: usize,
+    peers: Vec<ClientEnd>,
+    disk: Persister,
+    run: Arc<Run>,
+    state: Mutex<State>,
+}
+
+/// One server, with the methods of the labs' Raft. Clones are handles to the same server.
+#[derive(Clone)]
+pub struct Raft(Arc<Server>);
+
+impl Raft {
+    /// Starts a server from its disk.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] if the saved state cannot be read.
+    ///
+    /// # Panics
+    /// On threads, or if `LAB_FOREIGN` names no adapter.
+    pub fn start(options: Options) -> Result<(Raft, Receiver<ApplyMsg>), Error> {
+        let Options { peers, me, persister: disk, .. } = options;
+        let (Some(run), Some(checker)) = (labrt::sim::local::<Run>(), Checker::of_run()) else {
+            panic!("a foreign Raft runs only in the simulation");
+        };
+        let name = std::env::var("LAB_FOREIGN").unwrap_or_default();
+        let Some((_, start)) = adapters::ALL.iter().find(|(known, _)| *known == name) else {
+            panic!("LAB_FOREIGN={name}: there is no adapter of this name");
+        };
+        let library = start(state::read(&disk, me, peers.len())?);
+        let of_test = checker.group_at(&labrt::Node::current());
+        let add_group = || checker.add_group(name, peers.len());
+        let group = *run.groups.lock().entry(of_test).or_insert_with(add_group);
+        let (apply, applied) = channel::unbounded();
+        let state = Mutex::new(State::new(library, apply, checker.life(group, me)));
+        let server = Arc::new(Server { me, peers, disk, run, state });
+        let ticking = Arc::clone(&server);
+        labrt::spawn_named("ticker", move || {
+            // The servers must not tick at the same moments.
+            labrt::sleep(labrt::random_range(Duration::ZERO..TICK));
+            while ticking.step(None, |state, out| state.library.tick(out)).is_some() {
+                labrt::sleep(TICK);
+            }
+        });
+        Ok((Raft(server), applied))
+    }
+
+    /// Proposes a command.
+    ///
+    /// # Errors
+    /// If the server does not lead, rejects the command, or has stopped.
+    pub fn propose(&self, command: impl Into<Command>) -> Result<Proposed, ProposeError> {
+        let command = command.into();
+        let stepped = self.0.step(None, |state, out| {
+            let view = state.library.view();
+            if view.role != Role::Leader {
+                return Err(ProposeError::NotLeader);
+            }
+            let number = state.last_number() + 1;
+            match state.library.propose(state::numbered(number, &command), out) {
+                true => Ok(Proposed { index: Index::new(number), term: Term::new(view.term) }),
+                false => Err(ProposeError::Overloaded),
+            }
+        });
+        stepped.ok_or(ProposeError::ShutDown)?.0
+    }
+
+    /// The term and the role.
+    pub fn state(&self) -> Status {
+        let state = self.0.state.lock();
+        let view = state.library.view();
+        let role = if state.apply.is_some() { view.role } else { Role::Stopped };
+        Status { term: Term::new(view.term), role }
+    }
+
+    /// The log and the indexes, as the library counts them.
+    pub fn inside(&self) -> Option<Inside> {
+        Some(self.0.state.lock().inside())
+    }
+
+    /// Replaces the log up to the command `index` by a snapshot.
+    pub fn snapshot(&self, index: Index, data: impl Into<Arc<Vec<u8>>>) {
+        self.0.step(None, |state, _| state.compact(index.get(), &data.into()));
+    }
+
+    /// The size of the saved state in bytes, without the snapshot.
+    pub fn persist_bytes(&self) -> usize {
+        self.0.disk.raft_state_size()
+    }
+
+    /// The RPC that the other servers call.
+    pub fn service(&self) -> Service {
+        let server = Arc::clone(&self.0);
+        Service::new("Raft").method::<Step>(move |parcel| {
+            let answers = server.receive(&parcel, Some(parcel.from));
+            server.run.messages.pack(server.me, answers)
+        })
+    }
+
+    /// Stops the server.
+    pub fn kill(&self) {
+        self.0.state.lock().apply = None;
+    }
+}
+
+impl fmt::Debug for Raft {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Raft").finish_non_exhaustive()
+    }
+}
+
+impl Server {
+    /// Passes messages to the library. Returns its messages for `caller`, and sends the others.
+    fn receive(self: &Arc<Server>, parcel: &Parcel, caller: Option<usize>) -> Vec<Outgoing> {
+        let mut answers = Vec::new();
+        for message in self.run.messages.unpack(parcel) {
+            let stepped = self.step(caller, |state, out| state.library.receive(&*message, out));
+            answers.extend(stepped.into_iter().flat_map(|((), for_caller)| for_caller));
+        }
+        answers
+    }
+
+    /// Takes one step. Returns the result of `body` and the messages for `caller`, and sends the
+    /// other messages. `None` if the server has stopped, which it does when its disk fails.
+    fn step<R>(
+        self: &Arc<Server>,
+        caller: Option<usize>,
+        body: impl FnOnce(&mut State, &mut Outbox) -> R,
+    ) -> Option<(R, Vec<Outgoing>)> {
+        let mut state = self.state.lock();
+        state.apply.as_ref()?;
+        let mut out = Outbox::default();
+        let result = body(&mut state, &mut out);
+        if state.finish_step(&self.disk).is_err() {
+            state.apply = None;
+            return None;
+        }
+        drop(state);
+        let (for_caller, others): (Vec<_>, Vec<_>) =
+            out.0.into_iter().partition(|message| Some(message.to) == caller);
+        for message in others {
+            let server = Arc::clone(self);
+            labrt::spawn_named("send", move || server.send(message));
+        }
+        Some((result, for_caller))
+    }
+
+    fn send(self: &Arc<Server>, message: Outgoing) {
+        let (messages, server, peer) = (&self.run.messages, self.me as u32, message.to);
+        let parcel = messages.pack(self.me, vec![message]);
+        events::emit(|| {
+            let message = Message::Other { text: messages.text(&parcel) };
+            events::Raft { server, what: What::Sent { to: peer as u32, message } }
+        });
+        let Ok(answers) = self.peers[peer].call::<Step>(&parcel) else { return };
+        events::emit(|| {
+            let reply = Reply::Other { text: messages.text(&answers) };
+            events::Raft { server, what: What::Received { from: peer as u32, reply } }
+        });
+        self.receive(&answers, None);
+    }
+}

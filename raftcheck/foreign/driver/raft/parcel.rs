@@ -1,0 +1,56 @@
+//! A library's messages on the simulated network.
+//!
+//! A message stays in a table of the run, and its number travels, with as many bytes as its content
+//! has. So a library needs no serde. The table is dropped with the run.
+
+use std::sync::Arc;
+
+use labrpc::Method;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::library::{Message, Outgoing};
+use crate::types::Command;
+
+/// The only RPC. The messages that the receiver has for the caller travel in the reply, so the
+/// tests count as many RPCs as for a Raft of the labs.
+pub(super) enum Step {}
+
+impl Method for Step {
+    const SERVICE: &'static str = "Raft";
+    const METHOD: &'static str = "Step";
+    type Args = Parcel;
+    type Reply = Parcel;
+}
+
+/// Messages from one server to another one.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Parcel {
+    pub(super) from: usize,
+    numbers: Vec<usize>,
+    padding: Command,
+}
+
+/// All messages of a run.
+#[derive(Default)]
+pub(super) struct Messages(Mutex<Vec<Arc<dyn Message>>>);
+
+impl Messages {
+    pub(super) fn pack(&self, from: usize, messages: Vec<Outgoing>) -> Parcel {
+        let padding = Command::from(vec![0; messages.iter().map(|it| it.bytes).sum()]);
+        let mut all = self.0.lock();
+        let first = all.len();
+        all.extend(messages.into_iter().map(|it| it.message));
+        Parcel { from, numbers: (first..all.len()).collect(), padding }
+    }
+
+    pub(super) fn unpack(&self, parcel: &Parcel) -> Vec<Arc<dyn Message>> {
+        let all = self.0.lock();
+        parcel.numbers.iter().map(|&number| Arc::clone(&all[number])).collect()
+    }
+
+    /// The beginning of the messages' `Debug` text, for the log and the page.
+    pub(super) fn text(&self, parcel: &Parcel) -> String {
+        format!("{:.300}", format!("{:?}", self.unpack(parcel)))
+    }
+}
