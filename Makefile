@@ -64,6 +64,8 @@ A real cluster (docs/CLUSTER.md)
 Evidence (docs/GALLERY.md)
   make gallery         BUG=name SEEDS=n CPU=seconds INSIDE=no: which planted bugs do the tests catch?
   make check-marks     SEEDS=20: do the tests still reach the cases for which they exist?
+Other people's Rafts (raftcheck/foreign/README.md)
+  make test-foreign    ADAPTER=my_raft.rs SEEDS=n TEST=name: run the tests of lab 3 on libraries
 A service of your own (docs/your-own-service.md)
   make new-service     NAME=votes: create a replicated service with tests
 Your own solution (docs/LABS.md)
@@ -106,6 +108,11 @@ OTHER_NAMES := 3 4 5 3A 3B 3C 3D 4A 4B 4C 5A 5B 5C
 
 $(addprefix test-,$(LAB_PARTS) $(OTHER_NAMES) $(CRATES)): test-%:
 	@$(call lab,test $* $(TEST_OPTIONS))
+
+.PHONY: test-foreign
+test-foreign:
+	@raftcheck/foreign/test.py $(call given,test,$(TEST)) $(call given,seeds,$(SEEDS)) \
+	  $(if $(ADAPTER),$(call quote,$(ADAPTER)))
 
 # The former name of the crate.
 .PHONY: test-porcupine
