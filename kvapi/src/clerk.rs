@@ -2,11 +2,11 @@
 //! "maybe".
 
 use labrpc::NEVER;
-use labrpc::{Answered, Servers};
 use labrt::Instant;
 
+// Not by name: this file must build on a handout of lab 2, where that module is empty.
+pub use crate::ask::*;
 use crate::{Error, Version};
-use crate::{Get, GetArgs, Put, PutArgs, check_sizes};
 
 /// A client of a key/value service.
 ///
@@ -102,44 +102,4 @@ pub fn put_outcome(first_try: bool, answer: Result<(), Error>) -> Result<(), Err
         Err(Error::Version) if !first_try => Err(Error::Maybe),
         answer => answer,
     }
-}
-
-/// The answer, or `None` if this server cannot decide ([`Error::WrongLeader`]). The clerk then asks
-/// another server.
-pub fn decisive<R>(outcome: Result<R, Error>) -> Option<Result<R, Error>> {
-    match outcome {
-        Err(Error::WrongLeader) => None,
-        outcome => Some(outcome),
-    }
-}
-
-/// Sends a Get to the servers of one group, until one of them decides.
-///
-/// # Errors
-/// Those of [`Clerk::get_until`], and [`Error::WrongGroup`].
-pub fn ask_get(
-    servers: &Servers,
-    deadline: Instant,
-    key: &str,
-) -> Result<(String, Version), Error> {
-    check_sizes(key, "")?;
-    let args = GetArgs { key: key.to_owned() };
-    servers.ask_until::<Get, _>(deadline, &args, |reply| decisive(reply.outcome))?.answer
-}
-
-/// Sends a Put to the servers of one group, until one of them decides. Pass the answer to
-/// [`put_outcome`].
-///
-/// # Errors
-/// [`Error::TimedOut`], [`Error::TooLarge`].
-pub fn ask_put(
-    servers: &Servers,
-    deadline: Instant,
-    key: &str,
-    value: &str,
-    version: Version,
-) -> Result<Answered<Result<(), Error>>, Error> {
-    check_sizes(key, value)?;
-    let args = PutArgs { key: key.to_owned(), value: value.to_owned(), version };
-    Ok(servers.ask_until::<Put, _>(deadline, &args, |reply| decisive(reply.outcome))?)
 }

@@ -44,6 +44,7 @@
 #![forbid(unsafe_code)]
 
 pub mod append;
+mod ask;
 pub mod clerk;
 mod error;
 mod messages;

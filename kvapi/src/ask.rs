@@ -1,0 +1,46 @@
+//! Requests to a group of servers, for the clerks of later labs. No part of lab 2.
+
+use labrpc::{Answered, Servers};
+use labrt::Instant;
+
+use crate::{Error, Get, GetArgs, Put, PutArgs, Version, check_sizes};
+
+/// The answer, or `None` if this server cannot decide ([`Error::WrongLeader`]). The clerk then asks
+/// another server.
+pub fn decisive<R>(outcome: Result<R, Error>) -> Option<Result<R, Error>> {
+    match outcome {
+        Err(Error::WrongLeader) => None,
+        outcome => Some(outcome),
+    }
+}
+
+/// Sends a Get to the servers of one group, until one of them decides.
+///
+/// # Errors
+/// Those of [`Clerk::get_until`](crate::Clerk::get_until), and [`Error::WrongGroup`].
+pub fn ask_get(
+    servers: &Servers,
+    deadline: Instant,
+    key: &str,
+) -> Result<(String, Version), Error> {
+    check_sizes(key, "")?;
+    let args = GetArgs { key: key.to_owned() };
+    servers.ask_until::<Get, _>(deadline, &args, |reply| decisive(reply.outcome))?.answer
+}
+
+/// Sends a Put to the servers of one group, until one of them decides. Pass the answer to
+/// [`put_outcome`](crate::clerk::put_outcome).
+///
+/// # Errors
+/// [`Error::TimedOut`], [`Error::TooLarge`].
+pub fn ask_put(
+    servers: &Servers,
+    deadline: Instant,
+    key: &str,
+    value: &str,
+    version: Version,
+) -> Result<Answered<Result<(), Error>>, Error> {
+    check_sizes(key, value)?;
+    let args = PutArgs { key: key.to_owned(), value: value.to_owned(), version };
+    Ok(servers.ask_until::<Put, _>(deadline, &args, |reply| decisive(reply.outcome))?)
+}
