@@ -18,12 +18,5 @@ cd "$source/labs"
 [ -e .git ] || { git init --quiet && git add --all; }
 cargo build --package staff
 
-# Grades the handout itself, under one seed: it gets no points, but what it shares with submissions
-# is built.
-setting() { sed -n "s/^$1 *= *\"\(.*\)\".*/\1/p" "$source/grade.toml"; }
-rm -rf "$source/handout"
-track=$(setting track) solved=$(setting solved)
-target/debug/staff handout --track "${track:-course}" ${solved:+--solved "$solved"} --out "$source/handout"
-sed 's/^public *=.*/public = 1/; s/^secret *=.*/secret = 0/' "$source/grade.toml" >"$source/first.toml"
-target/debug/staff grade --points "$source/first.toml" \
-    --submission "$source/handout" --out "$source/first"
+# Builds what all submissions share.
+target/debug/staff grade --points ../grade.toml --prepare --out "$source/first"

@@ -46,7 +46,7 @@ enum Command {
     Handout(handouts::HandoutArgs),
     /// Grade submissions: build each on a clean tree and run the tests under secret seeds
     #[cfg(unix)]
-    Grade(grade::GradeArgs),
+    Grade(Box<grade::GradeArgs>),
 }
 
 fn main() -> ExitCode {

@@ -23,6 +23,49 @@ impl Moment {
         let seconds = seconds(date.year.into(), date.month, date.day, clock, zone_of(value)?)?;
         Some(Moment { seconds, text: value.to_string() })
     }
+
+    /// Reads a date with a time: `2026-10-09 23:59:00 -0400`, `09.10.2026 23:59`, or Moodle's
+    /// `Friday, 9 October 2026, 11:59 PM`. Without a time zone, it is in `zone`, which is in
+    /// minutes east of UTC. `None` for other forms, such as the ambiguous `9/10/2026`.
+    pub fn parse(text: &str, mut zone: i64) -> Option<Moment> {
+        const MONTHS: [&str; 12] =
+            ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
+        let lower = text.to_lowercase();
+        // The hour stands before the first colon.
+        let hour = lower[..lower.find(':')?].trim_end_matches(|c: char| c.is_ascii_digit()).len();
+        let (date, rest) = lower.split_at(hour);
+        let end = rest.find(|c: char| !c.is_ascii_digit() && !":.".contains(c));
+        let (clock, rest) = rest.split_at(end.unwrap_or(rest.len()));
+        let mut clock = clock.split([':', '.']).map(|part| part.parse::<u8>().ok());
+        let mut clock = [clock.next()??, clock.next()??, clock.next().unwrap_or(Some(0))?];
+        let mut rest = rest.trim();
+        for (half, hours) in [("am", 0), ("pm", 12)] {
+            if let Some(after) = rest.strip_prefix(half) {
+                (clock[0], rest) = (clock[0] % 12 + hours, after.trim());
+            }
+        }
+        if ["z", "utc", "gmt"].contains(&rest) {
+            zone = 0;
+        } else if !rest.is_empty() {
+            let offset = rest.replace(':', "");
+            let offset = offset.parse::<i64>().ok().filter(|_| offset.len() == 5)?;
+            zone = offset / 100 * 60 + offset % 100;
+        }
+        let numbers = date.split(|c: char| !c.is_ascii_digit()).filter_map(|it| it.parse().ok());
+        let numbers: Vec<i32> = numbers.collect();
+        let mut words = date.split(|c: char| !c.is_alphabetic()).rev();
+        let named = words.find_map(|word| MONTHS.iter().position(|it| word.starts_with(it)));
+        let (year, month, day) = match (&numbers[..], named) {
+            (&[day, year @ 1970..=9999], Some(month)) => {
+                (year, i32::try_from(month).ok()? + 1, day)
+            }
+            (&[year @ 1970..=9999, month, day], None) => (year, month, day),
+            (&[day, month, year @ 1970..=9999], None) if date.contains('.') => (year, month, day),
+            _ => return None,
+        };
+        let seconds = seconds(year, month.try_into().ok()?, day.try_into().ok()?, clock, zone)?;
+        Some(Moment { seconds, text: text.to_owned() })
+    }
 }
 
 /// The time zone of a value, in minutes east of UTC.
@@ -38,4 +81,30 @@ fn seconds(year: i32, month: u8, day: u8, clock: [u8; 3], zone: i64) -> Option<u
     let date = Date::from_calendar_date(year, Month::try_from(month).ok()?, day).ok()?;
     let local = date.with_hms(clock[0], clock[1], clock[2].min(59)).ok()?;
     u64::try_from(local.assume_utc().unix_timestamp() - 60 * zone).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_times_of_platforms_are_read_and_unclear_ones_are_not() {
+        let seconds = |text: &str| Moment::parse(text, -240).map(|moment| moment.seconds);
+        for text in [
+            "2026-10-09 23:59",
+            "2026-10-09T20:59:00.365935-07:00",
+            "2026-10-10 09:29:00 +0530",
+            "2026-10-10 03:59:00.000000000 Z",
+            "Friday, 9 October 2026, 11:59 PM",
+            "Friday, October 9, 2026, 11:59\u{202f}pm",
+            "09.10.2026 23:59",
+        ] {
+            assert_eq!(seconds(text), Some(1_791_604_740), "{text}");
+        }
+        assert_eq!(seconds("10 Oct 2026 12:00 AM"), Some(1_791_604_800));
+        for text in ["9/10/2026 23:59", "2026-10-09", "2026-02-30 1:00", "2026-10-09 1:00 PST", ":"]
+        {
+            assert_eq!(seconds(text), None, "{text}");
+        }
+    }
 }

@@ -123,7 +123,7 @@ impl Chooser<'_> {
         } else if has_changes {
             self.notes.push(
                 "No commit has work on this assignment, so the files in the folder are graded. \
-                 They have no date, and count as in time."
+                 Git has no date for them."
                     .to_owned(),
             );
             return as_it_is(self.folder, self.assignment.handout);
@@ -270,7 +270,7 @@ impl Chooser<'_> {
                 is_work &= merged.is_some();
                 doubt = doubt.or(merged.map(|merged| {
                     let text = format!(
-                        "Work of {} was merged into the branch at {}. The time of the merge counts.",
+                        "Work of {} was merged at {}. The time of the merge counts.",
                         merged.text, time.text
                     );
                     (text, merged.seconds)
@@ -342,7 +342,8 @@ fn differs(other: Result<Submission>, chosen: &Chosen) -> bool {
 ///
 /// A rebase gives old work a new commit time, so the author's time counts. `--amend` adds new work
 /// under an old author's time, so the commit time counts. Git records neither. A commit is taken as
-/// rebased if it follows a correction of the handout, or if it or its child is older than its parent.
+/// rebased if it follows a correction of the handout, or if it or its child is older than its
+/// parent.
 fn date(commits: &[Commit], at: usize) -> (Moment, Option<(String, u64)>) {
     let Commit { id, authored, committed, .. } = &commits[at];
     if authored.seconds >= committed.seconds {

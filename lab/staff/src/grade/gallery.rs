@@ -58,7 +58,7 @@ impl Grader {
                 let is_mine = |test: &&Test| bug.tests.contains(&test.package);
                 let mine: Vec<Test> = tests.iter().filter(is_mine).cloned().collect();
                 self.run_tests(&mine, &mut report, &self.results.begin(&bug.id)?)?;
-                self.results.end(&bug.id, None)?;
+                self.results.end(&bug.id)?;
                 let lost = report.tests.iter().filter(|test| test.points < test.max_points);
                 let parts: BTreeSet<&str> = lost.map(|test| test.part.as_str()).collect();
                 let expected = listed.get(&bug.id).map(String::as_str);

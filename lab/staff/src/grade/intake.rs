@@ -23,6 +23,8 @@ use handout::{Plan, lies_in};
 use lab::rules::{self, Finding, Rule};
 use sha2::{Digest as _, Sha256};
 
+use super::loose::{self, Place};
+
 /// Entries that a submission may have, without `target` and `.git`.
 const ENTRIES: usize = 20_000;
 /// Bytes of one of the learner's files.
@@ -48,6 +50,8 @@ pub struct Submission {
     /// Files that were changed or added and do not count, with the reason.
     pub ignored: Vec<String>,
     pub findings: Vec<Finding>,
+    /// Where its files were taken from or put, if that is a guess.
+    pub guesses: Vec<String>,
 }
 
 impl Submission {
@@ -121,12 +125,29 @@ pub fn read(path: &Path, handout: &Plan) -> Result<Submission> {
     } else {
         unpack(fs::read(path).context("cannot be opened. Send it again")?)?
     };
+    let mut guesses = Vec::new();
     // A folder of Moodle has the archive in it, and some archives have another one.
     for _ in 0..2 {
         let mut archives: Vec<&String> = entries.keys().filter(|name| is_archive(name)).collect();
         archives.dedup_by_key(|name| entries[*name].read(UNPACKED_BYTES).ok());
-        if !roots(&entries, &handout.editable).is_empty() || archives.is_empty() {
+        // A report may come in an archive of its own.
+        let has_code = |name: &&String| {
+            let inner = entries[*name].read(UNPACKED_BYTES).and_then(unpack);
+            inner.is_ok_and(|inner| inner.keys().any(|name| is_source(name)))
+        };
+        let has_sources = entries.keys().any(|name| is_source(name));
+        let has_no_other = || !archives.iter().any(has_code);
+        if !roots(&entries, &handout.editable).is_empty()
+            || archives.is_empty()
+            || has_sources && has_no_other()
+        {
             break;
+        }
+        if archives.len() > 1
+            && let [only] = archives.iter().copied().filter(has_code).collect::<Vec<_>>()[..]
+        {
+            guesses.push(format!("Of {} archives, only {only} has Rust sources.", archives.len()));
+            archives = vec![only];
         }
         let [archive] = archives[..] else {
             let names: Vec<&str> = archives.iter().map(|name| name.as_str()).collect();
@@ -135,6 +156,36 @@ pub fn read(path: &Path, handout: &Plan) -> Result<Submission> {
         let bytes = entries[archive].read(UNPACKED_BYTES);
         entries = unpack(bytes.with_context(|| format!("has an archive, {archive}, but"))?)?;
     }
+    take(entries, guesses, handout)
+}
+
+/// Reads sources that were sent one by one, each with the name that the student gave it. Of two
+/// with one name, the later counts.
+///
+/// # Errors
+/// As for [`read`].
+pub fn read_sources<'a>(
+    files: impl Iterator<Item = (&'a str, &'a Path)>,
+    handout: &Plan,
+) -> Result<Submission> {
+    let (mut entries, mut guesses) = (Entries::new(), Vec::new());
+    for (name, path) in files {
+        let Some(name) = clean(name) else { continue };
+        if entries.contains_key(&name) {
+            guesses.push(format!("{name} was sent several times. The newest one is graded."));
+        }
+        let bytes = fs::metadata(path).context("cannot be opened. Send it again")?.len();
+        add(&mut entries, name, Content::OnDisk(path.to_path_buf()), bytes)?;
+    }
+    take(entries, guesses, handout)
+}
+
+/// Whether a name is that of a Rust source.
+pub fn is_source(name: &str) -> bool {
+    name.ends_with(".rs") || name.ends_with(".rs.txt")
+}
+
+fn take(mut entries: Entries, mut guesses: Vec<String>, handout: &Plan) -> Result<Submission> {
     // Windows and mail programs add `.txt`.
     let texts: Vec<String> =
         entries.keys().filter(|name| name.ends_with(".rs.txt")).cloned().collect();
@@ -145,11 +196,21 @@ pub fn read(path: &Path, handout: &Plan) -> Result<Submission> {
             entries.insert(source.to_owned(), entry);
         }
     }
-    select(&entries, handout)
+    if roots(&entries, &handout.editable).is_empty() {
+        let sources = entries.iter().filter(|(name, _)| name.ends_with(".rs"));
+        let text = |entry: &Entry| decode(&entry.read(FILE_BYTES).ok()?);
+        let sources = sources.map(|(name, entry)| (name.clone(), text(entry).unwrap_or_default()));
+        for Place { from, to, is_guess } in loose::places(&sources.collect(), handout) {
+            guesses.extend(is_guess.then(|| format!("{from} is taken for {to}.")));
+            let entry = entries.remove(&from).expect("it was found there");
+            entries.insert(to, entry);
+        }
+    }
+    Ok(Submission { guesses, ..select(&entries, handout)? })
 }
 
 /// Whether a name is that of an archive, be it one that cannot be read.
-fn is_archive(name: &str) -> bool {
+pub fn is_archive(name: &str) -> bool {
     const ENDS: [&str; 8] = [".zip", ".tar", ".gz", ".tgz", ".rar", ".7z", ".xz", ".bz2"];
     let name = name.to_lowercase();
     ENDS.iter().any(|end| name.ends_with(end))

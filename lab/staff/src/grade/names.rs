@@ -1,65 +1,123 @@
-//! The names under which submissions are graded.
+//! What the name of a submitted file says, and how names of students are compared.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-
-use anyhow::{Context as _, Result};
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::term::Term;
+/// What a learning platform has put into the name of a file or folder.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Label {
+    /// The student, as [`safe`] writes it. The platform's number stays: names may be equal.
+    pub student: String,
+    /// The name that the student gave the file.
+    pub file: String,
+    /// Larger for a later attempt of the same student.
+    pub attempt: Option<u64>,
+    /// Whether Canvas has marked it as late.
+    pub is_late: bool,
+}
 
-/// The submissions by a name for each student or team. It is safe as the name of a folder, and the
-/// same in each download.
-pub fn of_all(
-    paths: &[PathBuf],
-    results: &Path,
-    term: Option<&Term>,
-) -> Result<BTreeMap<String, Vec<PathBuf>>> {
-    let mut all: BTreeMap<String, Vec<PathBuf>> = BTreeMap::new();
-    for path in paths {
-        let full = match path.canonicalize() {
-            // A link that leads nowhere is the matter of one student.
-            Err(_) if path.is_symlink() => path.clone(),
-            full => full.with_context(|| format!("cannot read {}", path.display()))?,
+/// What Moodle adds to the name of a student. The number before it changes with the assignment.
+pub const MOODLE: &str = "_assignsubmission_";
+
+impl Label {
+    /// Reads one of these forms, or else takes the whole name for that of the student.
+    ///
+    /// ```text
+    ///   Moodle    Ada Byron_1234_assignsubmission_file_labs.zip
+    ///   Canvas    byronada_LATE_1234_98765_labs-2.zip    byronada_1234_text.html
+    ///   Autolab   ada@example.org_2_handin.zip
+    /// ```
+    pub fn of(name: &str, is_folder: bool) -> Label {
+        let label = |student: &str, file: &str, attempt: &str| Label {
+            student: safe(student),
+            file: file.to_owned(),
+            attempt: attempt.parse().ok(),
+            is_late: false,
         };
-        // A link may have the name of the student, and `..` has none.
-        let named = std::path::absolute(path)?;
-        let file = named.file_name().or(full.file_name()).unwrap_or_default().to_string_lossy();
-        let file = if full.is_dir() { &file } else { without_extension(&file) };
-        // Earlier releases kept what the learning platform adds.
-        let whole = safe(file);
-        let name = if results.join(&whole).exists() { whole } else { safe(&student(file)) };
-        let name = term.map_or(&*name, |term| term.team_of(&name)).to_owned();
-        all.entry(name).or_default().push(path.clone());
-    }
-    Ok(all)
-}
-
-fn without_extension(file: &str) -> &str {
-    const ENDS: [&str; 4] = [".tar.gz", ".tar.xz", ".tar.bz2", ".tar.zst"];
-    let is_end = |end: &&&str| file.to_ascii_lowercase().ends_with(**end);
-    match ENDS.iter().find(is_end) {
-        Some(end) => &file[..file.len() - end.len()],
-        None => file.rsplit_once('.').map_or(file, |(stem, _)| stem),
-    }
-}
-
-/// The student in the name of a file that Moodle (`Ada Byron_1234_assignsubmission_file`) or Canvas
-/// (`byronada_LATE_1234_98765_labs-2`) has made. Their numbers stay: names may be equal.
-fn student(file: &str) -> String {
-    if let Some((student, _)) = file.split_once("_assignsubmission_") {
-        return student.to_owned();
-    }
-    let parts: Vec<&str> = file.split('_').collect();
-    let is_number = |part: &str| !part.is_empty() && part.bytes().all(|it| it.is_ascii_digit());
-    match parts[..] {
-        [name, "LATE", user, file, _, ..] | [name, user, file, _, ..]
-            if is_number(user) && is_number(file) =>
-        {
-            format!("{name}_{user}")
+        // Canvas comes first: its names end with one that the student has chosen.
+        let mut parts: Vec<&str> = name.split('_').collect();
+        let is_late = parts.get(1).is_some_and(|mark| mark.eq_ignore_ascii_case("late"));
+        if is_late {
+            parts.remove(1);
         }
-        _ => file.to_owned(),
+        match parts[..] {
+            [student, user, upload, _, ..] if is_number(user) && is_number(upload) => {
+                let file = without_counter(&parts[3..].join("_"));
+                Label { is_late, ..label(&format!("{student}_{user}"), &file, upload) }
+            }
+            [student, user, file @ ("text.html" | "link.html")] if is_number(user) => {
+                Label { is_late, ..label(&format!("{student}_{user}"), file, "") }
+            }
+            _ => {
+                if let Some((student, rest)) = name.split_once(MOODLE) {
+                    return label(student, rest.split_once('_').map_or("", |(_, file)| file), "");
+                }
+                let autolab = name.split_once('@').and_then(|(user, rest)| {
+                    let [host, attempt, file] = rest.splitn(3, '_').collect::<Vec<_>>()[..] else {
+                        return None;
+                    };
+                    is_number(attempt).then(|| label(&format!("{user}@{host}"), file, attempt))
+                });
+                autolab.unwrap_or_else(|| label(stem(name, is_folder), name, ""))
+            }
+        }
     }
+}
+
+/// A name without its extension. Of folders, only bare repositories have one.
+pub fn stem(name: &str, is_folder: bool) -> &str {
+    const ENDS: [&str; 4] = [".tar.gz", ".tar.xz", ".tar.bz2", ".tar.zst"];
+    if is_folder {
+        return name.strip_suffix(".git").filter(|stem| !stem.is_empty()).unwrap_or(name);
+    }
+    let is_end = |end: &&&str| name.to_ascii_lowercase().ends_with(**end);
+    match ENDS.iter().find(is_end) {
+        Some(end) => &name[..name.len() - end.len()],
+        None => name.rsplit_once('.').map_or(name, |(stem, _)| stem),
+    }
+}
+
+/// `raft.rs` of `raft-2.rs`: Canvas counts the uploads of a name.
+fn without_counter(file: &str) -> String {
+    let counted = file.strip_suffix(".rs").and_then(|stem| stem.rsplit_once('-'));
+    counted
+        .filter(|(_, count)| is_number(count))
+        .map_or(file.into(), |(stem, _)| format!("{stem}.rs"))
+}
+
+pub fn is_number(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit())
+}
+
+/// The two parts of `Ada_Byron_1234`.
+pub fn numbered(name: &str) -> Option<(&str, &str)> {
+    name.rsplit_once('_').filter(|(_, number)| is_number(number))
+}
+
+/// `ada` of `lab2-ada`, `cs1-lab-2-ada` and `ada_lab3b_report`.
+pub fn without_assignment(name: &str) -> String {
+    const WORDS: [&str; 7] = ["lab", "labs", "hw", "assignment", "handin", "report", "final"];
+    let words: Vec<&str> = name.split(['-', '_']).collect();
+    let is_part =
+        |text: &str| text.len() <= 2 && is_number(text.trim_end_matches(['a', 'b', 'c', 'd']));
+    let names_assignment = |word: &&str| {
+        let word = word.to_lowercase();
+        let mut rests = WORDS.iter().filter_map(|start| word.strip_prefix(start));
+        rests.any(|rest| rest.is_empty() || is_part(rest))
+    };
+    let Some(at) = words.iter().position(names_assignment) else { return name.to_owned() };
+    let after = words[at..].iter().skip_while(|word| names_assignment(word) || is_part(word));
+    let after: Vec<&str> = after.copied().collect();
+    match (&words[..at], &after[..]) {
+        ([], []) => name.to_owned(),
+        (student, []) | (_, student) => student.join("-"),
+    }
+}
+
+/// The owner and the name of the repository at a URL.
+pub fn repository(url: &str) -> (&str, &str) {
+    let mut steps = url.trim_end_matches('/').trim_end_matches(".git").rsplit(['/', ':']);
+    let name = steps.find(|step| !step.is_empty()).unwrap_or_default();
+    (steps.next().unwrap_or_default(), name)
 }
 
 /// The letters and digits of a name, in lower case and without accents.
@@ -68,8 +126,8 @@ pub fn fold(name: &str) -> String {
     letters.flat_map(char::to_lowercase).collect()
 }
 
-/// macOS writes `ë` as two characters, other systems as one.
-fn safe(name: &str) -> String {
+/// A name for a folder. macOS writes `ë` as two characters, other systems as one.
+pub fn safe(name: &str) -> String {
     let safe = |c: char| if c.is_alphanumeric() || "-_.@+".contains(c) { c } else { '_' };
     let name: String = name.nfc().map(safe).collect();
     format!("{}{}", if name.starts_with('.') { "_" } else { "" }, name)
@@ -81,7 +139,6 @@ mod tests {
 
     #[test]
     fn a_student_has_one_name_in_all_downloads() {
-        let name = |file: &str| safe(&student(without_extension(file)));
         for (file, expected) in [
             ("ada.zip", "ada"),
             ("ada.tar.gz", "ada"),
@@ -89,29 +146,26 @@ mod tests {
             ("Ada Byron_1234_assignsubmission_file_labs.zip", "Ada_Byron_1234"),
             ("byronada_1234_98765_labs.zip", "byronada_1234"),
             ("byronada_LATE_1234_98777_labs-2.zip", "byronada_1234"),
+            ("byronada_LATE_1234_text.html", "byronada_1234"),
+            ("a_b@example.org_2_handin.tar.gz", "a_b@example.org"),
+            ("kim_LATE_12_34_lab2-ada_assignsubmission_.zip", "kim_12"),
             ("lab_3_2026.zip", "lab_3_2026"),
+            ("ada_late.zip", "ada_late"),
             ("Zoe\u{308} A\u{30a}ngstro\u{308}m.zip", "Zoë_Ångström"),
             ("..zip", "_."),
         ] {
-            assert_eq!(name(file), expected, "{file}");
+            assert_eq!(Label::of(file, false).student, expected, "{file}");
         }
     }
 
     #[test]
-    fn submissions_of_one_student_come_together() {
-        let folder = std::env::temp_dir().join(format!("lab-names-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
-        let paths = ["ada.zip", "ada.tar.gz", "eve.zip"].map(|file| folder.join(file));
-        paths.iter().for_each(|path| std::fs::write(path, "").unwrap());
-        let nowhere = folder.join("kim.zip");
-        #[cfg(unix)]
-        std::os::unix::fs::symlink("nowhere", &nowhere).unwrap();
-        let all = of_all(&[&paths[..], &[nowhere]].concat(), &folder, None);
-        let missing = of_all(&[folder.join("missing.zip")], &folder, None);
-        std::fs::remove_dir_all(&folder).unwrap();
-        assert!(missing.is_err());
-        let all = all.unwrap();
-        assert!(all.contains_key("kim"), "its link leads nowhere, and the others are graded");
-        assert_eq!((&all["ada"][..], &all["eve"][..]), (&paths[..2], &paths[2..]));
+    fn the_assignment_is_no_part_of_a_name() {
+        for name in ["ada", "lab2-ada", "cs1-Lab-3b-ada", "ada_lab3_report"] {
+            assert_eq!(without_assignment(name), "ada");
+        }
+        assert_eq!(
+            ["labib", "lab2", "lab2-1003"].map(without_assignment),
+            ["labib", "lab2", "1003"]
+        );
     }
 }

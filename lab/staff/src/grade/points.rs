@@ -50,6 +50,8 @@ pub struct Points {
     /// The largest part of all points that such a submission gets: 0 to 1.
     #[serde(default = "all_points")]
     pub unsafe_most: f64,
+    /// The compiler's level for the code of a submission: 0 to 3. Default: the cheapest in all.
+    pub optimise: Option<u8>,
     #[serde(default)]
     pub limits: Limits,
     /// Points that a broken rule costs. Rules without a price reject the submission.
@@ -141,6 +143,9 @@ impl Points {
                 bail!("{name}: must be from 0 to 1");
             }
         }
+        if points.optimise.is_some_and(|level| level > 3) {
+            bail!("optimise: must be from 0 to 3");
+        }
         if points.item.is_empty() {
             bail!("there is no [[item]]");
         }
@@ -182,6 +187,11 @@ impl Points {
                 tags
             }
         }
+    }
+
+    /// The points of all items together.
+    pub fn max_points(&self) -> f64 {
+        self.item.iter().map(|item| item.points).sum()
     }
 
     /// Whether a broken rule rejects the submission.

@@ -7,12 +7,12 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use lab::rules::Finding;
+use lab::seeds::Key;
 use labrt::events::Format;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::points::Scored;
-use super::results::Counted;
 
 /// The style of a student's page.
 const STYLE: &str = "
@@ -79,6 +79,14 @@ pub struct Report {
     pub late: String,
     /// What the grader chose, guessed or passed over. Each note is one line.
     pub notes: Vec<String>,
+    /// How this grading differs from the one before it in a way that may be a slip.
+    pub regraded: Vec<String>,
+    /// The [`fingerprint`] of the key; empty without secret seeds.
+    pub key: String,
+    /// The points given by hand with their reasons, and the points without them. Only the copy at
+    /// the top of a student's folder has them.
+    pub by_hand: String,
+    pub points_before_hand: Option<f64>,
     /// The members of a team; empty for a student.
     pub members: Vec<String>,
     /// How a broken safety rule has lowered the points; empty if none was broken.
@@ -93,6 +101,11 @@ pub struct Report {
     pub build_s: f64,
     /// Protections that the sandbox lacks on this machine.
     pub weaknesses: Vec<String>,
+}
+
+/// Identifies a key, and gives away neither the key nor a seed of a test.
+pub fn fingerprint(key: &Key) -> String {
+    format!("{:016x}", key.seed("", "", 0))
 }
 
 /// The runs of a test that passed, and the causes of the others, the most frequent first.
@@ -152,7 +165,7 @@ impl Report {
 
     /// The points, for people.
     pub fn grade(&self) -> String {
-        if self.status == Status::Unreadable {
+        if self.status == Status::Unreadable && self.points_before_hand.is_none() {
             return "no points yet".to_owned();
         }
         format!("{:.2} of {:.2} points", self.points, self.max_points)
@@ -209,13 +222,31 @@ impl Report {
         text
     }
 
+    /// The notes on the submission and on this grading.
+    pub fn all_notes(&self) -> impl Iterator<Item = &String> {
+        self.notes.iter().chain(&self.regraded)
+    }
+
     /// The notes, a line each. `grading/publish` finds them by their first word.
     pub fn noted(&self) -> String {
-        self.notes.iter().map(|note| format!("Note: {note}\n")).collect()
+        let notes = self.all_notes().chain([&self.by_hand]).filter(|note| !note.is_empty());
+        notes.map(|note| format!("Note: {}\n", note.replace('\n', " "))).collect()
+    }
+
+    /// Whether its secret seeds were made of another key.
+    pub fn has_other_key(&self, key: &Key) -> bool {
+        if !self.key.is_empty() {
+            return self.key != fingerprint(key);
+        }
+        // Earlier releases kept only the seeds.
+        self.tests.iter().any(|test| {
+            let first = test.runs.iter().find(|run| !run.wanted.public);
+            first.is_some_and(|run| run.wanted.seed != key.seed(&test.package, &test.test, 1))
+        })
     }
 
     /// Why it has not all points, in one line: its problems, and the tests that lost some.
-    fn reasons(&self) -> String {
+    pub fn reasons(&self) -> String {
         let problems = self.problems();
         let lines = problems.lines().take(3).map(|line| line.trim().to_owned());
         let lost = self.tests.iter().filter(|test| test.share < 1.0).map(|test| {
@@ -253,12 +284,17 @@ impl Report {
             "score": self.points,
             "execution_time": self.build_s + self.cpu_s,
             "output": format!(
-                "{}: {}\n{}{}",
+                "{}: {}\n{}{}{}",
                 self.title,
                 self.status.word(),
                 self.problems(),
+                self.noted(),
                 self.way_out()
             ),
+            // By default, Gradescope renders some HTML, and submissions have a say in these texts.
+            "output_format": "text",
+            "test_output_format": "text",
+            "test_name_format": "text",
             "visibility": "visible",
             "tests": tests.collect::<Vec<_>>(),
         })
@@ -356,58 +392,22 @@ impl Report {
             _ => self.problem.lines().next().unwrap_or_default().to_owned(),
         };
         let colon = if problem.is_empty() { "" } else { ": " };
-        format!("{}: {}, {}{colon}{problem}", self.name, self.grade(), self.status.word())
+        let late = if self.late.is_empty() { String::new() } else { format!(" ({})", self.late) };
+        format!("{}: {}, {}{late}{colon}{problem}", self.name, self.grade(), self.status.word())
     }
 }
 
-/// Writes a file in one step: whoever reads it finds the old text or the new one.
+/// Text without the control characters by which a submission could command a terminal.
+pub fn printable(text: &str) -> String {
+    text.replace(|c: char| c.is_control() && c != '\n', "\u{fffd}")
+}
+
+/// Writes a file in one step: a reader finds the old text or the new one.
 pub fn put(path: &Path, text: &str) -> Result<()> {
-    let new = path.with_extension("new");
+    // Another command may write the same file, also on another machine.
+    let new = path.with_extension(format!("{:016x}.new", labrt::random_u64()));
     let written = fs::write(&new, text).and_then(|()| fs::rename(&new, path));
     written.with_context(|| path.display().to_string())
-}
-
-/// A table of all submissions: points in all and by part, and what explains them.
-pub fn csv(class: &BTreeMap<String, Counted>) -> String {
-    let mut parts: Vec<&str> = Vec::new();
-    for test in class.values().flat_map(|counted| &counted.report.tests) {
-        if !parts.contains(&test.part.as_str()) {
-            parts.push(&test.part);
-        }
-    }
-    let head = ["name", "status", "points", "max_points"];
-    let tail = ["cpu_s", "problem", "state", "grading", "later"];
-    let mut rows = vec![[&head[..], &parts, &tail].concat().join(",")];
-    for Counted { report, number, newest, later } in class.values() {
-        // Packing costs no points: there is no grade yet.
-        let is_read = report.status != Status::Unreadable;
-        let mut row = vec![
-            report.status.word().to_owned(),
-            if is_read { format!("{:.2}", report.points) } else { String::new() },
-            format!("{:.2}", report.max_points),
-        ];
-        for part in &parts {
-            let tests = report.tests.iter().filter(|test| test.part == *part);
-            // The sum of nothing is -0.
-            row.push(format!("{:.2}", 0.0 + tests.map(|test| test.points).sum::<f64>()));
-        }
-        let later = later.as_ref().map(|it| format!("{}: {}", it.status.word(), it.reasons()));
-        row.push(format!("{:.1}", report.cpu_s));
-        row.push(quote(&report.reasons()));
-        row.push(quote(&format!("{}, files {}", report.state, report.digest)));
-        row.push(format!("{number} of {newest}"));
-        row.push(quote(&later.unwrap_or_default()));
-        let members = std::slice::from_ref(&report.name);
-        let members = if report.members.is_empty() { members } else { &report.members };
-        rows.extend(members.iter().map(|name| format!("{},{}", quote(name), row.join(","))));
-    }
-    rows.join("\n") + "\n"
-}
-
-/// A field of a CSV file. A spreadsheet would execute one that begins like a formula.
-fn quote(text: &str) -> String {
-    let guard = if text.starts_with(['=', '+', '-', '@']) { "'" } else { "" };
-    format!("\"{guard}{}\"", text.replace('"', "\"\""))
 }
 
 #[cfg(test)]
@@ -471,10 +471,9 @@ mod tests {
         for text in [report.page(), report.junit()] {
             assert!(text.contains("Vec&lt;u8&gt; &amp; &quot;all&quot; \u{fffd}[31m"), "{text}");
         }
-        let counted = Counted { report, number: 1, newest: 1, later: None };
-        let table = csv(&BTreeMap::from([(String::new(), counted)]));
-        let row = "\"'=HYPERLINK(\"\"x\"\")\",graded,0.00,0.00,0.00,1.0,\"re_election_3a: 0 of 2 runs \
-             passed\",\", files \",1 of 1,\"\"";
-        assert_eq!(table.lines().nth(1), Some(row));
+        let results = report.gradescope();
+        for format in ["output_format", "test_output_format", "test_name_format"] {
+            assert_eq!(results[format], "text");
+        }
     }
 }

@@ -1,21 +1,26 @@
 //! The folder for the results. A grading never replaces another one.
 //!
 //! ```text
-//!   class.csv            a line for each submission that was ever graded into this folder
-//!   needs-a-look.txt     those without a grade, with the reason and the student's way out
+//!   class.csv …          the lists of the class (lists.rs)
 //!   NAME/index.html …    the grading that counts: the newest complete one, or else the newest
 //!   NAME/runs/1/ …       every grading, in order, with the files that were graded
 //! ```
+//!
+//! Several commands may share the folder. Each writes only its own folders in `runs`, and holds
+//! [`Results::lock`] while it changes anything else.
 
-use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use anyhow::{Context as _, Result};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
-use super::report::{self, Report, Status};
+use super::names::MOODLE;
+use super::report::{Report, Status};
 
 /// What a grading consists of. The report is the last, so it stands for all.
 const FILES: [&str; 8] = [
@@ -41,10 +46,17 @@ pub struct Counted {
     pub later: Option<Report>,
 }
 
+/// The number of each grading of a submission, with the size and time of its report.
+type Stamp = Vec<(u64, Option<(u64, Option<SystemTime>)>)>;
+
 /// All results in a folder.
 pub struct Results {
-    folder: PathBuf,
+    pub folder: PathBuf,
     pub counted: BTreeMap<String, Counted>,
+    /// What was read. A class has hundreds of large reports, so only changed ones are read again.
+    stamps: BTreeMap<String, Stamp>,
+    /// The points by hand with which the top of a student's folder is known to be up to date.
+    shown: BTreeMap<String, String>,
 }
 
 impl Results {
@@ -53,13 +65,27 @@ impl Results {
     /// # Errors
     /// When a report is damaged: the text names its file.
     pub fn open(folder: &Path) -> Result<Results> {
-        let mut results = Results { folder: folder.to_path_buf(), counted: BTreeMap::new() };
-        // There may be no folder yet.
-        for entry in fs::read_dir(folder).into_iter().flatten() {
-            let name = entry?.file_name().to_string_lossy().into_owned();
-            results.update(&name)?;
-        }
+        let (counted, stamps, shown) = Default::default();
+        let mut results = Results { folder: folder.to_path_buf(), counted, stamps, shown };
+        results.refresh()?;
         Ok(results)
+    }
+
+    /// Reads what other commands have graded in the meantime.
+    pub fn refresh(&mut self) -> Result<()> {
+        let names = names(&self.folder)?;
+        self.counted.retain(|name, _| names.contains(name));
+        self.stamps.retain(|name, _| names.contains(name));
+        names.iter().try_for_each(|name| self.update(name))
+    }
+
+    /// Waits until no other command changes the folder. The lock ends with the file, or with the
+    /// process.
+    pub fn lock(&self) -> Result<fs::File> {
+        let path = self.folder.join(".lock");
+        let file = fs::create_dir_all(&self.folder).and_then(|()| fs::File::create(&path));
+        let locked = file.and_then(|file| file.lock().map(|()| file));
+        locked.with_context(|| format!("cannot lock {}", path.display()))
     }
 
     /// The name under which a student was graded: that of the team.
@@ -69,7 +95,7 @@ impl Results {
         self.counted.iter().find(is_member).map_or(student, |(team, _)| team)
     }
 
-    /// Reads the gradings of a submission again.
+    /// Reads the gradings of a submission again, if they have changed.
     fn update(&mut self, name: &str) -> Result<()> {
         let student = self.folder.join(name);
         let numbers = numbers(&student);
@@ -78,9 +104,19 @@ impl Results {
         if folders.is_empty() {
             folders.push((1, student));
         }
+        let stamp = folders.iter().map(|(number, folder)| {
+            let data = fs::metadata(folder.join(REPORT)).ok();
+            (*number, data.map(|data| (data.len(), data.modified().ok())))
+        });
+        let stamp: Stamp = stamp.collect();
+        if self.stamps.get(name) == Some(&stamp) {
+            return Ok(());
+        }
+        self.stamps.insert(name.to_owned(), stamp);
+        self.shown.remove(name);
         let mut counted: Option<Counted> = None;
         for (number, folder) in folders {
-            let Some(report) = read_report(&folder)? else { continue };
+            let Some(report) = read::<Report>(&folder)? else { continue };
             let is_complete = report.status == Status::Graded;
             match &mut counted {
                 Some(before) if before.report.status == Status::Graded && !is_complete => {
@@ -98,90 +134,108 @@ impl Results {
 
     /// Begins a grading of a submission. Returns the folder for its files.
     pub fn begin(&self, name: &str) -> Result<PathBuf> {
+        let _lock = self.lock()?;
         let student = self.folder.join(name);
-        let runs = student.join("runs");
-        fs::create_dir_all(&runs).with_context(|| runs.display().to_string())?;
-        let mut number = numbers(&student).last().copied().unwrap_or(0);
-        if number == 0 && student.join(REPORT).exists() {
-            // Earlier releases kept one grading only.
-            let new = runs.join("new");
-            copy(&student, &new)?;
-            number = 1;
-            fs::rename(new, run_folder(&student, number))?;
-        }
-        loop {
-            number += 1;
-            let folder = run_folder(&student, number);
-            match fs::create_dir(&folder) {
-                Ok(()) => return Ok(folder),
-                // Another machine grades into the same folder.
-                Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-                Err(error) => return Err(error).context(folder.display().to_string()),
-            }
-        }
+        keep_first_grading(&student)?;
+        let folder = run_folder(&student, numbers(&student).last().copied().unwrap_or(0) + 1);
+        fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
+        Ok(folder)
     }
 
-    /// Ends a grading: copies the one that counts to the top, and writes the lists of the class.
-    pub fn end(&mut self, name: &str, table: Option<&Path>) -> Result<()> {
+    /// Ends a grading: copies the one that counts to the top.
+    pub fn end(&mut self, name: &str) -> Result<()> {
+        let _lock = self.lock()?;
         self.update(name)?;
-        if let Some(Counted { number, .. }) = self.counted.get(name) {
-            let student = self.folder.join(name);
-            let counted = run_folder(&student, *number);
-            let report = |folder: &Path| fs::read(folder.join(REPORT)).ok();
-            // An earlier command may have been interrupted while it copied.
-            if counted.exists() && report(&counted) != report(&student) {
-                copy(&counted, &student)?;
-            }
-        }
-        self.write(table)
+        self.shown.remove(name);
+        let student = self.folder.join(name);
+        let counted = self.counted.get(name).map(|it| run_folder(&student, it.number));
+        counted.filter(|it| it.exists()).map_or(Ok(()), |counted| copy(&counted, &student))
     }
 
-    /// Writes the lists of the class.
-    fn write(&self, table: Option<&Path>) -> Result<()> {
-        let own = self.folder.join("class.csv");
-        report::put(table.unwrap_or(&own), &report::csv(&self.counted))?;
-        report::put(&self.folder.join("needs-a-look.txt"), &self.needs_a_look().0)
+    /// Brings the top of a student's folder up to date, with the points after those given by hand
+    /// and the reasons for these. The caller holds the lock.
+    pub fn show(&mut self, name: &str, points: Option<f64>, by_hand: &str) -> Result<()> {
+        let Some(Counted { report, number, .. }) = self.counted.get(name) else { return Ok(()) };
+        if self.shown.get(name).is_some_and(|shown| shown == by_hand) {
+            return Ok(());
+        }
+        let student = self.folder.join(name);
+        if !by_hand.is_empty() {
+            keep_first_grading(&student)?;
+        }
+        let counted = run_folder(&student, *number);
+        let bytes = |folder: &Path| fs::read(folder.join(REPORT)).ok();
+        // A command may have been interrupted while it copied.
+        if counted.exists() && bytes(&counted) != bytes(&student) {
+            copy(&counted, &student)?;
+        }
+        if !by_hand.is_empty() {
+            Report {
+                points: points.unwrap_or(report.points),
+                points_before_hand: points.map(|_| report.points),
+                by_hand: by_hand.to_owned(),
+                ..report.clone()
+            }
+            .write(&student)?;
+        }
+        self.shown.insert(name.to_owned(), by_hand.to_owned());
+        Ok(())
+    }
+}
+
+/// Earlier releases kept one grading only, at the top. It becomes the first in `runs`.
+fn keep_first_grading(student: &Path) -> Result<()> {
+    if numbers(student).is_empty() && student.join(REPORT).exists() {
+        let new = student.join("runs/new");
+        copy(student, &new)?;
+        fs::rename(new, run_folder(student, 1))?;
+    }
+    Ok(())
+}
+
+/// What other assignments need of a [`Report`].
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Summary {
+    pub title: String,
+    name: String,
+    members: Vec<String>,
+    state: String,
+    status: Status,
+    points: f64,
+    points_before_hand: Option<f64>,
+    pub late_days: u64,
+}
+
+impl Summary {
+    /// The student, or the members of the team.
+    pub fn authors(&self) -> &[String] {
+        if self.members.is_empty() { std::slice::from_ref(&self.name) } else { &self.members }
     }
 
-    /// The submissions without a grade, each with the report that says why.
-    fn open_cases(&self) -> impl Iterator<Item = (&String, &Counted, &Report)> {
-        self.counted.iter().filter_map(|(name, counted)| {
-            let open = counted.later.as_ref().unwrap_or(&counted.report);
-            let is_open = !matches!(open.status, Status::Graded | Status::Unfinished);
-            (is_open || !open.notes.is_empty()).then_some((name, counted, open))
-        })
+    pub fn is_from_moodle(&self) -> bool {
+        self.state.contains(MOODLE)
     }
 
-    /// The list for the staff, and the number of submissions in it.
-    pub fn needs_a_look(&self) -> (String, usize) {
-        let mut text = String::new();
-        for (name, Counted { report, later, newest, .. }, open) in self.open_cases() {
-            // Writing to a string cannot fail.
-            let _ = writeln!(text, "{name} (grading {newest}): {}", open.status.word());
-            let ignored = open.ignored.iter().filter(|_| open.status == Status::Unbuilt);
-            let reasons = open.problems();
-            for line in reasons.lines().take(10).chain(ignored.map(String::as_str)) {
-                let _ = writeln!(text, "    {line}");
-            }
-            open.noted().lines().for_each(|line| _ = writeln!(text, "  {line}"));
-            if !open.way_out().is_empty() {
-                let _ = writeln!(text, "  Way out: {}", open.way_out());
-            }
-            if later.is_some() {
-                let _ =
-                    writeln!(text, "  Until then, an earlier grading counts: {}", report.grade());
-            }
-            text.push('\n');
-        }
-        let unfinished = |(_, it): &(&String, &Counted)| it.report.status == Status::Unfinished;
-        let names: Vec<&str> =
-            self.counted.iter().filter(unfinished).map(|(name, _)| name.as_str()).collect();
-        if !names.is_empty() {
-            let names = names.join(", ");
-            let _ = writeln!(text, "Not graded to the end, so grade them again: {names}");
-        }
-        (text, self.open_cases().count())
+    /// The grader's points; `None` without a grade.
+    pub fn points(&self) -> Option<f64> {
+        (self.status == Status::Graded).then(|| self.points_before_hand.unwrap_or(self.points))
     }
+}
+
+/// The gradings that count in the folder of another assignment.
+pub fn summaries(folder: &Path) -> Result<Vec<Summary>> {
+    let mut all = Vec::new();
+    for name in names(folder)? {
+        all.extend(read::<Summary>(&folder.join(&name))?.map(|it| Summary { name, ..it }));
+    }
+    Ok(all)
+}
+
+/// The names in a folder, which may not exist yet.
+fn names(folder: &Path) -> Result<BTreeSet<String>> {
+    let entries = fs::read_dir(folder).into_iter().flatten();
+    entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
 /// Keeps what is graded, and by which file: an appeal repeats it.
@@ -208,7 +262,7 @@ fn numbers(student: &Path) -> Vec<u64> {
 }
 
 /// The report in a folder; `None` if there is none.
-pub fn read_report(folder: &Path) -> Result<Option<Report>> {
+fn read<T: DeserializeOwned>(folder: &Path) -> Result<Option<T>> {
     let path = folder.join(REPORT);
     match fs::read(&path) {
         Ok(bytes) => {
@@ -254,7 +308,14 @@ fn copy_tree(from: &Path, to: &Path) -> std::io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::course::Course;
+    use super::super::lists::Lists;
     use super::*;
+
+    fn write_lists(results: &mut Results) {
+        let (course, table) = (&Course::default(), results.folder.join("class.csv"));
+        Lists { course, title: "", max_points: 0.0, table }.write(results).unwrap();
+    }
 
     fn report(name: &str, status: Status, points: f64) -> Report {
         let problem = if status == Status::Graded { "" } else { "a reason" }.to_owned();
@@ -278,14 +339,15 @@ mod tests {
             fs::create_dir_all(run.join("output")).unwrap();
             fs::write(run.join("output/a.txt"), points.to_string()).unwrap();
             report(name, status, points).write(&run).unwrap();
-            results.end(name, None).unwrap();
+            results.end(name).unwrap();
+            write_lists(&mut results);
         };
         let row = |name: &str| {
             let table = fs::read_to_string(out.join("class.csv")).unwrap();
             let row = table.lines().find(|line| line.starts_with(&format!("\"{name}\",")));
             row.unwrap_or_else(|| panic!("{name} is missing in {table}")).to_owned()
         };
-        let top = |name: &str| read_report(&out.join(name)).unwrap().unwrap().points;
+        let top = |name: &str| read::<Report>(&out.join(name)).unwrap().unwrap().points;
         for number in 0..30 {
             grade(&format!("s{number}"), Status::Graded, f64::from(number));
         }
@@ -309,7 +371,7 @@ mod tests {
             "{}",
             row("s3")
         );
-        assert_eq!(read_report(&out.join("s1/runs/1")).unwrap().unwrap().points, 1.0);
+        assert_eq!(read::<Report>(&out.join("s1/runs/1")).unwrap().unwrap().points, 1.0);
         let open = fs::read_to_string(out.join("needs-a-look.txt")).unwrap();
         let expected = "\
 s3 (grading 2): rejected
@@ -326,7 +388,7 @@ Not graded to the end, so grade them again: torn
         // The command was killed while it copied this one.
         fs::remove_file(out.join("s4/report.json")).unwrap();
         fs::remove_dir_all(out.join("s4/output")).unwrap();
-        Results::open(&out).unwrap().end("s4", None).unwrap();
+        write_lists(&mut Results::open(&out).unwrap());
         assert!(top("s4") == 4.0 && out.join("s4/output/a.txt").exists());
         fs::remove_dir_all(out).unwrap();
     }
@@ -343,7 +405,7 @@ Not graded to the end, so grade them again: torn
         assert_eq!(results.counted["ada"].report.points, 10.0);
         let run = results.begin("ada").unwrap();
         report("ada", Status::Unbuilt, 0.0).write(&run).unwrap();
-        results.end("ada", None).unwrap();
+        results.end("ada").unwrap();
         let Counted { report, number, newest, .. } = &results.counted["ada"];
         assert_eq!((report.points, *number, *newest), (10.0, 1, 2));
         assert_eq!(fs::read_to_string(out.join("ada/runs/1/report.json")).unwrap(), old);

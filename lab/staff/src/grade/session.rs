@@ -32,15 +32,15 @@ use serde::{Deserialize, Serialize};
 use super::sandbox::{Limits, Sandbox};
 
 /// CPU seconds after which a process is replaced: its limit holds for all its runs together.
-const ENOUGH_S: u64 = 10;
+const PROCESS_CPU_S: u64 = 10;
 /// How often the limits are looked at.
-const TICK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time that a process may take to end.
-const GOODBYE: Duration = Duration::from_secs(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest line that a process may send.
 const LINE_BYTES: usize = 1 << 20;
 /// Bytes of output that are kept of the beginning, and of the end.
-const KEPT: usize = 64 << 10;
+const KEPT_BYTES: usize = 64 << 10;
 
 /// A run, before it is made.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -131,7 +131,7 @@ impl Graded {
 
 /// Runs of a test that did not end by themselves, after which the others are not made: one
 /// submission could take days of CPU time.
-const ENDLESS: u32 = 5;
+const MAX_ENDLESS_RUNS: u32 = 5;
 
 /// Executes the runs of a test, in as many processes as it takes. Each wanted run gets a result.
 /// Also returns what the processes have printed, cut to a sensible length. `endless` counts the
@@ -146,8 +146,9 @@ pub fn run(
     let mut results: Vec<Graded> = Vec::new();
     let mut printed = Vec::new();
     while results.len() < runs.len() {
-        if endless.load(Ordering::SeqCst) >= ENDLESS {
-            let what = format!("{ENDLESS} other runs of this test did not end by themselves");
+        if endless.load(Ordering::SeqCst) >= MAX_ENDLESS_RUNS {
+            let what =
+                format!("{MAX_ENDLESS_RUNS} other runs of this test did not end by themselves");
             let skip = |wanted: &Wanted| {
                 let cause = "not run".to_owned();
                 Graded::failed(*wanted, Lost { cause, what: what.clone() })
@@ -163,7 +164,7 @@ pub fn run(
                 Ok(graded) => {
                     used += graded.cpu_s;
                     // A run that was stopped may have left something behind.
-                    let is_last = !graded.is_pass() || used > ENOUGH_S as f64;
+                    let is_last = !graded.is_pass() || used > PROCESS_CPU_S as f64;
                     results.push(graded);
                     if is_last {
                         break;
@@ -190,7 +191,7 @@ pub fn run(
         if results.last().is_some_and(Graded::is_endless) {
             endless.fetch_add(1, Ordering::SeqCst);
         }
-        if printed.len() < KEPT {
+        if printed.len() < KEPT_BYTES {
             printed.extend(output);
         }
     }
@@ -222,10 +223,10 @@ struct Process {
 impl Process {
     fn start(test: &Test, sandbox: &Sandbox, limits: &Limits) -> Result<Process> {
         let (grader, theirs) = UnixStream::pair().context("cannot make a socket")?;
-        grader.set_read_timeout(Some(TICK))?;
-        grader.set_write_timeout(Some(GOODBYE))?;
+        grader.set_read_timeout(Some(POLL_INTERVAL))?;
+        grader.set_write_timeout(Some(EXIT_TIMEOUT))?;
         // The last run may use its time, twice, after others have used a part of the process's.
-        let all = Limits { cpu_s: 2 * limits.cpu_s + ENOUGH_S, ..limits.clone() };
+        let all = Limits { cpu_s: 2 * limits.cpu_s + PROCESS_CPU_S, ..limits.clone() };
         let mut command = sandbox.test(test, None, &all);
         let (from, to) = std::io::pipe().context("cannot make a pipe")?;
         command.env("LAB_WORKER", "graded").stdin(Stdio::from(OwnedFd::from(theirs)));
@@ -277,7 +278,7 @@ impl Process {
     }
 
     /// The next line, which must bear the nonce of the last order.
-    fn line(&mut self, patience_s: u64) -> Result<Line, Lost> {
+    fn line(&mut self, timeout_s: u64) -> Result<Line, Lost> {
         let begin = labrt::now();
         loop {
             if let Some(end) = self.arrived.iter().position(|byte| *byte == b'\n') {
@@ -304,8 +305,8 @@ impl Process {
                 Err(error)
                     if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) =>
                 {
-                    if begin.elapsed() > Duration::from_secs(patience_s) {
-                        return lost("no answer", format!("no sign of life for {patience_s} s"));
+                    if begin.elapsed() > Duration::from_secs(timeout_s) {
+                        return lost("no answer", format!("no sign of life for {timeout_s} s"));
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -326,7 +327,7 @@ impl Process {
         let begin = labrt::now();
         let status = loop {
             match self.child.try_wait() {
-                Ok(None) if is_ending && begin.elapsed() < GOODBYE => {
+                Ok(None) if is_ending && begin.elapsed() < EXIT_TIMEOUT => {
                     labrt::sleep(Duration::from_millis(2));
                 }
                 Ok(status) => break status,
@@ -349,7 +350,7 @@ impl Process {
     /// Says that there are no more orders, and takes the last line.
     fn goodbye(&mut self) -> Result<(), Lost> {
         let _ = self.grader.shutdown(Shutdown::Write); // it may have ended
-        match self.line(GOODBYE.as_secs())? {
+        match self.line(EXIT_TIMEOUT.as_secs())? {
             Line::Marks(all) if self.reached.iter().all(|mark| all.contains(mark)) => Ok(()),
             _ => lost("forged record", "the marks do not add up"),
         }
@@ -357,9 +358,21 @@ impl Process {
 }
 
 /// Ends a process and its group, if there is something left of them.
-pub fn kill(child: &Child) {
+fn kill(child: &Child) {
     let group = rustix::process::Pid::from_child(child);
     let _ = rustix::process::kill_process_group(group, rustix::process::Signal::KILL);
+}
+
+/// Waits for a process that leads a group, and then ends the group. `None` if the time ran out.
+pub fn wait(child: &mut Child, timeout: Duration) -> Result<Option<ExitStatus>> {
+    let begin = labrt::now();
+    while child.try_wait()?.is_none() && begin.elapsed() < timeout {
+        labrt::sleep(Duration::from_millis(10));
+    }
+    let status = child.try_wait()?;
+    kill(child);
+    child.wait()?;
+    Ok(status)
 }
 
 /// Names the end of a process. The shell of the sandbox reports signals as exit codes.
@@ -400,10 +413,10 @@ impl Output {
             self.bytes.fetch_add(count as u64, Ordering::SeqCst);
             let mut kept = self.kept.lock();
             let (first, last) = &mut *kept;
-            let room = KEPT.saturating_sub(first.len()).min(count);
+            let room = KEPT_BYTES.saturating_sub(first.len()).min(count);
             first.extend(&buffer[..room]);
             last.extend(&buffer[room..count]);
-            let surplus = last.len().saturating_sub(KEPT);
+            let surplus = last.len().saturating_sub(KEPT_BYTES);
             last.drain(..surplus);
         }
         self.is_over.store(true, Ordering::SeqCst);

@@ -1,4 +1,4 @@
-//! The file of a term: deadlines, late days, extensions and teams. docs/STAFF.md has an example.
+//! The file of a term: deadlines, late days, extensions and teams, as in `grading/term.toml`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,8 +7,10 @@ use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 use toml::value::Datetime;
 
-use super::calendar::{DAY, Moment};
-use super::results::read_report;
+use super::by_hand::{self, Change};
+use super::calendar::{DAY, Moment, zone_of};
+use super::class::{Class, Meant};
+use super::results::{self, Summary};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -19,12 +21,19 @@ pub struct Term {
     /// The part of its points that a submission loses for each further day: 0 to 1.
     #[serde(default)]
     late_cost: f64,
+    /// The roster of the whole term.
+    pub roster: Option<PathBuf>,
     /// By team: its members. They have one submission, and a line each in `class.csv`.
     #[serde(default)]
     pub teams: BTreeMap<String, Vec<String>>,
     /// By the title in the `grade.toml`.
     #[serde(default)]
     assignment: BTreeMap<String, Assignment>,
+    /// The assignment that is graded, and all others in the order of their deadlines.
+    #[serde(skip)]
+    title: String,
+    #[serde(skip)]
+    pub others: Vec<Other>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -36,78 +45,226 @@ struct Assignment {
     /// Further days, by student or team.
     #[serde(default)]
     extensions: BTreeMap<String, u64>,
-    /// When submissions arrived that are not repositories.
+    /// When submissions arrived. This overrides all other dates.
     #[serde(default)]
     arrived: BTreeMap<String, Datetime>,
 }
 
-/// How late a submission is.
-#[derive(Debug, Default, PartialEq)]
-pub struct Late {
-    pub days: u64,
-    /// The part of its points that this costs.
-    pub cost: f64,
-    /// The sentence that explains it; empty if it is in time.
-    pub text: String,
+impl Assignment {
+    fn deadline(&self) -> u64 {
+        Moment::of_toml(&self.deadline).unwrap_or_default().seconds
+    }
+}
+
+/// The results of another assignment.
+#[derive(Debug)]
+pub struct Other {
+    pub title: String,
+    /// Whether it is due before the assignment that is graded.
+    pub is_earlier: bool,
+    pub results: Vec<Summary>,
+    pub by_hand: Vec<Change>,
 }
 
 impl Term {
-    /// Reads the file.
-    pub fn read(path: &Path, title: &str) -> Result<Term> {
+    /// Reads the file. A relative path in it is looked for in the current folder, and then beside
+    /// the file.
+    pub fn read(path: &Path) -> Result<Term> {
         let name = path.display();
         let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
-        let term: Term = toml::from_str(&text).with_context(|| name.to_string())?;
+        let mut term: Term = toml::from_str(&text).with_context(|| name.to_string())?;
         if !(0.0..=1.0).contains(&term.late_cost) {
             bail!("{name}: late_cost: must be from 0 to 1");
         }
-        let Some(assignment) = term.assignment.get(title) else {
-            bail!("{name}: there is no [assignment.{title:?}], the title in the grade.toml");
-        };
-        for time in assignment.arrived.values().chain([&assignment.deadline]) {
-            if Moment::of_toml(time).is_none() {
-                bail!("{name}: {time}: write date, time and time zone: 2026-10-09T23:59:00-04:00");
+        let folders = term.assignment.values_mut().map(|assignment| &mut assignment.results);
+        for named in folders.chain(&mut term.roster) {
+            let beside = path.with_file_name("").join(&named);
+            if !named.exists() && beside.exists() {
+                *named = beside;
             }
         }
         Ok(term)
     }
 
-    /// The name under which a student's submission is graded: that of the team.
-    pub fn team_of<'a>(&'a self, student: &'a str) -> &'a str {
-        let is_member =
-            |(_, members): &(&String, &Vec<String>)| members.iter().any(|it| it == student);
-        self.teams.iter().find(is_member).map_or(student, |(team, _)| team)
+    /// Names the assignment that is graded, and reads the results of the others.
+    pub fn select(&mut self, title: &str) -> Result<()> {
+        let Some(assignment) = self.assignment.get(title) else {
+            bail!("there is no [assignment.{title:?}], the title in the grade.toml");
+        };
+        for time in assignment.arrived.values().chain([&assignment.deadline]) {
+            if Moment::of_toml(time).is_none() {
+                bail!("{time}: write date, time and time zone: 2026-10-09T23:59:00-04:00");
+            }
+        }
+        let mut others = Vec::from_iter(self.assignment.iter().filter(|(it, _)| *it != title));
+        others.sort_by_key(|(_, other)| other.deadline());
+        for (other_title, other) in others {
+            let mut results = results::summaries(&other.results)?;
+            // Both may name one folder, by a slip or until the other assignment has its own.
+            let is_shared = other.results == assignment.results;
+            results.retain(|summary| !is_shared || summary.title == *other_title);
+            self.others.push(Other {
+                title: other_title.clone(),
+                is_earlier: other.deadline() < assignment.deadline(),
+                results,
+                by_hand: if is_shared { Vec::new() } else { by_hand::read(&other.results)? },
+            });
+        }
+        title.clone_into(&mut self.title);
+        Ok(())
     }
 
-    /// When an assignment is due for a student or team.
-    pub fn due(&self, title: &str, name: &str) -> Result<Due> {
-        let assignment = &self.assignment[title];
-        let others = self.assignment.iter().filter(|(other, _)| *other != title);
-        let mut used = 0;
-        for (_, other) in others {
-            used += read_report(&other.results.join(name))?.map_or(0, |report| report.late_days);
+    /// Where other assignments look for the results of this one.
+    pub fn results(&self) -> &Path {
+        &self.assignment[&self.title].results
+    }
+
+    /// Finds the students whom the names in the file and in other results mean.
+    pub fn resolve<'a>(&'a self, class: &'a Class) -> Resolved<'a> {
+        let assignment = &self.assignment[&self.title];
+        let days_used = |other: &'a Other| {
+            let authors = other.results.iter().flat_map(|summary| {
+                summary.authors().iter().map(move |name| Named {
+                    name,
+                    meant: class.whose(name, summary.is_from_moodle()),
+                    value: &summary.late_days,
+                })
+            });
+            (other, authors.collect())
+        };
+        Resolved {
+            term: self,
+            extensions: named(class, &assignment.extensions),
+            arrived: named(class, &assignment.arrived),
+            days_used: self.others.iter().map(days_used).collect(),
         }
-        let extension = assignment.extensions.get(name).copied().unwrap_or(0);
-        let deadline = Moment::of_toml(&assignment.deadline).unwrap_or_default().seconds;
-        Ok(Due {
-            deadline: deadline.saturating_add(extension.saturating_mul(DAY)),
-            days_left: self.late_days.saturating_sub(used),
-            day_cost: self.late_cost,
-            arrived: assignment.arrived.get(name).and_then(Moment::of_toml),
-        })
+    }
+}
+
+/// A value for a name, and the students whom the name may mean.
+struct Named<'a, T> {
+    name: &'a str,
+    meant: Meant<'a>,
+    value: &'a T,
+}
+
+fn named<'a, T>(class: &'a Class, values: &'a BTreeMap<String, T>) -> Vec<Named<'a, T>> {
+    let named =
+        |(name, value): (&'a String, _)| Named { name, meant: class.whose(name, false), value };
+    values.iter().map(named).collect()
+}
+
+/// The values for the student or team that is graded under `name`. Guesses count only if nothing
+/// else fits, and only if they cannot be those of two students.
+fn values_of<'a, T>(all: &'a [Named<'a, T>], name: &str) -> Vec<&'a Named<'a, T>> {
+    let is_own = |it: &&Named<T>| it.meant.one().is_some_and(|member| member.graded_as == name);
+    let (guessed, sure): (Vec<_>, Vec<_>) =
+        all.iter().filter(is_own).partition(|it| it.meant.is_guess);
+    let member = |it: &Named<T>| it.meant.one().map(|member| member.name.clone());
+    let is_alone = |it: &&Named<T>| {
+        sure.iter().chain(&guessed).filter(|other| member(other) == member(it)).count() == 1
+    };
+    sure.iter().copied().chain(guessed.iter().copied().filter(is_alone)).collect()
+}
+
+/// A term whose names are resolved for a class.
+pub struct Resolved<'a> {
+    term: &'a Term,
+    extensions: Vec<Named<'a, u64>>,
+    arrived: Vec<Named<'a, Datetime>>,
+    days_used: Vec<(&'a Other, Vec<Named<'a, u64>>)>,
+}
+
+impl Resolved<'_> {
+    /// When the assignment is due for the student or team that is graded under `name`.
+    pub fn due(&self, name: &str) -> Due {
+        let assignment = &self.term.assignment[&self.term.title];
+        let (mut notes, mut late_notes, mut used) = (Vec::new(), Vec::new(), 0);
+        for (Other { title, is_earlier, .. }, all) in &self.days_used {
+            match values_of(all, name).into_iter().max_by_key(|it| it.value) {
+                Some(Named { name: earlier, meant, value }) => {
+                    used += **value;
+                    late_notes.extend(meant.is_guess.then(|| {
+                        format!("In {title}, {earlier} is taken for you, with {value} late days.")
+                    }));
+                }
+                None => late_notes.extend(is_earlier.then(|| {
+                    format!("No result of {title} is clearly yours, so it counts as in time.")
+                })),
+            }
+        }
+        let extension = values_of(&self.extensions, name).into_iter().max_by_key(|it| it.value);
+        let arrived = values_of(&self.arrived, name).into_iter().next();
+        let guesses = [
+            extension.filter(|it| it.meant.is_guess).map(|it| ("extension", it.name)),
+            arrived.filter(|it| it.meant.is_guess).map(|it| ("time of arrival", it.name)),
+        ];
+        for (what, other) in guesses.into_iter().flatten() {
+            notes.push(format!("The term file's {what} for {other} is taken to be yours."));
+        }
+        let extension = extension.map_or(0, |it| it.value.saturating_mul(DAY));
+        Due {
+            common_deadline: assignment.deadline(),
+            deadline: assignment.deadline().saturating_add(extension),
+            zone: zone_of(&assignment.deadline).unwrap_or(0),
+            days_left: self.term.late_days.saturating_sub(used),
+            day_cost: self.term.late_cost,
+            arrived: arrived.and_then(|it| Moment::of_toml(it.value)),
+            notes,
+            late_notes,
+        }
+    }
+
+    /// A sentence for each name of this assignment in the term file that has no effect.
+    pub fn unused(&self) -> Vec<String> {
+        fn unused<T>(setting: &str, all: &[Named<T>]) -> Vec<String> {
+            let sentence = |it: &Named<T>| {
+                let problem = match it.meant.one() {
+                    None => it.meant.problem(),
+                    Some(member) => {
+                        let used = values_of(all, &member.graded_as);
+                        if used.iter().any(|used| used.name == it.name) {
+                            return None;
+                        }
+                        format!("may mean {}, and so may another name", member.name)
+                    }
+                };
+                Some(format!("The term file: {} under `{setting}` {problem}: not used.", it.name))
+            };
+            all.iter().filter_map(sentence).collect()
+        }
+        [unused("extensions", &self.extensions), unused("arrived", &self.arrived)].concat()
     }
 }
 
 /// When an assignment is due for one student or team.
 #[derive(Debug)]
 pub struct Due {
-    /// Seconds since 1970, with any extension.
-    pub deadline: u64,
+    /// Seconds since 1970, without and with an extension.
+    pub common_deadline: u64,
+    deadline: u64,
+    /// The time zone of the deadline, in minutes east of UTC.
+    pub zone: i64,
     /// The late days that other assignments have left.
     pub days_left: u64,
     /// The share of the points that each further day costs.
     day_cost: f64,
     /// When the submission arrived, if the term file has the time.
     pub arrived: Option<Moment>,
+    /// What was guessed for the deadline, and for the days that are left.
+    pub notes: Vec<String>,
+    pub late_notes: Vec<String>,
+}
+
+/// How late a submission is.
+#[derive(Debug, Default, PartialEq)]
+pub struct Late {
+    /// The late days that it uses.
+    pub days: u64,
+    /// The part of its points that further days cost.
+    pub cost: f64,
+    /// The sentence that explains it; empty if it is in time.
+    pub text: String,
 }
 
 impl Due {
@@ -144,30 +301,36 @@ mod tests {
     const FILE: &str = "
         late_days = 3
         late_cost = 0.1
-        [teams]
-        red = [\"ada\", \"bob\"]
         [assignment.\"Lab 2\"]
         deadline = 2026-09-25T23:59:00-04:00
-        results = \"RESULTS\"
+        results = \"lab2\"
         [assignment.\"Lab 3\"]
         deadline = 2026-10-09T23:59:00-04:00
         results = \"lab3\"
-        extensions = { eve = 2 }
+        extensions = { eve = 2, bob = 1 }
         arrived = { kim = 2026-10-11T08:00:00-04:00 }
     ";
 
     #[test]
     fn late_days_are_counted_over_the_term() {
-        let folder = std::env::temp_dir().join(format!("lab-term-{}", std::process::id()));
-        std::fs::create_dir_all(folder.join("tim")).unwrap();
-        std::fs::write(folder.join("tim/report.json"), "{\"late_days\": 2}").unwrap();
-        let path = folder.join("term.toml");
-        std::fs::write(&path, FILE.replace("RESULTS", &folder.display().to_string())).unwrap();
-        let term = Term::read(&path, "Lab 3").unwrap();
-        let deadline = term.due("Lab 3", "ada").unwrap().deadline;
+        let folder = tempfile::TempDir::new().unwrap();
+        let path = folder.path().join("term.toml");
+        std::fs::create_dir_all(folder.path().join("lab2/tim")).unwrap();
+        std::fs::write(folder.path().join("lab2/tim/report.json"), "{\"late_days\": 2}").unwrap();
+        let read = |text: &str, title: &str| -> Result<Term> {
+            std::fs::write(&path, text).unwrap();
+            let mut term = Term::read(&path)?;
+            term.select(title).map(|()| term)
+        };
+        let mut class = Class::new(None);
+        ["ada", "tim", "eve", "kim"].iter().for_each(|name| class.add(name, &[], false));
+        class.add("red", &["bob".to_owned(), "al".to_owned()], false);
+        let term = read(FILE, "Lab 3").unwrap();
+        let term = term.resolve(&class);
+        let deadline = term.due("ada").deadline;
         assert_eq!(deadline, 1_791_604_740);
         let late = |name: &str, after: u64| {
-            let due = term.due("Lab 3", name).unwrap();
+            let due = term.due(name);
             let late = due.late(due.arrived.as_ref().map_or(deadline + after, |it| it.seconds));
             (late.days, late.cost)
         };
@@ -177,16 +340,14 @@ mod tests {
         assert_eq!(late("ada", 3 * DAY + 1), (3, 0.1));
         assert_eq!(late("tim", 2 * DAY), (1, 0.1), "two days were used for lab 2");
         assert_eq!(late("eve", 2 * DAY), (0, 0.0), "an extension");
+        assert_eq!(late("red", DAY), (0, 0.0), "the extension of a member");
         assert_eq!(late("kim", 0), (2, 0.0), "an archive that has arrived late");
         assert_eq!(late("ada", 100 * DAY), (3, 1.0));
-        assert_eq!((term.team_of("bob"), term.team_of("eve")), ("red", "eve"));
-        let problem = |text: &str, title: &str| {
-            std::fs::write(&path, text).unwrap();
-            format!("{:#}", Term::read(&path, title).unwrap_err())
-        };
+        let problem = |text: &str, title: &str| format!("{:#}", read(text, title).unwrap_err());
         assert!(problem(FILE, "Lab 4").contains("[assignment.\"Lab 4\"]"));
         assert!(problem(&FILE.replace("09T23:59:00-04:00", "09"), "Lab 3").contains("time zone"));
         assert!(problem(&FILE.replace("extensions", "extnsions"), "Lab 3").contains("extnsions"));
-        std::fs::remove_dir_all(folder).unwrap();
+        let shared = read(&FILE.replace("lab3", "lab2"), "Lab 3").unwrap();
+        assert_eq!(shared.resolve(&class).due("tim").days_left, 3, "no day counts twice");
     }
 }

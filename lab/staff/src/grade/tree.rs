@@ -5,10 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use handout::{Asked, Plan};
 use lab::binaries::{Built, Selection, Test, cargo, mark_versions};
-use lab::parts;
+use lab::parts::{self, Part};
 
 use super::intake::Submission;
 use super::points::Points;
@@ -17,6 +17,23 @@ use super::scope::Scope;
 /// CPU seconds of one process of the compiler, and its address space. Code can ask the compiler for
 /// endless work.
 const COMPILER: [&str; 3] = ["--cpu=900", "--as=17179869184", "--core=0"];
+
+/// The crates that have code of students or depend on it. They are built again for each submission.
+const REBUILT: [&str; 10] = [
+    "mapreduce",
+    "kvapi",
+    "kvsrv",
+    "raft-core",
+    "raft",
+    "raftcheck",
+    "tester",
+    "rsm",
+    "kvraft",
+    "shardkv",
+];
+
+/// The commands that can build in one folder at the same time.
+const MAX_GRADERS: u32 = 256;
 
 /// A handout, and where it is built.
 pub struct Tree {
@@ -27,14 +44,16 @@ pub struct Tree {
     folder: PathBuf,
     target: PathBuf,
     selection: Selection,
+    /// The compiler's level for [`REBUILT`]: 0 to 3.
+    optimise: u8,
     has_prlimit: bool,
     /// Held as long as the folder is in use: two gradings would build each other's submissions.
-    _lock: Option<fs::File>,
+    lock: Option<fs::File>,
 }
 
 impl Tree {
-    /// Makes the handout that students were given. Writes it, unless submissions are only read.
-    pub fn new(points: &Points, read_only: bool) -> Result<Tree> {
+    /// Makes the handout that students were given. Nothing is written yet.
+    pub fn new(points: &Points) -> Result<Tree> {
         let root = handout::root()?;
         let labs = handout::names(&root, &points.labs)?;
         let parts = parts::parse("labs", &labs.join(","))?;
@@ -45,27 +64,40 @@ impl Tree {
         let mut plan = Plan::new(&root, Asked { track: points.track, labs, solved })?;
         let Scope { parts, own, taken } = Scope::new(&parts, &points.item, &plan.editable);
         plan.editable = taken;
-        // One for all tracks: what they share is built once.
-        let folder = root.join("target/grade");
-        let mut lock = None;
-        if !read_only {
-            let path = root.join("target/grade.lock");
-            fs::create_dir_all(root.join("target"))?;
-            let file = fs::File::create(&path).with_context(|| path.display().to_string())?;
-            file.try_lock().context("another `lab grade` is at work in this repository")?;
-            lock = Some(file);
-        }
         let version = Command::new("prlimit").arg("--version").output();
         Ok(Tree {
             plan,
             own,
-            folder,
+            // One for all tracks: what they share is built once.
+            folder: root.join("target/grade"),
             // Crates from outside are built once for both workspaces.
             target: root.join("target"),
+            optimise: points.optimise.unwrap_or_else(|| cheapest_level(&parts, points)),
             selection: Selection::Parts(parts),
             has_prlimit: version.is_ok_and(|output| output.status.success()),
-            _lock: lock,
+            lock: None,
         })
+    }
+
+    /// Takes the first place to build that no other command uses, in `folder` or else in `target`.
+    pub fn reserve(&mut self, folder: Option<&Path>) -> Result<()> {
+        let base = std::path::absolute(folder.unwrap_or(&self.target))?;
+        fs::create_dir_all(&base).with_context(|| base.display().to_string())?;
+        for number in 1..=MAX_GRADERS {
+            let name = if number == 1 { "grade".to_owned() } else { format!("grade-{number}") };
+            let path = base.join(format!("{name}.lock"));
+            let file = fs::File::create(&path).with_context(|| path.display().to_string())?;
+            match file.try_lock() {
+                Ok(()) => {}
+                Err(fs::TryLockError::WouldBlock) => continue,
+                Err(error) => return Err(error).context(path.display().to_string()),
+            }
+            (self.folder, self.lock) = (base.join(&name), Some(file));
+            // Cargo builds one thing at a time in a target folder.
+            self.target = if number == 1 { base } else { base.join(format!("{name}-target")) };
+            return Ok(());
+        }
+        bail!("{MAX_GRADERS} other commands build in {}: give --build", base.display())
     }
 
     /// Puts a submission into the tree. Files that it lacks are those of the handout; files of the
@@ -99,11 +131,14 @@ impl Tree {
             cargo
         };
         command.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target);
-        // Handouts are built fast. Here, runs take more time than the build.
+        // What all submissions share is built once, so it is fully optimised.
         command.env("CARGO_PROFILE_DEV_OPT_LEVEL", "3");
         // With what an earlier submission has left, linking fails at times (rust-lang/rust#81280).
         command.env("CARGO_INCREMENTAL", "0");
         command.args(["test", "--offline", "--quiet", "--no-run", "--test", "lab"]);
+        for name in REBUILT {
+            command.arg(format!("--config=profile.dev.package.{name}.opt-level={}", self.optimise));
+        }
         command.arg("--message-format=json-render-diagnostics");
         command.args(self.selection.package_options());
         let built = command.stdin(Stdio::null()).output().context("cannot start cargo")?;
@@ -112,5 +147,32 @@ impl Tree {
         }
         let binaries = Built::read(&built.stdout).binaries;
         Ok(Ok(self.selection.tests(&binaries, None, true)?))
+    }
+}
+
+/// The level of optimisation at which the build and the runs of a submission take least time
+/// together. The runs of lab 2 are so short that only hundreds of them pay for optimising.
+fn cheapest_level(parts: &[&Part], points: &Points) -> u8 {
+    const FEW_RUNS: u64 = 200;
+    let has_short_runs = parts.iter().all(|part| part.name == "2");
+    if has_short_runs && points.public + points.secret <= FEW_RUNS { 0 } else { 3 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn graders_at_the_same_time_build_in_different_places() {
+        let points = Points::read(&handout::root().unwrap().join("grading/kvsrv.toml")).unwrap();
+        let base = tempfile::TempDir::new().unwrap();
+        let reserve = || {
+            let mut tree = Tree::new(&points).unwrap();
+            tree.reserve(Some(base.path())).unwrap();
+            tree
+        };
+        let (one, two) = (reserve(), reserve());
+        assert!(one.folder != two.folder && one.target != two.target);
+        assert!(!two.target.starts_with(&one.folder), "placing a submission empties the folder");
     }
 }

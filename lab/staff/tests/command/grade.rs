@@ -146,8 +146,11 @@ fn published_pages_have_no_names() {
     let sources = folder.join("noël+b.noé/raft/src");
     fs::create_dir_all(&sources).unwrap();
     fs::write(sources.join("raft.rs"), "fn f() {}").unwrap();
+    // It gets a note with its name.
+    fs::write(folder.join("noël+b.noé.zip"), "").unwrap();
     let mut command = command(&["grade", "--read-only"]);
     command.args(&arguments).arg("--submission").arg(folder.join("noël+b.noé"));
+    command.arg(folder.join("noël+b.noé.zip"));
     assert!(command.output().unwrap().status.success());
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../grading/publish");
     let publish = |name: &str| {
@@ -162,6 +165,8 @@ fn published_pages_have_no_names() {
         let student = fs::read_dir(to).unwrap().next().unwrap().unwrap();
         let page = fs::read_to_string(student.path().join("index.html")).unwrap();
         assert!(page.contains("of 1.00 points") && !page.contains("no\u{eb}"), "{page}");
+        let results = read(&student.path().join("results.json")).to_string();
+        assert!(!page.contains(".zip") && !results.contains(".zip"), "{page}{results}");
         assert!(!student.path().join("report.json").exists());
         student.file_name()
     };

@@ -8,6 +8,10 @@ mod grade;
 mod history;
 #[cfg(unix)]
 mod office;
+#[cfg(unix)]
+mod platforms;
+#[cfg(unix)]
+mod slips;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Output};

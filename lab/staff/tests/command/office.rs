@@ -79,6 +79,13 @@ impl Office {
         serde_json::from_str(&self.read(&format!("out/{name}/report.json"))).unwrap()
     }
 
+    /// Gives the first grading of a student these points, as if its tests had run.
+    pub fn pretend_graded(&self, name: &str, points: f64) {
+        let mut report = self.report(name);
+        (report["status"], report["points"]) = ("graded".into(), points.into());
+        self.write(&format!("out/{name}/runs/1/report.json"), report.to_string());
+    }
+
     /// The last line of the graded [`SERVER`], the late days used, and the percentage lost.
     pub fn outcome(&self, name: &str) -> (String, u64, u64) {
         let report = self.report(name);
@@ -103,7 +110,7 @@ impl Office {
 }
 
 /// A `grade.toml` for lab 2.
-pub fn points(title: &str) -> String {
+fn points(title: &str) -> String {
     format!("title = '{title}'\nlabs = '2'\n[[item]]\ntests = '2'\npoints = 100\n")
 }
 

@@ -1,15 +1,16 @@
 # For the staff's private copy of this repository, as .github/workflows/grade.yml: grades all
-# repositories of a GitHub Classroom assignment.
+# repositories that a roster names. Late days of other assignments are read from their results, so
+# these must be in the private copy, too.
 #
-# Secrets: CLASSROOM_TOKEN, a token that can read the students' repositories; GRADING_KEY, the key of
+# Secrets: STUDENTS_TOKEN, a token that can read the students' repositories; GRADING_KEY, the key of
 # the secret seeds.
 name: Grade
 on:
   workflow_dispatch:
     inputs:
-      assignment:
-        description: The number of the assignment, as `gh classroom assignments` lists it
-        required: true
+      roster:
+        description: The roster with the students' git URLs, or a list of these
+        default: roster.csv
       points:
         description: What is graded
         default: grading/raft.toml
@@ -22,27 +23,33 @@ jobs:
   grade:
     runs-on: ubuntu-latest
     timeout-minutes: 360
+    env:
+      ROSTER: ${{ inputs.roster }}
+      POINTS: ${{ inputs.points }}
+      TERM_FILE: ${{ inputs.term }}
     steps:
       - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: cargo build --package staff
+      # No code of a student runs in the step that has the token.
       - name: Collect the submissions
         env:
-          GH_TOKEN: ${{ secrets.CLASSROOM_TOKEN }}
-          ASSIGNMENT: ${{ inputs.assignment }}
+          GH_TOKEN: ${{ secrets.STUDENTS_TOKEN }}
         run: |
-          gh extension install github/gh-classroom
-          gh classroom clone student-repos --assignment-id "$ASSIGNMENT" --directory "$RUNNER_TEMP/submissions"
+          gh auth setup-git
+          target/debug/staff grade --points "$POINTS" ${TERM_FILE:+--term "$TERM_FILE"} \
+            --roster "$ROSTER" --collect "$RUNNER_TEMP/inbox" --read-only \
+            --out "$RUNNER_TEMP/results"
       - name: Grade
         env:
           GRADING_KEY: ${{ secrets.GRADING_KEY }}
-          POINTS: ${{ inputs.points }}
-          TERM_FILE: ${{ inputs.term }}
         run: |
           printf %s "$GRADING_KEY" >"$RUNNER_TEMP/key"
           unset GRADING_KEY
-          cargo build --package staff
           # As root, namespaces are allowed: submissions run without a network.
           sudo --preserve-env=PATH,HOME target/debug/staff grade --points "$POINTS" \
-            ${TERM_FILE:+--term "$TERM_FILE"} --secret "@$RUNNER_TEMP/key" --submission "$RUNNER_TEMP"/submissions/*/* \
+            --secret "@$RUNNER_TEMP/key" --submission "$RUNNER_TEMP"/inbox/* \
             --out "$RUNNER_TEMP/results"
           sudo chown -R "$USER" "$RUNNER_TEMP/results"
       - uses: actions/upload-artifact@v4

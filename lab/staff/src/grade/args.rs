@@ -1,0 +1,92 @@
+//! The options of `lab grade`.
+
+use std::path::PathBuf;
+
+use handout::Track;
+
+use super::sandbox::Kind;
+
+/// The options that need no `--submission`.
+const WITHOUT_SUBMISSIONS: [&str; 6] =
+    ["again", "binary", "collect", "gallery", "prepare", "table"];
+
+#[derive(clap::Args)]
+pub struct GradeArgs {
+    /// The file that names the graded parts and their points (docs/STAFF.md)
+    #[arg(long, required_unless_present_any = ["again", "table"])]
+    pub(super) points: Option<PathBuf>,
+    /// The track of the handout; default: that of the grade.toml
+    #[arg(long, value_enum)]
+    pub(super) track: Option<Track>,
+    /// The students' folders, git repositories, archives and Rust files
+    #[arg(long, num_args = 1..)]
+    #[arg(required_unless_present_any = WITHOUT_SUBMISSIONS)]
+    pub(super) submission: Vec<PathBuf>,
+    /// Repeat the grading of this student in --out, with the files and points that it kept
+    #[arg(long, value_name = "NAME")]
+    #[arg(conflicts_with_all = ["points", "submission", "collect", "part", "table"])]
+    pub(super) again: Option<String>,
+    /// The file with deadlines, late days, extensions and teams (docs/STAFF.md)
+    #[arg(long)]
+    pub(super) term: Option<PathBuf>,
+    /// Grade without deadlines, although the results in --out were graded with a term file
+    #[arg(long, conflicts_with = "term")]
+    pub(super) no_term: bool,
+    /// The students: a CSV file of a learning platform or a spreadsheet, or a list of git URLs
+    #[arg(long, value_name = "FILE")]
+    pub(super) roster: Option<PathBuf>,
+    /// Clone the repositories of the roster into this folder, and grade them
+    #[arg(long, value_name = "FOLDER", conflicts_with = "part")]
+    pub(super) collect: Option<PathBuf>,
+    /// The file with the key of the secret seeds, as @FILE
+    #[arg(long)]
+    pub(super) secret: Option<String>,
+    /// The folder for the results; those of earlier commands are kept
+    #[arg(long)]
+    pub(super) out: PathBuf,
+    /// Skip submissions that have not changed since they were graded: to continue after an
+    /// interruption
+    #[arg(long)]
+    pub(super) new: bool,
+    /// Grade only a share of the submissions; other commands may grade the rest into the same --out
+    #[arg(long, value_name = "I/N", value_parser = part)]
+    pub(super) part: Option<(usize, usize)>,
+    /// Grade nothing, and write the tables again: after a change of by-hand.csv or the roster
+    #[arg(long, conflicts_with_all = ["submission", "collect", "gallery", "prepare"])]
+    pub(super) table: bool,
+    /// Grade nothing, and build what all submissions share
+    #[arg(long, conflicts_with_all = ["submission", "collect", "gallery", "again", "read_only"])]
+    pub(super) prepare: bool,
+    /// The folder in which submissions are built; default: target
+    #[arg(long, value_name = "FOLDER")]
+    pub(super) build: Option<PathBuf>,
+    /// Test processes at once; default: one a core
+    #[arg(long, value_parser = lab::options::number(1))]
+    pub(super) jobs: Option<u64>,
+    /// The table of all submissions; default: class.csv in the folder for the results
+    #[arg(long)]
+    pub(super) csv: Option<PathBuf>,
+    /// Only read the submissions and search them for forbidden names
+    #[arg(long)]
+    pub(super) read_only: bool,
+    /// Fail unless all submissions get all points: to check a grade.toml with a solution
+    #[arg(long)]
+    pub(super) full: bool,
+    /// Take this sandbox; default: the strongest one that works here
+    #[arg(long, value_enum)]
+    pub(super) sandbox: Option<Kind>,
+    /// Grade the planted bugs of gallery/ whose names contain this: they must lose points
+    #[arg(long, value_name = "BUG")]
+    pub(super) gallery: Option<String>,
+    /// Grade this test binary instead of building any
+    #[arg(long, hide = true)]
+    pub(super) binary: Option<PathBuf>,
+}
+
+/// Reads `2/8`.
+fn part(text: &str) -> Result<(usize, usize), &'static str> {
+    let numbers = text.split_once('/').and_then(|(at, all)| at.parse().ok().zip(all.parse().ok()));
+    numbers
+        .filter(|(at, all)| (1..=*all).contains(at))
+        .ok_or("must be like 2/8: the second of eight")
+}

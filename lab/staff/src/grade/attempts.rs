@@ -1,0 +1,87 @@
+//! Chooses among the files of one student: code beside a report, several attempts, single sources.
+
+use anyhow::{Result, anyhow, bail};
+
+use super::choice::{self, Assignment, Chosen};
+use super::inbox::Sent;
+use super::intake;
+use super::term::Due;
+
+/// Reads the code among the files of a student. Also returns the file that has it.
+///
+/// # Errors
+/// If no file has code, or if several differ and their order is unknown.
+pub fn read<'a>(
+    sent: &'a [Sent],
+    assignment: &Assignment,
+    due: Option<&Due>,
+) -> Result<(Chosen, &'a Sent)> {
+    let mut sent: Vec<&Sent> = sent.iter().collect();
+    sent.sort_by_key(|it| it.label.attempt);
+    let is_source = |it: &&Sent| it.path.is_file() && intake::is_source(&it.label.file);
+    let (sources, others): (Vec<&Sent>, Vec<&Sent>) = sent.into_iter().partition(is_source);
+    let (mut readable, mut unreadable) = (Vec::new(), Vec::new());
+    for it in others {
+        let chosen = match &it.problem {
+            Some(problem) if !it.path.exists() => Err(anyhow!("{problem}")),
+            // A time of arrival decides, as for an archive.
+            _ => choice::choose(&it.path, assignment, due.filter(|_| it.time.is_none())),
+        };
+        match chosen {
+            Ok(chosen) => readable.push((chosen, it)),
+            Err(problem) => unreadable.push((problem, it)),
+        }
+    }
+    let (mut chosen, newest) = match (readable.pop(), sources.last()) {
+        (Some((mut chosen, it)), _) => {
+            let passed_over = sources.iter().map(|source| {
+                format!("{} is not graded: {} has the project.", source.name(), it.name())
+            });
+            chosen.notes.extend(passed_over);
+            (chosen, it)
+        }
+        (None, Some(last)) => {
+            let files = sources.iter().map(|it| (it.label.file.as_str(), it.path.as_path()));
+            let submission = intake::read_sources(files, assignment.handout)?;
+            let state = sources.iter().map(|it| it.name()).collect::<Vec<_>>().join(", ");
+            (Chosen { submission, state, time: None, notes: Vec::new() }, *last)
+        }
+        (None, None) => {
+            // The problem of an archive says more than that of a report.
+            let most_likely = unreadable.into_iter().max_by_key(|(_, it)| may_have_code(it));
+            return Err(most_likely.map_or(anyhow!("has no files"), |(problem, _)| problem));
+        }
+    };
+    for (other, it) in readable {
+        let is_earlier = it.label.student == newest.label.student
+            && it.label.attempt.is_some()
+            && it.label.attempt < newest.label.attempt;
+        if other.submission.files == chosen.submission.files {
+            continue;
+        }
+        if !is_earlier {
+            bail!(
+                "is there several times, with different code: {}, {}. Send or grade only one",
+                it.path.display(),
+                newest.path.display()
+            );
+        }
+        chosen.notes.push(format!("The newest attempt is graded, and not {}.", it.name()));
+    }
+    for (problem, it) in unreadable {
+        match may_have_code(it) {
+            true => chosen.notes.push(format!("{} is not graded: it {problem:#}.", it.name())),
+            false => chosen.submission.ignored.push(format!("{}: has no code", it.name())),
+        }
+    }
+    if let Some(problem) = &newest.problem {
+        chosen.notes.push(format!("An older copy is graded: the repository {problem}."));
+    }
+    chosen.notes.append(&mut chosen.submission.guesses);
+    Ok((chosen, newest))
+}
+
+fn may_have_code(sent: &Sent) -> bool {
+    let is_folder = sent.path.is_dir() && !sent.name().contains("_onlinetext");
+    is_folder || sent.problem.is_some() || intake::is_archive(&sent.name())
+}

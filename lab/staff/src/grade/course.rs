@@ -1,0 +1,132 @@
+//! The term file and the roster of a folder of results.
+//!
+//! The folder remembers both in `settings.json`. A later command that forgets `--term` would
+//! otherwise forgive every late day, and grade other commits.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail};
+use serde::{Deserialize, Serialize};
+
+use super::args::GradeArgs;
+use super::class::Class;
+use super::names::MOODLE;
+use super::report::{Report, put};
+use super::results::Results;
+use super::roster::Roster;
+use super::term::Term;
+
+const SETTINGS: &str = "settings.json";
+
+/// The absolute paths that `--term` and `--roster` named last.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Settings {
+    term: Option<PathBuf>,
+    roster: Option<PathBuf>,
+}
+
+/// What is known about the students, apart from their submissions.
+#[derive(Debug, Default)]
+pub struct Course {
+    pub term: Option<Term>,
+    pub roster: Option<Roster>,
+    pub roster_path: Option<PathBuf>,
+    settings: Settings,
+}
+
+impl Course {
+    /// Reads the files that the command names, or else those of the command before.
+    pub fn read(args: &GradeArgs, results: &Results) -> Result<Course> {
+        let path = args.out.join(SETTINGS);
+        let before: Settings = match std::fs::read(&path) {
+            Ok(bytes) => {
+                serde_json::from_slice(&bytes).with_context(|| path.display().to_string())?
+            }
+            Err(_) => Settings::default(),
+        };
+        let has_term = args.term.is_some() || before.term.is_some();
+        let grades = args.again.is_none() && !args.table && !args.prepare;
+        if grades && !has_term && !args.no_term {
+            // Earlier releases wrote no settings. They named a commit, and no branch after it, only
+            // with a term file.
+            let had_term = |report: &&Report| {
+                let Report { late, state, .. } = report;
+                !late.is_empty() || state.starts_with("commit ") && !state.contains(',')
+            };
+            if let Some(report) = results.counted.values().map(|it| &it.report).find(had_term) {
+                bail!("{} was graded with a term file. Give --term, or --no-term", report.name);
+            }
+        }
+        let choose = |option: &str, given: &Option<PathBuf>, before: Option<PathBuf>| match (
+            given, before,
+        ) {
+            (Some(given), _) => Ok(Some(std::path::absolute(given)?)),
+            (None, Some(before)) if !before.exists() => bail!(
+                "these results were graded with --{option} {}, which is gone. Give --{option}, or \
+                 take it out of {}",
+                before.display(),
+                path.display()
+            ),
+            (None, before) => {
+                before.iter().for_each(|it| println!("as before: --{option} {}", it.display()));
+                Ok(before)
+            }
+        };
+        let settings = Settings {
+            term: choose("term", &args.term, before.term.filter(|_| !args.no_term))?,
+            roster: choose("roster", &args.roster, before.roster)?,
+        };
+        let term = settings.term.as_deref().map(Term::read).transpose()?;
+        let of_term = term.as_ref().and_then(|term| term.roster.clone());
+        let roster_path = settings.roster.clone().or(of_term);
+        let roster = roster_path.as_deref().map(Roster::read).transpose()?;
+        Ok(Course { term, roster, roster_path, settings })
+    }
+
+    /// Names the assignment that is graded.
+    pub fn select(&mut self, title: &str) -> Result<()> {
+        let Some((term, path)) = self.term.as_mut().zip(self.settings.term.as_ref()) else {
+            return Ok(());
+        };
+        term.select(title).with_context(|| path.display().to_string())
+    }
+
+    /// Writes the settings for later commands.
+    pub fn remember(&self, results: &Path) -> Result<()> {
+        put(&results.join(SETTINGS), &(serde_json::to_string_pretty(&self.settings)? + "\n"))
+    }
+
+    /// Whether the roster was given for this assignment, and not for the whole term.
+    pub fn has_own_roster(&self) -> bool {
+        self.settings.roster.is_some()
+    }
+
+    /// The teams of the term file.
+    pub fn teams(&self) -> Class<'_> {
+        let mut class = Class::new(self.roster.as_ref());
+        for (team, members) in self.term.iter().flat_map(|term| &term.teams) {
+            class.add(team, members, false);
+        }
+        class
+    }
+
+    /// The students and teams that have results.
+    pub fn graded(&self, results: &Results) -> Class<'_> {
+        let mut class = Class::new(self.roster.as_ref());
+        for (name, counted) in &results.counted {
+            class.add(name, &counted.report.members, counted.report.state.contains(MOODLE));
+        }
+        class
+    }
+
+    /// Adds the teams and students that the term file and the roster have beyond `class`.
+    pub fn complete(&self, class: &mut Class) {
+        for (team, members) in self.term.iter().flat_map(|term| &term.teams) {
+            if members.iter().all(|member| class.whose(member, false).members.is_empty()) {
+                class.add(team, members, false);
+            }
+        }
+        class.add_roster();
+    }
+}

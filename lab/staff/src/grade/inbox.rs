@@ -1,0 +1,172 @@
+//! Sorts the files of a download by student or team.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use yaml_rust2::YamlLoader;
+
+use super::calendar::Moment;
+use super::class::{Class, Member};
+use super::names::{self, Label, MOODLE, safe};
+
+/// The file in which an export of Gradescope names the authors of its folders.
+const GRADESCOPE: &str = "submission_metadata.yml";
+
+/// A file or folder that a student has sent.
+#[derive(Clone, Debug, Default)]
+pub struct Sent {
+    pub path: PathBuf,
+    pub label: Label,
+    /// When the platform received it.
+    pub time: Option<Moment>,
+    /// The authors, if the platform names several.
+    pub members: Vec<String>,
+    /// Why it could not be collected. An older copy may be at `path`.
+    pub problem: Option<String>,
+}
+
+impl Sent {
+    /// The name of the file or folder.
+    pub fn name(&self) -> String {
+        self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+}
+
+/// All that one student or team has sent.
+#[derive(Debug, Default)]
+pub struct Entry {
+    pub sent: Vec<Sent>,
+    /// The members of a team; empty for a student.
+    pub members: Vec<String>,
+    /// What was guessed about its author.
+    pub notes: Vec<String>,
+}
+
+impl Entry {
+    pub fn is_from_moodle(&self) -> bool {
+        self.sent.iter().any(|sent| sent.name().contains(MOODLE))
+    }
+}
+
+/// Reads the names of files and folders. `results` is the folder for the results.
+///
+/// # Errors
+/// If a path does not exist, or Gradescope's list of authors is damaged.
+pub fn list(paths: &[PathBuf], results: &Path) -> Result<Vec<Sent>> {
+    let (mut all, mut exports) = (Vec::new(), BTreeMap::new());
+    for path in paths.iter().filter(|path| !path.ends_with(GRADESCOPE)) {
+        let full = match path.canonicalize() {
+            // A link that leads nowhere is the matter of one student.
+            Err(_) if path.is_symlink() => path.clone(),
+            full => full.with_context(|| format!("cannot read {}", path.display()))?,
+        };
+        // A link may have the name of the student, and `..` has none.
+        let named = std::path::absolute(path)?;
+        let name = named.file_name().or(full.file_name()).unwrap_or_default().to_string_lossy();
+        let label = Label::of(&name, full.is_dir());
+        let mut sent = Sent { path: path.clone(), label, ..Sent::default() };
+        let export = named.with_file_name(GRADESCOPE);
+        if name.starts_with("submission_") && export.is_file() {
+            if !exports.contains_key(&export) {
+                let authors = gradescope(&export).with_context(|| export.display().to_string())?;
+                exports.insert(export.clone(), authors);
+            }
+            if let Some((authors, time)) =
+                exports[&export].get(&*name).filter(|it| !it.0.is_empty())
+            {
+                (sent.label.student, sent.time) = (authors.join("+"), time.clone());
+                sent.members = if authors.len() > 1 { authors.clone() } else { Vec::new() };
+            }
+        }
+        // Earlier releases kept what the learning platform adds.
+        let whole = safe(if full.is_dir() { &name } else { names::stem(&name, false) });
+        if results.join(&whole).is_dir() {
+            sent.label.student = whole;
+        }
+        all.push(sent);
+    }
+    Ok(all)
+}
+
+/// The authors and the time of a submission.
+type Authors = (Vec<String>, Option<Moment>);
+
+/// Reads [`GRADESCOPE`], by the name of each folder.
+fn gradescope(path: &Path) -> Result<BTreeMap<String, Authors>> {
+    let documents = YamlLoader::load_from_str(&String::from_utf8_lossy(&std::fs::read(path)?))?;
+    let mut all = BTreeMap::new();
+    for (folder, data) in documents.iter().filter_map(|it| it.as_hash()).flatten() {
+        let authors = data[":submitters"].as_vec().into_iter().flatten().filter_map(|author| {
+            let mut names = [":email", ":sid", ":name"].into_iter().map(|key| &author[key]);
+            names.find_map(|name| name.as_str().filter(|it| !it.is_empty()).map(safe))
+        });
+        let mut authors: Vec<String> = authors.collect();
+        authors.sort();
+        let time = data[":created_at"].as_str().and_then(|text| Moment::parse(text, 0));
+        all.insert(folder.as_str().unwrap_or_default().to_owned(), (authors, time));
+    }
+    Ok(all)
+}
+
+/// Sorts files by the name under which they are graded. That is the name of the team, the name of
+/// earlier results of the same student, the roster's key, or else the name in the file.
+///
+/// `teams` has the teams of the term file, and `graded` the students who have results.
+pub fn sort(all: Vec<Sent>, teams: &Class, graded: &Class) -> BTreeMap<String, Entry> {
+    let mut entries: BTreeMap<String, Entry> = BTreeMap::new();
+    for sent in all {
+        let (student, is_from_moodle) = (&sent.label.student, sent.name().contains(MOODLE));
+        let authors =
+            if sent.members.is_empty() { std::slice::from_ref(student) } else { &sent.members };
+        let meant = authors.iter().map(|author| teams.whose(author, is_from_moodle));
+        let team = meant.filter_map(|meant| Some((meant.one()?, meant.is_guess))).next();
+        let (mut members, mut note) = (sent.members.clone(), None);
+        let name = if let Some((member, is_guess)) = team {
+            let name = &member.graded_as;
+            let others = teams.members.iter().filter(|it| it.graded_as == *name && !it.is_team);
+            members = others.map(|it| it.name.clone()).collect();
+            note = is_guess.then(|| {
+                format!(
+                    "{student} is taken for {} of the team {name} in the term file.",
+                    member.name
+                )
+            });
+            name.clone()
+        } else if let Some((at, roster)) = graded.person(student).zip(graded.roster) {
+            let is_same = |it: &&Member| it.person == Some(at) && it.name == it.graded_as;
+            graded
+                .members
+                .iter()
+                .find(is_same)
+                .map_or(&roster.people[at].key, |it| &it.name)
+                .clone()
+        } else {
+            student.clone()
+        };
+        let entry = entries.entry(name).or_default();
+        entry.notes.extend(note.filter(|note| !entry.notes.contains(note)));
+        entry.members = members;
+        entry.sent.push(sent);
+    }
+    entries
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn submissions_of_one_student_come_together() {
+        let folder = tempfile::TempDir::new().unwrap();
+        let folder = folder.path();
+        let paths = ["ada.zip", "ada.tar.gz", "eve.zip", "kim.zip"].map(|file| folder.join(file));
+        paths[..3].iter().for_each(|path| std::fs::write(path, "").unwrap());
+        std::os::unix::fs::symlink("nowhere", &paths[3]).unwrap();
+        assert!(list(&[folder.join("missing.zip")], folder).is_err());
+        let all = sort(list(&paths, folder).unwrap(), &Class::new(None), &Class::new(None));
+        let counts = all.iter().map(|(name, entry)| (&**name, entry.sent.len()));
+        // A link that leads nowhere does not keep the others from being graded.
+        assert_eq!(counts.collect::<Vec<_>>(), [("ada", 2), ("eve", 1), ("kim", 1)]);
+    }
+}

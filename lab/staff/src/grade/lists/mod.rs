@@ -1,0 +1,215 @@
+//! The lists of a class: `class.csv`, `gradebook.csv`, `term.csv` and `needs-a-look.txt`.
+//!
+//! They are made from what is on disk, under the lock of the folder. So they are the same whether
+//! one command has graded the class or several at once.
+
+mod remarks;
+mod totals;
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, bail};
+
+use super::by_hand::{self, Change};
+use super::class::{Class, Member};
+use super::course::Course;
+use super::gradebook::{self, Grades};
+use super::report::{Report, Status, printable, put};
+use super::results::{Counted, Results};
+use super::sheet;
+use super::tables::Tables;
+
+const GRADEBOOK: &str = "gradebook.csv";
+const TERM: &str = "term.csv";
+pub const NEEDS_A_LOOK: &str = "needs-a-look.txt";
+
+/// What the lists of an assignment are made of, apart from its results.
+pub struct Lists<'a> {
+    pub course: &'a Course,
+    pub title: &'a str,
+    pub max_points: f64,
+    /// Where the table of the class goes.
+    pub table: PathBuf,
+}
+
+/// What the staff should read.
+pub struct Open {
+    /// Problems of the class as a whole, a line each.
+    pub remarks: Vec<String>,
+    /// The number of submissions without a grade or with a note.
+    pub submissions: usize,
+}
+
+/// The result of one student.
+struct Row<'a> {
+    member: &'a Member,
+    counted: Option<&'a Counted>,
+    /// With the points by hand; `None` without a grade.
+    points: Option<f64>,
+    by_hand: String,
+}
+
+/// Whether something that is meant for `named` applies to `member`: a team includes its members.
+fn includes(named: &Member, member: &Member) -> bool {
+    named.name == member.name || named.name == member.graded_as
+}
+
+/// The lines of `by-hand.csv` whose names are clear, each with its student or team.
+fn resolve<'a>(class: &'a Class, changes: &'a [Change]) -> Vec<(&'a Member, &'a Change)> {
+    changes.iter().filter_map(|it| Some((class.whose(&it.name, false).one()?, it))).collect()
+}
+
+fn with_changes(
+    changes: &[(&Member, &Change)],
+    member: &Member,
+    points: Option<f64>,
+) -> (Option<f64>, String) {
+    let own = changes.iter().filter(|(named, _)| includes(named, member));
+    by_hand::apply(&own.map(|(_, change)| *change).collect::<Vec<_>>(), points)
+}
+
+fn decimal(points: Option<f64>) -> String {
+    // The sum of nothing is -0.
+    points.map_or(String::new(), |points| format!("{:.2}", 0.0 + points))
+}
+
+impl Lists<'_> {
+    /// Finds the mistakes that would stop [`Lists::write`] or lose a file, before hours of grading.
+    pub fn check(&self, results: &Results) -> Result<()> {
+        let _lock = results.lock()?;
+        let real = |path: &Path| path.canonicalize().ok();
+        let roster = self.course.roster_path.as_deref().and_then(real);
+        for path in [self.table.clone(), results.folder.join(GRADEBOOK), results.folder.join(TERM)]
+        {
+            if roster.is_some() && real(&path) == roster {
+                bail!("{}: is the roster, and would be replaced by a table", path.display());
+            }
+        }
+        by_hand::read(&results.folder)?;
+        Tables::open(&results.folder).adopt(&self.table, results)?;
+        self.course.remember(&results.folder)
+    }
+
+    /// Reads what other commands have added, and writes all lists.
+    pub fn write(&self, results: &mut Results) -> Result<Open> {
+        let _lock = results.lock()?;
+        results.refresh()?;
+        let folder = results.folder.clone();
+        if !folder.join(by_hand::FILE).exists() {
+            put(&folder.join(by_hand::FILE), by_hand::HEADER)?;
+        }
+        let mut class = self.course.graded(results);
+        self.course.complete(&mut class);
+        let changes = by_hand::read(&folder)?;
+        let resolved = resolve(&class, &changes);
+        let mut all = Vec::new();
+        for member in &class.members {
+            let counted = results.counted.get(&member.graded_as);
+            let report = counted.map(|it| &it.report).filter(|it| it.status == Status::Graded);
+            let (points, by_hand) = with_changes(&resolved, member, report.map(|it| it.points));
+            all.push(Row { member, counted, points, by_hand });
+        }
+        let pages: Vec<_> = all
+            .iter()
+            .filter(|row| row.member.name == row.member.graded_as)
+            .map(|row| (row.member.name.clone(), row.points, row.by_hand.clone()))
+            .collect();
+        let rows: Vec<Row> = all.into_iter().filter(|row| !row.member.is_team).collect();
+
+        let mut tables = Tables::open(&folder);
+        let mut remarks = self.remarks(&class, &rows, &changes, &folder);
+        tables.write(&self.table, &self.class_table(&rows))?;
+        let (term, totals) = self.term_table(results, &rows, &mut remarks);
+        if self.course.term.is_some() {
+            tables.write(&folder.join(TERM), &sheet::write(&term)?)?;
+        }
+        if let Some(roster) = &self.course.roster {
+            let mut grades = vec![Grades::default(); roster.people.len()];
+            for (at, (person, grades)) in roster.people.iter().zip(&mut grades).enumerate() {
+                let own = rows.iter().zip(&totals).filter(|(row, _)| row.member.person == Some(at));
+                match &own.collect::<Vec<_>>()[..] {
+                    [(row, total)] => {
+                        *grades =
+                            Grades { points: decimal(row.points), total: decimal(Some(**total)) };
+                    }
+                    several => remarks.push(format!(
+                        "{} has several results ({}), and so no points in {GRADEBOOK}. Move all \
+                         folders but one away.",
+                        person.key,
+                        names(several.iter().map(|(row, _)| &row.member.graded_as))
+                    )),
+                }
+            }
+            let rows = gradebook::rows(roster, self.title, self.max_points, &grades);
+            tables.write(&folder.join(GRADEBOOK), &sheet::write(&rows)?)?;
+        }
+        remarks.extend(tables.edited().iter().map(|name| {
+            format!(
+                "A table was edited, and is kept as {name}. Its changes do not count: write them \
+                 into {}, and remove it.",
+                by_hand::FILE
+            )
+        }));
+        let (mut text, submissions) = remarks::needs_a_look(results);
+        remarks.iter().for_each(|remark| _ = writeln!(text, "{remark}"));
+        put(&folder.join(NEEDS_A_LOOK), &printable(&text))?;
+        for (name, points, by_hand) in pages {
+            results.show(&name, points, &by_hand)?;
+        }
+        Ok(Open { remarks, submissions })
+    }
+
+    /// `class.csv`: points in all and by part, and what explains them. Programs read it, so its
+    /// columns keep their order and it has no byte-order mark.
+    fn class_table(&self, rows: &[Row]) -> String {
+        let quote = |text: &str| format!("\"{}\"", sheet::guard(text).replace('"', "\"\""));
+        let tests = rows.iter().filter_map(|row| row.counted).flat_map(|it| &it.report.tests);
+        let mut parts: Vec<&str> = Vec::new();
+        for test in tests {
+            if !parts.contains(&test.part.as_str()) {
+                parts.push(&test.part);
+            }
+        }
+        let head = ["name", "status", "points", "max_points"];
+        let tail = ["cpu_s", "problem", "state", "grading", "later", "notes", "student"];
+        let mut lines = vec![[&head[..], &parts, &tail].concat().join(",")];
+        let missing = Report { max_points: self.max_points, ..Report::default() };
+        for Row { member, counted, points, by_hand } in rows {
+            let report = counted.map_or(&missing, |counted| &counted.report);
+            let status = counted.map_or("missing", |_| report.status.word());
+            // Packing costs no points: there is no grade yet.
+            let so_far = (report.status != Status::Unreadable).then_some(report.points);
+            let mut cells = vec![quote(&member.name), status.to_owned()];
+            cells.extend([points.or(so_far), Some(report.max_points)].map(decimal));
+            for part in &parts {
+                let tests = report.tests.iter().filter(|test| test.part == *part);
+                cells.push(decimal(Some(tests.map(|test| test.points).sum())));
+            }
+            let later = counted.and_then(|counted| counted.later.as_ref());
+            let later = later.map(|it| format!("{}: {}", it.status.word(), it.reasons()));
+            let state = counted.map(|_| format!("{}, files {}", report.state, report.digest));
+            let notes = report.all_notes().chain([by_hand]).filter(|note| !note.is_empty());
+            cells.extend([
+                format!("{:.1}", report.cpu_s),
+                quote(&report.reasons()),
+                quote(&state.unwrap_or_default()),
+                counted.map_or(String::new(), |it| format!("{} of {}", it.number, it.newest)),
+                quote(&later.unwrap_or_default()),
+                quote(&notes.cloned().collect::<Vec<_>>().join(" ")),
+                quote(self.full_name(member)),
+            ]);
+            lines.push(cells.join(","));
+        }
+        lines.join("\n") + "\n"
+    }
+
+    fn full_name(&self, member: &Member) -> &str {
+        let person = self.course.roster.as_ref().zip(member.person);
+        person.map_or("", |(roster, at)| &roster.people[at].name)
+    }
+}
+
+fn names<'a>(names: impl Iterator<Item = &'a String>) -> String {
+    names.map(String::as_str).collect::<Vec<_>>().join(", ")
+}

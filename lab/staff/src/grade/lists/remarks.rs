@@ -1,0 +1,128 @@
+//! `needs-a-look.txt`: what the staff should read before it publishes grades.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::path::Path;
+
+use super::{GRADEBOOK, Lists, Row, names};
+use crate::grade::by_hand::{self, Change};
+use crate::grade::class::Class;
+use crate::grade::report::Status;
+use crate::grade::results::{Counted, Results};
+
+impl Lists<'_> {
+    /// Names that do not match, students without a submission, and settings that contradict.
+    pub(super) fn remarks(
+        &self,
+        class: &Class,
+        rows: &[Row],
+        changes: &[Change],
+        folder: &Path,
+    ) -> Vec<String> {
+        let mut remarks = Vec::new();
+        if let Some(roster) = &self.course.roster {
+            for Row { member, .. } in rows.iter().filter(|row| row.member.person.is_none()) {
+                let keys = roster.find(&member.name).into_iter().map(|at| &roster.people[at].key);
+                let problem = match names(keys) {
+                    keys if keys.is_empty() => "is not in the roster".to_owned(),
+                    keys => format!("may be several students of the roster ({keys})"),
+                };
+                remarks.push(format!(
+                    "{} {problem}, and has no points in {GRADEBOOK}. Put the name into a column \
+                     `alias` of the roster.",
+                    member.name
+                ));
+            }
+            for (at, person) in roster.people.iter().enumerate() {
+                let graded_as = |at| {
+                    rows.iter()
+                        .find(|it| it.member.person == Some(at))
+                        .map(|it| &it.member.graded_as)
+                };
+                let shares = |other: &usize| {
+                    roster.people[*other].repository == person.repository
+                        && graded_as(*other) != graded_as(at)
+                };
+                if let Some(other) = (0..at).filter(|_| !person.repository.is_empty()).find(shares)
+                {
+                    let (one, two) = (&roster.people[other].key, &person.key);
+                    remarks.push(format!("{one} and {two} have one repository, and are no team."));
+                }
+            }
+        }
+        let missing =
+            names(rows.iter().filter(|row| row.counted.is_none()).map(|it| &it.member.name));
+        if !missing.is_empty() {
+            remarks.push(format!("No submission was found for: {missing}"));
+        }
+        if let Some(term) = &self.course.term {
+            remarks.extend(term.resolve(class).unused());
+            if term.results().canonicalize().ok() != folder.canonicalize().ok() {
+                remarks.push(format!(
+                    "The term file looks for these results in {}, so other assignments do not see \
+                     their late days.",
+                    term.results().display()
+                ));
+            }
+        }
+        for Change { line, name, .. } in changes {
+            let (meant, place) =
+                (class.whose(name, false), format!("{}, line {line}", by_hand::FILE));
+            match meant.one() {
+                None => remarks.push(format!("{place}: {name} {}: not used.", meant.problem())),
+                Some(member) if meant.is_guess => {
+                    remarks.push(format!("{place}: {name} is taken for {}.", member.name));
+                }
+                Some(_) => {}
+            }
+        }
+        let keys = rows.iter().filter_map(|row| Some(&row.counted?.report.key));
+        let keys: BTreeSet<&String> = keys.filter(|key| !key.is_empty()).collect();
+        if keys.len() > 1 {
+            let with = |key: &String| {
+                let rows =
+                    rows.iter().filter(|it| it.counted.is_some_and(|it| it.report.key == *key));
+                rows.map(|row| &row.member.name).collect::<Vec<_>>()
+            };
+            let fewest = keys.into_iter().map(with).min_by_key(Vec::len).unwrap_or_default();
+            let fewest = names(fewest.into_iter());
+            remarks.push(format!("Graded with another key than the others: {fewest}"));
+        }
+        remarks
+    }
+}
+
+/// The submissions without a grade or with a note, and their number.
+pub(super) fn needs_a_look(results: &Results) -> (String, usize) {
+    let (mut text, mut count) = (String::new(), 0);
+    for (name, Counted { report, later, newest, .. }) in &results.counted {
+        let open = later.as_ref().unwrap_or(report);
+        if open.way_out().is_empty() && open.all_notes().next().is_none() {
+            continue;
+        }
+        count += 1;
+        // Writing to a string cannot fail.
+        let _ = writeln!(text, "{name} (grading {newest}): {}", open.status.word());
+        let ignored = open.ignored.iter().filter(|_| open.status == Status::Unbuilt);
+        let reasons = open.problems();
+        for line in reasons.lines().take(10).chain(ignored.flat_map(|it| it.lines())) {
+            let _ = writeln!(text, "    {line}");
+        }
+        open.noted().lines().for_each(|line| _ = writeln!(text, "  {line}"));
+        if !open.way_out().is_empty() {
+            let _ = writeln!(text, "  Way out: {}", open.way_out());
+        }
+        if later.is_some() {
+            let _ = writeln!(text, "  Until then, an earlier grading counts: {}", report.grade());
+            report.noted().lines().for_each(|line| _ = writeln!(text, "    {line}"));
+        }
+        text.push('\n');
+    }
+    let unfinished =
+        results.counted.iter().filter(|(_, it)| it.report.status == Status::Unfinished);
+    let unfinished = names(unfinished.map(|(name, _)| name));
+    if !unfinished.is_empty() {
+        let _ = writeln!(text, "Not graded to the end, so grade them again: {unfinished}");
+    }
+    (text, count)
+}

@@ -1,0 +1,96 @@
+//! `term.csv`: the points of each student in all assignments of the term.
+
+use super::{Lists, Row, decimal, names, resolve, with_changes};
+use crate::grade::class::{Class, Member};
+use crate::grade::results::{Results, Summary};
+use crate::grade::term::Other;
+
+impl Lists<'_> {
+    /// The rows of `term.csv`, and the total of each of `rows`. An assignment without a grade adds
+    /// nothing to the total.
+    pub(super) fn term_table(
+        &self,
+        results: &Results,
+        rows: &[Row],
+        remarks: &mut Vec<String>,
+    ) -> (Vec<Vec<String>>, Vec<f64>) {
+        let others = self.course.term.as_ref().map_or(&[][..], |term| &term.others);
+        // Its students begin with those of `rows`, in their order.
+        let mut class = self.course.graded(results);
+        self.course.complete(&mut class);
+        let mut columns = Vec::new();
+        for other in others {
+            columns.push(points_in(other, &mut class, remarks));
+        }
+        let own_at = others.iter().filter(|other| other.is_earlier).count();
+        let mut titles: Vec<&str> = others.iter().map(|other| other.title.as_str()).collect();
+        titles.insert(own_at, self.title);
+        let header = [&["name", "student"], &titles[..], &["total", "late_days"]].concat();
+        let mut table = vec![header.into_iter().map(str::to_owned).collect()];
+        let mut totals = Vec::new();
+        let students = class.members.iter().enumerate().filter(|(_, member)| !member.is_team);
+        for (number, (at, member)) in students.enumerate() {
+            let mut all: Vec<_> =
+                columns.iter().map(|it| it.get(at).copied().unwrap_or_default()).collect();
+            let own = rows.get(number);
+            let days = own.and_then(|row| row.counted).map_or(0, |it| it.report.late_days);
+            all.insert(own_at, (own.and_then(|row| row.points), days));
+            let total: f64 = all.iter().filter_map(|(points, _)| *points).sum();
+            let mut cells = vec![member.name.clone(), self.full_name(member).to_owned()];
+            cells.extend(all.iter().map(|(points, _)| *points).chain([Some(total)]).map(decimal));
+            cells.push(all.iter().map(|(_, days)| days).sum::<u64>().to_string());
+            table.push(cells);
+            totals.push(total);
+        }
+        (table, totals)
+    }
+}
+
+/// The points and late days of each member of the class in another assignment. Authors whom the
+/// class lacks are added to it.
+fn points_in(
+    other: &Other,
+    class: &mut Class,
+    remarks: &mut Vec<String>,
+) -> Vec<(Option<f64>, u64)> {
+    let authors =
+        other.results.iter().flat_map(|it| it.authors().iter().map(move |name| (name, it)));
+    let mut authors: Vec<(&String, &Summary, bool)> = authors
+        .map(|(name, it)| (name, it, class.whose(name, it.is_from_moodle()).is_guess))
+        .collect();
+    // A guess must not take the place of a sure match.
+    authors.sort_by_key(|(.., is_guess)| *is_guess);
+    let mut found: Vec<(String, &Summary)> = Vec::new();
+    let (mut guessed, mut apart) = (Vec::new(), Vec::new());
+    for (name, summary, is_guess) in authors {
+        let meant = class.whose(name, summary.is_from_moodle());
+        let is_free = |member: &&Member| found.iter().all(|(taken, _)| *taken != member.name);
+        if let Some(member) = meant.one().filter(is_free) {
+            guessed.extend(is_guess.then_some(name));
+            found.push((member.name.clone(), summary));
+        } else {
+            apart.extend((class.roster.is_some() || !meant.members.is_empty()).then_some(name));
+            class.add(name, &[], summary.is_from_moodle());
+            found.push((name.clone(), summary));
+        }
+    }
+    let title = &other.title;
+    if !guessed.is_empty() {
+        remarks.push(format!(
+            "Results of {title} that are matched only by similar names: {}. A roster avoids this.",
+            guessed.len()
+        ));
+    }
+    if !apart.is_empty() {
+        let apart = names(apart.into_iter());
+        remarks.push(format!("Results of {title} that belong to no single student: {apart}"));
+    }
+    let changes = resolve(class, &other.by_hand);
+    let of = |member: &Member| {
+        let own = found.iter().find(|(name, _)| *name == member.name || *name == member.graded_as);
+        let summary = own.map(|(_, summary)| summary);
+        let (points, _) = with_changes(&changes, member, summary.and_then(|it| it.points()));
+        (points, summary.map_or(0, |it| it.late_days))
+    };
+    class.members.iter().map(of).collect()
+}

@@ -1,0 +1,104 @@
+//! Writes the tables of a folder of results without losing what people have typed into them.
+//!
+//! `.written.json` has the hash of each table as it was written. A table with another hash was
+//! edited, and is kept under another name before it is replaced.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail};
+
+use super::intake::digest;
+use super::report::put;
+use super::results::Results;
+use super::sheet::Sheet;
+
+const WRITTEN: &str = ".written.json";
+/// Stands in the name of a table that was kept.
+const EDITED: &str = ".edited-";
+
+/// The tables of a folder. The folder must be locked while this value exists.
+pub struct Tables {
+    folder: PathBuf,
+    /// By path, relative to the folder if it is inside: the hash.
+    written: BTreeMap<String, String>,
+}
+
+fn hash(bytes: &[u8]) -> String {
+    digest([("", &*String::from_utf8_lossy(bytes))])
+}
+
+impl Tables {
+    pub fn open(folder: &Path) -> Tables {
+        let bytes = fs::read(folder.join(WRITTEN)).unwrap_or_default();
+        // Without the hashes, tables count as edited, which loses nothing.
+        let written = serde_json::from_slice(&bytes).unwrap_or_default();
+        Tables { folder: folder.to_path_buf(), written }
+    }
+
+    fn key(&self, path: &Path) -> String {
+        path.strip_prefix(&self.folder).unwrap_or(path).display().to_string()
+    }
+
+    fn record(&mut self, path: &Path, bytes: &[u8]) -> Result<()> {
+        self.written.insert(self.key(path), hash(bytes));
+        put(&self.folder.join(WRITTEN), &serde_json::to_string(&self.written)?)
+    }
+
+    /// Checks the file that will be the table of the class. A table of an earlier release has no
+    /// hash; it counts as unedited if it has the points of the reports.
+    ///
+    /// # Errors
+    /// If `--csv` names a file that is no such table.
+    pub fn adopt(&mut self, path: &Path, results: &Results) -> Result<()> {
+        let bytes = fs::read(path).unwrap_or_default();
+        if bytes.is_empty() || self.written.contains_key(&self.key(path)) {
+            return Ok(());
+        }
+        let is_column = |cell: &str| ["name", "status", "max_points"].contains(&cell);
+        let sheet = Sheet::parse(&String::from_utf8_lossy(&bytes), is_column).ok().flatten();
+        let Some(sheet) = sheet.filter(|it| it.header.get(3).is_some_and(|it| it == "max_points"))
+        else {
+            if path == self.folder.join("class.csv") {
+                return Ok(());
+            }
+            bail!(
+                "--csv {}: the file is no table of `lab grade`, and would be lost. A roster is \
+                 given as --roster",
+                path.display()
+            );
+        };
+        let agrees = sheet.rows.iter().all(|row| {
+            let counted = results.counted.get(results.name_of(&row.cells[0]));
+            counted.is_some_and(|it| {
+                ["", &format!("{:.2}", it.report.points)].contains(&&*row.cells[2])
+            })
+        });
+        if agrees { self.record(path, &bytes) } else { Ok(()) }
+    }
+
+    /// Replaces a table.
+    pub fn write(&mut self, path: &Path, text: &str) -> Result<()> {
+        let old = fs::read(path).unwrap_or_default();
+        let is_ours =
+            old == text.as_bytes() || self.written.get(&self.key(path)) == Some(&hash(&old));
+        if !old.is_empty() && !is_ours {
+            let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+            let names = (1..).map(|number| self.folder.join(format!("{stem}{EDITED}{number}.csv")));
+            let kept = names.into_iter().find(|kept| !kept.exists()).unwrap_or_default();
+            fs::write(&kept, old).with_context(|| kept.display().to_string())?;
+        }
+        put(path, text)?;
+        self.record(path, text.as_bytes())
+    }
+
+    /// The names of the edited tables that were kept.
+    pub fn edited(&self) -> Vec<String> {
+        let entries = fs::read_dir(&self.folder).into_iter().flatten().flatten();
+        let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+        let mut names: Vec<String> = names.filter(|name| name.contains(EDITED)).collect();
+        names.sort();
+        names
+    }
+}
