@@ -22,6 +22,11 @@ fn progress_shutdown_5a() {
         s.shutdown(gids[0]);
         s.shutdown(gids[1]);
         let config = s.sck.query().unwrap();
+        // Any even division will do. Each leaves the groups that are up about 25 keys.
+        let load = |gid: &Gid| config.shards().iter().filter(|owner| *owner == gid).count();
+        let loads: Vec<usize> = config.groups().keys().map(load).collect();
+        let is_even = loads.iter().all(|most| loads.iter().all(|least| *most <= least + 1));
+        assert!(is_even, "rebalance divides the shards evenly: the groups have {loads:?} shards");
         let alive = [Gid::new(gids[2]), Gid::new(gids[3])];
         let served = spread.in_shards(|shard| alive.contains(&config.gid_of(shard)));
         let checks = s.clone();

@@ -112,11 +112,11 @@ fn two_controllers_want_one_number_5c() {
                 let wanted = [rotated(&stage, 1), rotated(&stage, 2)];
                 let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
                 let first = stage.stop_change(&one, &wanted[0], stop);
-                let (fate, hint) = match is_lost {
-                    true => (", which was lost,", "after ErrMaybe, is the stored change its own?"),
-                    false => {
-                        ("", "does each Put name the version whose value the controller checked?")
-                    }
+                let is_put = first.line.calls().pop().is_some_and(|it| it.request.method == "Put");
+                let fate = if is_lost { ", which was lost," } else { "" };
+                let hint = match is_lost && is_put {
+                    true => "after ErrMaybe, does it check that the stored change is its own?",
+                    false => "can a controller replace a change that another one has recorded?",
                 };
                 let num = wanted[0].num();
                 stage.situation(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvapi::Error;
-use shardkv::{ShardConfig, ShardId};
+use shardkv::{Gid, ShardConfig, ShardId};
 use tester::{Finding, ServerName, run_time};
 
 use super::keys::Seen;
@@ -110,10 +110,9 @@ impl Facts {
 
     /// Names the rule that two answers for a key break.
     pub fn contradiction(&self, key: &str, before: Seen, now: Seen) -> Finding {
-        let shard = ShardId::of_key(key);
+        let (shard, old, new) = (ShardId::of_key(key), before.content, now.content);
         let [first, second] = [before, now].map(|seen| seen.server.map(|it| self.gid_of(it)));
         let name = |gid: Option<u64>| gid.map_or("a group".to_owned(), |gid| format!("G{gid}"));
-        let (old, new) = (before.content, now.content);
         let answers = format!(
             "{} {} version {} of {key} at {}, {} {}",
             name(first),
@@ -125,7 +124,8 @@ impl Facts {
                 0 => "returns ErrNoKey".to_owned(),
                 version if now.is_write => format!("accepts another Put as version {version}"),
                 version if version < old.version => format!("returns version {version}"),
-                version => format!("returns a value as version {version} that it should not have"),
+                version if version == old.version => "returns another value for it".to_owned(),
+                version => format!("returns version {version} with a value of no such Put"),
             }
         );
         let moves = self.moves(shard);
@@ -187,77 +187,94 @@ impl Facts {
 
     /// Describes a call that began at `since` and has not returned after `waited`.
     pub fn stuck(&self, work: &Work, trail: Trail, since: Duration, waited: Duration) -> Finding {
-        let waited = format!("has not returned for {} s", waited.as_secs());
-        let none = ShardConfig::new();
-        let config = self.current().unwrap_or(&none);
-        let num = config.num().get();
         let asked = trail.asked.map(|(server, _)| server);
-        let asked_gid = asked.map(|server| self.gid_of(server));
-        let reply = trail.reply.filter(|it| it.at >= since && it.at + RECENT >= run_time());
-        let reply = reply.filter(|it| Some(it.server.group) == asked.map(|it| it.group));
-        let last_call = match (trail.asked, reply.map(|reply| reply.error)) {
-            (None, _) => "it has called no group".to_owned(),
-            (Some((server, method)), answer) => format!(
-                "it last sent {method} to {server}, whose group {}",
-                match answer {
-                    Some(Some(error)) => format!("answers {error}"),
-                    Some(None) => "replies".to_owned(),
-                    None => "gives no answer".to_owned(),
-                }
+        let reply = trail.reply.filter(|reply| {
+            let is_of_group = asked.is_some_and(|asked| asked.group == reply.server.group);
+            is_of_group && reply.at >= since && is_recent(reply.at)
+        });
+        let trail = Trail { reply, ..trail };
+        let (function, (rule, state, hint)) = match work {
+            Work::Operation(name, key) => (format!("{name}({key})"), self.stuck_clerk(key, trail)),
+            Work::InitConfig => ("init_config".to_owned(), self.stuck_controller(None, trail)),
+            Work::InitController => {
+                ("init_controller".to_owned(), self.stuck_controller(None, trail))
+            }
+            Work::Change(num) => (
+                format!("change_config_to for configuration {num}"),
+                self.stuck_controller(Some(*num), trail),
             ),
         };
-        let read_store = match trail.read_store {
-            Some(at) => format!("it last read the store at {}", seconds(at)),
-            None => "it has never read the store".to_owned(),
-        };
-        let function = match work {
-            Work::Operation(name, key) => format!("{name}({key})"),
-            Work::InitConfig => "init_config".to_owned(),
-            Work::InitController => "init_controller".to_owned(),
-            Work::Change(num) => format!("change_config_to for configuration {num}"),
-        };
-        let (rule, state, hint) = if let Work::Operation(_, key) = work {
-            let shard = ShardId::of_key(key);
-            let (gid, names) = config.group_of(shard).unwrap_or_default();
-            let mut state = format!("G{gid} owns shard {shard} in configuration {num}");
-            if asked.is_some_and(|server| names.contains(&server.to_string())) {
-                let (restart, hint) = self.restart(asked, Duration::ZERO);
-                let is_rejected = reply.is_some_and(|it| it.error == Some(Error::WrongGroup));
-                let last_move = self.moves(shard).first().copied();
-                let hint = self.hint_of_test().or(hint).or(match last_move {
-                    _ if !is_rejected => None,
-                    Some(_) => Some("was the shard frozen and never moved, or never installed?"),
-                    None => Some("the shard has never moved: does group 1 begin with all shards?"),
-                });
-                if let Some(last_move) = last_move.filter(|(next, ..)| *next > num) {
-                    state += &format!(", and {}", self.describe_move(shard, last_move));
-                }
-                ("a reachable owner serves its shard", state + &restart, hint)
-            } else {
-                let hint = match trail.read_store.is_some_and(|at| at + RECENT >= run_time()) {
-                    true => "does the clerk use the servers of the latest configuration?",
-                    false => "does the clerk call query after ErrWrongGroup, and after silence?",
-                };
-                ("a clerk finds the owner", format!("{state}; {read_store}"), Some(hint))
-            }
-        } else {
-            let has_left = |gid: &u64| config.groups().keys().all(|it| it.get() != *gid);
-            let mut state = format!("configuration {num} is current");
-            let left = asked_gid.filter(has_left).filter(|gid| {
-                self.configs.values().any(|it| it.config.groups().keys().any(|it| it.get() == *gid))
-            });
-            if let Some(gid) = left {
-                state += &format!(", and G{gid} has left");
-            }
-            let is_overtaken = left.is_some() || matches!(work, Work::Change(own) if *own <= num);
-            let rule = match is_overtaken {
-                true => "an overtaken controller returns",
-                false => "a controller returns when its groups are up",
+        let (waited, last_call) = (waited.as_secs(), last_call(trail));
+        let observed = format!("{function} has not returned for {waited} s; {last_call}; {state}");
+        self.finding(rule, observed, hint).nodes(asked).caused_at(since)
+    }
+
+    fn stuck_clerk(&self, key: &str, trail: Trail) -> Diagnosis<'_> {
+        let (shard, config) = (ShardId::of_key(key), self.current().cloned().unwrap_or_default());
+        let ((gid, names), num) = (config.group_of(shard).unwrap_or_default(), config.num().get());
+        let mut state = format!("G{gid} owns shard {shard} in configuration {num}");
+        let asked = trail.asked.map(|(server, _)| server);
+        if asked.is_none_or(|server| !names.contains(&server.to_string())) {
+            let hint = match trail.read_store.is_some_and(is_recent) {
+                true => "does the clerk use the servers of the latest configuration?",
+                false => "does the clerk call query after ErrWrongGroup, and after silence?",
             };
-            (rule, format!("{state}; {read_store}"), None)
-        };
-        self.finding(rule, format!("{function} {waited}; {last_call}; {state}"), hint)
-            .nodes(asked)
-            .caused_at(since)
+            return (
+                "a clerk finds the owner",
+                format!("{state}; {}", last_read(trail)),
+                Some(hint),
+            );
+        }
+        let last_move = self.moves(shard).first().copied();
+        if let Some(last_move) = last_move.filter(|(next, ..)| *next > num) {
+            state += &format!(", and {}", self.describe_move(shard, last_move));
+        }
+        let is_rejected = trail.reply.is_some_and(|reply| reply.error == Some(Error::WrongGroup));
+        let about_rejection = is_rejected.then_some(match last_move {
+            Some(_) => "was the shard frozen and never moved, or never installed?",
+            None => "the shard has never moved: does group 1 begin with all shards?",
+        });
+        let (restart, about_restart) = self.restart(asked, Duration::ZERO);
+        let hint = self.hint_of_test().or(about_restart).or(about_rejection);
+        ("a reachable owner serves its shard", state + &restart, hint)
+    }
+
+    /// `own` is the number of the controller's change, if it is known.
+    fn stuck_controller(&self, own: Option<u64>, trail: Trail) -> Diagnosis<'_> {
+        const GROUPS_ARE_UP: &str = "a controller returns when its groups are up";
+        let Some(config) = self.current() else { return (GROUPS_ARE_UP, last_read(trail), None) };
+        let num = config.num().get();
+        let has = |config: &ShardConfig, gid| config.groups().contains_key(&Gid::new(gid));
+        let left = trail.asked.map(|(server, _)| self.gid_of(server)).filter(|&gid| {
+            !has(config, gid) && self.configs.values().any(|earlier| has(&earlier.config, gid))
+        });
+        let is_overtaken = own.map_or(left.is_some(), |own| own <= num);
+        let rule = if is_overtaken { "an overtaken controller returns" } else { GROUPS_ARE_UP };
+        let left = left.map_or(String::new(), |gid| format!(", and G{gid} has left"));
+        (rule, format!("configuration {num} is current{left}; {}", last_read(trail)), None)
+    }
+}
+
+/// A rule, the facts that concern it, and a hint.
+type Diagnosis<'a> = (&'static str, String, Option<&'a str>);
+
+fn is_recent(time: Duration) -> bool {
+    time + RECENT >= run_time()
+}
+
+fn last_call(trail: Trail) -> String {
+    let Some((server, method)) = trail.asked else { return "it has called no group".to_owned() };
+    let answer = match trail.reply.map(|reply| reply.error) {
+        Some(Some(error)) => format!("answers {error}"),
+        Some(None) => "replies".to_owned(),
+        None => "gives no answer".to_owned(),
+    };
+    format!("it last sent {method} to {server}, whose group {answer}")
+}
+
+fn last_read(trail: Trail) -> String {
+    match trail.read_store {
+        Some(at) => format!("it last read the store at {}", seconds(at)),
+        None => "it has never read the store".to_owned(),
     }
 }
