@@ -1,12 +1,12 @@
 //! The memory that the requests and answers of all connections may use together.
 //!
-//! Each request, or each connection, has a [`Share`] of one [`Budget`]. It enlarges the share before
-//! it allocates. Three quarters of the budget are for large shares and one quarter is for small
-//! ones, so clients that do not read their large answers cannot stop small requests.
+//! Each request, or each connection, has a [`Share`] of one [`Budget`]. It enlarges the share
+//! before it allocates. Three quarters of the budget are for large shares and one quarter is for
+//! small ones, so clients that do not read their large answers cannot stop small requests.
 //!
 //! A share may grow while the *other* shares of its class are within their part. So the share that
-//! grew last can always grow again, requests never wait for each other in a circle, and each part is
-//! exceeded by at most one share.
+//! grew last can always grow again, requests never wait for each other in a circle, and each part
+//! is exceeded by at most one share.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;

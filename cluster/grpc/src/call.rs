@@ -206,9 +206,9 @@ impl<B: Backend> Caller<B> {
         tokio::time::timeout(self.limits.timeout, read).await.map_err(late)?
     }
 
-    /// Refuses a watch with the status of the call. The library for Node.js takes every status for a
-    /// lost connection, and tries again for ever. So it first gets a watch that is canceled at its
-    /// creation. Other libraries would take that message for a success.
+    /// Refuses a watch with the status of the call. The library for Node.js takes every status for
+    /// a lost connection, and tries again for ever. So it first gets a watch that is canceled at
+    /// its creation. Other libraries would take that message for a success.
     pub(crate) async fn refuse_watch(
         &self,
         request: http::Request<Incoming>,

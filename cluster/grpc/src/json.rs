@@ -251,7 +251,8 @@ pub(crate) fn read<T: Json>(body: &[u8]) -> Result<T, Status> {
     value.and_then(T::from_json).map_err(Status::invalid_argument)
 }
 
-/// Declares messages for protobuf and for JSON. Each field has its options for prost in parentheses.
+/// Declares messages for protobuf and for JSON. Each field has its options for prost in
+/// parentheses.
 macro_rules! messages {
     ($($(#[$about:meta])* pub struct $message:ident {
         $($(#[$note:meta])* pub $field:ident: $type:ty = ($($prost:tt)*) $(=> $name:literal)?,)*

@@ -112,8 +112,8 @@ impl<B: Backend> Server<B> {
         self.calls.load(Ordering::Relaxed)
     }
 
-    /// Asks the present clients to send further calls elsewhere (GOAWAY). Each connection ends after
-    /// its open calls.
+    /// Asks the present clients to send further calls elsewhere (GOAWAY). Each connection ends
+    /// after its open calls.
     pub fn send_away(&self) {
         self.farewell.send_replace(());
     }

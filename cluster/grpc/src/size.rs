@@ -29,7 +29,8 @@ fn too_many() -> Status {
     Status::invalid_argument("etcdserver: too many operations in txn request")
 }
 
-/// Checks the JSON of a request. Keys and values are in base64, which has none of the counted signs.
+/// Checks the JSON of a request. Keys and values are in base64, which has none of the counted
+/// signs.
 pub(crate) fn check_json(text: &[u8]) -> Result<(), Status> {
     let values = || text.iter().filter(|sign| matches!(sign, b',' | b'[' | b'{')).count();
     if text.len() > MAX_VALUES && values() > MAX_VALUES { Err(too_many()) } else { Ok(()) }

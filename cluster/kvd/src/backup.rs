@@ -122,7 +122,8 @@ pub fn take(rsm: &Rsm<Store>, cluster: &str) -> Result<Vec<u8>, ReadError> {
     let copy = match read() {
         // A new leader first needs an entry of its own.
         Err(ReadError::NothingCommitted) => {
-            let _ = rsm.submit_within(COPY_TIMEOUT, Txn::default()); // the second attempt has the error
+            // If this fails, the second attempt has the error.
+            let _ = rsm.submit_within(COPY_TIMEOUT, Txn::default());
             read()
         }
         outcome => outcome,
@@ -283,7 +284,8 @@ pub fn fetch(mut options: wire::Options, path: &Path) -> anyhow::Result<String> 
     bail!("there are no servers")
 }
 
-/// Lets `write` fill a file beside `path`, checks the backup in it, and renames it. Returns its title.
+/// Lets `write` fill a file beside `path`, checks the backup in it, and renames it. Returns its
+/// title.
 fn save(
     path: &Path,
     write: impl FnOnce(&mut File) -> anyhow::Result<()>,

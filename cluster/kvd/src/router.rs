@@ -48,8 +48,8 @@ pub enum Failure {
     /// executed once or not at all, or may still be executed.
     #[error("the leader was lost or too slow: the request may or may not take effect")]
     Unknown,
-    /// A server runs an older build, which cannot execute such a transaction, or disks are full. The
-    /// text names the servers and the way out. Nothing has changed.
+    /// A server runs an older build, which cannot execute such a transaction, or disks are full.
+    /// The text names the servers and the way out. Nothing has changed.
     #[error("{0}")]
     NotYet(String),
 }

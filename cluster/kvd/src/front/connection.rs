@@ -309,7 +309,8 @@ impl Connection {
         Ok(true)
     }
 
-    /// Reads some bytes, or notes that this needs a larger share. Returns `false` if there are none.
+    /// Reads some bytes, or notes that this needs a larger share. Returns `false` if there are
+    /// none.
     fn receive(&mut self, context: &Context<'_>) -> io::Result<bool> {
         if !self.readable {
             if self.input.is_empty() {

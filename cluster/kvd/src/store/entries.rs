@@ -4,8 +4,8 @@
 //!   first keys   ""         "k2000"    "k4100"
 //!   chunks       [ … ]      [ … ]      [ … ]       at most 255 entries each
 //! ```
-//! A copy shares the chunks, so it takes no time and hardly any memory. A chunk is copied when it is
-//! changed while a copy of the store exists.
+//! A copy shares the chunks, so it takes no time and hardly any memory. A chunk is copied when it
+//! is changed while a copy of the store exists.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -5,8 +5,8 @@
 //!                            └────────── a Choice ─────────────┘
 //! ```
 //! A [`Choice`] is no part of a [`Txn`], because transactions are stored in the log, and all builds
-//! must execute them alike. So a transaction that writes returns its ranges whole, and the choice is
-//! applied to its reply.
+//! must execute them alike. So a transaction that writes returns its ranges whole, and the choice
+//! is applied to its reply.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;

@@ -18,7 +18,8 @@ fn every_server_answers_a_plain_client() {
     let lengths: String = (1..=10).map(|length| format!(":{length}\r\n")).collect();
     let value = "$10\r\n0123456789\r\n";
     let expected = format!(
-        "+OK\r\n{lengths}{value}+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:1\r\n{value}*1\r\n$1\r\nn\r\n"
+        "+OK\r\n{lengths}{value}+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n\
+         *2\r\n:1\r\n{value}*1\r\n$1\r\nn\r\n"
     );
     for server in 0..3 {
         let is_calm =

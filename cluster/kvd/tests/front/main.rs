@@ -187,9 +187,10 @@ fn silent_clients_are_asked_whether_they_exist() {
 fn large_requests_take_turns() {
     let server = Server::start(Limits { buffered_bytes: 2 << 20, ..Limits::default() });
     let value = format!("$1000000\r\n{}\r\n", "x".repeat(1_000_000));
+    let reads = |key| format!("GET {key}\r\nMULTI\r\nGET {key}\r\nEXEC\r\nQUIT\r\n");
     let clients = (0..6).map(|key| {
         let mut stream = server.connect();
-        let commands = format!("*3\r\n$3\r\nSET\r\n$1\r\n{key}\r\n{value}GET {key}\r\nQUIT\r\n");
+        let commands = format!("*3\r\n$3\r\nSET\r\n$1\r\n{key}\r\n{value}{}", reads(key));
         labrt::spawn(move || {
             stream.write_all(commands.as_bytes()).unwrap();
             until_closed(&mut stream)
@@ -197,7 +198,8 @@ fn large_requests_take_turns() {
     });
     for client in clients.collect::<Vec<_>>() {
         let answer = client.join().unwrap();
-        assert!(answer == format!("+OK\r\n{value}+OK\r\n"), "{answer:.200}");
+        let expected = format!("+OK\r\n{value}+OK\r\n+QUEUED\r\n*1\r\n{value}+OK\r\n");
+        assert!(answer == expected, "{answer:.200}");
     }
 }
 

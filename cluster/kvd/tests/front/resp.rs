@@ -104,17 +104,17 @@ fn a_watched_key_stops_a_transaction() {
 fn version_3_has_its_own_forms() {
     let server = Server::start(Limits::default());
     let stream = &mut server.connect();
-    let hello = "%7\r\n$6\r\nserver\r\n$3\r\nkvd\r\n$7\r\nversion\r\n$5\r\n7.0.0\r\n$5\r\nproto\r\n:3\r\n\
-                 $2\r\nid\r\n:1\r\n$4\r\nmode\r\n$7\r\ncluster\r\n$4\r\nrole\r\n$6\r\nmaster\r\n\
-                 $7\r\nmodules\r\n*0\r\n";
+    let hello = "%7\r\n$6\r\nserver\r\n$3\r\nkvd\r\n$7\r\nversion\r\n$5\r\n7.0.0\r\n$5\r\n\
+                 proto\r\n:3\r\n$2\r\nid\r\n:1\r\n$4\r\nmode\r\n$7\r\ncluster\r\n$4\r\nrole\r\n\
+                 $6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n";
     exchange(stream, "HELLO 3 AUTH default any SETNAME me\r\n", hello);
     exchange(stream, "INFO cluster\r\n", "=34\r\ntxt:# Cluster\r\ncluster_enabled:1\r\n\r\n");
     // Redis' answer, with fewer flags and categories.
-    let get = "*10\r\n$3\r\nget\r\n:2\r\n~1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n~1\r\n+@read\r\n~0\r\n~1\r\n\
-               %3\r\n$5\r\nflags\r\n~1\r\n+RO\r\n$12\r\nbegin_search\r\n%2\r\n$4\r\ntype\r\n$5\r\nindex\r\n\
-               $4\r\nspec\r\n%1\r\n$5\r\nindex\r\n:1\r\n$9\r\nfind_keys\r\n%2\r\n$4\r\ntype\r\n\
-               $5\r\nrange\r\n$4\r\nspec\r\n%3\r\n$7\r\nlastkey\r\n:0\r\n$7\r\nkeystep\r\n:1\r\n\
-               $5\r\nlimit\r\n:0\r\n~0\r\n";
+    let get = "*10\r\n$3\r\nget\r\n:2\r\n~1\r\n+readonly\r\n:1\r\n:1\r\n:1\r\n~1\r\n+@read\r\n\
+               ~0\r\n~1\r\n%3\r\n$5\r\nflags\r\n~1\r\n+RO\r\n$12\r\nbegin_search\r\n%2\r\n$4\r\n\
+               type\r\n$5\r\nindex\r\n$4\r\nspec\r\n%1\r\n$5\r\nindex\r\n:1\r\n$9\r\nfind_keys\r\n\
+               %2\r\n$4\r\ntype\r\n$5\r\nrange\r\n$4\r\nspec\r\n%3\r\n$7\r\nlastkey\r\n:0\r\n\
+               $7\r\nkeystep\r\n:1\r\n$5\r\nlimit\r\n:0\r\n~0\r\n";
     exchange(stream, "COMMAND INFO get none\r\n", &format!("*2\r\n{get}_\r\n"));
     exchange(stream, "GET none\r\nCLIENT GETNAME\r\n", "_\r\n$2\r\nme\r\n");
     exchange(stream, "CONFIG GET save\r\nHELLO 4\r\n", "%1\r\n$4\r\nsave\r\n$0\r\n\r\n-NOPROTO ");

@@ -3,10 +3,13 @@
 //! A command that is refused before EXEC refuses the whole transaction. If one fails at EXEC, such
 //! as INCR of a text, nothing takes effect.
 
+use grpc::Share;
+
 use super::batch::STEP_BYTES;
 use super::commands::{Form, Step, answer};
 use super::writer::{Writer, no_room};
 use crate::front::protocol::Context;
+use crate::front::reading::{Reading, Unread};
 use crate::router::{Failure, Outcome};
 use crate::store::{self, Compare, MAX_STEPS, Op, Txn};
 
@@ -51,34 +54,56 @@ impl Queue {
         Ok(())
     }
 
-    /// Executes the transaction if the watched keys have not changed.
+    /// Executes the transaction if the watched keys have not changed. `output` has the answers to
+    /// earlier commands.
     pub(super) fn execute(self, watched: Vec<Compare>, mut output: Writer, context: &Context<'_>) {
         let (right, share) = (context.answer(), context.share.clone());
-        let returns_values = self.forms.iter().any(|(_, form)| form.returns_values());
         let txn = Txn { compares: watched, then: self.steps, otherwise: Vec::new() };
-        let is_read = txn.is_read();
-        let then = Box::new(move |outcome: Outcome| {
-            match outcome {
-                Ok(reply) if returns_values && !output.make_room(&reply, &share) => match is_read {
-                    true => return right.give(no_room()),
-                    false => output.no_room_after_write(),
-                },
-                Ok(reply) if reply.succeeded => {
-                    output.list(self.forms.len());
-                    let mut results = reply.results.into_iter();
-                    for (count, form) in self.forms {
-                        answer(&mut output, form, true, results.by_ref().take(count).collect());
-                    }
-                }
-                Ok(_) => output.no_list(),
-                Err(problem @ (Failure::Rejected(_) | Failure::NotYet(_))) => {
-                    output.line(format_args!("-EXECABORT nothing took effect: {problem}"));
-                }
-                Err(Failure::Unavailable) => output.no_leader(),
-                Err(problem) => output.failure(&problem),
+        let (router, forms) = (&context.service.router, self.forms);
+        if !txn.is_read() {
+            let then = move |outcome| right.give(finish(output, forms, outcome, &share));
+            return router.anywhere(txn, Box::new(then));
+        }
+        let then = move |read: Result<Vec<Outcome>, Unread>| match read {
+            Err(Unread::NoRoom) => {
+                output.bytes.extend(no_room().bytes);
+                right.give(output.into_last());
             }
-            right.give(output.bytes);
-        });
-        context.service.router.anywhere(txn, then);
+            read => {
+                let outcome = read.ok().and_then(|mut outcomes| outcomes.pop());
+                let outcome = outcome.unwrap_or(Err(Failure::Unavailable));
+                right.give(finish(output, forms, outcome, &share));
+            }
+        };
+        Reading::new(router, vec![txn.into()], &context.share, Box::new(then)).begin();
     }
+}
+
+/// Appends the answer to EXEC.
+fn finish(
+    mut output: Writer,
+    forms: Vec<(usize, Form)>,
+    outcome: Outcome,
+    share: &Share,
+) -> Vec<u8> {
+    let returns_values = forms.iter().any(|(_, form)| form.returns_values());
+    match outcome {
+        Ok(reply) if returns_values && !output.make_room(&reply, share) => {
+            output.no_room_after_write();
+        }
+        Ok(reply) if reply.succeeded => {
+            output.list(forms.len());
+            let mut results = reply.results.into_iter();
+            for (count, form) in forms {
+                answer(&mut output, form, true, results.by_ref().take(count).collect());
+            }
+        }
+        Ok(_) => output.no_list(),
+        Err(problem @ (Failure::Rejected(_) | Failure::NotYet(_))) => {
+            output.line(format_args!("-EXECABORT nothing took effect: {problem}"));
+        }
+        Err(Failure::Unavailable) => output.no_leader(),
+        Err(problem) => output.failure(&problem),
+    }
+    output.bytes
 }

@@ -48,7 +48,8 @@ impl Writer {
         self.line(format_args!("-{kind} {problem}"));
     }
 
-    /// The answer after a vain search for the leader. A cluster client then asks for the slots again.
+    /// The answer after a vain search for the leader. A cluster client then asks for the slots
+    /// again.
     pub(super) fn no_leader(&mut self) {
         self.line(format_args!("-CLUSTERDOWN {}", Failure::Unavailable));
     }
