@@ -93,8 +93,8 @@ impl<'a> Decoder<'a> {
         Ok(found)
     }
 
-    /// Decodes a value that has a witness, or that was encoded with an older definition of its type.
-    /// Returns `error` if it has another type.
+    /// Decodes a value that has a witness, or that was encoded with an older definition of its
+    /// type. Returns `error` if it has another type.
     #[cold]
     #[inline(never)]
     fn decode_older<T: DeserializeOwned + 'static>(

@@ -96,29 +96,29 @@
 //! ```
 //!
 //! All other changes make it another type: to remove, move or rename a part, to change its type, or
-//! to add a part elsewhere. Tuple structs and tuple variants cannot grow. An older build does not
-//! read values of the newer definition, even if they do not use its new parts; [`encode_as`] writes
-//! values for older builds.
+//! to add a part elsewhere. Tuple structs and tuple variants cannot grow. An alias counts as a
+//! part, so none may be added. An older build does not read values of the newer definition, even if
+//! they do not use its new parts; [`encode_as`] writes values for older builds.
 //!
-//! A fingerprint does not show what has grown. A program that keeps a [`Description`] with its data,
-//! as `rsm` does, reads any growth after [`Description::check`]. Without one, the decoder searches.
-//! It finds any growth of one struct or enum, and tries 10,000 combinations of several, the small
-//! ones first. That covers all growth of four enums with ten variants each. A value of another type
-//! is mistaken for one of these combinations with a probability of at most 1 in 200,000, and must
-//! then still fit its frame.
+//! A fingerprint does not show what has grown. A program that keeps a [`Description`] with its
+//! data, as `rsm` does, reads any growth after [`Description::check`]. Without one, the decoder
+//! searches. It finds any growth of one struct or enum, and tries 10,000 combinations of several,
+//! the small ones first. That covers all growth of four enums with ten variants each. A value of
+//! another type is mistaken for one of these combinations with a probability of at most 1 in
+//! 200,000, and must then still fit its frame.
 //!
 //! # Types that check their input
 //!
 //! The structure of a type is found by decoding made-up values. Common ids, dates, addresses and
 //! URLs accept one of them. A type that accepts none hides the rest of a tuple: `T` in `(Id, T)`.
-//! Each value of such a type then carries a hash of its own structure, which takes 9 bytes and 4 for
-//! each kind of struct, and a second pass when it is encoded and decoded. The rules above hold, with
-//! two differences: a change of `T` shows only when a value with a `T` is decoded, and [`encode_as`]
-//! cannot undo growth of `T`. Named fields hide nothing, so prefer them.
+//! Each value of such a type then carries a hash of its own structure, which takes 9 bytes and 4
+//! for each kind of struct, and a second pass when it is encoded and decoded. The rules above hold,
+//! with two differences: a change of `T` shows only when a value with a `T` is decoded, and
+//! [`encode_as`] cannot undo growth of `T`. Named fields hide nothing, so prefer them.
 //!
-//! Early releases of this crate left out of the fingerprint whatever followed a rejected value, such
-//! as `T` in `BTreeMap<Uuid, T>`. Their values are read, also if `T` has grown. But other changes of
-//! `T` cannot be noticed in them, and builds of those releases do not read a grown `T`.
+//! Early releases of this crate left out of the fingerprint whatever followed a rejected value,
+//! such as `T` in `BTreeMap<Uuid, T>`. Their values are read, also if `T` has grown. But other
+//! changes of `T` cannot be noticed in them, and builds of those releases do not read a grown `T`.
 //!
 //! # Guarantees of the decoder
 //!

@@ -43,7 +43,10 @@ pub(crate) struct Definition {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Older {
     grown: Vec<(Definition, usize)>,
-    /// Whether a new field has no default. Such values cannot be read, but the error names the field.
+    /// The number of aliases in each definition that has any. serde lists them among the parts.
+    aliases: Vec<(Definition, usize)>,
+    /// Whether a new field has no default. Such values cannot be read, but the error names the
+    /// field.
     lacks_default: bool,
     /// Whether values begin with a witness.
     has_witness: bool,
@@ -59,7 +62,15 @@ impl Older {
         self
     }
 
-    /// The number of the first parts that the definition had.
+    /// The number of real parts among the first `names` of a definition. New parts have no aliases.
+    pub(crate) fn without_aliases(&self, definition: Definition, names: usize) -> usize {
+        match self.aliases.iter().find(|(of, _)| *of == definition) {
+            Some((_, aliases)) if names < definition.parts.len() => names.saturating_sub(*aliases),
+            _ => names,
+        }
+    }
+
+    /// The number of the first parts that the definition had, with their aliases.
     pub(crate) fn kept(&self, definition: Definition) -> usize {
         let grown = self.grown.iter().find(|(of, _)| *of == definition);
         grown.map_or(definition.parts.len(), |(_, parts)| *parts)
@@ -133,7 +144,8 @@ impl Past {
     /// The number of parts that the definition had, and of newer parts that the value has.
     pub(crate) fn parts(&self, definition: Definition) -> (usize, usize) {
         let kept = self.older.kept(definition);
-        (kept, if self.cuts.is_some() { definition.parts.len() - kept } else { 0 })
+        let new = if self.cuts.is_some() { definition.parts.len() - kept } else { 0 };
+        (self.older.without_aliases(definition, kept), new)
     }
 
     /// Checks that the enum had this variant, whose index ends at the position `at`.
@@ -143,7 +155,7 @@ impl Past {
         number: usize,
         at: usize,
     ) -> Result<(), Stop> {
-        let Some(variant) = of.parts.get(number).filter(|_| number >= self.older.kept(of)) else {
+        let Some(variant) = of.parts.get(number).filter(|_| number >= self.parts(of).0) else {
             return Ok(());
         };
         let new = Cause::New { of: of.name, variant };
@@ -174,8 +186,8 @@ pub enum NewFields {
     Refuse,
 }
 
-/// [`encode_with_limit`] with an older definition of the type, for readers that do not know today's.
-/// `definition` is its fingerprint, or that of today's definition.
+/// [`encode_with_limit`] with an older definition of the type, for readers that do not know
+/// today's. `definition` is its fingerprint, or that of today's definition.
 ///
 /// ```
 /// use labgob::NewFields;

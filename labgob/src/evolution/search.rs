@@ -2,8 +2,8 @@
 //!
 //! A fingerprint does not show what has grown since, so definitions are guessed and traced: first
 //! those that a [`Description`](super::Description) has shown, then those in which one struct or
-//! enum has grown, then combinations. Each guess may match a foreign fingerprint by chance, so their
-//! number is limited.
+//! enum has grown, then combinations. Each guess may match a foreign fingerprint by chance, so
+//! their number is limited.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -51,6 +51,8 @@ struct Progress {
     /// structs that it does not cover.
     found: BTreeMap<Fingerprint, Vec<Arc<Older>>>,
     shallow: BTreeSet<Fingerprint>,
+    /// Those of today's definition.
+    aliases: Vec<(Definition, usize)>,
     /// The number of elements of [`SHOWN`] that were tried.
     shown: usize,
     /// The combinations that are still to try. `None` before single definitions were tried.
@@ -108,6 +110,7 @@ impl Progress {
     fn begin(&mut self, walk: Walk) -> bool {
         let is_new = self.found.is_empty();
         if is_new {
+            self.aliases = trace(walk).aliases;
             self.try_out(walk, Older::default());
         }
         is_new
@@ -148,6 +151,7 @@ impl Progress {
 
     /// Records the fingerprints of a guess. Returns whether all new fields have defaults.
     fn try_out(&mut self, walk: Walk, guess: Older) -> bool {
+        let guess = Older { aliases: self.aliases.clone(), ..guess };
         let traced = trace_older(walk, guess.clone());
         let (lacks_default, has_witness) = (traced.lacks_default, traced.has_hidden_parts);
         let older = Older { lacks_default, has_witness, ..guess };

@@ -87,6 +87,8 @@ pub(crate) struct Traced {
     pub(crate) depth_max: usize,
     /// The structs, enums and variants with named fields in it, each with the types of its parts.
     pub(crate) definitions: BTreeMap<Definition, Vec<String>>,
+    /// The definitions with aliases, each with their number.
+    pub(crate) aliases: Vec<(Definition, usize)>,
     /// Whether an older definition lacks a field that has no default.
     pub(crate) lacks_default: bool,
 }
@@ -119,12 +121,17 @@ pub(crate) fn trace_older(walk: Walk, older: Older) -> Traced {
         hash = hash.text("with a witness");
     }
 
-    let definitions = notes.definitions.iter().map(|(definition, path)| {
+    let (mut definitions, mut aliases) = (BTreeMap::new(), Vec::new());
+    for (definition, path) in &notes.definitions {
         let step = if definition.is_enum { Step::Variant } else { Step::Field };
-        let parts = (0..definition.parts.len()).map(|part| notes.type_at(path.step(step, part)));
-        (*definition, parts.collect())
-    });
-    let definitions = definitions.collect();
+        let parts = (0..definition.parts.len()).map(|part| path.step(step, part));
+        definitions.insert(*definition, parts.clone().map(|part| notes.type_at(part)).collect());
+        // Each alias is one name more than there are parts.
+        let surplus = parts.rev().take_while(|part| !notes.facts.contains_key(part)).count();
+        if surplus > 0 && !has_hidden_parts {
+            aliases.push((*definition, surplus));
+        }
+    }
     let depth_max = match notes.recursive {
         true => {
             let levels = STACK_MAX / (FRAME + COPIES * notes.largest);
@@ -140,6 +147,7 @@ pub(crate) fn trace_older(walk: Walk, older: Older) -> Traced {
         name: notes.name.unwrap_or_else(|| "unknown".into()),
         unsupported: notes.unsupported,
         definitions,
+        aliases,
         lacks_default: notes.lacks_default,
     }
 }

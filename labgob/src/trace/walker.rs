@@ -97,7 +97,7 @@ impl<'n, 'de> Walker<'n, 'de> {
         self.notes.input.as_mut().map_or(Ok(1), |input| input.take_length())
     }
 
-    /// The number of fields that the value has.
+    /// The number of fields that the value has, with their aliases.
     fn kept(&mut self, definition: Definition) -> usize {
         match &mut self.notes.input {
             Some(input) => input.fields_of(definition, &self.notes.older),
@@ -225,6 +225,7 @@ impl<'n, 'de> Walker<'n, 'de> {
     fn fields<V: Visitor<'de>>(mut self, definition: Definition, visitor: V) -> Result<V::Value> {
         self.note_definition(definition);
         let count = self.kept(definition);
+        let count = self.notes.older.without_aliases(definition, count);
         self.expect(Step::Field, count);
         let edits_before = self.notes.edits;
         let value = if let Some(order) = self.order_by_name(count) {
@@ -237,13 +238,18 @@ impl<'n, 'de> Walker<'n, 'de> {
         if value.is_ok() {
             self.expect_no_more(Step::Field);
         }
-        value.map_err(|stop| self.note_rejection(stop, definition, edits_before))
+        value.map_err(|stop| self.note_rejection(stop, definition, count, edits_before))
     }
 
     /// Records that a field has rejected its value. If the attempt has found no new facts, the next
     /// one passes the fields by name.
-    fn note_rejection(&mut self, stop: Stop, definition: Definition, edits_before: u64) -> Stop {
-        let count = self.kept(definition);
+    fn note_rejection(
+        &mut self,
+        stop: Stop,
+        definition: Definition,
+        count: usize,
+        edits_before: u64,
+    ) -> Stop {
         let notes = &mut *self.notes;
         if self.exploring && notes.edits == edits_before && notes.by_name.insert(self.path) {
             notes.edits += 1;
@@ -269,7 +275,8 @@ impl<'n, 'de> Walker<'n, 'de> {
             let variant = input.take_variant(definition)?;
             return Ok(Attempt { variant, path: self.path, ending: None, edits_before: 0 });
         }
-        let count = self.notes.older.kept(definition);
+        let older = &self.notes.older;
+        let count = older.without_aliases(definition, older.kept(definition));
         let number = self.path.container;
         let path = |variant: u32| Path::inside(number).step(Step::Variant, variant as usize);
         let ending = self.notes.container(number).ending;

@@ -399,3 +399,42 @@ fn a_new_variant_in_a_new_field_is_dropped_with_it() {
     assert_eq!(encode(Mode::Slow, Mode::Fast).as_ref(), Ok(&sample));
     assert!(matches!(encode(Mode::Fast, Mode::Fast), Err(Error::New { .. })));
 }
+
+#[test]
+fn types_with_aliases_grow() {
+    mod old {
+        use super::*;
+        #[derive(Serialize, Deserialize)]
+        pub enum Shape {
+            #[serde(alias = "Round")]
+            Circle,
+            Square,
+        }
+        #[derive(Serialize, Deserialize)]
+        pub struct Tile {
+            #[serde(alias = "form")]
+            pub shape: Shape,
+            pub size: u8,
+        }
+    }
+    #[derive(PartialEq, Debug, Serialize, Deserialize)]
+    enum Shape {
+        #[serde(alias = "Round")]
+        Circle,
+        Square,
+        Star,
+    }
+    #[derive(PartialEq, Debug, Serialize, Deserialize)]
+    struct Tile {
+        #[serde(alias = "form")]
+        shape: Shape,
+        size: u8,
+        #[serde(default)]
+        colour: u8,
+    }
+    let bytes = encode(&old::Tile { shape: old::Shape::Square, size: 3 }).unwrap();
+    assert_eq!(decode(&bytes), Ok(Tile { shape: Shape::Square, size: 3, colour: 0 }));
+    let encode = |shape| encode_like(&Tile { shape, size: 3, colour: 9 }, &bytes, NewFields::Drop);
+    assert_eq!(encode(Shape::Square).as_ref(), Ok(&bytes));
+    assert!(matches!(encode(Shape::Star), Err(Error::New { .. })));
+}
