@@ -164,8 +164,8 @@ impl Node {
         sim::if_simulated(|world| world.set_clock(self.inner.number, nanos, None));
     }
 
-    /// Lets the clock of the node begin at 0, as that of a new process does. Call it before any code
-    /// runs on the node, because clocks never go backwards. No effect on threads.
+    /// Lets the clock of the node begin at 0, as that of a new process does. Call it before any
+    /// code runs on the node, because clocks never go backwards. No effect on threads.
     ///
     /// ```
     /// use labrt::{Node, sim};

@@ -290,8 +290,8 @@ impl World {
         self.nodes.restart_clock(node, self.now);
     }
 
-    /// The clock of the node that the running task or timer callback has entered, if that node has a
-    /// clock of its own. Otherwise the clock of the task's node.
+    /// The clock of the node that the running task or timer callback has entered, if that node has
+    /// a clock of its own. Otherwise the clock of the task's node.
     fn clock_here(&self) -> Option<Clock> {
         let own = || self.nodes.clock(self.tasks.running_task()?.node);
         self.nodes.clock(self.node_of_running()).or_else(own)
