@@ -59,8 +59,8 @@ pub(crate) fn save<M: StateMachine>(shared: &Arc<Shared<M>>, index: Index, copy:
 }
 
 impl<M: StateMachine> Rsm<M> {
-    /// Takes a snapshot after the next entry, whatever the size of the log. The disk then drops what
-    /// the machine has dropped since the last snapshot.
+    /// Takes a snapshot after the next entry, whatever the size of the log. The disk then drops
+    /// what the machine has dropped since the last snapshot.
     pub fn take_snapshot(&self) {
         self.shared.copies.is_demanded.store(true, Ordering::Release);
     }

@@ -22,8 +22,8 @@ impl<M: StateMachine> Format<M> {
         Format { machine: PhantomData, releases }
     }
 
-    /// The releases of the group, if the machine announces any. Otherwise, the callers' code for them
-    /// is not compiled.
+    /// The releases of the group, if the machine announces any. Otherwise, the callers' code for
+    /// them is not compiled.
     pub(crate) fn releases(&self) -> Option<&Arc<Releases>> {
         if M::ANNOUNCES { self.releases.as_ref() } else { None }
     }

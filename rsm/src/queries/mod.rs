@@ -89,17 +89,17 @@ pub trait Queries: Service {
     /// Answers a query. `None`: there is no answer in this state, so a client that waits goes on
     /// waiting.
     ///
-    /// It runs after each batch of entries, once for each different query that clients wait for. The
-    /// machine stands still meanwhile, so keep it short. A panic stops this server.
+    /// It runs after each batch of entries, once for each different query that clients wait for.
+    /// The machine stands still meanwhile, so keep it short. A panic stops this server.
     fn query(&self, query: &Self::Query) -> Option<Self::Answer>;
 
     /// The number of clients that get this answer, among those that wait for equal queries. By
     /// default, all of them do.
     ///
     /// Return a number if clients compete for something, such as the jobs in a queue. The clients
-    /// that came first are woken. Each counts against the number until its next request is executed,
-    /// or for 250 ms if it sends none. So one job wakes one worker, and another one if that worker
-    /// has died.
+    /// that came first are woken. Each counts against the number until its next request is
+    /// executed, or for 250 ms if it sends none. So one job wakes one worker, and another one if
+    /// that worker has died.
     fn waiters_to_wake(query: &Self::Query, answer: &Self::Answer) -> usize {
         let _ = (query, answer);
         usize::MAX
@@ -180,8 +180,8 @@ impl<M: Queries> Clerk<M> {
     /// Blocks until the leader has run the query, and returns its result.
     ///
     /// # Errors
-    /// [`CallError::Rejected`] or [`CallError::Unreadable`] if the servers do not know the query, or
-    /// this client does not know the answer.
+    /// [`CallError::Rejected`] or [`CallError::Unreadable`] if the servers do not know the query,
+    /// or this client does not know the answer.
     pub fn query(&self, query: M::Query) -> Result<Option<M::Answer>, CallError> {
         self.query_until(NEVER, query)
     }

@@ -119,7 +119,8 @@ impl<M: Queries> Waiters<M> {
                 line.release(rsm, applied, &mut released);
                 !line.waiters.is_empty() || !line.claims.is_empty()
             });
-            // The places are free before the answers leave, because a client may wait again at once.
+            // The places are free before the answers leave, because a client may wait again at
+            // once.
             let held: usize = lines.values().map(|line| line.waiters.len()).sum();
             let mut inbox = self.inbox.lock();
             inbox.count = held + inbox.arrived.len();

@@ -13,16 +13,16 @@
 //! Between two stamps of one leader, log time advances by their difference. Between two leaders it
 //! stands still. So the clocks of different servers are never compared.
 //!
-//! While the machine has a deadline, the leader writes *ticks*, which are entries without a request:
-//! one at the deadline, and one each second, so that an election loses little time. Without a
-//! deadline, an idle service writes nothing.
+//! While the machine has a deadline, the leader writes *ticks*, which are entries without a
+//! request: one at the deadline, and one each second, so that an election loses little time.
+//! Without a deadline, an idle service writes nothing.
 //!
 //! # What a deadline promises
 //! Let a request set a deadline at `now + d`.
 //!
 //! * **It is never early**: it comes at least `d` after the client first sent the request, whatever
-//!   elections and restarts happen. This assumes that no leader's clock runs fast. A clock that is 1 %
-//!   fast ends it 1 % early, and a clock that jumps forward takes at most 250 ms for each jump.
+//!   elections and restarts happen. This assumes that no leader's clock runs fast. A clock that is
+//!   1 % fast ends it 1 % early, and a clock that jumps forward takes at most 250 ms for each jump.
 //! * **It may be late**: by up to 50 ms and the time of a commit; by any time without a leader; and
 //!   by up to a second for each change of the leader.
 //!
@@ -34,8 +34,8 @@
 //! Implement [`Timed`], and start the servers as [`Server`] of this module. Clients are the usual
 //! [`Clerk`](crate::exactly_once::Clerk). `services/jobs` is an example.
 //!
-//! Log and snapshots differ from those of [`exactly_once::Server`](crate::exactly_once::Server), and
-//! each kind of server refuses the data of the other. So a service that may get deadlines later
+//! Log and snapshots differ from those of [`exactly_once::Server`](crate::exactly_once::Server),
+//! and each kind of server refuses the data of the other. So a service that may get deadlines later
 //! should begin as a timed one.
 
 mod clock;

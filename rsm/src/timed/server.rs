@@ -9,16 +9,19 @@ use labrt::Mutex;
 
 use super::clock::{Reading, Stopwatch};
 use super::{Clocked, Stamped, Timed};
+use crate::exactly_once::Numbered;
 use crate::exactly_once::handlers::{self, Backlog};
-use crate::exactly_once::{Numbered, SessionEnded};
 use crate::reader::guarded;
-use crate::{Error, Options, Rsm, SubmitError, queries};
+use crate::{Error, Options, Rsm, StateMachine, SubmitError, queries};
 
 /// The longest time between two checks of the leadership and of the next deadline.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The shortest time between two ticks, however many deadlines there are.
 const TICK_GAP: Duration = Duration::from_millis(10);
+
+/// The reply to an entry.
+type Outcome<M> = <Clocked<M> as StateMachine>::Reply;
 
 /// One server of a timed service. Clones are handles to the same one.
 pub struct Server<M: Timed> {
@@ -98,7 +101,7 @@ impl<M: Timed> Server<M> {
     fn submit(
         &self,
         request: Option<Numbered<M::Request>>,
-        then: impl FnOnce(Result<Result<Option<M::Reply>, SessionEnded>, SubmitError>) + Send + 'static,
+        then: impl FnOnce(Result<Outcome<M>, SubmitError>) + Send + 'static,
     ) {
         // Held until the entry is proposed. Otherwise two stamps of an old term could enter the log
         // in a later one, and the time between them would count for deadlines that were set since.

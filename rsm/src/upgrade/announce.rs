@@ -116,8 +116,8 @@ impl<M: StateMachine> Rsm<M> {
         self.shared.format.releases().expect("only a machine that announces releases is upgraded")
     }
 
-    /// Encodes an operation so that all members can read it. `None`: some member may not know such a
-    /// request.
+    /// Encodes an operation so that all members can read it. `None`: some member may not know such
+    /// a request.
     fn encode_for_all(
         &self,
         operation: &Operation<M::Request>,
@@ -229,8 +229,8 @@ impl<M: StateMachine> Rsm<M> {
         }
         let before = releases.group.lock().state();
         if releases.own.version == 0 && !before.is_empty() && before == releases.own.state() {
-            // An old group, just after a snapshot, whose state has the definitions of this build. Its
-            // requests are assumed to have them, too. Without an announcement, the servers can
+            // An old group, just after a snapshot, whose state has the definitions of this build.
+            // Its requests are assumed to have them, too. Without an announcement, the servers can
             // return to the old build.
             releases.assume_current();
             return Ok(());
@@ -303,9 +303,9 @@ impl<M: StateMachine> Rsm<M> {
         });
     }
 
-    /// Tries to write an entry that changes nothing, unless the log has an entry of this term. A new
-    /// leader needs one to learn what is committed (§8). The machine must ignore a second copy of a
-    /// request.
+    /// Tries to write an entry that changes nothing, unless the log has an entry of this term. A
+    /// new leader needs one to learn what is committed (§8). The machine must ignore a second copy
+    /// of a request.
     pub(crate) fn write_first_entry_of_term(&self) {
         let raft = self.raft();
         let (term, last, base) = raft.inspect(|node| (node.term(), node.last(), node.base()));

@@ -111,7 +111,8 @@ impl Releases {
         })
     }
 
-    /// Restores the machine from a snapshot, which begins with the group's release, if there is one.
+    /// Restores the machine from a snapshot, which begins with the group's release, if there is
+    /// one.
     pub(crate) fn restore<M: StateMachine>(
         &self,
         machine: &mut M,
@@ -178,8 +179,8 @@ impl Releases {
         Ok(())
     }
 
-    /// Checks the log of a server that is about to start. `unreadable` is the error of its snapshot.
-    /// Announcements name a change best, so their errors come first.
+    /// Checks the log of a server that is about to start. `unreadable` is the error of its
+    /// snapshot. Announcements name a change best, so their errors come first.
     pub(super) fn check_log<M: StateMachine>(
         &self,
         commands: &mut dyn Iterator<Item = &Command>,

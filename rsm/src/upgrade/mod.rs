@@ -2,7 +2,8 @@
 //!
 //! An old server stops at an entry that it cannot read: if it skipped the entry, its state would
 //! differ. So a new server writes entries and snapshots with the definitions that the group knows,
-//! until every member knows the newer ones. Then one entry announces the new release to all servers:
+//! until every member knows the newer ones. Then one entry announces the new release to all
+//! servers:
 //!
 //! ```text
 //!   servers   ooo → noo → nno → nnn          o: old build, n: new build
@@ -16,8 +17,8 @@
 //! releases existed have no announcement. There, the newest entry shows the definition of requests,
 //! and the snapshot on the disk that of the state.
 //!
-//! An announcement of the release that the group has already changes nothing. So it may be repeated,
-//! and it serves as an empty entry.
+//! An announcement of the release that the group has already changes nothing. So it may be
+//! repeated, and it serves as an empty entry.
 //!
 //! | file | content |
 //! |---|---|

@@ -87,8 +87,8 @@ impl Announcement {
     }
 }
 
-/// The RPC `Raft.CanExecute`: asks a member whether it can execute a release. The reply contains the
-/// definitions of its state before the release, or names its version and the reason.
+/// The RPC `Raft.CanExecute`: asks a member whether it can execute a release. The reply contains
+/// the definitions of its state before the release, or names its version and the reason.
 pub(super) struct CanExecute;
 
 impl Method for CanExecute {

@@ -48,8 +48,8 @@ fn reads_at_once_see_what_was_executed() {
     });
 }
 
-/// On slow links, reads and writes come while the leader still confirms earlier reads. Each read sees
-/// the writes that were answered before it. Catches: reads that join a confirmation under way.
+/// On slow links, reads and writes come while the leader still confirms earlier reads. Each read
+/// sees the writes that were answered before it. Catches: reads that join a confirmation under way.
 #[test]
 fn reads_see_writes_that_end_during_a_confirmation() {
     lab_test!(|| {

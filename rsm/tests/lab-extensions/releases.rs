@@ -108,11 +108,13 @@ fn start<M: Service + Default>(
     (running, vec![hosted(server.services(), move || server.kill())])
 }
 
+/// The build of a server's next start, and its last start.
+type Slot = (usize, Option<Running>);
+
 #[derive(Clone)]
 struct Group {
     cluster: Cluster,
-    /// For each server: the build of its next start, and its last start.
-    servers: Arc<Mutex<Vec<(usize, Option<Running>)>>>,
+    servers: Arc<Mutex<Vec<Slot>>>,
     /// All replies.
     tickets: Arc<Mutex<Vec<u64>>>,
 }

@@ -16,8 +16,8 @@ pub type Clerk = rsm::exactly_once::Clerk<Jobs>;
 /// Waits until a job is ready, and takes it for `hide_ms` milliseconds.
 ///
 /// # Errors
-/// [`CallError::TimedOut`] after the deadline. After any error, a job may have been taken: it returns
-/// to the queue when its time is over.
+/// [`CallError::TimedOut`] after the deadline. After any error, a job may have been taken: it
+/// returns to the queue when its time is over.
 pub fn take(clerk: &Clerk, hide_ms: u64, deadline: Instant) -> Result<Job, CallError> {
     loop {
         clerk.wait_until(deadline, Query::Ready)?;
