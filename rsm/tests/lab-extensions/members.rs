@@ -124,8 +124,8 @@ impl Fixture {
     }
 }
 
-/// Three servers become five, and two of the first ones leave. The leader crashes after each step.
-/// A client adds all the time: each sum that it gets is larger than the last one, so none is lost.
+/// Three servers become five, and two of the first ones leave. The leader crashes after each step. A
+/// client adds all the time: each sum that it gets is larger than the last one, so none is lost.
 #[test]
 fn a_group_grows_and_shrinks_while_leaders_crash() {
     lab_test!(|| {
@@ -210,8 +210,7 @@ fn a_snapshot_contains_the_members() {
     });
 }
 
-/// A learner counts towards no majority. So a dead learner and a dead voter do not stop three
-/// voters.
+/// A learner counts towards no majority. So a dead learner and a dead voter do not stop three voters.
 #[test]
 fn a_learner_does_not_count() {
     lab_test!(|| {
