@@ -128,8 +128,8 @@ fn a_demand_and_freed_bytes_each_cause_one_snapshot() {
         };
         assert_eq!(snapshots_after(0), 0);
         servers.lock()[0].clone().unwrap().rsm().take_snapshot();
-        assert_eq!(snapshots_after(0), 1);
-        assert_eq!(snapshots_after(1 << 20), 2);
+        assert_eq!(snapshots_after(0), 1, "snapshots after a demand");
+        assert_eq!(snapshots_after(1 << 20), 2, "snapshots after freed bytes");
         cluster.end();
     });
 }

@@ -232,7 +232,8 @@ impl Group {
             labrt::sleep(Duration::from_millis(100));
         }
         let seen = self.seen();
-        assert!(seen.iter().all(|it| *it == seen[0] && it.tickets == count), "{count}: {seen:?}");
+        let are_equal = seen.iter().all(|it| *it == seen[0] && it.tickets == count);
+        assert!(are_equal, "the servers differ after {count} tickets: {seen:?}");
         seen[0].clone()
     }
 
