@@ -104,8 +104,8 @@ impl Group {
     /// started.
     ///
     /// # Errors
-    /// [`Unfit`] otherwise. Without its `identity.json`, a folder seems to come from an older build,
-    /// which numbers the present members from 0.
+    /// [`Unfit`] otherwise. Without its `identity.json`, a folder seems to come from an older
+    /// build, which numbers the present members from 0.
     pub fn check_number(&self, raft: &Raft, me: usize) -> Result<(), Unfit> {
         let peers = Peer::all(&raft.members());
         if peers.iter().all(|peer| peer.id != self.id || peer.number as usize == me) {
@@ -204,8 +204,8 @@ impl Group {
         });
     }
 
-    /// Saves the end of the log, and a contradiction that Raft has found. Call it when the server has
-    /// stopped.
+    /// Saves the end of the log, and a contradiction that Raft has found. Call it when the server
+    /// has stopped.
     pub fn finish(&self, raft: &Raft) {
         if let Some(identity) = &self.identity {
             let committed = raft.inspect(|node| node.commit().min(node.durable_last()).get());
@@ -225,9 +225,9 @@ impl Group {
         }
     }
 
-    /// Why this server must end, if [`wire::Endpoint::unfit`] or [`finish`](Group::finish) has found
-    /// a reason: [`Removed`](crate::identity::Removed), [`Unfit`], or another error if it only has
-    /// to start again.
+    /// Why this server must end, if [`wire::Endpoint::unfit`] or [`finish`](Group::finish) has
+    /// found a reason: [`Removed`](crate::identity::Removed), [`Unfit`], or another error if it
+    /// only has to start again.
     pub fn unfit(&self) -> Option<anyhow::Error> {
         let known = self.identity.as_ref().and_then(|identity| identity.reason_to_end());
         known.or_else(|| self.endpoint.unfit().map(|reason| anyhow!(Unfit(reason))))

@@ -1,10 +1,12 @@
 //! How a server finds the members of its cluster and its own address, before it starts.
 //!
-//! | data folder | members | addresses |
-//! |---|---|---|
-//! | has a list, because the members have changed | this list | those that its cluster has committed |
-//! | has data without a list | `--cluster` | the same |
-//! | empty | those that the servers at `--join` or in `--cluster` have committed, else `--cluster` | the same |
+//! | data folder | members |
+//! |---|---|
+//! | has a list, because the members have changed | this list |
+//! | has data without a list | `--cluster` |
+//! | empty | the committed ones of the servers at `--join` or in `--cluster`, else `--cluster` |
+//!
+//! Addresses that the server's cluster has committed replace those in the folder and the options.
 //!
 //! All this is a hint. Whether the server takes part is decided when it meets the others
 //! ([`identity`]).
@@ -208,8 +210,8 @@ impl Search<'_> {
 /// The advice for the first server of a cluster that has grown.
 pub(crate) fn replace_cluster_by_join(id: u32) -> String {
     format!(
-        "if --cluster of server {id} lists only itself, replace it by --join. With an empty folder, \
-         it would begin a second cluster unless another server reaches it within 3 s"
+        "if --cluster of server {id} lists only itself, replace it by --join. With an empty \
+         folder, it would begin a second cluster unless another server reaches it within 3 s"
     )
 }
 

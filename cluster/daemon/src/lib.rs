@@ -87,8 +87,9 @@ pub struct Ground {
 /// Later, the other servers may know why this one must not take part. It must then stop
 /// ([`wire::Endpoint::unfit`]).
 ///
-/// A server with an empty folder that lists only itself first listens for 3 s. If a server with data
-/// calls it meanwhile, it belongs to a cluster that has grown, and it waits for a majority of it.
+/// A server with an empty folder that lists only itself first listens for 3 s. If a server with
+/// data calls it meanwhile, it belongs to a cluster that has grown, and it waits for a majority of
+/// it.
 pub fn open(
     config: &Config,
     after_sync: wal::AfterSync,
@@ -248,8 +249,8 @@ pub fn end_at_panics() {
 }
 
 /// Makes glibc return each freed block of at least 128 KiB to the system. Its own limit grows to
-/// 32 MiB, and then each thread keeps the gaps between its large blocks: a store with values of 1 MB
-/// needs 3 times its size instead of 2.3 times.
+/// 32 MiB, and then each thread keeps the gaps between its large blocks: a store with values of 1
+/// MB needs 3 times its size instead of 2.3 times.
 ///
 /// glibc reads this variable only when a process begins, so the process executes its program again.
 /// If that fails, it continues as it is.

@@ -128,9 +128,9 @@ fn change(cluster: &Cluster, wish: &Wish, program: &str) -> anyhow::Result<Vec<P
     }
 }
 
-/// Replaces server `old` by a new one: adds the new one, waits until it has started, removes the old
-/// one, and promotes the new one. Leaves out steps that were made before. At each moment, no more
-/// servers must run than before.
+/// Replaces server `old` by a new one: adds the new one, waits until it has started, removes the
+/// old one, and promotes the new one. Leaves out steps that were made before. At each moment, no
+/// more servers must run than before.
 fn replace(
     cluster: &Cluster,
     mut options: wire::Options,

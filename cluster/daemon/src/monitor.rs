@@ -76,7 +76,7 @@ impl Monitor {
         let with_room = others.filter(|(_, end)| report::ask(end).is_some_and(|it| it.has_room));
         let with_room: Vec<ServerId> = with_room.map(|(id, _)| id).collect();
         if with_room.len() > voters.len() as usize / 2 {
-            warn!(target: "server", "the disk is full, and others have room: transferring leadership");
+            warn!(target: "server", "the disk is full: transferring leadership");
             let _ = self.raft.transfer_leadership(Some(with_room[0])); // or at the next attempt
         }
     }

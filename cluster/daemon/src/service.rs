@@ -114,8 +114,8 @@ pub fn main<M: Service>(machine: M) -> ExitCode {
     main_with(machine, |_| Vec::new())
 }
 
-/// [`main`] for a service with tasks or RPCs of its own. `extend` is called once, when the server has
-/// started and before it gets requests. It may start tasks, and returns further services. Their
+/// [`main`] for a service with tasks or RPCs of its own. `extend` is called once, when the server
+/// has started and before it gets requests. It may start tasks, and returns further services. Their
 /// names must differ from the service's own, `Raft` and `Cluster`.
 pub fn main_with<M: Service>(
     machine: M,
@@ -227,12 +227,14 @@ fn serve<M: Service>(
     })
 }
 
-/// Runs a server until a signal comes, or until it cannot continue. `start` starts its machine, and
-/// returns the services for its RPCs.
+/// A running machine, and the services for its RPCs.
+type Started<S> = (Rsm<S>, Vec<labrpc::Service>);
+
+/// Runs a server until a signal comes, or until it cannot continue.
 fn run<S: StateMachine>(
     Plan { config, founding, metrics }: &Plan,
     name: &str,
-    start: impl FnOnce(rsm::Options, Directory) -> Result<(Rsm<S>, Vec<labrpc::Service>), rsm::Error>,
+    start: impl FnOnce(rsm::Options, Directory) -> Result<Started<S>, rsm::Error>,
 ) -> anyhow::Result<()> {
     let Ground { endpoint, mut options, listener, group } =
         open_with(config, *founding, wal::AfterSync::default(), BTreeMap::new())?;

@@ -114,7 +114,7 @@ impl Servers {
     fn get(&self, id: usize, path: &str) -> String {
         let mut text = String::new();
         if let Ok(mut stream) = TcpStream::connect(self.addresses[id][1]) {
-            let _ = write!(stream, "GET {path} HTTP/1.1\r\n\r\n"); // the caller sees an empty answer
+            let _ = write!(stream, "GET {path} HTTP/1.1\r\n\r\n"); // or the answer is empty
             let _ = stream.read_to_string(&mut text);
         }
         text

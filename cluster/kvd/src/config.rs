@@ -28,7 +28,8 @@ pub struct Settings {
     /// A file with a token. With --tls, clients that send the token need no certificate
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
-    /// In place of --cluster, one or several members of a running cluster that has added this server
+    /// In place of --cluster, one or several members of a running cluster that has added this
+    /// server
     #[arg(long, value_name = "ADDRESSES")]
     pub join: Option<String>,
 }

@@ -203,7 +203,8 @@ impl Disks {
         let room = own.min(most);
         let is_reason = |(its, _): &&(u64, u32)| (1..=room.max(bytes)).contains(its);
         Limit {
-            // Until the next look, the store may grow only half way, because its snapshot grows, too.
+            // Until the next look, the store may grow only half way, because its snapshot grows,
+            // too.
             bytes: if room <= bytes { room } else { bytes + (room - bytes) / 2 },
             servers: rooms.iter().filter(is_reason).map(|(_, id)| *id).collect::<BTreeSet<_>>(),
             is_stuck: most <= bytes

@@ -1,7 +1,7 @@
 //! Leaders that contradict a committed entry.
 //!
-//! Raft rules this out (§5.4), unless a disk has forgotten what it had saved, for example because an
-//! operator has put an old copy in its place. The server that notices may have the last copy of
+//! Raft rules this out (§5.4), unless a disk has forgotten what it had saved, for example because
+//! an operator has put an old copy in its place. The server that notices may have the last copy of
 //! acknowledged entries. The core panics there, which suits tests. A real server stops instead, and
 //! reports the entry, so that its program can protect the disk.
 
@@ -44,7 +44,7 @@ impl State {
             Request::Vote(_) | Request::TimeoutNow(_) => None,
         };
         let Some(LogPosition { index, .. }) = found else { return false };
-        error!(target: "raft", "this server stops: its leader contradicts the committed entry {index}");
+        error!(target: "raft", "this server stops: a leader contradicts committed entry {index}");
         self.contradictions.found = Some(index);
         true
     }

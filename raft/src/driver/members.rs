@@ -21,8 +21,8 @@ pub type Connect = Arc<dyn Fn(&[Member]) -> Vec<ClientEnd> + Send + Sync>;
 /// How a server finds the others if the members of its group can change.
 #[derive(Clone)]
 pub struct Directory {
-    /// The members at the beginning of the log. They count until the first change. Empty on a server
-    /// that joins an existing group.
+    /// The members at the beginning of the log. They count until the first change. Empty on a
+    /// server that joins an existing group.
     pub first: Vec<Member>,
     /// Called at the start and after each change, with all members and all former ones. Raft's lock
     /// is held, so it must not block.
@@ -194,15 +194,16 @@ impl Raft {
     }
 
     /// Changes the members (§6), and waits until the change is committed. A change that was made
-    /// before has no effect. If the leader shall be removed, it transfers its leadership instead: ask
-    /// the next one.
+    /// before has no effect. If the leader shall be removed, it transfers its leadership instead:
+    /// ask the next one.
     ///
     /// Before a change of the voters, the leader repeats the present members as an entry. A
     /// majority of the new voters must store it, and so must a server that gets a vote. Answers
     /// alone prove too little: a server with a full disk answers, too, and the group would stop.
     ///
     /// # Errors
-    /// [`ChangeError`]. The errors of servers that are not reachable or behind may end by themselves.
+    /// [`ChangeError`]. The errors of servers that are not reachable or behind may end by
+    /// themselves.
     #[track_caller]
     pub fn change_members(&self, change: &Change, patience: Duration) -> Result<(), ChangeError> {
         let until = labrt::now() + patience;

@@ -242,8 +242,8 @@ impl Raft {
         Raft::start_if(options, |_| Ok(()))
     }
 
-    /// [`start`](Raft::start), if the service can read the commands in its log. `check` gets them in
-    /// order, before anything is written.
+    /// [`start`](Raft::start), if the service can read the commands in its log. `check` gets them
+    /// in order, before anything is written.
     ///
     /// # Errors
     /// [`Error::Unreadable`] with the error of `check`, and those of [`start`](Raft::start).
@@ -254,8 +254,8 @@ impl Raft {
         Raft::start_with(options, None, check)
     }
 
-    /// [`start_if`](Raft::start_if) for a group whose members can change (§6). `me` is the id of this
-    /// server, and `peers` stays empty: `directory` returns the client ends.
+    /// [`start_if`](Raft::start_if) for a group whose members can change (§6). `me` is the id of
+    /// this server, and `peers` stays empty: `directory` returns the client ends.
     ///
     /// Entries that change the members are not delivered, so the indexes on the apply channel have
     /// gaps.
@@ -477,8 +477,8 @@ impl Raft {
         self.shared.take_snapshot(index, data.into());
     }
 
-    /// Whether a snapshot is on its way to the disk. Until it is there, the log stays, and a further
-    /// snapshot would only take memory.
+    /// Whether a snapshot is on its way to the disk. Until it is there, the log stays, and a
+    /// further snapshot would only take memory.
     pub fn saves_snapshot(&self) -> bool {
         self.shared.saves_snapshot.load(Ordering::Acquire)
     }

@@ -118,8 +118,8 @@ pub(crate) fn standing(folder: &Path) -> anyhow::Result<Standing> {
     })
 }
 
-/// Replaces addresses that other servers have read in the log by those that this folder knows better,
-/// because all servers have moved at once.
+/// Replaces addresses that other servers have read in the log by those that this folder knows
+/// better, because all servers have moved at once.
 ///
 /// # Errors
 /// If the file cannot be read.

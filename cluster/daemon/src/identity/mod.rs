@@ -43,7 +43,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::anyhow;
-use labrt::{Instant, Mutex, Persister};
+use labrt::{Instant, Mutex, MutexGuard, Persister};
 use raft::SavedHeader;
 use raft::consensus::Past;
 use wire::{Introduction, Verdict};
@@ -70,7 +70,8 @@ pub struct Unfit(pub String);
 /// The server with this id is no longer a member. Repeating the start does not help.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "server {0} was removed from this cluster, and its id is not used again. {advice}", advice = Advice::Retire
+    "server {0} was removed from this cluster, and its id is not used again. {advice}",
+    advice = Advice::Retire
 )]
 pub struct Removed(pub u32);
 
@@ -103,6 +104,9 @@ pub(crate) struct Identity {
     persister: Persister,
     address: Option<String>,
     founding: Founding,
+    /// Held while the file is written, and locked before `stored`. Introductions share their
+    /// connections with heartbeats, so they must not wait for a slow disk.
+    file: Mutex<File>,
     pub(crate) stored: Mutex<Stored>,
     /// Locked after `stored`.
     meetings: Mutex<Meetings>,
@@ -110,6 +114,12 @@ pub(crate) struct Identity {
     renewed: Mutex<(Instant, Version)>,
     /// Whether the cluster or the offer has changed since wire last asked.
     has_news: AtomicBool,
+}
+
+struct File {
+    content: Stored,
+    /// Whether the last write has failed.
+    is_behind: bool,
 }
 
 /// What a server knows only until it ends.
@@ -127,7 +137,8 @@ struct Meetings {
     end: Option<Objection>,
 }
 
-/// Changes whenever the disk gets a vote, a term or an entry: the header, and the number of records.
+/// Changes whenever the disk gets a vote, a term or an entry: the header, and the number of
+/// records.
 type Version = (Vec<u8>, usize);
 
 fn version(persister: &Persister) -> Version {
@@ -243,6 +254,7 @@ impl Identity {
             persister: persister.clone(),
             address,
             founding,
+            file: Mutex::new(File { content: stored.clone(), is_behind: false }),
             stored: Mutex::new(stored),
             meetings: Mutex::new(meetings),
             renewed: Mutex::new((labrt::now(), version(persister))),
@@ -256,7 +268,8 @@ impl Identity {
         stored.is_new && stored.members.len() == 1
     }
 
-    /// Records that Raft starts. Returns its members, if they have changed while the cluster served.
+    /// Records that Raft starts. Returns its members, if they have changed while the cluster
+    /// served.
     pub(crate) fn run(&self) -> Option<Roster> {
         let stored = self.stored.lock();
         self.meetings.lock().runs = true;
@@ -284,6 +297,20 @@ impl Identity {
 
     /// Applies the rules, with the facts of a caller or without one, and saves what they say.
     fn decide(&self, call: Option<(Caller, Facts)>) -> Result<(), Objection> {
+        let before = self.stored.lock().clone();
+        let ruling = self.apply_rules(call, before.is_new.then(|| self.file.lock()));
+        if self.stored.lock().is_more_than_a_later_start(&before) {
+            self.save();
+        }
+        ruling
+    }
+
+    /// `file` is locked if the folder is new.
+    fn apply_rules(
+        &self,
+        call: Option<(Caller, Facts)>,
+        file: Option<MutexGuard<'_, File>>,
+    ) -> Result<(), Objection> {
         let (mut stored, now) = (self.stored.lock(), labrt::now());
         let Meetings { met, times, offer, waits_until, runs, end } = &mut *self.meetings.lock();
         if let Some(objection) = end {
@@ -306,15 +333,14 @@ impl Identity {
         };
         let decision = decide(situation, caller);
         let has_entered = stored.is_new && !decision.save.is_new;
-        if has_entered {
+        if let Some(mut file) = file.filter(|_| has_entered) {
             // Raft must save nothing before the folder knows its cluster.
             decision.save.write(&self.folder).map_err(|problem| Objection {
                 ends: false,
                 finding: format!("{problem:#}"),
                 advice: Advice::MakeRoom(vec![stored.id]),
             })?;
-        } else if decision.save != *stored {
-            self.save(&decision.save);
+            file.content.clone_from(&decision.save);
         }
         self.has_news.fetch_or(has_entered || decision.offer != *offer, Ordering::AcqRel);
         (*stored, *offer) = (decision.save, decision.offer);
@@ -345,7 +371,8 @@ impl Identity {
         stored.moved.retain(|id, (old, _)| members.get(id) == Some(old));
         stored.members = members.into_keys().collect();
         stored.roster = Some(Roster { first, peers: peers.to_vec() });
-        self.save(&stored);
+        drop(stored);
+        self.save();
         true
     }
 
@@ -354,13 +381,24 @@ impl Identity {
         let mut stored = self.stored.lock();
         stored.end = stored.end.max(committed.min(last_entry(&self.persister)));
         stored.contradicted = contradicted;
-        self.save(&stored);
+        drop(stored);
+        self.save();
     }
 
-    /// On a full disk, the server continues with the file that it has.
-    fn save(&self, stored: &Stored) {
-        if let Err(problem) = stored.write(&self.folder) {
-            log::warn!(target: "server", "{problem:#}");
+    /// Brings the file up to date. On a full disk, the server continues with the file that it has.
+    fn save(&self) {
+        let mut file = self.file.lock();
+        let stored = self.stored.lock().clone();
+        if stored == file.content {
+            return;
+        }
+        match stored.write(&self.folder) {
+            Ok(()) => *file = File { content: stored, is_behind: false },
+            Err(_) if file.is_behind => {}
+            Err(problem) => {
+                log::warn!(target: "server", "{problem:#}");
+                file.is_behind = true;
+            }
         }
     }
 
@@ -371,25 +409,24 @@ impl Identity {
         let is_same = present == renewed.1;
         *renewed = (labrt::now(), present);
         drop(renewed);
-        let mut stored = self.stored.lock();
-        let mut next = stored.clone();
-        if is_same || !next.start_again() {
+        let mut file = self.file.lock();
+        let mut next = self.stored.lock().clone();
+        // If the disk is full, the present start goes on.
+        if is_same || !next.start_again() || next.write(&self.folder).is_err() {
             return false;
         }
-        let written = next.write(&self.folder);
-        if written.is_ok() {
-            *stored = next;
-        }
-        written.is_ok() // if the disk is full, the present start goes on
+        self.stored.lock().start = next.start;
+        file.content = next;
+        true
     }
 }
 
 fn other_members(folder: &Path, has: &str, ids: &[u32]) -> Unfit {
     Unfit(format!(
         "{} belongs to a cluster of {has}, and --cluster lists {}. If the members shall change, \
-         start this server as before and use the command `member`, or stop all servers and run the command \
-         `members` with the new --cluster on each of them. To open a backup, use the command \
-         `restore`",
+         start this server as before and use the command `member`, or stop all servers and run \
+         the command `members` with the new --cluster on each of them. To open a backup, use the \
+         command `restore`",
         folder.display(),
         list(ids)
     ))
@@ -439,6 +476,7 @@ impl Introduction for Identity {
     }
 
     fn has_changed(&self) -> bool {
+        self.save();
         self.renewed.lock().0.elapsed() >= RENEWAL && self.renew()
     }
 
@@ -447,11 +485,7 @@ impl Introduction for Identity {
     }
 
     fn is_missing(&self) {
-        let mut stored = self.stored.lock();
-        let before = stored.clone();
-        stored.meet_first_release();
-        if *stored != before {
-            self.save(&stored);
-        }
+        self.stored.lock().meet_first_release();
+        self.save();
     }
 }

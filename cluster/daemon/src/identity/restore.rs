@@ -40,8 +40,8 @@ pub fn check_end(folder: &Path, disk: &Persister) -> anyhow::Result<()> {
 /// Exists while a backup is copied into a data folder.
 const RESTORING: &str = "restoring";
 
-/// Refuses a new folder inside or around that of a server: probably `--data` is wrong. If all servers
-/// began with new folders, the cluster would have lost its data.
+/// Refuses a new folder inside or around that of a server: probably `--data` is wrong. If all
+/// servers began with new folders, the cluster would have lost its data.
 pub(crate) fn check_place(folder: &Path) -> Result<(), Unfit> {
     let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
     if files(&folder).is_ok_and(|names| names.iter().any(|name| name.starts_with("log-"))) {
@@ -103,9 +103,9 @@ pub fn restore(config: &Config, backup: Backup<'_>) -> anyhow::Result<()> {
     }
 }
 
-/// [`restore`] from a data folder, for a service that changes its state at a restore. `convert` gets
-/// a copy of the disk in memory, and returns the snapshot with which the new cluster begins. It
-/// must return the same bytes on all servers.
+/// [`restore`] from a data folder, for a service that changes its state at a restore. `convert`
+/// gets a copy of the disk in memory, and returns the snapshot with which the new cluster begins.
+/// It must return the same bytes on all servers.
 ///
 /// # Errors
 /// Those of [`restore`] and of `convert`.

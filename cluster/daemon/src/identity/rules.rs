@@ -6,8 +6,8 @@
 //! ```
 //!
 //! 1. **A folder gets its cluster once.** Until then, its server admits nobody, so its Raft hears
-//!    nothing. A cluster is known by its [`Founders`]. The new server with the lowest id offers them
-//!    when it has met all listed servers, or a majority after a wait. It saves nothing until
+//!    nothing. A cluster is known by its [`Founders`]. The new server with the lowest id offers
+//!    them when it has met all listed servers, or a majority after a wait. It saves nothing until
 //!    another server has taken the offer. An empty server that meets a server with data founds
 //!    nothing. Restored folders are new, too, and found a cluster with those of the same backup.
 //! 2. **A stranger can make a server wait, but not save anything.** The clusters are compared
@@ -219,7 +219,7 @@ fn find_cluster(
         };
     }
     let holders = || now.settled().filter(|peer| peer.has_data);
-    let mut missing = None;
+    let (mut missing, mut unlisted) = (None, None);
     for peer in holders() {
         let related = || holders().filter(|other| are_related(peer.folder(), other.folder()));
         if related().any(|other| other.changes() > peer.changes()) {
@@ -228,13 +228,20 @@ fn find_cluster(
         let voters = peer.stored.voters();
         let has_answered = |id: &u32| related().any(|other| other.stored.id == *id);
         if voters.iter().filter(|id| has_answered(id)).count() >= majority(voters.len()) {
-            return enter(now, me, peer);
+            if peer.stored.members.contains(&me.id) {
+                return enter(now, me, peer);
+            }
+            unlisted = Some(peer); // it may be a stranger, so the other clusters come first
+            continue;
         }
         let others: Vec<u32> = voters.iter().copied().filter(|id| *id != me.id).collect();
         missing = Some(match others.len() >= majority(voters.len()) {
             true => Advice::Start(others.into_iter().filter(|id| !has_answered(id)).collect()),
             false => Advice::Restore,
         });
+    }
+    if let Some(peer) = unlisted.filter(|_| missing.is_none()) {
+        return enter(now, me, peer); // refuses, and names the reason
     }
     if let Some(peer) = now.met.values().find(|peer| peer.has_data) {
         let (id, from) = (me.id, peer.stored.id);
@@ -329,8 +336,10 @@ fn found(now: Situation<'_>, me: &mut Stored, offer: &mut Founders) -> Result<()
 /// Makes a new folder one of the cluster of `peer`.
 fn enter(now: Situation<'_>, me: &mut Stored, peer: &Facts) -> Result<(), Objection> {
     let (id, theirs) = (me.id, &peer.stored);
+    // A new folder cannot be sure that this cluster is its own, so its server does not end.
     if theirs.has_removed(id) {
-        return removed(id);
+        let finding = format!("the cluster of server {} has removed server {id}", theirs.id);
+        return refuse(finding, Advice::Retire);
     }
     // A restored folder has its members in its own log.
     if !now.disk.has_data {
@@ -348,6 +357,11 @@ fn enter(now: Situation<'_>, me: &mut Stored, peer: &Facts) -> Result<(), Object
         }
         me.known.clone_from(&theirs.known);
         me.known.remove(&id);
+        // This folder may get data before each of them has admitted it. It must then be later than
+        // the folders of this server that they remember.
+        for other in now.settled().filter(|other| are_related(peer.folder(), other.folder())) {
+            me.start = me.start.after(other.stored.known.get(&id).copied(), false);
+        }
     }
     (me.founders, me.is_new) = (theirs.founders.clone(), false);
     // With too few members, empty servers could take themselves for a majority.
@@ -359,10 +373,6 @@ fn enter(now: Situation<'_>, me: &mut Stored, peer: &Facts) -> Result<(), Object
         return end(finding, Advice::Restart(id));
     }
     Ok(())
-}
-
-fn removed(id: u32) -> Result<(), Objection> {
-    end(format!("server {id} was removed from this cluster"), Advice::Retire)
 }
 
 fn other_members(me: &Stored, theirs: &Stored) -> Result<(), Objection> {
@@ -392,7 +402,7 @@ fn admit(now: Situation<'_>, me: &mut Stored, caller: Caller) -> Result<(), Obje
         || me.shares_a_folder_with(theirs);
     if is_proven && theirs.has_removed(id) {
         me.roster.clone_from(&theirs.roster);
-        return removed(id);
+        return end(format!("server {id} was removed from this cluster"), Advice::Retire);
     }
     if me.has_removed(from) {
         return refuse(format!("server {from} was removed from this cluster"), Advice::Retire);

@@ -9,7 +9,7 @@
 //!    that it was removed unless it was.
 //! 4. If the operator now takes all mistakes back and obeys each advice, all members serve.
 //!
-//! `SEARCH_FAULTS=2` allows more faults in a run than the usual one.
+//! `SEARCH_FAULTS=3` allows more faults in a run than the usual one or two.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -444,8 +444,9 @@ const MISTAKES: [fn(u32) -> Step; 4] = [Step::Crash, Step::Empty, Step::Foreign,
 
 const THREE: &[u32] = &[1, 2, 3];
 
-fn search(world: World, faults: &[fn(u32) -> Step]) {
-    let most = std::env::var("SEARCH_FAULTS").map_or(1, |text| text.parse().expect("a number"));
+/// `most`: the number of faults in a run.
+fn search(world: World, most: u8, faults: &[fn(u32) -> Step]) {
+    let most = std::env::var("SEARCH_FAULTS").map_or(most, |text| text.parse().expect("a number"));
     let states = world.search(most, faults);
     println!("{states} states");
     assert!(states > 100, "only {states} states: the servers do not meet");
@@ -453,8 +454,9 @@ fn search(world: World, faults: &[fn(u32) -> Step]) {
 
 /// Lets all servers of a running cluster meet, so that the search begins with one state.
 fn running(mut world: World) -> World {
+    let members = world.members.clone();
     for step in world.regular_steps() {
-        if matches!(step, Step::Meet(from, to) if world.members.contains(&from) && world.members.contains(&to))
+        if matches!(step, Step::Meet(from, to) if members.contains(&from) && members.contains(&to))
         {
             world.take(step);
         }
@@ -475,7 +477,7 @@ fn grown_from_one() -> World {
 #[test]
 fn new_servers_found_one_cluster() {
     let folders = THREE.iter().map(|id| (THREE, new_folder(*id, THREE, u64::from(*id), None)));
-    search(World::new(THREE, folders.collect()), &[Step::Crash]);
+    search(World::new(THREE, folders.collect()), 1, &[Step::Crash]);
 }
 
 #[test]
@@ -483,29 +485,31 @@ fn restored_servers_found_one_cluster() {
     let folders = THREE.iter().map(|id| (THREE, new_folder(*id, THREE, u64::from(*id), Some(7))));
     search(
         World { founding: Founding::All, ..World::new(THREE, folders.collect()) },
+        1,
         &[Step::Crash],
     );
 }
 
 #[test]
 fn mistakes_in_a_cluster_of_three() {
-    search(three(), &MISTAKES);
+    search(three(), 2, &MISTAKES);
 }
 
 /// The options of server 1 list only itself.
 #[test]
 fn mistakes_in_a_cluster_that_has_grown_from_one() {
-    search(grown_from_one(), &MISTAKES);
+    search(grown_from_one(), 2, &MISTAKES);
 }
 
-/// Server 4 has replaced server 3, whose machine runs again. Servers 1 and 2 have their old options.
+/// Server 4 has replaced server 3, whose machine runs again. Servers 1 and 2 have their old
+/// options.
 #[test]
 fn mistakes_after_a_replacement() {
     const NOW: &[u32] = &[1, 2, 4];
     let folder = |id| used_folder(id, OWN, THREE, Some(roster(4, NOW)));
     let old = used_folder(3, OWN, THREE, None);
     let folders = vec![(THREE, folder(1)), (THREE, folder(2)), (THREE, old), (NOW, folder(4))];
-    search(running(World::new(NOW, folders)), &MISTAKES);
+    search(running(World::new(NOW, folders)), 1, &MISTAKES);
 }
 
 /// Whether server 1 has a cluster after these steps.

@@ -59,7 +59,8 @@ pub(crate) struct Stored {
     /// leader could write the new addresses.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) moved: BTreeMap<u32, (String, String)>,
-    /// The last committed entry at the last regular end of the server. The log never ends before it.
+    /// The last committed entry at the last regular end of the server. The log never ends before
+    /// it.
     #[serde(default)]
     pub(super) end: u64,
     /// The folder is empty or restored, and does not belong to a cluster yet.
@@ -157,6 +158,19 @@ impl Stored {
     pub(super) fn voters(&self) -> Vec<u32> {
         let Some(Roster { peers, .. }) = &self.roster else { return self.members.clone() };
         peers.iter().filter(|peer| peer.role == Role::Voter).map(|peer| peer.id).collect()
+    }
+
+    /// Whether this differs from `before` in more than later starts of known folders. Those come
+    /// every few seconds, and are saved within a second. A crash meanwhile only makes this server
+    /// accept a copy of another folder that is a little older.
+    pub(super) fn is_more_than_a_later_start(&self, before: &Stored) -> bool {
+        let folders = |stored: &Stored| -> Vec<(u32, u64)> {
+            stored.known.iter().map(|(id, start)| (*id, start.folder)).collect()
+        };
+        let rest = Stored { accepted: self.accepted, known: self.known.clone(), ..before.clone() };
+        *self != rest
+            || folders(self) != folders(before)
+            || self.accepted.folder != before.accepted.folder
     }
 
     /// Prepares the folder for a start of its server, with this disk.
@@ -271,8 +285,8 @@ impl Stored {
         is_seen
     }
 
-    /// Whether both folders know a common one, or come from the same backup. Then they belong to the
-    /// same cluster. This test is for folders without founders.
+    /// Whether both folders know a common one, or come from the same backup. Then they belong to
+    /// the same cluster. This test is for folders without founders.
     pub(super) fn shares_a_folder_with(&self, other: &Stored) -> bool {
         let with_own = |stored: &Stored| {
             let mut known = stored.known.clone();

@@ -4,7 +4,7 @@ use labrt::{Persister, Write};
 use wire::{Introduction as _, Verdict};
 
 use super::members::is_one_step;
-use super::stored::FILE;
+use super::stored::{FILE, Stored};
 use super::{Identity, Unfit, has_data};
 use crate::config::{Founding, Members, Settings};
 use crate::peer::{Peer, Role};
@@ -269,4 +269,20 @@ fn folders_go_to_the_previous_release_and_back() {
     group.empty(2);
     group.meet_all();
     assert_eq!(group.servers[1].stored.lock().cluster_id(), None);
+}
+
+/// Heartbeats wait behind an introduction, so a write of the file must not hold it up.
+#[test]
+fn a_later_start_is_accepted_while_the_file_is_being_written() {
+    let group = Group::new("slow");
+    group.meet_all();
+    (1..=3).for_each(|id| group.fill(id));
+    let [one, two] = [&group.servers[0], &group.servers[1]];
+    assert!(one.renew());
+    let writing = two.file.lock();
+    assert!(fit(&meet(one, two)));
+    drop(writing);
+    two.has_changed();
+    let saved = Stored::read(&group.at(2)).unwrap().unwrap();
+    assert_eq!(saved.known[&1], one.stored.lock().start);
 }

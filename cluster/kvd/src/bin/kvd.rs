@@ -57,8 +57,8 @@ enum Command {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Makes the servers in --cluster the members of the cluster. Stop all servers first, and repeat
-    /// the command on each
+    /// Makes the servers in --cluster the members of the cluster. Stop all servers first, and
+    /// repeat the command on each
     Members {
         #[command(flatten)]
         settings: Settings,
@@ -145,8 +145,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs until it gets a signal (`true`), or until the server cannot continue (`false`). `files`: the
-/// number of files that it may open.
+/// Runs until it gets a signal (`true`), or until the server cannot continue (`false`). `files`:
+/// the number of files that it may open.
 fn run(config: &Config, founding: Founding, files: usize) -> anyhow::Result<bool> {
     let limits = Limits::default();
     let connections = limits.connections.min(files.saturating_sub(OWN_FILES));

@@ -3,7 +3,7 @@
 //! | request | answer |
 //! |---|---|
 //! | `GET /livez` | 200 while the server runs |
-//! | `GET /readyz`, `GET /health` | 200 if the server reaches the leader, has its entries and has room |
+//! | `GET /readyz`, `GET /health` | 200 if the server has the leader's entries, and room |
 //! | `GET /metrics` | counts and times for Prometheus |
 //! | `GET /version` | the version of etcd's API |
 //! | `POST /v3/…` | the calls of [`etcd`](super::etcd), as JSON |

@@ -86,7 +86,8 @@ pub(super) struct Progress {
     pub(super) recovering: Option<u64>,
     /// Answers to requests with a smaller number are from before the loss.
     pub(super) valid_from: u64,
-    /// From the sending of a snapshot until the follower has the entries in the leader's latest one.
+    /// From the sending of a snapshot until the follower has the entries in the leader's latest
+    /// one.
     catch_up: Option<CatchUp>,
 }
 
