@@ -120,8 +120,8 @@ pub fn main<M: Service>(machine: M) -> ExitCode {
     main_with(machine, |_| Vec::new())
 }
 
-/// [`main`] for a service with tasks or RPCs of its own. `extend` is called once, when the server has
-/// started and before it gets requests. It may start tasks, and returns further services. Their
+/// [`main`] for a service with tasks or RPCs of its own. `extend` is called once, when the server
+/// has started and before it gets requests. It may start tasks, and returns further services. Their
 /// names must differ from the service's own, `Raft` and `Cluster`.
 pub fn main_with<M: Service>(
     machine: M,
@@ -257,8 +257,7 @@ fn serve<M: Service, S: StateMachine>(
     run(plan, M::NAME, |options, directory| start(options, directory, machine))
 }
 
-/// Runs a server until a signal comes, or until it cannot continue. `start` starts its machine, and
-/// returns the services for its RPCs.
+/// Runs a server until a signal comes, or until it cannot continue.
 fn run<S: StateMachine>(
     Plan { config, founding, metrics }: &Plan,
     name: &str,
