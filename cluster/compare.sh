@@ -1,7 +1,11 @@
 #!/usr/bin/env bash
 # kvd beside etcd and Redis: the same machine, disk and load generators, one after the other. Each
-# acknowledges a write after it is on disk. Run it on a quiet machine.
+# acknowledges a write after it is on disk. Run it on a quiet machine. It ends with the table and
+# the sentence for docs/CLIENTS.md.
 # Usage: cluster/compare.sh "1 16 64" SECONDS
+#
+# KVD_BIN, GRPC_BIN: folders with kvd and kv, and with kvd-clients; default: they are built
+# KVD_PORT: the first of ten ports; default: 7111
 set -euo pipefail
 cd "$(dirname "$0")/.."
 read -ra clients <<<"${1:-1 16 64}"
@@ -9,17 +13,18 @@ seconds=${2:-5}
 
 target=${CARGO_TARGET_DIR:-target}
 data=$target/compare
-profile=${PROFILE:-release}
-cargo build --quiet --profile "$profile" --package kvd
-bin=$target/${profile/#dev/debug}
+bin=${KVD_BIN:-$(scripts/built --quiet --profile "${PROFILE:-release}" --package kvd)}
+port=${KVD_PORT:-7111}
 rm -rf "$data"
 mkdir -p "$data"
-echo "processors: $(nproc), load before the run: $(uptime | sed 's/.*: //')"
+processors=$(getconf _NPROCESSORS_ONLN)
+echo "processors: $processors, load before the run: $(uptime | sed 's/.*: //')"
 
 # The crate etcd-client, because etcd's own clients use gRPC, and its JSON costs etcd much more.
 rust=$target/compare-client
-mkdir -p "$rust" && cp -r cluster/kvd/tests/clients/rust/. "$rust"
-if ! CARGO_TARGET_DIR=$rust/target cargo build --quiet --release --manifest-path "$rust/Cargo.toml"; then
+mkdir -p "$rust" && cp -R cluster/kvd/tests/clients/rust/. "$rust"
+if ! grpc=${GRPC_BIN:-$(scripts/built --quiet --release --manifest-path "$rust/Cargo.toml" \
+    --target-dir "$rust/target")}; then
     echo "SKIPPED: gRPC, because the crate etcd-client cannot be built. It needs protoc"
 fi
 
@@ -42,72 +47,117 @@ memory() { # name
     done
 }
 
+# Prints a measurement, and keeps its first number, the calls a second, for the table.
+record() { # system, load, measurement
+    printf '%-6s %-40s %s\n' "$1" "$2" "$3"
+    printf '%s|%s|%s\n' "$1" "$2" "${3%%[!0-9]*}" >>"$data/results"
+}
+
 # Waits for the servers, then measures.
-measure() { # name, ports
-    local name=$1 servers=127.0.0.1:$2,127.0.0.1:$3,127.0.0.1:$4
+measure() { # name, first port
+    local servers=127.0.0.1:$2,127.0.0.1:$(($2 + 1)),127.0.0.1:$(($2 + 2)) count call result
+    local bench=("$bin/kv" --servers "$servers" bench --seconds "$seconds")
     until "$bin/kv" --servers "$servers" put ready yes 2>/dev/null; do sleep 0.2; done
     for count in "${clients[@]}"; do
-        printf '%-6s Put %4s clients  ' "$name" "$count"
-        "$bin/kv" --servers "$servers" bench --clients "$count" --seconds "$seconds"
+        record "$1" "JSON, Put, clients: $count" "$("${bench[@]}" --clients "$count")"
     done
-    printf '%-6s Get %4s clients  ' "$name" "$count"
-    "$bin/kv" --servers "$servers" bench --clients "$count" --seconds "$seconds" --reads
-    [ -x "$rust/target/release/kvd-clients" ] || return 0
+    record "$1" "JSON, Get, clients: $count" "$("${bench[@]}" --clients "$count" --reads)"
+    [ -n "$grpc" ] || return 0
     for count in "${clients[@]}"; do
-        "$rust/target/release/kvd-clients" bench "$count" "$seconds" "$servers" |
-            sed "s/^/$name, gRPC, /"
+        "$grpc/kvd-clients" bench "$count" "$seconds" "$servers" | while read -r call _ _ result; do
+            record "$1" "gRPC, $call, clients: $count" "$result"
+        done
     done
 }
 
 resp() { # name, port
-    local run clients at_once requests
+    local run count at_once requests call result
     for run in "64 1 50000" "256 1 50000" "256 16 500000"; do
-        read -r clients at_once requests <<<"$run"
-        echo "$1, RESP, $clients clients, $at_once at once:"
-        redis-benchmark -p "$2" -t set,get -c "$clients" -P "$at_once" -n "$requests" -q \
-            2>/dev/null | tr '\r' '\n' | grep requests | tail -n 2
+        read -r count at_once requests <<<"$run"
+        redis-benchmark -p "$2" -t set,get -c "$count" -P "$at_once" -q \
+            -n $((requests * seconds / 5)) 2>/dev/null | tr '\r' '\n' | grep requests |
+            while read -r call result; do
+                record "$1" "RESP, ${call%:}, clients: $count, pipeline: $at_once" "$result"
+            done
     done
 }
 
+# The sentence is computed from the table, so the two agree.
+summary() {
+    awk -F '|' -v method="One run on $processors processors, with$versions." '
+        !($2 in seen) { seen[$2]; loads[++count] = $2 }
+        { rate[$1, $2] = $3 }
+        function cell(name, load,    text) {
+            text = rate[name, load]
+            while (match(text, /[0-9][0-9][0-9][0-9](,|$)/))
+                text = substr(text, 1, RSTART) "," substr(text, RSTART + 1)
+            return text
+        }
+        function verdict(name,    row, own, other, both, faster) {
+            for (row = 1; row <= count; row++) {
+                own = rate["kvd", loads[row]]; other = rate[name, loads[row]]
+                if (own != "" && other != "") { both++; faster += own + 0 > other + 0 }
+            }
+            if (both) printf "kvd is faster than %s in %d of their %d rows.\n", name, faster, both
+        }
+        END {
+            print "\n| calls a second | kvd | etcd | Redis |\n|---|---|---|---|"
+            for (row = 1; row <= count; row++) {
+                load = loads[row]
+                printf "| %s | %s | %s | %s |\n", load, cell("kvd", load), cell("etcd", load),
+                    cell("Redis", load)
+            }
+            print "\n" method
+            verdict("etcd"); verdict("Redis")
+        }' "$data/results"
+}
+
+versions=" kvd $("$bin/kvd" --version | sed 's/.* //')"
 if command -v etcd >/dev/null; then
-    peers=1=http://127.0.0.1:7121,2=http://127.0.0.1:7122,3=http://127.0.0.1:7123
+    ETCD_UNSUPPORTED_ARCH=$(uname -m)
+    export ETCD_UNSUPPORTED_ARCH
+    versions+=", etcd $(etcd --version | sed -n 's/^etcd Version: //p')"
+    at=http://127.0.0.1
+    peers=1=$at:$((port + 3)),2=$at:$((port + 4)),3=$at:$((port + 5))
     for id in 1 2 3; do
-        client=http://127.0.0.1:711$id peer=http://127.0.0.1:712$id
-        ETCD_UNSUPPORTED_ARCH=$(uname -m) etcd --name "$id" --data-dir "$data/etcd-$id" \
+        client=$at:$((port + id - 1)) peer=$at:$((port + id + 2))
+        etcd --name "$id" --data-dir "$data/etcd-$id" \
             --initial-cluster "$peers" --initial-advertise-peer-urls "$peer" \
             --listen-peer-urls "$peer" --advertise-client-urls "$client" \
             --listen-client-urls "$client" >"$data/etcd-$id.log" 2>&1 &
         pids+=($!)
     done
-    measure etcd 7111 7112 7113
+    measure etcd "$port"
     memory etcd
     stop
 else
     echo "SKIPPED: etcd is not installed"
 fi
 
-members=1=127.0.0.1:7131,2=127.0.0.1:7132,3=127.0.0.1:7133
+members=1=127.0.0.1:$((port + 6)),2=127.0.0.1:$((port + 7)),3=127.0.0.1:$((port + 8))
 for id in 1 2 3; do
     "$bin/kvd" --id "$id" --cluster "$members" --data "$data/kvd-$id" \
         >/dev/null 2>"$data/kvd-$id.log" &
     pids+=($!)
 done
-measure kvd 7131 7132 7133
+measure kvd $((port + 6))
 if command -v redis-benchmark >/dev/null; then
-    leader=$("$bin/kv" --servers 127.0.0.1:7131,127.0.0.1:7132,127.0.0.1:7133 leader)
+    leader=$("$bin/kv" --servers "${members//[1-3]=/}" leader)
     resp kvd "${leader#*:}"
 fi
 memory kvd
 stop
 
 if command -v redis-server >/dev/null && command -v redis-benchmark >/dev/null; then
+    versions+=", Redis $(redis-server --version | sed 's/.* v=\([^ ]*\).*/\1/')"
     mkdir -p "$data/redis"
-    redis-server --port 7141 --bind 127.0.0.1 --dir "$data/redis" --save '' \
+    redis-server --port $((port + 9)) --bind 127.0.0.1 --dir "$data/redis" --save '' \
         --appendonly yes --appendfsync always >"$data/redis.log" 2>&1 &
     pids+=($!)
-    until redis-cli -p 7141 ping >/dev/null 2>&1; do sleep 0.1; done
-    resp "Redis, one server, appendfsync always" 7141
+    until redis-cli -p $((port + 9)) ping >/dev/null 2>&1; do sleep 0.1; done
+    resp Redis $((port + 9))
     memory Redis
 else
     echo "SKIPPED: redis-server or redis-benchmark is not installed"
 fi
+summary

@@ -1,11 +1,11 @@
 // Uses a cluster with a client of Node.js and its default settings.
 //
-// usage: client.mjs CLIENT use|failover HOST:PORT,... [CERTS]
+// usage: client.mjs CLIENT use|count HOST:PORT,... [CERTS]
 //
-// CLIENT: node-redis, node-redis-cluster, ioredis or ioredis-cluster. The first address is that of
-// the leader. CERTS: a folder of `kvd certs`, for TLS.
+// CLIENT: node-redis, node-redis-cluster, ioredis, ioredis-cluster or node-etcd3. The phases and
+// the variables are those of client.py.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 
 // The packages are installed in the folder from which this file is started.
@@ -16,23 +16,30 @@ const servers = list.split(",").map((server) => {
   return { host, port: Number(port) };
 });
 const read = (file) => readFileSync(`${certs}/${file}`);
-const tls = certs && { ca: read("ca.pem"), cert: read("client.pem"), key: read("client.key") };
+const { TOKEN: password, RUN: run = "", STOP: stop } = process.env;
+const own = () => (password ? {} : { cert: read("client.pem"), key: read("client.key") });
+const tls = certs && { ca: read("ca.pem"), ...own() };
+const once = run.endsWith("+once");
 
 /** Resolves to a client with `get`, `set`, `multi` and `end`. */
 async function connect() {
+  if (name === "node-etcd3") return connectEtcd();
   if (name.startsWith("ioredis")) {
     const Redis = require("ioredis");
-    const options = tls ? { tls } : {};
+    const options = { tls, password };
+    const plain = once && { autoResendUnfulfilledCommands: false, commandTimeout: 5000 };
+    const cluster = once && { retryDelayOnFailover: 0 };
     const client =
       name === "ioredis"
-        ? new Redis({ ...servers[0], ...options })
-        : new Redis.Cluster(servers, { redisOptions: options });
+        ? new Redis({ ...servers[0], ...options, ...plain })
+        : new Redis.Cluster(servers, { redisOptions: options, ...cluster });
     client.on("error", () => {}); // the commands report it
     const exec = async (multi) => (await multi.exec()).map(([error, value]) => error ?? value);
     return { client, exec, end: () => client.disconnect() };
   }
   const redis = require("redis");
-  const socket = (server) => ({ socket: { ...server, ...(tls && { tls: true, ...tls }) } });
+  const secure = tls && { tls: true, ...tls };
+  const socket = (server) => ({ password, socket: { ...server, ...secure } });
   const client =
     name === "node-redis"
       ? redis.createClient(socket(servers[0]))
@@ -42,7 +49,28 @@ async function connect() {
   return { client, exec: (multi) => multi.exec(), end: () => client.destroy() };
 }
 
+function connectEtcd() {
+  const { Etcd3 } = require("etcd3");
+  const etcd = new Etcd3({
+    hosts: `${tls ? "https" : "http"}://${list.split(",")[0]}`,
+    credentials: tls && { rootCertificate: tls.ca, certChain: tls.cert, privateKey: tls.key },
+    auth: password && { username: "me", password },
+    ...(once && { faultHandling: { global: require("cockatiel").noop } }),
+  });
+  const client = { set: (key, value) => etcd.put(key).value(value).exec() };
+  return { client, etcd, end: () => etcd.close() };
+}
+
+async function useEtcd() {
+  const { client, etcd, end } = connectEtcd();
+  await client.set("greeting", "grüezi");
+  assert.equal(await etcd.get("greeting").string(), "grüezi");
+  await assert.rejects(etcd.watch().key("greeting").create(), /kvd does not support/);
+  end();
+}
+
 async function use() {
+  if (name === "node-etcd3") return useEtcd();
   const { client, exec, end } = await connect();
   await client.set("greeting", "grüezi");
   assert.equal(await client.get("greeting"), "grüezi");
@@ -63,29 +91,17 @@ async function use() {
   end();
 }
 
-/** Writes while the leader is stopped. An acknowledged write must be there afterwards. */
-async function failover() {
+async function count() {
   const { client, end } = await connect();
-  const key = `failover/${name}`;
-  const began = performance.now();
-  let [last, failed, pause, before] = [0, 0, 0, began];
-  for (let number = 1; performance.now() < began + 8000; number++) {
-    try {
-      await client.set(key, String(number));
-    } catch (problem) {
-      failed++;
-      console.error(`${name}: ${problem}`.slice(0, 150));
-      await new Promise((resolve) => setTimeout(resolve, 50));
-      continue;
-    }
-    const now = performance.now();
-    [last, pause, before] = [number, Math.max(pause, now - before), now];
+  for (let number = 1; number <= 200 || !existsSync(stop); number++) {
+    const report = await client.set(`count/${run}/${number}`, "x").then(
+      () => "ok",
+      (problem) => `error ${problem}`,
+    );
+    console.log(`call ${number} ${report}`);
+    await new Promise((resolve) => setTimeout(resolve, 40));
   }
-  assert(performance.now() - before < 3000, "it writes no more");
-  const found = Number(await client.get(key));
-  assert(found >= last, `${last} was acknowledged, and the value is ${found}`);
-  console.log(`${last} writes, ${failed} errors, the longest pause ${(pause / 1000).toFixed(1)} s`);
   end();
 }
 
-await (phase === "use" ? use() : failover());
+await (phase === "use" ? use() : count());

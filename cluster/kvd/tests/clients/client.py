@@ -1,18 +1,28 @@
 """Uses a cluster with a client of Python and its default settings.
 
-usage: client.py CLIENT use|failover HOST:PORT,... [CERTS]
+usage: client.py CLIENT use|count HOST:PORT,... [CERTS]
 
-CLIENT: redis-py, redis-py-cluster, etcd3, etcd3gw or urllib. The first address is that of the
-leader. CERTS: a folder of `kvd certs`, for TLS.
+CLIENT: redis-py, redis-py-cluster, etcd3, etcd3gw or urllib. A client for one server uses the first
+address. CERTS: a folder of `kvd certs`, for TLS. If the variable TOKEN is set, the client sends it
+instead of a certificate.
+
+`count` writes the keys count/$RUN/1, 2, … for count.py, at least 200, until the file $STOP exists.
+If RUN ends with "+once", the client has the options with which it repeats no write.
 """
 
 import base64
+import itertools
 import json
 import os
 import ssl
 import sys
 import time
 import urllib.request
+from collections.abc import Callable
+from typing import Any
+
+TOKEN = os.environ.get("TOKEN")
+RUN = os.environ.get("RUN", "")
 
 
 class RedisPy:
@@ -23,12 +33,11 @@ class RedisPy:
 
         self.options = dict(zip(("host", "port"), servers[0]))
         if certs:
-            self.options |= {
-                "ssl": True,
-                "ssl_ca_certs": f"{certs}/ca.pem",
-                "ssl_certfile": f"{certs}/client.pem",
-                "ssl_keyfile": f"{certs}/client.key",
-            }
+            self.options |= {"ssl": True, "ssl_ca_certs": f"{certs}/ca.pem"}
+            own = {"ssl_certfile": f"{certs}/client.pem", "ssl_keyfile": f"{certs}/client.key"}
+            self.options |= {"password": TOKEN} if TOKEN else own
+        if RUN.endswith("+once"):
+            self.options["retry"] = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
         self.kind = redis.Redis
         if isinstance(self, RedisPyCluster):
             self.kind = redis.RedisCluster
@@ -55,6 +64,9 @@ class RedisPy:
 
         self.redis.transaction(double, "{p}b")
         assert self.get("{p}b") == "120"
+        self.redis.mset({f"{{s}}{number}": "" for number in range(100)})
+        self.redis.mset({f"{{s}}{number}": "" for number in range(100, 200)})
+        assert self.redis.delete(*self.redis.scan_iter("{s}*", count=30)) == 200
 
 
 class RedisPyCluster(RedisPy):
@@ -65,17 +77,27 @@ class RedisPyCluster(RedisPy):
         assert {replicas.get("{p}b") for _ in range(9)} == {b"120"}
 
 
+def own_certificate(certs: str) -> dict[str, str]:
+    return {"cert_cert": f"{certs}/client.pem", "cert_key": f"{certs}/client.key"}
+
+
+def expect_refusal(watch: Callable[[], object]) -> None:
+    try:
+        watch()
+    except Exception as problem:  # noqa: BLE001 - each library has its own
+        assert "kvd does not support" in str(problem), problem
+    else:
+        raise AssertionError("the watch is not refused")
+
+
 class Etcd3:
     def __init__(self, servers, certs):
         import etcd3
 
-        (host, port), tls = servers[-1], {}
+        (host, port), tls = servers[0], {}
         if certs:
-            tls = {
-                "ca_cert": f"{certs}/ca.pem",
-                "cert_cert": f"{certs}/client.pem",
-                "cert_key": f"{certs}/client.key",
-            }
+            tls = {"user": "me", "password": TOKEN} if TOKEN else own_certificate(certs)
+            tls["ca_cert"] = f"{certs}/ca.pem"
         self.etcd = etcd3.client(host=host, port=port, **tls)
 
     def put(self, key, value):
@@ -94,24 +116,23 @@ class Etcd3:
             assert done == expected
         assert [value for value, _ in etcd.get_prefix("{p}")] == [b"40", b"60"]
         assert self.etcd.status().leader is not None
+        expect_refusal(lambda: etcd.watch_once("{p}a", timeout=10))
 
 
 class Etcd3gw(Etcd3):
     def __init__(self, servers, certs):
         import etcd3gw
 
-        (host, port), tls = servers[-1], {}
+        (host, port), tls = servers[0], {}
         if certs:
             # The package requests prefers these settings to the certificate that a program names.
             os.environ.pop("REQUESTS_CA_BUNDLE", None)
             os.environ.pop("CURL_CA_BUNDLE", None)
-            tls = {
-                "protocol": "https",
-                "ca_cert": f"{certs}/ca.pem",
-                "cert_cert": f"{certs}/client.pem",
-                "cert_key": f"{certs}/client.key",
-            }
+            tls = {} if TOKEN else own_certificate(certs)
+            tls |= {"protocol": "https", "ca_cert": f"{certs}/ca.pem"}
         self.etcd = etcd3gw.client(host=host, port=port, **tls)
+        if TOKEN:
+            self.etcd.session.headers["Authorization"] = TOKEN
 
     def put(self, key, value):
         self.etcd.put(key, value.encode())  # it sends text in Latin-1
@@ -124,22 +145,25 @@ class Etcd3gw(Etcd3):
         assert self.etcd.replace("{p}b", "60", "120")
         found = self.etcd.get_prefix("{p}", sort_order="descend", sort_target="key")
         assert [value for value, _ in found] == [b"120", b"100"], found
+        expect_refusal(lambda: self.etcd.watch_once("{p}a", timeout=10))
 
 
 class Urllib:
     """The standard library, with etcd's JSON."""
 
     def __init__(self, servers, certs):
-        host, port = servers[-1]
+        host, port = servers[0]
         self.url = f"{'https' if certs else 'http'}://{host}:{port}/v3/kv/"
         self.context = None
         if certs:
             self.context = ssl.create_default_context(cafile=f"{certs}/ca.pem")
+        if certs and not TOKEN:
             self.context.load_cert_chain(f"{certs}/client.pem", f"{certs}/client.key")
 
     def call(self, path, body):
-        body = json.dumps(body).encode()
-        with urllib.request.urlopen(self.url + path, body, 10, context=self.context) as answer:
+        headers = {"Authorization": TOKEN} if TOKEN else {}
+        request = urllib.request.Request(self.url + path, json.dumps(body).encode(), headers)
+        with urllib.request.urlopen(request, timeout=10, context=self.context) as answer:
             return json.load(answer)
 
     def put(self, key, value):
@@ -176,29 +200,18 @@ def use(connect):
     client.transfer()
 
 
-def failover(connect, name):
-    """Writes while the leader is stopped. An acknowledged write must be there afterwards."""
-    client, last, failed, pause, before = None, 0, 0, 0.0, time.monotonic()
-    end = before + 8
-    number = 0
-    while time.monotonic() < end:
-        number += 1
+def count(connect: Callable[[], Any]) -> None:
+    client = None
+    for number in itertools.count(1):
         try:
             client = client or connect()
-            client.put(f"failover/{name}", str(number))
-        except Exception as problem:
-            failed, client = failed + 1, None
-            print(f"{name}: {type(problem).__name__} {problem}"[:150], file=sys.stderr)
-            time.sleep(0.05)
-            continue
-        now = time.monotonic()
-        if last:
-            pause = max(pause, now - before)
-        last, before = number, now
-    assert time.monotonic() - before < 3, "it writes no more"
-    found = int((client or connect()).get(f"failover/{name}"))
-    assert found >= last, f"{last} was acknowledged, and the value is {found}"
-    print(f"{last} writes, {failed} errors, the longest pause {pause:.1f} s")
+            client.put(f"count/{RUN}/{number}", "x")
+            print(f"call {number} ok", flush=True)
+        except Exception as problem:  # noqa: BLE001 - each library has its own
+            print(f"call {number} error", *repr(problem).split(), flush=True)
+        if number >= 200 and os.path.exists(os.environ["STOP"]):
+            return
+        time.sleep(0.04)
 
 
 def main():
@@ -208,7 +221,7 @@ def main():
     if phase == "use":
         use(connect)
     else:
-        failover(connect, name)
+        count(connect)
 
 
 main()

@@ -2,8 +2,8 @@
 
 usage: compare.py etcd|redis PORT-OF-THE-ORIGINAL PORT-OF-KVD SEED COUNT
 
-Both servers are on 127.0.0.1, kvd's is the leader, and everything in them is deleted. The known
-differences are those of docs/CLIENTS.md. Exit code 1: there is another one.
+Both servers are on 127.0.0.1, and everything in them is deleted. The known differences
+are those of docs/CLIENTS.md. Exit code 1: there is another one.
 """
 
 import base64
@@ -276,7 +276,7 @@ def main():
         for server in servers:
             server.reset()
         kind.note((200, {"header": {"revision": 0}}))
-    print(f"{name}: {count} requests with seed {seed}, {differences} different answers")
+    print(f"{count} requests with seed {seed}, {differences} different answers")
     sys.exit(differences > 0)
 
 

@@ -1,9 +1,8 @@
 // Uses a cluster with go-redis and its default settings.
 //
-// usage: kvd-clients CLIENT use|failover HOST:PORT,... [CERTS]
+// usage: kvd-clients CLIENT use|count HOST:PORT,... [CERTS]
 //
-// CLIENT: go-redis or go-redis-cluster. The first address is that of the leader. CERTS: a folder of
-// `kvd certs`, for TLS.
+// CLIENT: go-redis or go-redis-cluster. The phases and the variables are those of client.py.
 package main
 
 import (
@@ -12,7 +11,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
@@ -35,19 +33,29 @@ func expect(found, expected any) {
 
 func connect(name string, servers []string, certs []string) redis.UniversalClient {
 	var config *tls.Config
+	token, retries := os.Getenv("TOKEN"), 0 // 0: the default
+	if strings.HasSuffix(os.Getenv("RUN"), "+once") {
+		retries = -1
+	}
 	if len(certs) > 0 {
-		own, err := tls.LoadX509KeyPair(certs[0]+"/client.pem", certs[0]+"/client.key")
-		check(err)
 		authority, err := os.ReadFile(certs[0] + "/ca.pem")
 		check(err)
-		roots := x509.NewCertPool()
-		roots.AppendCertsFromPEM(authority)
-		config = &tls.Config{Certificates: []tls.Certificate{own}, RootCAs: roots}
+		config = &tls.Config{RootCAs: x509.NewCertPool()}
+		config.RootCAs.AppendCertsFromPEM(authority)
+	}
+	if len(certs) > 0 && token == "" {
+		own, err := tls.LoadX509KeyPair(certs[0]+"/client.pem", certs[0]+"/client.key")
+		check(err)
+		config.Certificates = []tls.Certificate{own}
 	}
 	if name == "go-redis" {
-		return redis.NewClient(&redis.Options{Addr: servers[0], TLSConfig: config})
+		return redis.NewClient(&redis.Options{
+			Addr: servers[0], TLSConfig: config, Password: token, MaxRetries: retries,
+		})
 	}
-	return redis.NewClusterClient(&redis.ClusterOptions{Addrs: servers, TLSConfig: config})
+	return redis.NewClusterClient(&redis.ClusterOptions{
+		Addrs: servers, TLSConfig: config, Password: token, MaxRedirects: retries,
+	})
 }
 
 func use(client redis.UniversalClient) {
@@ -76,28 +84,19 @@ func use(client redis.UniversalClient) {
 	expect(client.Get(background, "{p}b").Val(), 120)
 }
 
-// Writes while the leader is stopped. An acknowledged write must be there afterwards.
-func failover(client redis.UniversalClient, name string) {
-	key, began, before := "failover/"+name, time.Now(), time.Now()
-	last, failed, pause := 0, 0, time.Duration(0)
-	for number := 1; time.Since(began) < 8*time.Second; number++ {
-		if err := client.Set(background, key, number, 0).Err(); err != nil {
-			fmt.Fprintf(os.Stderr, "%s: %v\n", name, err)
-			failed++
-			time.Sleep(50 * time.Millisecond)
-			continue
+func count(client redis.UniversalClient) {
+	for number := 1; ; number++ {
+		key := fmt.Sprintf("count/%s/%d", os.Getenv("RUN"), number)
+		if err := client.Set(background, key, "x", 0).Err(); err != nil {
+			fmt.Println("call", number, "error", err)
+		} else {
+			fmt.Println("call", number, "ok")
 		}
-		last, pause, before = number, max(pause, time.Since(before)), time.Now()
+		if _, err := os.Stat(os.Getenv("STOP")); err == nil && number >= 200 {
+			return
+		}
+		time.Sleep(40 * time.Millisecond)
 	}
-	if time.Since(before) > 3*time.Second {
-		panic("it writes no more")
-	}
-	found, err := strconv.Atoi(client.Get(background, key).Val())
-	check(err)
-	if found < last {
-		panic(fmt.Sprintf("%d was acknowledged, and the value is %d", last, found))
-	}
-	fmt.Printf("%d writes, %d errors, the longest pause %.1f s\n", last, failed, pause.Seconds())
 }
 
 func main() {
@@ -106,6 +105,6 @@ func main() {
 	if phase == "use" {
 		use(client)
 	} else {
-		failover(client, name)
+		count(client)
 	}
 }

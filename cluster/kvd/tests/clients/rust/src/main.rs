@@ -1,9 +1,9 @@
 //! Uses a cluster with the crate etcd-client and its default settings.
 //!
-//! usage: kvd-clients use|failover HOST:PORT,... [CERTS]
+//! usage: kvd-clients use|count HOST:PORT,... [CERTS]
 //!        kvd-clients bench CLIENTS SECONDS HOST:PORT,...
 //!
-//! CERTS: a folder of `kvd certs`, for TLS. `bench` measures puts, then gets.
+//! The phases and the variables are those of client.py. `bench` measures puts, then gets.
 
 use std::time::{Duration, Instant};
 
@@ -19,9 +19,12 @@ async fn connect(servers: &str, certs: Option<&String>) -> Result<Client> {
     let mut scheme = "http";
     if let Some(folder) = certs {
         let read = |name: &str| std::fs::read(format!("{folder}/{name}"));
+        let tls = TlsOptions::new().ca_certificate(Certificate::from_pem(read("ca.pem")?));
         let identity = Identity::from_pem(read("client.pem")?, read("client.key")?);
-        let authority = Certificate::from_pem(read("ca.pem")?);
-        options = options.with_tls(TlsOptions::new().ca_certificate(authority).identity(identity));
+        options = match std::env::var("TOKEN") {
+            Ok(token) => options.with_tls(tls).with_user("me", token),
+            Err(_) => options.with_tls(tls.identity(identity)),
+        };
         scheme = "https";
     }
     let servers: Vec<String> =
@@ -54,31 +57,17 @@ async fn use_it(mut client: Client) -> Result<()> {
     Ok(())
 }
 
-/// Writes while the leader is stopped. An acknowledged write must be there afterwards.
-async fn failover(mut client: Client) -> Result<()> {
-    let (began, mut before) = (Instant::now(), Instant::now());
-    let (mut last, mut failed, mut pause, mut number) = (0, 0, Duration::ZERO, 0);
-    while began.elapsed() < Duration::from_secs(8) {
+async fn count(mut client: Client) -> Result<()> {
+    let (run, stop) = (std::env::var("RUN")?, std::env::var("STOP")?);
+    let mut number = 0;
+    while number < 200 || !std::fs::exists(&stop)? {
         number += 1;
-        let put = client.put("failover/etcd-client", number.to_string(), None);
-        match tokio::time::timeout(Duration::from_secs(5), put).await? {
-            Ok(_) => {
-                last = number;
-                pause = pause.max(before.elapsed());
-                before = Instant::now();
-            }
-            Err(problem) => {
-                eprintln!("etcd-client: {problem}");
-                failed += 1;
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
+        match client.put(format!("count/{run}/{number}"), "x", None).await {
+            Ok(_) => println!("call {number} ok"),
+            Err(problem) => println!("call {number} error {problem}"),
         }
+        tokio::time::sleep(Duration::from_millis(40)).await;
     }
-    assert!(before.elapsed() < Duration::from_secs(3), "it writes no more");
-    let found: i32 =
-        client.get("failover/etcd-client", None).await?.kvs()[0].value_str()?.parse()?;
-    assert!(found >= last, "{last} was acknowledged, and the value is {found}");
-    println!("{last} writes, {failed} errors, the longest pause {:.1} s", pause.as_secs_f64());
     Ok(())
 }
 
@@ -126,7 +115,7 @@ async fn main() -> Result<()> {
     let words: Vec<String> = std::env::args().skip(1).collect();
     match &words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["use", servers, ..] => use_it(connect(servers, words.get(2)).await?).await,
-        ["failover", servers, ..] => failover(connect(servers, words.get(2)).await?).await,
+        ["count", servers, ..] => count(connect(servers, words.get(2)).await?).await,
         ["bench", clients, seconds, servers] => {
             bench(clients.parse()?, seconds.parse()?, servers).await
         }
