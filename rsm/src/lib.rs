@@ -398,6 +398,7 @@ impl<M: StateMachine> Rsm<M> {
         [own, raft]
     }
 
+    /// The Raft server below, for its state and its members.
     pub fn raft(&self) -> &Raft {
         &self.shared.raft
     }

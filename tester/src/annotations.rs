@@ -51,6 +51,7 @@ fn now() -> u64 {
 }
 
 impl Annotations {
+    /// A list without annotations.
     pub fn new() -> Annotations {
         Annotations::default()
     }
@@ -60,6 +61,7 @@ impl Annotations {
         self.point_of(Kind::User, tag, text, details);
     }
 
+    /// Notes an event of this kind at the present time, in the row `tag`.
     pub fn point_of(&self, kind: Kind, tag: &str, text: &str, details: &str) {
         self.push(kind, tag, now(), None, text, details);
     }

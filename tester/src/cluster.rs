@@ -240,6 +240,7 @@ impl Cluster {
         self.inner.network.set_reliable(reliable);
     }
 
+    /// Whether the network delivers every message at present.
     pub fn is_reliable(&self) -> bool {
         self.inner.network.is_reliable()
     }
@@ -259,6 +260,7 @@ impl Cluster {
         self.inner.network.total_count()
     }
 
+    /// The bytes of all RPCs so far.
     pub fn bytes_total(&self) -> u64 {
         self.inner.network.total_bytes()
     }

@@ -175,16 +175,19 @@ impl Group {
         self.inner.names.len()
     }
 
+    /// The name of server `i` in the network.
     #[track_caller]
     pub fn server_name(&self, i: usize) -> ServerName {
         self.check(i);
         ServerName::new(self.gid(), i)
     }
 
+    /// The names of all servers, in the order of their numbers.
     pub fn server_names(&self) -> Vec<ServerName> {
         self.server_names_of(&self.all())
     }
 
+    /// The names of these servers, in this order.
     #[track_caller]
     pub fn server_names_of(&self, servers: &[usize]) -> Vec<ServerName> {
         servers.iter().map(|&i| self.server_name(i)).collect()

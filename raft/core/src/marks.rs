@@ -14,6 +14,7 @@ macro_rules! marks {
         impl Mark {
             pub const ALL: &'static [Mark] = &[$(Mark::$mark,)+];
 
+            /// The description that reports show.
             pub const fn text(self) -> &'static str {
                 match self {
                     $(Mark::$mark => concat!("raft: ", $text),)+
@@ -73,14 +74,17 @@ pub struct Marks(u64);
 const _: () = assert!(Mark::ALL.len() <= 64, "a bit for each");
 
 impl Marks {
+    /// Records that the mark was reached.
     pub fn insert(&mut self, mark: Mark) {
         self.0 |= 1 << mark as u32;
     }
 
+    /// Whether the mark was reached.
     pub fn contains(self, mark: Mark) -> bool {
         self.0 & (1 << mark as u32) != 0
     }
 
+    /// Whether no mark was reached.
     pub fn is_empty(self) -> bool {
         self.0 == 0
     }

@@ -144,6 +144,7 @@ pub enum Request {
 }
 
 impl Request {
+    /// The sender's term (§5.1). For a pre-vote, the term that it would enter.
     pub fn term(&self) -> Term {
         match self {
             Request::Vote(args) => args.term,
@@ -174,6 +175,7 @@ pub enum Reply {
 }
 
 impl Reply {
+    /// The term of the server that answers (§5.1).
     pub fn term(&self) -> Term {
         match self {
             Reply::Vote(reply) => reply.term,

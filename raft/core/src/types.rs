@@ -22,10 +22,12 @@ impl Term {
     /// The term before the first election.
     pub const ZERO: Term = Term(0);
 
+    /// The term with this number. The first election begins term 1 (§5.1).
     pub const fn new(number: u64) -> Term {
         Term(number)
     }
 
+    /// The number of the term.
     pub const fn get(self) -> u64 {
         self.0
     }
@@ -53,10 +55,12 @@ impl Index {
     /// The index before the first entry. It stands for "none yet".
     pub const ZERO: Index = Index(0);
 
+    /// The index with this number. The first entry has index 1 (Figure 2).
     pub const fn new(number: u64) -> Index {
         Index(number)
     }
 
+    /// The number of the index.
     pub const fn get(self) -> u64 {
         self.0
     }
@@ -101,6 +105,7 @@ impl fmt::Display for Index {
 pub struct ServerId(u32);
 
 impl ServerId {
+    /// The server at this position in its group, counted from 0.
     pub const fn new(position: u32) -> ServerId {
         ServerId(position)
     }
@@ -125,10 +130,12 @@ pub struct IndexRange {
 }
 
 impl IndexRange {
+    /// The number of entries, the first and the last included.
     pub const fn len(self) -> usize {
         self.last.next().distance_from(self.first)
     }
 
+    /// Whether the range has no entry.
     pub const fn is_empty(self) -> bool {
         self.last.0 < self.first.0
     }
@@ -184,14 +191,17 @@ impl Command {
         Command(bytes.into())
     }
 
+    /// The bytes that the service has proposed.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
+    /// The bytes, which all clones of this command share.
     pub fn shared(&self) -> &Arc<[u8]> {
         &self.0
     }
 
+    /// The bytes, without a copy.
     pub fn into_shared(self) -> Arc<[u8]> {
         self.0
     }

@@ -110,14 +110,17 @@ impl<A: Api> Harness<A> {
         Harness { cluster, group, log, judged, maker, random_keys, budget: None }
     }
 
+    /// The servers and their network.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
     }
 
+    /// The operations of all clerks so far.
     pub fn log(&self) -> &OpLog {
         &self.log
     }
 
+    /// Whether clerks choose their keys at random.
     pub fn random_keys(&self) -> bool {
         self.random_keys
     }

@@ -36,6 +36,7 @@ pub enum Request {
 }
 
 impl Request {
+    /// The key that the request reads or writes.
     pub fn key(&self) -> &str {
         match self {
             Request::Get { key }
@@ -244,10 +245,12 @@ impl OpLog {
         fallen
     }
 
+    /// The number of recorded operations.
     pub fn len(&self) -> usize {
         self.state.lock().ops.len()
     }
 
+    /// Whether no operation is recorded.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -258,6 +261,7 @@ impl OpLog {
         state.ops.len() + state.returns
     }
 
+    /// A copy of all recorded operations.
     pub fn ops(&self) -> Vec<Op> {
         self.state.lock().ops.clone()
     }

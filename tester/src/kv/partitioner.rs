@@ -16,6 +16,7 @@ pub struct Partitioner {
 }
 
 impl Partitioner {
+    /// Starts the task that partitions `group` again and again.
     pub fn start(group: Group) -> Partitioner {
         let (stop, stopped) = channel::bounded::<()>(0);
         let task = crate::spawn(move || {

@@ -291,6 +291,7 @@ impl Schedule {
         Ok(())
     }
 
+    /// The virtual time during which faults begin and clients work.
     pub fn duration(&self) -> Duration {
         Duration::from_millis(self.duration_ms)
     }

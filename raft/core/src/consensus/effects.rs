@@ -99,6 +99,7 @@ pub struct Save {
 }
 
 impl Save {
+    /// Whether there is nothing to save.
     pub fn is_empty(&self) -> bool {
         *self == Save::default()
     }

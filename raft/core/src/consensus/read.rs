@@ -82,10 +82,12 @@ struct Round {
 pub struct ReadId(u64);
 
 impl ReadId {
+    /// The read with this number. A leader counts its reads upwards.
     pub const fn new(number: u64) -> ReadId {
         ReadId(number)
     }
 
+    /// The number of the read.
     pub const fn get(self) -> u64 {
         self.0
     }
