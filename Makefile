@@ -159,7 +159,7 @@ replay:
 	@$(call lab,replay $(WHICH) $(call given,seed,$(SEED)) $(call given,expect,$(EXPECT)) \
 	  $(call given,schedule,$(SCHEDULE)))
 
-# LAB=4c TEST=name PORT=7400. BUG=commits-earlier-terms: with a bug of gallery/
+# LAB=4c TEST=name PORT=7400. BUG=commits-earlier-terms: with a bug of lab/staff/gallery/
 .PHONY: play
 play:
 	@$(if $(BUG),$(call staff,gallery $(call given,bug,$(BUG)) --play $(or $(PORT),7400)),\
@@ -199,7 +199,7 @@ explore:
 	  $(call given,rules,$(RULES)) $(call given,states,$(STATES)))
 
 .PHONY: gallery
-# WRITE=yes writes gallery/score.tsv and the summary in docs/GALLERY.md.
+# WRITE=yes writes lab/staff/gallery/score.tsv and the summary in docs/GALLERY.md.
 gallery:
 	@$(call staff,gallery $(call given,bug,$(BUG)) $(call given,seeds,$(SEEDS)) \
 	  $(call given,cpu,$(CPU)) $(call given,inside,$(INSIDE)) $(call given,write,$(WRITE)) \

@@ -74,7 +74,7 @@ jobs:
         with:
           command: check licenses bans sources
 
-  # Fails when a planted bug escapes that gallery/score.tsv lists as caught, and when a harmless
+  # Fails when a planted bug escapes that lab/staff/gallery/score.tsv lists as caught, and when a harmless
   # variant is blamed.
   gallery:
     runs-on: ubuntu-latest

@@ -101,7 +101,7 @@ enum Command {
     },
     /// Visit every run of a small Raft group, with all orders of messages, timeouts and crashes
     Explore(programs::Options),
-    /// Plant the bugs of gallery/, one at a time, and print which ones the lab tests catch
+    /// Plant the bugs of lab/staff/gallery/, one at a time, and print which ones the lab tests catch
     Gallery(programs::Options),
     /// Check that tests still reach the cases for which they exist (lab/marks.txt)
     CheckMarks(programs::Options),

@@ -3,9 +3,9 @@
 
 #[path = "../../../raft/src/apply_msg.rs"]
 mod apply_msg;
-#[path = "../../../handout/course/raft/src/beyond.rs"]
+#[path = "../../../lab/handout/data/course/raft/src/beyond.rs"]
 mod beyond;
-#[path = "../../../handout/course/raft/src/options.rs"]
+#[path = "../../../lab/handout/data/course/raft/src/options.rs"]
 mod options;
 #[path = "../../80358a1/learner/raft.rs"]
 mod raft;

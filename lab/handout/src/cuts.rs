@@ -1,6 +1,6 @@
 //! Regions: what a handout leaves out of a file, and what it has instead.
 //!
-//! `handout/*.cuts` lists those of the sources, which contain only the solution:
+//! `lab/handout/data/*.cuts` lists those of the sources, which contain only the solution:
 //!
 //! ```text
 //! task rules 3A                       `task`: learners write it; `cut`: it is only left out
@@ -63,8 +63,8 @@ impl Cuts {
     pub fn read(root: &Path) -> Result<Cuts> {
         let mut cuts: BTreeMap<String, Vec<Region>> = BTreeMap::new();
         let mut problems = Vec::new();
-        let names = fs::read_dir(root.join("handout"))?
-            .map(|entry| Ok(format!("handout/{}", entry?.file_name().to_string_lossy())))
+        let names = fs::read_dir(root.join("lab/handout/data"))?
+            .map(|entry| Ok(format!("lab/handout/data/{}", entry?.file_name().to_string_lossy())))
             .collect::<Result<BTreeSet<String>>>()?;
         for name in names.iter().filter(|name| name.ends_with(".cuts")) {
             let text = fs::read_to_string(root.join(name)).with_context(|| name.clone())?;
@@ -100,11 +100,11 @@ impl Cuts {
             };
             if let Some(at) = regions.iter().enumerate().position(overlap) {
                 let line = regions[at].lines.start + 1;
-                problems.push(format!("{file}:{line}: two regions of handout/*.cuts overlap"));
+                problems.push(format!("{file}:{line}: two regions of lab/handout/data/*.cuts overlap"));
             }
         }
         if !problems.is_empty() {
-            bail!("handout/*.cuts does not fit the sources:\n{}", problems.join("\n"));
+            bail!("lab/handout/data/*.cuts does not fit the sources:\n{}", problems.join("\n"));
         }
         Ok(Cuts(cuts))
     }
@@ -118,9 +118,9 @@ impl Cuts {
         holds: impl Fn(&str) -> Result<bool>,
     ) -> Result<(String, Vec<&'a str>)> {
         let marked = marked(text)?;
-        let regions = match (file.starts_with("handout/"), marked.first()) {
+        let regions = match (file.starts_with("lab/handout/data/"), marked.first()) {
             (false, Some(Region { lines, .. })) => {
-                bail!("line {}: regions of sources belong into handout/*.cuts", lines.start + 1)
+                bail!("line {}: regions of sources belong into lab/handout/data/*.cuts", lines.start + 1)
             }
             (false, None) => self.0.get(file).map(Vec::as_slice).unwrap_or_default(),
             (true, _) => &marked,
@@ -341,7 +341,7 @@ fn elect() {
         let none = Cuts(BTreeMap::new());
         let without = |parts: &[&str]| {
             let holds = |part: &str| Ok(part == "all" || parts.contains(&part));
-            let (text, left_out) = none.apply("handout/a.rs", MARKED, holds).unwrap();
+            let (text, left_out) = none.apply("lab/handout/data/a.rs", MARKED, holds).unwrap();
             let body = text.strip_prefix("fn elect() {\n").unwrap();
             let body = body.strip_suffix("}\n// an end of a sentence\n").unwrap().to_owned();
             (body, left_out.contains(&"    vote();\n"))
@@ -356,7 +356,7 @@ fn elect() {
     fn broken_regions_are_errors() {
         let none = Cuts(BTreeMap::new());
         let error = |file, text| none.apply(file, text, |_| Ok(true)).unwrap_err().to_string();
-        let file = "handout/a.rs";
+        let file = "lab/handout/data/a.rs";
         assert_eq!(error(file, "x\n// handout 3A: task\n"), "line 2: the region has no end");
         let twice = "// handout 3A: task\n// else\n// else\n// end\n";
         assert_eq!(error(file, twice), "line 3: a second `else`");

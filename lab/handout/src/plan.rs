@@ -35,7 +35,7 @@ impl Track {
     }
 }
 
-/// `handout/handout.toml`.
+/// `lab/handout/data/handout.toml`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Settings {
@@ -137,9 +137,9 @@ impl File {
 
 impl Settings {
     fn read(root: &Path) -> Result<Settings> {
-        let path = root.join("handout/handout.toml");
+        let path = root.join("lab/handout/data/handout.toml");
         let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-        toml::from_str(&text).context("handout/handout.toml")
+        toml::from_str(&text).context("lab/handout/data/handout.toml")
     }
 }
 
@@ -209,7 +209,7 @@ impl Plan {
         let files_in = |folder: &str| -> Result<Vec<&String>> {
             let files: Vec<_> = tracked.iter().filter(|path| lies_in(path, folder)).collect();
             if files.is_empty() {
-                bail!("handout/handout.toml: there is no {folder}");
+                bail!("lab/handout/data/handout.toml: there is no {folder}");
             }
             Ok(files)
         };
@@ -217,7 +217,7 @@ impl Plan {
         let mut dropped: BTreeSet<String> = BTreeSet::new();
         let mut editable = Vec::new();
         for layer in &settings.layer {
-            if !holds(&layer.when).context("handout/handout.toml")? {
+            if !holds(&layer.when).context("lab/handout/data/handout.toml")? {
                 continue;
             }
             for kept in &layer.keep {
@@ -235,7 +235,7 @@ impl Plan {
                     keeps
                 });
                 if sources.len() == before {
-                    bail!("handout/handout.toml: there is no {unwanted} to drop");
+                    bail!("lab/handout/data/handout.toml: there is no {unwanted} to drop");
                 }
             }
             for (to, from) in &layer.replace {
@@ -279,7 +279,7 @@ impl Plan {
             }
         }
         let list: String = editable.iter().map(|path| format!("{path}\n")).collect();
-        let list = File { source: "handout/handout.toml".into(), bytes: list.into() };
+        let list = File { source: "lab/handout/data/handout.toml".into(), bytes: list.into() };
         files.insert(EDITABLE.into(), list);
         let listed = |part: &&Part| is_open(part) && asked.labs.contains(&part.name);
         let parts: Vec<Part> = settings.part.iter().filter(listed).cloned().collect();

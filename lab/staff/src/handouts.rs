@@ -150,7 +150,7 @@ fn check_tests(plan: &Plan, name: &str) -> Result<Vec<String>> {
     let (passing, mut failing): (Vec<Test>, Vec<Test>) =
         tests(&tested)?.into_iter().partition(is_listed);
     if passing.len() < listed.len() {
-        problems.push(format!("handout/handout.toml: {name} has not all of {listed:?}"));
+        problems.push(format!("lab/handout/data/handout.toml: {name} has not all of {listed:?}"));
     }
     problems.extend(run(&passing, 1)?);
     let rules = rule_tests(plan)?;
@@ -208,7 +208,7 @@ fn leaks(plan: &Plan) -> Vec<String> {
     // By line: where it is, and whether it is in a skeleton.
     let mut shown: BTreeMap<&str, (&Path, usize, bool)> = BTreeMap::new();
     for (path, file) in &plan.files {
-        let is_skeleton = file.source.starts_with("handout");
+        let is_skeleton = file.source.starts_with("lab/handout/data");
         for (number, line) in file.text().lines().enumerate() {
             shown.entry(bare(line)).or_insert((path, number + 1, is_skeleton));
         }

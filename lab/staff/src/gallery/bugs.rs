@@ -1,4 +1,4 @@
-//! The files of `gallery/`: planted bugs, each as replacements of source text.
+//! The files of `lab/staff/gallery/`: planted bugs, each as replacements of source text.
 //!
 //! ```text
 //! bug votes-twice

@@ -1,11 +1,11 @@
 //! `lab gallery`: measures how many planted bugs the lab tests catch.
 //!
 //! ```text
-//!   gallery/*.bugs ──▶ copy of the workspace ──▶ one build ──▶ each bug alone ──▶ gallery/score.tsv
+//!   lab/staff/gallery/*.bugs ──▶ copy of the workspace ──▶ one build ──▶ each bug alone ──▶ lab/staff/gallery/score.tsv
 //!    (bugs.rs)          (plant.rs)                              seed 1 of all tests, then more
 //! ```
 //!
-//! `gallery/course/` has the bugs of a second Raft: the solution of the course track, which shows
+//! `lab/staff/gallery/course/` has the bugs of a second Raft: the solution of the course track, which shows
 //! the tests only what a learner's Raft shows. Its copy is a handout in which all parts are solved.
 //!
 //! A bug is caught as soon as one run does not pass. The search ends then, or when the bug has used
@@ -50,7 +50,7 @@ pub struct Gallery {
     /// Open the page of `lab play` at this port, with the one bug that has this name
     #[arg(long, requires = "bug")]
     play: Option<u16>,
-    /// yes: write the results to gallery/score.tsv, and their summary to docs/GALLERY.md
+    /// yes: write the results to lab/staff/gallery/score.tsv, and their summary to docs/GALLERY.md
     #[arg(long, action = ArgAction::Set, default_value = "no", value_parser = yes_or_no)]
     write: bool,
     /// Worker processes at a time; default: one for each core
@@ -65,7 +65,7 @@ const BLACK_BOX: &str = "black-box";
 const CALM: &str = "no-asserts";
 
 /// Runs the tests on each bug and prints the results. Returns true if the tests rejected no harmless
-/// variant and missed no bug that gallery/score.tsv lists as caught.
+/// variant and missed no bug that lab/staff/gallery/score.tsv lists as caught.
 pub fn gallery(asked: &Gallery) -> Result<bool> {
     let root = workspace()?;
     let names = asked.bug.as_deref().unwrap_or_default();
@@ -73,7 +73,7 @@ pub fn gallery(asked: &Gallery) -> Result<bool> {
         return play(names, port).map(|()| true);
     }
     let wanted = |bug: &Bug| names.split(',').any(|name| bug.id.contains(name.trim()));
-    let (page, list) = (root.join("docs/GALLERY.md"), root.join("gallery/score.tsv"));
+    let (page, list) = (root.join("docs/GALLERY.md"), root.join("lab/staff/gallery/score.tsv"));
     let before = std::fs::read_to_string(&list).unwrap_or_default();
     let interrupts = Interrupts::catch()?;
     let (mut rows, mut broken) = (Vec::new(), Vec::new());
@@ -101,7 +101,7 @@ pub fn gallery(asked: &Gallery) -> Result<bool> {
         broken.extend(tests.broken);
     }
     if !found {
-        bail!("gallery/ has no such bug");
+        bail!("lab/staff/gallery/ has no such bug");
     }
     println!("\n{}", table::score(&rows));
     if asked.write {
@@ -155,9 +155,9 @@ fn play(bug: &str, port: u16) -> Result<()> {
 /// The Raft into which bugs are planted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Raft {
-    /// That of this repository, with the bugs of `gallery/`.
+    /// That of this repository, with the bugs of `lab/staff/gallery/`.
     Own,
-    /// The solution of the course track, with the bugs of `gallery/course/`.
+    /// The solution of the course track, with the bugs of `lab/staff/gallery/course/`.
     Course,
 }
 
@@ -165,8 +165,8 @@ impl Raft {
     /// The folder with its bugs.
     fn folder(self) -> &'static str {
         match self {
-            Raft::Own => "gallery",
-            Raft::Course => "gallery/course",
+            Raft::Own => "lab/staff/gallery",
+            Raft::Course => "lab/staff/gallery/course",
         }
     }
 }
@@ -194,9 +194,9 @@ fn measures_limit(test: &Test) -> bool {
     test.package == "kvraft" && paths.iter().any(|path| test.path.starts_with(path))
 }
 
-/// Plants the bugs of `gallery/` and builds the tests for the selected ones.
+/// Plants the bugs of `lab/staff/gallery/` and builds the tests for the selected ones.
 fn planted(root: &Path, wanted: impl Fn(&Bug) -> bool) -> Result<Planted> {
-    planted_in(root, Raft::Own, &wanted)?.context("gallery/ has no such bug")
+    planted_in(root, Raft::Own, &wanted)?.context("lab/staff/gallery/ has no such bug")
 }
 
 /// The same for one of the two Rafts. `None` if no bug is selected there.
@@ -205,7 +205,7 @@ pub fn planted_in(
     raft: Raft,
     wanted: &dyn Fn(&Bug) -> bool,
 ) -> Result<Option<Planted>> {
-    let mark = raft.folder().replace('/', "-");
+    let mark = raft.folder().trim_start_matches("lab/staff/").replace('/', "-");
     let bugs = bugs::read(&root.join(raft.folder()))?;
     let is_chosen = |(_, bug): &(usize, &Bug)| bug.kind != Kind::Switch && wanted(bug);
     let (chosen, found): (Vec<usize>, Vec<&Bug>) =
@@ -242,7 +242,7 @@ fn solved_handout(root: &Path) -> Result<BTreeMap<String, String>> {
 /// The position of the switch that hides the steps of our Raft from the checker.
 pub fn black_box(bugs: &[Bug]) -> Result<usize> {
     let position = bugs.iter().position(|bug| bug.id == BLACK_BOX);
-    position.with_context(|| format!("gallery/ has no {BLACK_BOX}"))
+    position.with_context(|| format!("lab/staff/gallery/ has no {BLACK_BOX}"))
 }
 
 /// The variable that selects the rules of the paper alone.

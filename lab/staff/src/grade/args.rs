@@ -75,7 +75,7 @@ pub struct GradeArgs {
     /// Take this sandbox; default: the strongest one that works here
     #[arg(long, value_enum)]
     pub(super) sandbox: Option<Kind>,
-    /// Grade the planted bugs of gallery/ whose names contain this: they must lose points
+    /// Grade the planted bugs of lab/staff/gallery/ whose names contain this: they must lose points
     #[arg(long, value_name = "BUG")]
     pub(super) gallery: Option<String>,
     /// Grade this test binary instead of building any

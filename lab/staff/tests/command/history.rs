@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::office::{Office, SERVER};
 use crate::text;
 
-const STUB: &str = include_str!("../../../../handout/stubs/kvsrv/server.rs");
+const STUB: &str = include_str!("../../../../lab/handout/data/stubs/kvsrv/server.rs");
 
 /// A student's repository in the folder `in`.
 struct History<'a> {

@@ -43,7 +43,7 @@ fn a_gradebook_of_canvas_comes_back_with_points_and_a_total() {
     office.write("in/adamseve_LATE_12_504_table.rs", "table");
     office.write(
         "in/adamseve_LATE_12_505_clerk.rs",
-        include_str!("../../../../handout/stubs/kvsrv/clerk.rs"),
+        include_str!("../../../../lab/handout/data/stubs/kvsrv/clerk.rs"),
     );
     archive(&office, "adamseve_77_506_labs.tar", "a namesake");
     let printed = office.grade("--term @/term.toml --roster @/in/roster.csv");
