@@ -74,8 +74,8 @@ jobs:
         with:
           command: check licenses bans sources
 
-  # Fails when a planted bug escapes that lab/staff/gallery/score.tsv lists as caught, and when a harmless
-  # variant is blamed.
+  # Fails when a planted bug escapes that lab/staff/gallery/score.tsv lists as caught, and when a
+  # harmless variant is blamed.
   gallery:
     runs-on: ubuntu-latest
     timeout-minutes: 60

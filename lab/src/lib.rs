@@ -101,7 +101,7 @@ enum Command {
     },
     /// Visit every run of a small Raft group, with all orders of messages, timeouts and crashes
     Explore(programs::Options),
-    /// Plant the bugs of lab/staff/gallery/, one at a time, and print which ones the lab tests catch
+    /// Plant the bugs of the gallery, one at a time, and print which ones the lab tests catch
     Gallery(programs::Options),
     /// Check that tests still reach the cases for which they exist (lab/marks.txt)
     CheckMarks(programs::Options),
@@ -115,8 +115,8 @@ enum Command {
     NewService {
         /// Lower-case letters, digits and _
         name: String,
-        /// Where the crates of the labs are: a URL for git, or a folder; default: where this program
-        /// was installed from
+        /// Where the crates of the labs are: a URL for git, or a folder; default: where this
+        /// program was installed from
         #[arg(long)]
         from: Option<String>,
     },
@@ -138,7 +138,8 @@ enum Command {
 /// The tests to run, and how to build them.
 #[derive(Args)]
 struct Which {
-    /// Part of the labs: 3a, a range (3a-4c), a list (3a,kv3a) or all; or a crate, such as a service
+    /// Part of the labs: 3a, a range (3a-4c), a list (3a,kv3a) or all; or a crate, such as a
+    /// service
     #[arg(long, default_value = "")]
     lab: String,
     /// Only the test of this name, or all whose name contains this

@@ -100,7 +100,8 @@ impl Cuts {
             };
             if let Some(at) = regions.iter().enumerate().position(overlap) {
                 let line = regions[at].lines.start + 1;
-                problems.push(format!("{file}:{line}: two regions of lab/handout/data/*.cuts overlap"));
+                problems
+                    .push(format!("{file}:{line}: two regions of lab/handout/data/*.cuts overlap"));
             }
         }
         if !problems.is_empty() {
@@ -120,7 +121,10 @@ impl Cuts {
         let marked = marked(text)?;
         let regions = match (file.starts_with("lab/handout/data/"), marked.first()) {
             (false, Some(Region { lines, .. })) => {
-                bail!("line {}: regions of sources belong into lab/handout/data/*.cuts", lines.start + 1)
+                bail!(
+                    "line {}: regions of sources belong into lab/handout/data/*.cuts",
+                    lines.start + 1
+                )
             }
             (false, None) => self.0.get(file).map(Vec::as_slice).unwrap_or_default(),
             (true, _) => &marked,

@@ -1,8 +1,8 @@
 //! The labs as a tree of their own, without the solutions.
 //!
-//! There is one source. `lab/handout/data/handout.toml` lists the files of a handout, and `lab/handout/data/*.cuts`
-//! what is left out of them (`cuts.rs`). `lab handout --check` proves that the result is usable and
-//! gives nothing away.
+//! There is one source. `lab/handout/data/handout.toml` lists the files of a handout, and
+//! `lab/handout/data/*.cuts` what is left out of them (`cuts.rs`). `lab handout --check` proves
+//! that the result is usable and gives nothing away.
 
 mod cuts;
 pub mod edits;
@@ -92,7 +92,8 @@ fn check_solved(solved: &[String], all: &[String]) -> Result<()> {
 /// The folder of the workspace.
 pub fn root() -> Result<PathBuf> {
     let here = std::env::current_dir()?;
-    let root = here.ancestors().find(|folder| folder.join("lab/handout/data/handout.toml").is_file());
+    let root =
+        here.ancestors().find(|folder| folder.join("lab/handout/data/handout.toml").is_file());
     root.map(Path::to_path_buf).context("there is no lab/handout/data/handout.toml here or above")
 }
 

@@ -12,7 +12,8 @@ fn run(folder: &Path, program: &str, args: &[&str]) -> String {
     text
 }
 
-/// Fails when a change of the sources touches what learners get in another form: `lab/handout/data/*.cuts`.
+/// Fails when a change of the sources touches what learners get in another form:
+/// `lab/handout/data/*.cuts`.
 #[test]
 fn the_lists_fit_the_sources() {
     let root = handout::root().unwrap();

@@ -296,8 +296,8 @@ fn features(selection: &[&str]) -> Result<BTreeMap<String, BTreeSet<String>>> {
     Ok(features)
 }
 
-/// Crates that are built again for the tests of a part, because cargo enables other features than in
-/// the build of `others`.
+/// Crates that are built again for the tests of a part, because cargo enables other features than
+/// in the build of `others`.
 fn built_twice(others: &[&str]) -> Result<Vec<String>> {
     let built = features(others)?;
     let packages: BTreeSet<&str> =

@@ -24,7 +24,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Plant the bugs of lab/staff/gallery/, one at a time, and print which ones the lab tests catch
+    /// Plant the bugs of the gallery, one at a time, and print which ones the lab tests catch
     Gallery(gallery::Gallery),
     /// Plant one bug and check that the tests find it: the first step of `lab hunt`
     #[command(hide = true)]

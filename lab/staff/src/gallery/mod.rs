@@ -1,12 +1,13 @@
 //! `lab gallery`: measures how many planted bugs the lab tests catch.
 //!
 //! ```text
-//!   lab/staff/gallery/*.bugs ──▶ copy of the workspace ──▶ one build ──▶ each bug alone ──▶ lab/staff/gallery/score.tsv
+//!   gallery/*.bugs ──▶ copy of the workspace ──▶ one build ──▶ each bug alone ──▶ gallery/score.tsv
 //!    (bugs.rs)          (plant.rs)                              seed 1 of all tests, then more
 //! ```
 //!
-//! `lab/staff/gallery/course/` has the bugs of a second Raft: the solution of the course track, which shows
-//! the tests only what a learner's Raft shows. Its copy is a handout in which all parts are solved.
+//! `lab/staff/gallery/course/` has the bugs of a second Raft: the solution of the course track,
+//! which shows the tests only what a learner's Raft shows. Its copy is a handout in which all parts
+//! are solved.
 //!
 //! A bug is caught as soon as one run does not pass. The search ends then, or when the bug has used
 //! up its seeds or its CPU time. Quick tests come first; a run without any bug measures them.
@@ -64,8 +65,8 @@ const BLACK_BOX: &str = "black-box";
 /// The switch under which our Raft does not stop when it finds its own state broken.
 const CALM: &str = "no-asserts";
 
-/// Runs the tests on each bug and prints the results. Returns true if the tests rejected no harmless
-/// variant and missed no bug that lab/staff/gallery/score.tsv lists as caught.
+/// Runs the tests on each bug and prints the results. Returns true if the tests rejected no
+/// harmless variant and missed no bug that lab/staff/gallery/score.tsv lists as caught.
 pub fn gallery(asked: &Gallery) -> Result<bool> {
     let root = workspace()?;
     let names = asked.bug.as_deref().unwrap_or_default();
@@ -187,8 +188,8 @@ pub struct Planted {
     pub tests: Vec<Test>,
 }
 
-/// Whether the test measures a limit of our Raft: its speed, the longest link, or the cost of a read.
-/// Such tests are left out, because a harmless variant may have other limits.
+/// Whether the test measures a limit of our Raft: its speed, the longest link, or the cost of a
+/// read. Such tests are left out, because a harmless variant may have other limits.
 fn measures_limit(test: &Test) -> bool {
     let paths = ["slow_disk::", "distant::", "reads::read_index_writes_nothing"];
     test.package == "kvraft" && paths.iter().any(|path| test.path.starts_with(path))
@@ -441,8 +442,8 @@ impl Listener for Catch {
 mod tests {
     use super::*;
 
-    /// A change of the sources may remove or repeat a text that a bug replaces. `make gallery` would
-    /// find this only after an hour.
+    /// A change of the sources may remove or repeat a text that a bug replaces. `make gallery`
+    /// would find this only after an hour.
     #[test]
     fn all_bugs_fit_the_sources() {
         let root = workspace().unwrap();

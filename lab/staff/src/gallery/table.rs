@@ -1,5 +1,5 @@
-//! The results of planted bugs: one line for each in `lab/staff/gallery/score.tsv`, and a summary in
-//! docs/GALLERY.md.
+//! The results of planted bugs: one line for each in `lab/staff/gallery/score.tsv`, and a summary
+//! in docs/GALLERY.md.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

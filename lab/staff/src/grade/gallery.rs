@@ -1,8 +1,8 @@
 //! `lab grade --gallery`: do typical mistakes lose points, and in the right part?
 //!
-//! The bugs of `lab/staff/gallery/` are graded like submissions. `[bugs]` in the `grade.toml` names the part
-//! in which each must lose points. So a `grade.toml` with too few seeds is noticed before students
-//! are graded with it.
+//! The bugs of `lab/staff/gallery/` are graded like submissions. `[bugs]` in the `grade.toml` names
+//! the part in which each must lose points. So a `grade.toml` with too few seeds is noticed before
+//! students are graded with it.
 //!
 //! In the course track, the invariant checker does not see the inside of a submission, so it does
 //! not see the inside of our Raft here, either.
