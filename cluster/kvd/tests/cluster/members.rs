@@ -368,6 +368,8 @@ fn a_server_is_replaced_by_two_commands_at_once() {
     });
     servers.run(4);
     assert!(both[0].wait().unwrap().success());
+    // The removed server takes a moment to end. Server 5 must not ask it for the members.
+    servers.kill(3);
     servers.run(5);
     assert_eq!(both[1].wait().unwrap().code(), Some(2));
     let text = std::fs::read_to_string(servers.folder.join("replace-5.log")).unwrap();
