@@ -36,8 +36,7 @@ pub enum SubmitError {
     /// This server was killed. If the request had been accepted, it may still take effect.
     #[error("this server was shut down: ask another one")]
     ShutDown,
-    /// The request has more than [`MAX_REQUEST_BYTES`](crate::MAX_REQUEST_BYTES). Nothing has
-    /// changed. Do not repeat the request.
+    /// The request has more bytes than `limit`. Nothing has changed. Do not repeat the request.
     #[error("a request of {bytes} bytes is too large: at most {limit} are accepted")]
     TooLarge { bytes: usize, limit: usize },
     /// A member may not know such a request, because it runs an older build. Nothing has changed.

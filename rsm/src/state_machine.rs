@@ -85,9 +85,9 @@ pub trait Snapshot {
     /// If the bytes are not such a state. The machine is not used after an error.
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError>;
 
-    /// Returns the number of bytes of state dropped since the last call. rsm calls it after each
-    /// request. If a machine drops much of its state, rsm takes a snapshot before the log has
-    /// grown, so that the disk does not keep the dropped state. The default returns 0.
+    /// Returns the number of bytes of state dropped since the last call. An rsm may call it after
+    /// each request, and take a snapshot before the log has grown, so that the disk does not keep
+    /// the dropped state. Ours does; lab 4 does not ask for it. The default returns 0.
     fn take_freed_bytes(&mut self) -> usize {
         0
     }

@@ -19,6 +19,7 @@ impl GroupClerk {
 
     /// Sends the request to one server after the other, until `decides` accepts a reply. Returns
     /// `None` if there is no such reply for some time. The request may then have been executed.
+    /// A caller with a deadline needs a shorter wait: add a parameter for it.
     pub fn ask<M: Method>(
         &self,
         args: &M::Args,

@@ -1,0 +1,45 @@
+//! The server: two RPCs, each a request to the machine.
+
+use kvapi::{Error, Get, GetArgs, GetReply, Put, PutArgs, PutReply};
+use labrpc::{Method, Service};
+
+use super::machine::{Machine, Reply, Request};
+use crate::replica::Replica;
+
+pub use rsm::Options;
+
+/// One server of the replicated store. Clones are handles to the same one.
+pub type KvServer = Replica<Machine>;
+
+impl Replica<Machine> {
+    /// Starts this server from what is on its disk. Returns quickly.
+    ///
+    /// # Errors
+    /// When what was saved cannot be understood.
+    pub fn start(options: Options) -> Result<KvServer, rsm::Error> {
+        Replica::launch(options, Machine::default())
+    }
+
+    /// The services to register under the server's name.
+    pub fn services(&self) -> [Service; 2] {
+        let (on_get, on_put) = (self.clone(), self.clone());
+        let own = Service::new(Get::SERVICE)
+            .method::<Get>(move |args| on_get.get(args))
+            .method::<Put>(move |args| on_put.put(args));
+        self.rsm().services(own)
+    }
+
+    fn get(&self, args: GetArgs) -> GetReply {
+        match self.rsm().submit(Request::Get(args)) {
+            Ok(Reply::Get(outcome)) => GetReply { outcome },
+            _ => GetReply { outcome: Err(Error::WrongLeader) },
+        }
+    }
+
+    fn put(&self, args: PutArgs) -> PutReply {
+        match self.rsm().submit(Request::Put(args)) {
+            Ok(Reply::Put(outcome)) => PutReply { outcome },
+            _ => PutReply { outcome: Err(Error::WrongLeader) },
+        }
+    }
+}
