@@ -250,6 +250,8 @@ fn record(
     let call = time(needed(call, "call")?, "call")?;
     let end = given(end).map(|end| time(end, "return")).transpose()?;
     let err = given(err).map(|err| string(err, "err")).transpose()?.unwrap_or_default();
+    let has_timed_out = end.is_none() && err.eq_ignore_ascii_case("timeout");
+    let err = if has_timed_out { "Info".into() } else { err };
     let is_open = end.is_none() && !matches!(&*err, "Info" | "Fail");
     if is_open && !(matches!(&*err, "" | "ErrMaybe") && answer.is_blank()) {
         return Err(no_return(&own, call));

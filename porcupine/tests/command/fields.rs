@@ -239,6 +239,8 @@ fn owners_count() {
         let call = |op: &str, owner: &str| format!(r#""op":"{op}","value":{owner}"#);
         let own = lines(&[&call("acquire", one), &call("release", one), &call("acquire", other)]);
         expect("owners.jsonl", &own, &[], 0, "linearizable (3 operations of lock");
+        let unnamed = lines(&[&call("acquire", one), r#""op":"release""#]);
+        expect("owners3.jsonl", &unnamed, &[], 0, "not used: arguments of acquire");
         let stolen = lines(&[&call("acquire", one), &call("release", other)]);
         expect("owners2.jsonl", &stolen, &[], 1, "NOT linearizable (2 operations of lock");
         expect(
@@ -249,6 +251,13 @@ fn owners_count() {
             "not used: arguments of acquire",
         );
     }
+}
+
+#[test]
+fn a_timeout_is_no_answer() {
+    let text = r#"{"client":0,"op":"write","value":1,"call":1,"err":"timeout"}
+{"client":1,"op":"read","out_value":1,"call":2,"return":3}"#;
+    expect("timeout-word.jsonl", text, &[], 0, "linearizable (2 operations");
 }
 
 #[test]

@@ -14,7 +14,7 @@
 //! corrections and other labs are no work, so they neither get graded in its place nor cost late
 //! days. Every guess, and all newer work that is not graded, gets a note.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::Result;
@@ -55,6 +55,8 @@ struct Step {
     time: Moment,
     /// Whether it is work on this assignment.
     is_work: bool,
+    /// Whether it is the first commit of the repository.
+    is_first: bool,
     /// Why `time` is a guess, with the other time that could be meant.
     doubt: Option<(String, u64)>,
 }
@@ -199,6 +201,20 @@ impl Chooser<'_> {
                 due.days_late(*other) != due.days_late(step.time.seconds)
             });
             self.notes.extend(doubts.next_back().map(|(_, (text, _))| text.clone()));
+            // A first commit that solves only a part of the lab looks like a handout.
+            let has_work_in_time = (0..at).any(|it| steps[it].is_work && days(it) == 0);
+            if days(at) > 0
+                && days(0) == 0
+                && !has_work_in_time
+                && steps[0].is_first
+                && self.read(&steps[0].id).is_ok_and(|first| !self.is_unchanged(&first))
+            {
+                self.notes.push(format!(
+                    "The first commit, {:.12}, is in time, and is taken for a handout. If it has \
+                     work on this assignment, ask the staff to grade it.",
+                    steps[0].id
+                ));
+            }
             if self.repository.is_shallow() && days(at) > 0 {
                 let text = "The clone lacks older commits, which may be in time. Clone it again \
                             without --depth.";
@@ -256,10 +272,16 @@ impl Chooser<'_> {
     fn steps(&self, reference: &str) -> Result<Vec<Step>> {
         let commits = self.repository.history(reference)?;
         let mut steps: Vec<Step> = Vec::new();
+        // A later commit may put the handout's content back into one of these files.
+        let mut changed = BTreeSet::new();
         for (at, commit) in commits.iter().enumerate() {
-            if commit.is_staffs || !self.changes(commit, &self.assignment.handout.editable) {
+            let sources = || commit.changes.iter().map(|it| &it.0).filter(|it| it.contains(".rs"));
+            let is_step = self.changes(commit, &self.assignment.handout.editable)
+                || sources().any(|path| changed.contains(path));
+            if commit.is_staffs || !is_step {
                 continue;
             }
+            changed.extend(sources().filter(|_| at > 0));
             let mut is_work = self.changes(commit, self.assignment.own);
             if at == 0 && self.read(&commit.id).is_ok_and(|first| self.is_handout(&first)) {
                 is_work = false;
@@ -285,7 +307,7 @@ impl Chooser<'_> {
                 );
                 (doubt, time) = (Some((text, time.seconds)), before.time.clone());
             }
-            steps.push(Step { id: commit.id.clone(), time, is_work, doubt });
+            steps.push(Step { id: commit.id.clone(), time, is_work, is_first: at == 0, doubt });
         }
         Ok(steps)
     }

@@ -116,6 +116,12 @@ impl Grader {
             let late = if before.late.is_empty() { "in time" } else { &before.late };
             changes.push(format!("counted the same files as {late}"));
         }
+        // The time comes from a roster or a term file that is older than these files.
+        let sent = |it: &Report| it.state.rsplit_once(", sent ").map(|(_, time)| time.to_owned());
+        if before.digest != report.digest && sent(report).is_some() && sent(before) == sent(report)
+        {
+            changes.push("had other files with the same time of arrival".to_owned());
+        }
         let sentence =
             |change| format!("The grading before this one ({}) {change}.", before.grade());
         changes.into_iter().map(sentence).collect()

@@ -7,6 +7,7 @@ use crate::office::{Office, SERVER};
 use crate::text;
 
 const STUB: &str = include_str!("../../../../lab/handout/data/stubs/kvsrv/server.rs");
+const LOCK_STUB: &str = include_str!("../../../../lab/handout/data/stubs/kvsrv/lock.rs");
 
 /// A student's repository in the folder `in`.
 struct History<'a> {
@@ -75,6 +76,9 @@ fn the_right_commit_is_graded_and_every_choice_is_noted() {
     expect(new("worthless").work(20, "a").work(31, "b"), "a", 3, 20, "16 days late");
     expect(new("next-lab").work(14, "a").commit(18, "raft/src/raft.rs", "unsafe"), "a", 0, 0, "");
     expect(new("restored").work(14, "a").work(16, "b").work(17, "a"), "a", 0, 0, "");
+    let (history, lock) = (new("reverted"), "kvsrv/src/lock.rs");
+    history.work(10, "a").commit(11, lock, "unsafe").commit(12, lock, LOCK_STUB);
+    expect(&history, "a", 0, 0, "");
     let backup = format!("old/{SERVER}");
     expect(new("backup").work(14, "a").commit(17, &backup, "x"), "a", 0, 0, "");
     let history = new("tag");
@@ -99,7 +103,13 @@ fn the_right_commit_is_graded_and_every_choice_is_noted() {
     history.work(14, "a").write(SERVER, "b").git(17, "commit --all --amend --no-edit");
     expect(&history, "b", 2, 0, "looks amended");
     let history = new("template");
-    expect(history.git(2, "commit --amend --reset-author --no-edit").work(20, "a"), "a", 3, 20, "");
+    expect(
+        history.git(2, "commit --amend --reset-author --no-edit").work(20, "a"),
+        "a",
+        3,
+        20,
+        "taken for a handout",
+    );
     expect(new("uncommitted").work(14, "a").write(SERVER, "b"), "a", 0, 0, "not committed");
     expect(new("never-committed").write(SERVER, "a"), "a", 0, 0, "no date");
     expect(&new("nothing"), "// handout", 0, 0, "No commit seems");
@@ -118,6 +128,7 @@ fn the_right_commit_is_graded_and_every_choice_is_noted() {
         assert!(notes.contains(note) && notes.is_empty() == note.is_empty(), "{name}: {notes}");
     }
     assert_eq!(office.report("next-lab")["status"], "unfinished", "lab 3 is not searched");
+    assert_eq!(office.report("reverted")["status"], "unfinished", "the experiment is gone");
     assert!(!office.path("in/settings/started").exists());
 }
 

@@ -59,6 +59,17 @@ fn another_key_is_noticed() {
 }
 
 #[test]
+fn new_files_with_an_old_time_of_arrival_are_noted() {
+    let office = with_ada();
+    office.term("arrived = { ada = 2040-01-14T12:00:00Z }");
+    office.grade("--term @/term.toml");
+    office.write(&format!("in/ada/{SERVER}"), "later work");
+    office.grade("--term @/term.toml");
+    let page = office.read("out/ada/index.html");
+    assert!(page.contains("had other files with the same time of arrival"), "{page}");
+}
+
+#[test]
 fn points_by_hand_have_a_file_and_edited_tables_are_kept() {
     let office = with_ada();
     office.write("roster.csv", "login\nada\neve\n");

@@ -118,7 +118,8 @@ fn kind_of_lock(records: &Records) -> ModelName {
     // Without releases, 0 and 1 may as well mean no and yes.
     let has_tokens = token.is_some() && of("release").any(names)
         || token > Some(1) && of("release").next().is_none();
-    if of("acquire").any(names) {
+    // If a release names nobody, the argument of an acquire may be anything, such as a duration.
+    if of("acquire").any(names) && of("release").all(names) {
         ModelName::Lock
     } else if has_tokens {
         ModelName::Lease
