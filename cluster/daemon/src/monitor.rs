@@ -91,8 +91,12 @@ impl Monitor {
         let (leader, own) = self.raft.inspect(|node| (node.leader(), node.commit().get()));
         let end = self.raft.other_members().into_iter().find(|(id, _)| Some(*id) == leader);
         let commit = match end {
-            // An earlier release gives no report. Its heartbeats show that it leads.
-            Some((_, end)) => report::ask(&end).map_or(own, |report| report.commit),
+            Some((_, end)) => match report::ask(&end) {
+                Some(report) => report.commit,
+                None if report::is_silent(&end) => return Err("no leader answers"),
+                // An earlier release gives no report. Its heartbeats show that it leads.
+                None => own,
+            },
             None if self.raft.state().is_leader() => own,
             None => return Err("no leader answers"),
         };

@@ -64,6 +64,11 @@ pub(crate) fn list_of(end: &ClientEnd) -> Option<Vec<Peer>> {
     Some(Peer::all(&Member::decode(&list)?))
 }
 
+/// Whether a server gives no reply in time. A server of any release gives one, if only an error.
+pub(crate) fn is_silent(end: &ClientEnd) -> bool {
+    matches!(end.call_within::<Ask>(ANSWER_TIMEOUT, &()), Err(CallError::NoReply))
+}
+
 /// The report of one server. `None` if it does not answer, or runs the first release.
 pub(crate) fn ask(end: &ClientEnd) -> Option<Report> {
     match end.call_within::<Ask>(ANSWER_TIMEOUT, &()) {

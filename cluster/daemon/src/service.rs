@@ -301,6 +301,10 @@ fn run<S: StateMachine>(
             endpoint.listen(listener)?;
         }
         monitor.hand_over_if_full();
+        // A new leader refills nobody until it knows what is committed, and no client may come.
+        if raft.inspect(|node| node.is_leader() && node.last().index.get() > 0) {
+            rsm.write_first_entry_of_term();
+        }
         labrt::sleep(WATCH_INTERVAL);
     }
     endpoint.stop();

@@ -174,6 +174,23 @@ fn a_dead_server_is_replaced_while_the_others_serve() {
     assert!(servers.get(4, "/livez").starts_with("HTTP/1.1 200"));
 }
 
+/// After the restart, the leader does not know that the change of the members is committed.
+#[test]
+fn an_idle_service_refills_a_server() {
+    let mut servers = Servers::start("idle");
+    let first = servers.list(&[1, 2, 3]);
+    assert_eq!(succeeds(&["call", "--cluster", &first, "5"]), "5");
+    servers.kill(3);
+    servers.run(4, "--join", &[1, 2]);
+    succeeds(&["member", "--cluster", &first, "replace", "3", &servers.list(&[4])]);
+    servers.wait_until_ready(4);
+    [1, 2, 4].into_iter().for_each(|id| servers.kill(id));
+    std::fs::remove_dir_all(servers.folder.join("4")).unwrap();
+    (1..=2).for_each(|id| servers.run(id, "--cluster", &[1, 2, 3]));
+    servers.run(4, "--join", &[1, 2]);
+    servers.wait_until_ready(4);
+}
+
 #[test]
 fn a_panic_in_an_own_rpc_ends_the_process() {
     let mut servers = Servers::start("panic");

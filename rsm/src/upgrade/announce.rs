@@ -304,9 +304,11 @@ impl<M: StateMachine> Rsm<M> {
     }
 
     /// Tries to write an entry that changes nothing, unless the log has an entry of this term. A
-    /// new leader needs one to learn what is committed (§8). The machine must ignore a second copy
-    /// of a request.
-    pub(crate) fn write_first_entry_of_term(&self) {
+    /// new leader needs one to learn what is committed (§8). Returns at once.
+    ///
+    /// The machine must ignore a second copy of a request, as those of
+    /// [`exactly_once`](crate::exactly_once) do: the entry may repeat the last one.
+    pub fn write_first_entry_of_term(&self) {
         let raft = self.raft();
         let (term, last, base) = raft.inspect(|node| (node.term(), node.last(), node.base()));
         // The release in a snapshot is known only when the machine has restored it.

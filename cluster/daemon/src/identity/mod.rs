@@ -128,6 +128,8 @@ struct Meetings {
     met: BTreeMap<u32, Facts>,
     /// The time of each of these facts.
     times: BTreeMap<u32, Instant>,
+    /// Whether a server with data has called since the start. Unlike its facts, this never expires.
+    has_met_data: bool,
     offer: Founders,
     /// From this time on, all running servers have called.
     waits_until: Instant,
@@ -244,6 +246,7 @@ impl Identity {
         let meetings = Meetings {
             met: BTreeMap::new(),
             times: BTreeMap::new(),
+            has_met_data: false,
             offer: Founders::new(),
             waits_until: labrt::now() + wait,
             runs: false,
@@ -312,7 +315,8 @@ impl Identity {
         file: Option<MutexGuard<'_, File>>,
     ) -> Result<(), Objection> {
         let (mut stored, now) = (self.stored.lock(), labrt::now());
-        let Meetings { met, times, offer, waits_until, runs, end } = &mut *self.meetings.lock();
+        let Meetings { met, times, has_met_data, offer, waits_until, runs, end } =
+            &mut *self.meetings.lock();
         if let Some(objection) = end {
             return Err(objection.clone());
         }
@@ -323,10 +327,13 @@ impl Identity {
             met.insert(caller.id, facts);
             caller
         });
+        // The server with data may be away for a while. Its cluster exists all the same.
+        *has_met_data |= met.values().any(|peer| peer.has_data);
+        let disk = summary(&self.persister);
         let situation = Situation {
             stored: &stored,
-            disk: summary(&self.persister),
-            founding: self.founding,
+            disk,
+            founding: if *has_met_data && !disk.has_data { Founding::Never } else { self.founding },
             met,
             has_waited: now >= *waits_until,
             runs: *runs,

@@ -210,6 +210,24 @@ fn folders_of_two_clusters_do_not_fit() {
 }
 
 /// The other cluster has removed a server with the same id.
+/// Two volumes are mounted late, and the server with the data restarts meanwhile.
+#[test]
+fn a_server_that_has_met_data_never_founds_a_cluster() {
+    let mut group = Group::new("met-data");
+    group.meet_all();
+    (1..=3).for_each(|id| group.fill(id));
+    group.meet_all();
+    (1..=2).for_each(|id| group.empty(id));
+    let [one, two, with_data] = &group.servers[..] else { unreachable!("there are three") };
+    meet(one, with_data);
+    meet(two, with_data);
+    labrt::sleep(super::FACTS_LIFETIME);
+    for _ in 0..4 {
+        meet(one, two);
+        assert!(one.waits_for().is_some() && two.waits_for().is_some());
+    }
+}
+
 #[test]
 fn a_stranger_removes_nobody() {
     let (group, other) = (Group::new("own"), Group::new("stranger"));
