@@ -168,7 +168,9 @@ impl<M: StateMachine> Rsm<M> {
         Mark::declare();
         let format = Format::new();
         // Raft has checked the bytes, so the machine may trust them.
-        if let Some(snapshot) = raft::read_snapshot(&persister).map_err(raft::Error::from)? {
+        let snapshot = raft::read_snapshot(&persister).map_err(raft::Error::from)?;
+        let has_snapshot = snapshot.is_some();
+        if let Some(snapshot) = snapshot {
             let restored = reader::guarded(|| format.restore(&mut machine, &snapshot));
             let restored = restored.unwrap_or_else(|panic| Err(RestoreError { reason: panic }));
             let restored = format.postpone_error(restored);
@@ -181,8 +183,10 @@ impl<M: StateMachine> Rsm<M> {
             None => Raft::start_if(options, |log| format.check(log)),
         }?;
         let mut pending = Pending::new();
-        // A read must not wait for the entries in the snapshot: they are never delivered.
-        pending.covered(raft.inspect(|node| node.base().index)).call();
+        if has_snapshot {
+            // A read must not wait for the entries in the snapshot: they are never delivered.
+            pending.covered(raft.inspect(|node| node.base().index)).call();
+        }
         let shared = Arc::new(Shared {
             raft,
             machine: labrt::Mutex::new(machine),

@@ -73,7 +73,7 @@ use waiters::Waiters;
 /// The largest query for which a client can wait, in encoded bytes.
 pub const MAX_WAITING_QUERY_BYTES: usize = 16 << 10;
 
-/// The longest time for which a leader holds a call. Clerks give a server [`labrpc::TRY_TIME`].
+/// The longest time for which a leader holds a call. Clerks wait 2 s for one server.
 const HOLD_TIME: Duration = Duration::from_secs(1);
 
 /// A service that answers queries.
