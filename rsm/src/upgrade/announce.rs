@@ -235,6 +235,7 @@ impl<M: StateMachine> Rsm<M> {
             releases.assume_current();
             return Ok(());
         }
+        let _proposing = releases.proposing.lock();
         propose(self.raft(), term, &Announcement { release: releases.own.clone(), before })?;
         Ok(())
     }
@@ -260,7 +261,10 @@ impl<M: StateMachine> Rsm<M> {
     fn announce(&self) -> Result<(), SubmitError> {
         let (raft, patience) = (self.raft(), self.shared.patience);
         let term = raft.state().term;
-        let index = propose(raft, term, &self.releases().prepare(raft, patience)?)?;
+        let announcement = self.releases().prepare(raft, patience)?;
+        let proposing = self.releases().proposing.lock();
+        let index = propose(raft, term, &announcement)?;
+        drop(proposing);
         let (to, executed) = oneshot::channel();
         self.shared.when_executed(index, move |outcome| {
             let _ = to.send(outcome); // the wait may be over
@@ -279,11 +283,12 @@ impl<M: StateMachine> Rsm<M> {
         let group = releases.group.lock();
         let (version, state) = (group.version(), group.state());
         let is_unchanged = version == own.version && (state.is_empty() || state == own.state());
-        drop(group);
-        match is_unchanged {
-            true => releases.assume_current(),
-            false => self.attempt(Rsm::upgrade),
+        if is_unchanged {
+            // Under the lock: the reader may be about to adopt another release.
+            return releases.assume_current();
         }
+        drop(group);
+        self.attempt(Rsm::upgrade);
     }
 
     /// Runs `announce` on a task of its own, unless such a task runs or has just ended.
@@ -310,6 +315,8 @@ impl<M: StateMachine> Rsm<M> {
     /// [`exactly_once`](crate::exactly_once) do: the entry may repeat the last one.
     pub fn write_first_entry_of_term(&self) {
         let raft = self.raft();
+        // The holder of the lock writes an entry, and may be this task: a proposal can end reads.
+        let Some(_proposing) = self.releases().proposing.try_lock() else { return };
         let (term, last, base) = raft.inspect(|node| (node.term(), node.last(), node.base()));
         // The release in a snapshot is known only when the machine has restored it.
         if last.term == term || !self.shared.pending.lock().has_executed(base.index) {

@@ -23,6 +23,9 @@ pub(crate) struct Releases {
     is_current: AtomicBool,
     pub(super) group: labrt::Mutex<Group>,
     pub(super) waiting: Waiting,
+    /// Held while an announcement is proposed. Otherwise a copy of the last one could follow a new
+    /// one in the log, and take it back.
+    pub(super) proposing: labrt::Mutex<()>,
     /// The earliest time of the next attempt to announce a release without a waiting request. It is
     /// never reached during an attempt.
     pub(super) next_attempt: labrt::Mutex<Instant>,
@@ -80,6 +83,7 @@ impl Releases {
             is_current: AtomicBool::new(false),
             group: labrt::Mutex::default(),
             waiting: Waiting::default(),
+            proposing: labrt::Mutex::new(()),
             next_attempt: labrt::Mutex::new(Instant::from_nanos(0)),
         }
     }
