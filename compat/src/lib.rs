@@ -9,8 +9,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::OnceLock;
 
 /// The packages with programs. Built together, they need the same features as all tests do.
-const PROGRAMS: [&str; 6] =
-    ["frozen_service", "frozen_tally", "kvd", "lab", "porcupine-checker", "tally"];
+const PROGRAMS: [&str; 7] =
+    ["frozen_service", "frozen_tally", "kvd", "lab", "porcupine-checker", "staff", "tally"];
 
 /// A program of this release, built as `cargo test` builds it.
 pub fn program(name: &str) -> PathBuf {
