@@ -51,7 +51,9 @@ fn lab_starts_the_commands() {
     assert!(code == Some(0) && help.contains("Usage: lab grade"), "{help}");
     let (code, error) = lab(&["check-marks", "--seeds", "0"]);
     assert_eq!(code, Some(2), "{error}");
-    assert!(error.starts_with("--seeds 0: must be a whole number from 1"), "{error}");
+    // Cargo's own lines come first.
+    let last = error.lines().last().unwrap();
+    assert!(last.starts_with("--seeds 0: must be a whole number from 1"), "{error}");
 }
 
 /// A first `make test-4c` must not build the TLS and gRPC libraries of the real cluster.
