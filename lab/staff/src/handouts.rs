@@ -37,6 +37,21 @@ const TELLING: usize = 30;
 /// Problems that are shown of one kind if several parts are checked; the others are counted.
 const SHOWN: usize = 20;
 
+/// The crates from Raft upwards are built again for most handouts, so they are not optimised. Those
+/// below are built once, and every run uses them.
+const PROFILE: &str = r#"[profile.dev]
+opt-level = 0
+debug = false
+incremental = false
+
+[profile.dev.package]
+"*" = { opt-level = 1 }
+events = { opt-level = 1 }
+labgob = { opt-level = 1 }
+labrpc = { opt-level = 1 }
+labrt = { opt-level = 1 }
+"#;
+
 /// The list of the rules that learners write in the track of that name, with their tests.
 const RULES: &str = "docs/RULES.md";
 
@@ -68,13 +83,12 @@ fn check(root: &Path, tracks: &[Track], labs: &[String], seeds: u64) -> Result<b
     let folder = root.join("target/handout");
     // One tree for all handouts: cargo builds again only what differs from the one before.
     let tree = folder.join("tree");
-    // Cargo reads this file, too. Without optimisation, a build takes a fraction of the time.
+    // Cargo reads this file, too.
     let config = folder.join(".cargo/config.toml");
     fs::create_dir_all(folder.join(".cargo"))?;
     fs::create_dir_all(&tree)?;
     let target = folder.join("build");
-    let profile = "[profile.dev]\nopt-level = 1\ndebug = false\nincremental = false\n";
-    fs::write(config, format!("[build]\ntarget-dir = {target:?}\n{profile}"))?;
+    fs::write(config, format!("[build]\ntarget-dir = {target:?}\n{PROFILE}"))?;
     let mut count = 0;
     let shown = if labs.len() == 1 { usize::MAX } else { SHOWN };
     let mut report = |what: String, started: labrt::Instant, found: &[String]| {
