@@ -136,8 +136,10 @@ fn check(root: &Path, tracks: &[Track], labs: &[String], seeds: u64) -> Result<b
             let started = labrt::now();
             write_tree(&solution.in_handout(root)?, &tree)?;
             let problems = match tests(&parts::parse("labs", solution.parts)?) {
-                Ok(tests) if solution.passes => run(&tests, seeds)?,
-                Ok(_) => Vec::new(),
+                Ok(mut tests) => {
+                    tests.retain(|test| solution.must_pass(test));
+                    run(&tests, seeds)?
+                }
                 Err(error) => vec![error.to_string()],
             };
             report(solution.folder.clone(), started, &problems);

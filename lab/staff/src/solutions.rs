@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use handout::{Asked, Plan, Track};
+use lab::binaries::Test;
 
 /// Each folder in it is a solution of labs 4 and 5.
 const VARIANTS: &str = "lab/handout/variants";
@@ -24,7 +25,7 @@ pub struct Solution {
     /// The parts whose tests it must build.
     pub parts: &'static str,
     /// Whether it must pass them, too. Stubs need not.
-    pub passes: bool,
+    passes: bool,
 }
 
 /// The solutions of a track.
@@ -50,6 +51,13 @@ pub fn of(root: &Path, track: Track) -> Result<Vec<Solution>> {
 }
 
 impl Solution {
+    /// Whether it must pass this test. The tests in `extra` are newer than the solutions of
+    /// releases, and the grades of those times do not count them. One of them finds a real bug in
+    /// the sharded service of 854e06a: a move waits for ever if its old group restarts.
+    pub fn must_pass(&self, test: &Test) -> bool {
+        self.passes && (self.folder.starts_with(VARIANTS) || !test.path.contains("extra::"))
+    }
+
     /// Today's handout with the files of this solution.
     pub fn in_handout(&self, root: &Path) -> Result<BTreeMap<PathBuf, handout::File>> {
         let (labs, solved) = (handout::names(root, "1-5")?, handout::names(root, self.solved)?);
