@@ -5,7 +5,7 @@
 //! - links in documents lead to files of the handout;
 //! - each `todo!` is in a file that learners may write;
 //! - it builds without a warning;
-//! - each test of the part fails within a second, and its report names the part's `todo!`; those
+//! - each test of the part fails [soon](SOON), and its report names the part's `todo!`; those
 //!   that `handout.toml` lists as needing nothing of the part pass;
 //! - the tests before it in the same crates pass.
 //!
@@ -28,8 +28,9 @@ use lab::parts::{self, Part};
 
 use crate::solutions;
 
-/// The time in which a test must find what is not implemented.
-const SOON: Duration = Duration::from_secs(1);
+/// The time in which a test must find what is not implemented, when built with [`PROFILE`]. A
+/// learner's build is optimised, and several times as fast.
+const SOON: Duration = Duration::from_secs(3);
 
 /// Lines of a solution with fewer characters say nothing.
 const TELLING: usize = 30;
