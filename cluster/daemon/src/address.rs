@@ -1,7 +1,6 @@
 //! The address of a server can change while it runs (`member move`).
 
-use std::net::TcpListener;
-
+use labrt::net::Listener;
 use log::{info, warn};
 
 use crate::config::{Config, for_servers, resolve};
@@ -9,7 +8,7 @@ use crate::group::Group;
 
 /// Follows the address that the members list for this server.
 #[derive(Debug)]
-pub struct OwnAddress {
+pub(crate) struct OwnAddress {
     id: u32,
     /// The address that was handled last. `None` if `--listen` has chosen another one for good.
     present: Option<String>,
@@ -19,7 +18,7 @@ pub struct OwnAddress {
 
 impl OwnAddress {
     /// For a server that has started with these options.
-    pub fn new(config: &Config) -> OwnAddress {
+    pub(crate) fn new(config: &Config) -> OwnAddress {
         let own = config.members.get(&config.id).map(|own| for_servers(own).to_owned());
         let listens_there = |own: &String| resolve(own, "").is_ok_and(|at| at == config.listen);
         // Without TLS, such an address has needed --insecure.
@@ -30,7 +29,7 @@ impl OwnAddress {
 
     /// Returns a further port if the server has got another address, and can listen there. Call it
     /// again and again: the machine may get the address later.
-    pub fn follow(&mut self, group: &Group) -> Option<TcpListener> {
+    pub(crate) fn follow(&mut self, group: &Group) -> Option<Listener> {
         let (peers, present) = (group.peers(), self.present.as_mut()?);
         let own = for_servers(&peers.iter().find(|peer| peer.id == self.id)?.address);
         if own == present {
@@ -46,7 +45,7 @@ impl OwnAddress {
             own.clone_into(present);
             return None;
         }
-        let listener = crate::listen(&addresses).ok()?;
+        let listener = Listener::bind(&addresses).ok()?;
         info!(target: "server", "this server has another address now: {own}");
         own.clone_into(present);
         Some(listener)

@@ -4,6 +4,7 @@
 //! No advice deletes anything: folders are moved aside.
 
 use std::fmt;
+use std::sync::{Arc, OnceLock};
 
 /// The way out of a problem. Servers are named by their ids.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -17,6 +18,8 @@ pub enum Advice {
     Restart(u32),
     /// The servers were given different members: correct their options.
     EditOptions,
+    /// This server reaches none of the servers at its `--join`: name a running member there.
+    Join(u32),
     /// Move the folder of this server aside, and start it with an empty one.
     Refill(u32),
     /// Begin a new cluster from the folder of a remaining server.
@@ -37,6 +40,31 @@ pub struct History {
     pub server: u32,
     /// The index of its last log entry. `None` if it is not known.
     pub last: Option<u64>,
+}
+
+type Observer = Arc<dyn Fn(&Advice) + Send + Sync>;
+
+/// The observer of a simulated run.
+#[derive(Default)]
+struct Observed(OnceLock<Observer>);
+
+/// Calls `observer` with each advice that a server of this simulation gives, on the task that gives
+/// it. The observer must not wait. Only the first call of a run counts. No effect on threads.
+pub fn observe(observer: impl Fn(&Advice) + Send + Sync + 'static) {
+    if let Some(observed) = labrt::sim::local::<Observed>() {
+        observed.0.get_or_init(|| Arc::new(observer));
+    }
+}
+
+impl Advice {
+    /// The text for the log or for an error. Call it outside of the macros of `log`, which skip
+    /// their arguments: the [observer](observe) gets the advice, too.
+    pub(crate) fn give(&self) -> String {
+        if let Some(observer) = labrt::sim::local::<Observed>().and_then(|it| it.0.get().cloned()) {
+            observer(self);
+        }
+        self.to_string()
+    }
 }
 
 /// Ids as `1, 2, 3`.
@@ -68,6 +96,9 @@ impl fmt::Display for Advice {
             Advice::EditOptions => f.write_str(
                 "Give all servers the same --cluster, or start a new server with --join",
             ),
+            Advice::Join(id) => {
+                write!(f, "Give --join of server {id} the address of a running member")
+            }
             Advice::Refill(id) => write!(
                 f,
                 "Move the data folder of server {id} aside and start it with an empty one, which \

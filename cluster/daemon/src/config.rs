@@ -2,7 +2,7 @@
 //! precedence.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
@@ -180,8 +180,8 @@ pub struct Unresolved(String);
 /// # Errors
 /// A text that names the option; [`Unresolved`] if a name cannot be looked up.
 pub fn resolve(address: &str, option: &str) -> anyhow::Result<Vec<SocketAddr>> {
-    match address.to_socket_addrs() {
-        Ok(found) => Ok(found.collect()),
+    match labrt::net::resolve(address) {
+        Ok(found) => Ok(found),
         Err(problem) if problem.kind() == std::io::ErrorKind::InvalidInput => {
             Err(problem).with_context(|| format!("{option} {address}"))
         }

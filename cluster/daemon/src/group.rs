@@ -36,7 +36,7 @@ const LEADERLESS: Duration = Duration::from_secs(10);
 /// The members of a cluster, as a server knows them.
 pub struct Group {
     id: u32,
-    endpoint: wire::Endpoint,
+    pub(crate) endpoint: wire::Endpoint,
     identity: Option<Arc<Identity>>,
     /// The members at the beginning of the log. Empty on a server that has joined later.
     first: Vec<Member>,
@@ -114,7 +114,7 @@ impl Group {
         Err(Unfit(format!(
             "the data folder has lost its file identity.json, which knows the changes of the \
              members. Copy the folder again, or else: {}",
-            Advice::Refill(self.id)
+            Advice::Refill(self.id).give()
         )))
     }
 
@@ -134,19 +134,22 @@ impl Group {
         if raft.inspect(|node| node.leader().is_some()) {
             *led = Some(labrt::now());
         } else if led.take_if(|led| led.elapsed() > LEADERLESS).is_some() {
-            log::warn!(target: "server", "no server leads: {}", self.lack());
+            let lack = self.lack();
+            log::warn!(target: "server", "no server leads: {lack}");
         }
     }
 
     /// Why there may be no leader, and the way out.
     fn lack(&self) -> String {
-        if let Some((text, _)) = self.identity.as_ref().and_then(|identity| identity.waits_for()) {
-            return text;
+        if let Some(objection) = self.identity.as_ref().and_then(|identity| identity.waits_for()) {
+            return objection.give();
         }
         let absent = self.endpoint.peers().into_iter().filter(|peer| !peer.connected);
         match absent.map(|peer| peer.peer).collect::<Vec<_>>() {
-            ids if ids.is_empty() => format!("too few servers have data. {}", Advice::Restore),
-            ids => format!("too few servers answer. {}", Advice::Start(ids)),
+            ids if ids.is_empty() => {
+                format!("too few servers have data. {}", Advice::Restore.give())
+            }
+            ids => format!("too few servers answer. {}", Advice::Start(ids).give()),
         }
     }
 

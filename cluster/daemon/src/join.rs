@@ -12,14 +12,15 @@
 //! ([`identity`]).
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use labrt::net::{Listener, resolve};
 use log::{info, warn};
 use wire::tls::server_name;
 
+use crate::advice::Advice;
 use crate::certs;
 use crate::config::{Members, Settings, for_servers};
 use crate::identity::{self, Removed, Standing};
@@ -71,14 +72,18 @@ pub fn find_members(
         (members.get_mut(&id), written.and_then(|it| it.get(&id).cloned()))
         && settings.listen.is_none()
         && *own != old
-        && TcpListener::bind(for_servers(own)).is_err()
-        && TcpListener::bind(for_servers(&old)).is_ok()
+        && !can_listen_at(own)
+        && can_listen_at(&old)
     {
         warn!(target: "server", "this server cannot listen at its address {own}, and uses {old}");
         *own = old;
     }
     settings.cluster = Some(Members(members));
     Ok(())
+}
+
+fn can_listen_at(address: &str) -> bool {
+    resolve(for_servers(address)).and_then(|found| Listener::bind(&found)).is_ok()
 }
 
 type Addresses = BTreeMap<u32, String>;
@@ -148,7 +153,7 @@ impl Search<'_> {
         let fallback = known.clone().filter(|_| has_list || self.join.is_none());
         self.until(known.as_ref(), |report| {
             let Some(Report { committed, has_changed, .. }) = report else {
-                return Ok(fallback.clone().ok_or_else(no_answer));
+                return Ok(fallback.clone().ok_or_else(|| no_answer(id)));
             };
             let members = present(&committed);
             if committed.iter().any(|peer| peer.id == id && !peer.is_member()) {
@@ -172,7 +177,7 @@ impl Search<'_> {
     /// For a folder that has data, and knows at most the `ids` of its members.
     fn addresses_of(&self, ids: Option<&[u32]>) -> anyhow::Result<Addresses> {
         self.until(None, |report| {
-            let Some(Report { committed, .. }) = report else { return Ok(Err(no_answer())) };
+            let Some(Report { committed, .. }) = report else { return Ok(Err(no_answer(self.id))) };
             let is_wanted =
                 |peer: &Peer| ids.map_or(peer.is_member(), |ids| ids.contains(&peer.id));
             let wanted = committed.into_iter().filter(is_wanted);
@@ -215,8 +220,8 @@ pub(crate) fn replace_cluster_by_join(id: u32) -> String {
     )
 }
 
-fn no_answer() -> String {
-    "no server lists the members. Give --join the address of a running member".to_owned()
+fn no_answer(id: u32) -> String {
+    format!("no server lists the members. {}", Advice::Join(id).give())
 }
 
 fn no_member(id: u32) -> String {

@@ -14,6 +14,9 @@ use crate::report::ANSWER_TIMEOUT;
 /// The longest wait for a new server to start and to receive the log.
 const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
+/// Shows a line to the user of a command.
+pub type Tell<'a> = &'a dyn Fn(&str);
+
 /// What the command `member` shall do.
 #[derive(Subcommand)]
 pub enum Command {
@@ -44,11 +47,11 @@ pub enum Command {
 }
 
 /// Executes the command on the servers in `options`. Returns the members after it, one a line.
-/// While it waits, it prints the reason to standard error, after the name of the `program`.
+/// While it waits, it passes the reason to `tell`.
 ///
 /// # Errors
 /// A text that says what to do.
-pub fn run(command: &Command, mut options: wire::Options, program: &str) -> anyhow::Result<String> {
+pub fn run(command: &Command, mut options: wire::Options, tell: Tell<'_>) -> anyhow::Result<String> {
     let asked = Cluster::at(options.clone())?;
     let present = asked.list();
     ensure!(!present.is_empty(), "no server lists its members: {}", asked.problem());
@@ -60,7 +63,7 @@ pub fn run(command: &Command, mut options: wire::Options, program: &str) -> anyh
         }
         _ => None,
     };
-    let change = |wish| change(&cluster, &wish, program);
+    let change = |wish| change(&cluster, &wish, tell);
     let peers = match command {
         Command::List => present,
         Command::Add { server } => {
@@ -73,11 +76,11 @@ pub fn run(command: &Command, mut options: wire::Options, program: &str) -> anyh
             let (id, address) = parse(server)?;
             change(Wish::Move { id, address })?
         }
-        Command::Replace { old, new } => replace(&cluster, options, *old, parse(new)?, program)?,
+        Command::Replace { old, new } => replace(&cluster, options, *old, parse(new)?, tell)?,
     };
     let voters = |peers: &[Peer]| peers.iter().filter(|peer| peer.role == Role::Voter).count();
     if let Some(first) = only_voter.filter(|_| voters(&peers) > 1) {
-        eprintln!("{program}: {}", replace_cluster_by_join(first));
+        tell(&replace_cluster_by_join(first));
     }
     let line = |peer: &Peer| {
         let role = match peer.role {
@@ -104,7 +107,7 @@ fn parse(server: &str) -> anyhow::Result<(u32, String)> {
 }
 
 /// Makes a change. Waits until the server to promote has the log, and until enough servers run.
-fn change(cluster: &Cluster, wish: &Wish, program: &str) -> anyhow::Result<Vec<Peer>> {
+fn change(cluster: &Cluster, wish: &Wish, tell: Tell<'_>) -> anyhow::Result<Vec<Peer>> {
     let (until, mut told) = (labrt::now() + START_TIMEOUT, None);
     loop {
         let problem = match cluster.change(wish) {
@@ -122,7 +125,7 @@ fn change(cluster: &Cluster, wish: &Wish, program: &str) -> anyhow::Result<Vec<P
         }
         let kind = std::mem::discriminant(&problem);
         if told.replace(kind) != Some(kind) {
-            eprintln!("{program}: waiting: {problem}");
+            tell(&format!("waiting: {problem}"));
         }
         labrt::sleep(2 * RETRY_INTERVAL);
     }
@@ -136,7 +139,7 @@ fn replace(
     mut options: wire::Options,
     old: u32,
     (id, address): (u32, String),
-    program: &str,
+    tell: Tell<'_>,
 ) -> anyhow::Result<Vec<Peer>> {
     let mut peers = cluster.list();
     let former = peers.iter().find(|peer| peer.id == old).cloned();
@@ -151,25 +154,25 @@ fn replace(
     let add = Wish::Add { id: Some(id), address };
     if !add.is_true(&peers) {
         ensure!(former.is_member(), Problem::NoMember(old));
-        peers = change(cluster, &add, program)?;
+        peers = change(cluster, &add, tell)?;
     }
     // From now on, the new server may lead.
     add_members(&mut options, &peers);
     let cluster = Cluster::at(options)?;
     if !counts {
-        wait_for(id, &peers, &cluster, program)?;
+        wait_for(id, &peers, &cluster, tell)?;
     }
     if former.is_member() {
         // Another command may have replaced it.
-        change(&cluster, &Wish::Remove(old), program).with_context(|| {
+        change(&cluster, &Wish::Remove(old), tell).with_context(|| {
             format!("server {id} receives the log, and does not count: promote or remove it")
         })?;
     }
-    if counts { Ok(cluster.list()) } else { change(&cluster, &Wish::Promote(id), program) }
+    if counts { Ok(cluster.list()) } else { change(&cluster, &Wish::Promote(id), tell) }
 }
 
 /// Waits until a new server knows that it is a member: then it has the log up to its addition.
-fn wait_for(id: u32, peers: &[Peer], cluster: &Cluster, program: &str) -> anyhow::Result<()> {
+fn wait_for(id: u32, peers: &[Peer], cluster: &Cluster, tell: Tell<'_>) -> anyhow::Result<()> {
     let (began, mut is_told) = (labrt::now(), false);
     while !cluster.list_of(id).is_some_and(|list| list.iter().any(|peer| peer.id == id)) {
         ensure!(
@@ -181,7 +184,7 @@ fn wait_for(id: u32, peers: &[Peer], cluster: &Cluster, program: &str) -> anyhow
             let other = peers.iter().find(|peer| peer.role == Role::Voter);
             let at = other.map(|other| format!("{}={}", other.id, for_servers(&other.address)));
             let at = at.as_deref().unwrap_or("ID=HOST:PORT");
-            eprintln!("{program}: waiting for server {id}: start it with --id {id} --join {at}");
+            tell(&format!("waiting for server {id}: start it with --id {id} --join {at}"));
         }
         labrt::sleep(RETRY_INTERVAL);
     }

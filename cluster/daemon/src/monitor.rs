@@ -3,10 +3,10 @@
 
 use std::fmt::Write as _;
 use std::io::{self, ErrorKind, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
+use labrt::net::{Listener, Stream};
 use labrt::{Instant, Mutex, Persister};
 use log::warn;
 use raft::consensus::Past;
@@ -148,7 +148,7 @@ impl Monitor {
     }
 
     /// Answers HTTP requests at `listener` until the process ends.
-    pub(crate) fn listen(self: &Arc<Monitor>, listener: TcpListener) {
+    pub(crate) fn listen(self: &Arc<Monitor>, listener: Listener) {
         let listener = Arc::new(listener);
         for _ in 0..WORKERS {
             let (monitor, listener) = (Arc::clone(self), Arc::clone(&listener));
@@ -164,7 +164,7 @@ impl Monitor {
     }
 
     /// Answers one request, and closes the connection.
-    fn answer(&self, mut stream: TcpStream) -> io::Result<()> {
+    fn answer(&self, mut stream: Stream) -> io::Result<()> {
         stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
         stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
         let (mut input, mut buffer, began) = (Vec::new(), [0; 1024], labrt::now());

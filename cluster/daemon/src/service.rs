@@ -2,29 +2,27 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Args, Parser, Subcommand};
-use log::info;
 use raft::Directory;
-use rsm::exactly_once::{Clerk, Server, Service};
+use rsm::exactly_once::{Clerk, ExactlyOnce, Server, Service};
 use rsm::{Rsm, StateMachine};
 use serde::Deserialize;
 
 use crate::config::{Config, Founding, Members, Settings, for_servers, read, resolve};
+use crate::exit::Exit;
+use crate::ground::{Site, bind, open_site};
 use crate::identity::{self, Backup, cannot_start, change_members, restore};
 use crate::join::{Join, find_members};
 use crate::monitor::Monitor;
-use crate::{
-    Ground, OwnAddress, certs, exit_code, listen, logs, member_command, open_with, prepare_process,
-    text_of,
-};
+use crate::process::{Process, end_at_panics, prepare_process};
+use crate::watch::{finish, watch};
+use crate::{certs, logs, member_command};
 
 #[derive(Parser)]
 #[command(about = "A replicated service: its servers, and a client")]
@@ -136,11 +134,36 @@ pub fn main_from<M: Service>(
     machine: M,
     extend: impl FnOnce(&Server<M>) -> Vec<labrpc::Service>,
 ) -> ExitCode {
-    main_of(arguments, machine, Server::check, None, |options, directory, machine| {
+    main_of(arguments, machine, Server::check, None, start_with(extend))
+}
+
+/// Executes a command line of [`main`] in this `process`, and prints nothing. The first argument is
+/// the program. With `serve`, it returns when the server has stopped.
+///
+/// Tasks of the command may remain, as the threads of a process do until it ends. So in a
+/// simulation, give each command a [node](labrt::Node), and crash the node afterwards.
+pub fn run<M: Service>(
+    arguments: impl IntoIterator<Item = OsString>,
+    machine: M,
+    process: &Process,
+) -> Exit {
+    match Arguments::try_parse_from(arguments) {
+        Ok(Arguments { command }) => {
+            execute(command, process, machine, Server::check, None, start_with(|_| Vec::new()))
+        }
+        Err(problem) => Exit { code: problem.exit_code() as u8, text: problem.to_string() },
+    }
+}
+
+/// Starts a server with the further services of `extend`.
+fn start_with<M: Service>(
+    extend: impl FnOnce(&Server<M>) -> Vec<labrpc::Service>,
+) -> impl FnOnce(rsm::Options, Directory, M) -> Started<ExactlyOnce<M>> {
+    |options, directory, machine| {
         let server = Server::start_changing(options, directory, machine)?;
         let services = server.services().into_iter().chain(extend(&server)).collect();
         Ok((server.rsm().clone(), services))
-    })
+    }
 }
 
 /// Checks that a server of the machine can start from a disk, and returns the machine.
@@ -163,41 +186,53 @@ pub(crate) fn main_of<M: Service, S: StateMachine>(
     read_query: Option<ReadQuery<M>>,
     start: impl FnOnce(rsm::Options, Directory, M) -> Started<S>,
 ) -> ExitCode {
-    let (outcome, wrong) = match Arguments::parse_from(arguments).command {
-        Command::Serve(options) => {
-            prepare_process();
-            logs::start(logs::Form::Text);
-            match options.complete(M::NAME) {
-                Ok(plan) => (serve(&plan, machine, check, start), 1),
-                Err(problem) => (Err(problem), 2),
-            }
-        }
+    let Arguments { command } = Arguments::parse_from(arguments);
+    if matches!(command, Command::Serve(_)) {
+        prepare_process();
+        logs::start(logs::Form::Text);
+    }
+    let Exit { code, text } = execute(command, &Process::this(), machine, check, read_query, start);
+    match code {
+        0 => print!("{text}"),
+        _ => eprintln!("{}: {text}", M::NAME),
+    }
+    ExitCode::from(code)
+}
+
+fn execute<M: Service, S: StateMachine>(
+    command: Command,
+    process: &Process,
+    machine: M,
+    check: Check<M>,
+    read_query: Option<ReadQuery<M>>,
+    start: impl FnOnce(rsm::Options, Directory, M) -> Started<S>,
+) -> Exit {
+    let (silent, line) = (|()| String::new(), |text: String| text + "\n");
+    match command {
+        Command::Serve(options) => match options.complete(M::NAME) {
+            Ok(plan) => Exit::of(serve(&plan, process, machine, check, start).map(silent), 1),
+            Err(problem) => Exit::of(Err(problem), 2),
+        },
         Command::Member { servers, command } => {
-            let change = |options| member_command::run(&command, options, M::NAME);
-            (servers.options(M::NAME).and_then(change).map(|text| print!("{text}")), 1)
+            let tell = |line: &str| process.tell(M::NAME, line);
+            let change = |options| member_command::run(&command, options, &tell);
+            Exit::of(servers.options(M::NAME).and_then(change), 1)
         }
         Command::Members(settings) => {
             let changed = complete(settings, M::NAME).and_then(|config| change_members(&config));
-            (changed.map(|text| println!("{text}")), 1)
+            Exit::of(changed.map(line), 1)
         }
         Command::Restore { backup, settings } => {
             let restored = complete(settings, M::NAME).and_then(|config| {
                 check(&wal::read(&backup)?, machine)?;
                 restore(&config, Backup::Folder(&backup))
             });
-            (restored, 1)
+            Exit::of(restored.map(silent), 1)
         }
         Command::Call(call) => match read_call(&call, read_query) {
-            Ok(ask) => (send(&call, ask), 1),
-            Err(problem) => (Err(problem), 2),
+            Ok(ask) => Exit::of(send(&call, ask).map(line), 1),
+            Err(problem) => Exit::of(Err(problem), 2),
         },
-    };
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(problem) => {
-            eprintln!("{}: {}", M::NAME, text_of(&problem));
-            exit_code(&problem, wrong)
-        }
     }
 }
 
@@ -242,78 +277,48 @@ impl Servers {
     }
 }
 
-/// The interval at which a server looks at itself.
-const WATCH_INTERVAL: Duration = Duration::from_millis(50);
-
+/// Runs a server until it is stopped, or until it cannot continue.
 fn serve<M: Service, S: StateMachine>(
-    plan: &Plan,
+    Plan { config, founding, metrics }: &Plan,
+    process: &Process,
     mut machine: M,
     check: Check<M>,
     start: impl FnOnce(rsm::Options, Directory, M) -> Started<S>,
 ) -> anyhow::Result<()> {
-    if let Some(disk) = identity::of_older_build(&plan.config) {
+    if let Some(disk) = identity::of_older_build(config) {
         machine = check(&disk, machine).map_err(cannot_start)?;
     }
-    run(plan, M::NAME, |options, directory| start(options, directory, machine))
-}
-
-/// Runs a server until a signal comes, or until it cannot continue.
-fn run<S: StateMachine>(
-    Plan { config, founding, metrics }: &Plan,
-    name: &str,
-    start: impl FnOnce(rsm::Options, Directory) -> Started<S>,
-) -> anyhow::Result<()> {
-    let Ground { endpoint, mut options, listener, group } =
-        open_with(config, *founding, wal::AfterSync::default(), BTreeMap::new())?;
-    let monitoring = metrics.as_deref().map(listen).transpose()?;
+    let Site { endpoint, mut options, listener, group } =
+        open_site(config, *founding, wal::AfterSync::default(), BTreeMap::new())?;
+    let monitoring = metrics.as_deref().map(bind).transpose()?;
     let (me, disk) = (options.me, options.persister.clone());
     let directory = group.directory(std::mem::take(&mut options.peers));
-    let (rsm, mut services) = start(options, directory).map_err(cannot_start)?;
+    let (rsm, mut services) = start(options, directory, machine).map_err(cannot_start)?;
     let raft = rsm.raft();
     group.check_number(raft, me).inspect_err(|_| rsm.kill())?;
-    crate::end_at_panics();
+    if process.is_real() {
+        end_at_panics();
+    }
     services.push(group.serve(raft, &disk));
     endpoint.serve(services.into_iter().fold(labrpc::Server::new(), labrpc::Server::add));
-    let monitor = Arc::new(Monitor::new(name, raft, &group, &endpoint, disk));
+    let monitor = Arc::new(Monitor::new(M::NAME, raft, &group, &endpoint, disk));
     if let Some(listener) = monitoring {
         monitor.listen(listener);
     }
-    let asked = Arc::new(AtomicBool::new(false));
-    let (at_signal, stopping) = (Arc::clone(&asked), rsm.clone());
-    ctrlc::set_handler(move || {
-        if !at_signal.swap(true, Ordering::AcqRel) {
-            info!(target: "server", "stopping: transferring leadership");
-            stopping.shutdown();
-        }
-    })
-    .context("signals cannot be handled")?;
-    // A parent process may wait for this line. If the port in the options is 0, the line also shows
-    // the real port. The output may be closed or full.
-    let address = endpoint.listen(listener)?;
-    let _ = writeln!(std::io::stdout(), "server {} listens at {address}", config.id);
-    let mut own = OwnAddress::new(config);
-    while !raft.state().is_stopped() {
-        if endpoint.unfit().is_some() {
+    let stopping = rsm.clone();
+    process.has_started(config.id, endpoint.listen_on(listener)?, move || stopping.shutdown())?;
+    watch(config, &group, &rsm, |moved| {
+        if let Some(Err(problem)) = moved.map(|listener| endpoint.listen_on(listener)) {
+            log::error!(target: "server", "cannot listen at the new address: {problem}");
             rsm.kill();
-        }
-        group.look(raft);
-        if let Some(listener) = own.follow(&group) {
-            endpoint.listen(listener)?;
         }
         monitor.hand_over_if_full();
         // A new leader refills nobody until it knows what is committed, and no client may come.
         if raft.inspect(|node| node.is_leader() && node.last().index.get() > 0) {
             rsm.write_first_entry_of_term();
         }
-        labrt::sleep(WATCH_INTERVAL);
-    }
-    endpoint.stop();
-    group.finish(raft);
-    if let Some(problem) = group.unfit() {
-        return Err(problem);
-    }
-    anyhow::ensure!(asked.load(Ordering::Acquire), "this server has stopped: see the log above");
-    Ok(())
+    });
+    finish(&group, raft, process)
 }
 
 fn read_call<M: Service>(call: &Call, read_query: Option<ReadQuery<M>>) -> anyhow::Result<Ask<M>> {
@@ -327,9 +332,8 @@ fn read_call<M: Service>(call: &Call, read_query: Option<ReadQuery<M>>) -> anyho
     }))
 }
 
-fn send<M: Service>(call: &Call, ask: Ask<M>) -> anyhow::Result<()> {
+fn send<M: Service>(call: &Call, ask: Ask<M>) -> anyhow::Result<String> {
     let endpoint = wire::Endpoint::start(call.servers.options(M::NAME)?)?;
     let clerk = Clerk::<M>::new(endpoint.ends())?;
-    println!("{}", ask(&clerk, labrt::now() + Duration::from_secs(call.seconds))?);
-    Ok(())
+    ask(&clerk, labrt::now() + Duration::from_secs(call.seconds))
 }

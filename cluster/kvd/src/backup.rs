@@ -8,7 +8,7 @@
 //! of this size are also what `etcdctl snapshot save` expects.
 
 use std::fs::{File, Permissions};
-use std::io::Write as _;
+use std::io::Write;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ pub fn read(path: &Path) -> anyhow::Result<(String, Vec<u8>)> {
 
 /// [`read`] for the store of any build.
 fn read_any(path: &Path) -> anyhow::Result<(String, Vec<u8>)> {
-    let mut file = std::fs::read(path).with_context(|| path.display().to_string())?;
+    let mut file = labrt::files::read(path).with_context(|| path.display().to_string())?;
     let at = path.display();
     ensure!(file.starts_with(FIRST_WORDS.as_bytes()), "{at} is not a backup that this build knows");
     let length = file.len().saturating_sub(CHECKSUM);
@@ -261,8 +261,29 @@ fn each_part<E>(
 ///
 /// # Errors
 /// If no server leads, or if the file cannot be written.
-pub fn fetch(mut options: wire::Options, path: &Path) -> anyhow::Result<String> {
+pub fn fetch(options: wire::Options, path: &Path) -> anyhow::Result<String> {
     ensure!(!path.exists(), "{} exists already", path.display());
+    fetch_with(options, |write| save(path, |file| write(file)))
+}
+
+/// [`fetch`] into memory. Returns the content of the file.
+///
+/// # Errors
+/// If no server leads, or if the leader is lost.
+pub fn fetch_bytes(options: wire::Options) -> anyhow::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    fetch_with(options, |write| write(&mut bytes))?;
+    Ok(bytes)
+}
+
+/// Fetches the parts of a backup, and writes them to the given place.
+type WriteParts<'a> = Box<dyn FnOnce(&mut dyn Write) -> anyhow::Result<()> + 'a>;
+
+/// Calls `keep` once a leader has made a backup.
+fn fetch_with<T>(
+    mut options: wire::Options,
+    keep: impl FnOnce(WriteParts<'_>) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     options.deadlines.extend([deadline()]);
     let endpoint = wire::Endpoint::start(options)?;
     let begun = labrt::now();
@@ -277,9 +298,9 @@ pub fn fetch(mut options: wire::Options, path: &Path) -> anyhow::Result<String> 
             }
             Err(refusal) => return Err(refusal.context("no server has made a backup")),
         };
-        return save(path, |file| {
+        return keep(Box::new(|file| {
             each_part(first, ask, |part, _| Ok(file.write_all(part.as_slice()).map(|()| true)?))
-        });
+        }));
     }
     bail!("there are no servers")
 }

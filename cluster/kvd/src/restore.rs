@@ -32,7 +32,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// # Errors
 /// If the folder has data, or if the backup cannot be read or lacks data.
 pub fn restore(config: &Config, from: &Path) -> anyhow::Result<String> {
-    if from.is_dir() {
+    if labrt::files::open(from).is_ok() {
         let about = backup::check(from)?;
         identity::restore_with(config, from, |disk| after_the_jump(replay(disk)?))?;
         return Ok(about);

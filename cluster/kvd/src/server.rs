@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use daemon::config::Founding;
+use daemon::group::Group;
 use daemon::identity::{cannot_start, of_older_build};
-use daemon::{Ground, OwnAddress, listen};
+use daemon::{Ground, Process, Site, listen};
 use labrt::Mutex;
+use labrt::net::Listener;
 use log::warn;
 use rsm::Rsm;
 
@@ -24,26 +27,18 @@ use crate::store::{Store, Txn};
 /// it has stopped.
 const FORWARD_DEADLINE: Duration = Duration::from_millis(1200);
 
-/// The interval at which a server looks at itself.
-const WATCH_INTERVAL: Duration = Duration::from_millis(100);
-
 /// A certificate should be replaced when it has less time left.
 const CERTIFICATE_SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-/// Does what is due without a request, until the server stops.
-fn watch(service: &Service, config: &Config) {
+/// Does what is due without a request, until the server stops. `listen` gets a further port if the
+/// server has got another address.
+fn watch(service: &Service, config: &Config, listen: impl Fn(Listener)) {
     let Service { router, stats, group, .. } = service;
     let (mut term, mut warn_at, mut disks) = (raft::Term::ZERO, labrt::now(), Disks::default());
-    let mut address = OwnAddress::new(&config.server);
     let rsm = router.rsm();
-    while !rsm.raft().state().is_stopped() {
-        // The other servers may know why this one must not take part.
-        if service.endpoint.unfit().is_some() {
-            rsm.kill();
-        }
-        group.look(rsm.raft());
-        if let Some(listener) = address.follow(group) {
-            *service.moved.lock() = Some(listener);
+    daemon::watch(&config.server, group, rsm, |moved| {
+        if let Some(listener) = moved {
+            listen(listener);
         }
         // A new leader learns what is committed with the first entry of its own term (§5.4.2). If
         // nobody writes, the store would stay behind.
@@ -63,8 +58,7 @@ fn watch(service: &Service, config: &Config) {
                 );
             }
         }
-        labrt::sleep(WATCH_INTERVAL);
-    }
+    });
 }
 
 /// Starts a server. It takes part in the cluster at once. It answers clients after [`Front::run`]
@@ -85,6 +79,38 @@ pub fn start_with(
     founding: Founding,
     limits: Limits,
 ) -> anyhow::Result<(Front, Arc<Service>)> {
+    let (stats, Site { endpoint, options, listener, group, .. }) = open(config, founding)?;
+    let listener = listener.into_std().context("a simulated server has no front")?;
+    start_on(config, limits, stats, Ground { endpoint, options, listener, group })
+}
+
+/// Runs a server without a front until it stops. Its clients call [`Forward`](crate::router::Forward)
+/// over [`wire`]. In this form, kvd runs in a simulation. `started` gets the running server.
+///
+/// # Errors
+/// Those of [`start`] and of [`daemon::finish`].
+pub fn run_without_front(
+    config: &Config,
+    founding: Founding,
+    process: &Process,
+    started: impl FnOnce(&Arc<Service>),
+) -> anyhow::Result<()> {
+    let (stats, Site { endpoint, options, listener, group, .. }) = open(config, founding)?;
+    let service = serve(config, stats, endpoint, options, group)?;
+    let rsm = service.router.rsm();
+    let (address, stopping) = (service.endpoint.listen_on(listener)?, rsm.clone());
+    process.has_started(service.id, address, move || stopping.shutdown())?;
+    started(&service);
+    watch(&service, config, |listener| {
+        if let Err(problem) = service.endpoint.listen_on(listener) {
+            warn!(target: "kvd", "cannot listen at the new address: {problem}");
+        }
+    });
+    daemon::finish(&service.group, rsm.raft(), process)
+}
+
+/// Opens the disk and the connections.
+fn open(config: &Config, founding: Founding) -> anyhow::Result<(Arc<Stats>, Site)> {
     let stats = Arc::new(Stats::default());
     let counted = Arc::clone(&stats);
     let after_sync = wal::AfterSync::new(move |took| counted.syncs.add(took));
@@ -93,8 +119,7 @@ pub fn start_with(
     }
     let forwarded = ["Store.Txn", "Store.Query"].map(|name| (name.to_owned(), FORWARD_DEADLINE));
     let deadlines: BTreeMap<_, _> = forwarded.into_iter().chain([backup::deadline()]).collect();
-    let ground = daemon::open_with(&config.server, founding, after_sync, deadlines)?;
-    start_on(config, limits, stats, ground)
+    Ok((stats, daemon::open_site(&config.server, founding, after_sync, deadlines)?))
 }
 
 /// [`start`] with connections and a disk that are already open, such as those of a test.
@@ -107,9 +132,25 @@ pub fn start_on(
     stats: Arc<Stats>,
     ground: Ground,
 ) -> anyhow::Result<(Front, Arc<Service>)> {
-    let Config { server, metrics, access } = config;
-    let Ground { endpoint, mut options, listener, group } = ground;
-    let monitoring = metrics.as_deref().map(listen).transpose()?;
+    let Ground { endpoint, options, listener, group } = ground;
+    let monitoring = config.metrics.as_deref().map(listen).transpose()?;
+    let service = serve(config, stats, endpoint, options, group)?;
+    let (watched, config) = (Arc::clone(&service), config.clone());
+    labrt::spawn_named("watch", move || {
+        watch(&watched, &config, |listener| *watched.moved.lock() = listener.into_std());
+    });
+    let front = Front::new(Arc::clone(&service), limits, listener, monitoring)?;
+    Ok((front, service))
+}
+
+/// Starts Raft and the store, and answers the RPCs of other servers.
+fn serve(
+    Config { server, access, .. }: &Config,
+    stats: Arc<Stats>,
+    endpoint: wire::Endpoint,
+    mut options: rsm::Options,
+    group: Arc<Group>,
+) -> anyhow::Result<Arc<Service>> {
     let (me, disk) = (options.me, options.persister.clone());
     let _ = stats.machine.set(Machine {
         disk: disk.clone(),
@@ -127,7 +168,7 @@ pub fn start_on(
         .into_iter()
         .chain([backups.service(), group.serve(rsm.raft(), &disk)]);
     endpoint.serve(services.fold(labrpc::Server::new(), labrpc::Server::add));
-    let service = Arc::new(Service {
+    Ok(Arc::new(Service {
         router,
         backups,
         endpoint,
@@ -138,9 +179,5 @@ pub fn start_on(
         started: labrt::now(),
         access: access.clone(),
         moved: Mutex::default(),
-    });
-    let (watched, config) = (Arc::clone(&service), config.clone());
-    labrt::spawn_named("watch", move || watch(&watched, &config));
-    let front = Front::new(Arc::clone(&service), limits, listener, monitoring)?;
-    Ok((front, service))
+    }))
 }

@@ -113,7 +113,8 @@ impl Service {
 
     /// Checks whether another server may be stopped in favour of this one: it reaches the leader,
     /// votes, has room for entries, and has executed what the leader had when the check began.
-    pub(crate) fn check_ready(self: &Arc<Service>, then: Readiness) {
+    /// `then` gets the result or the obstacle, and must not wait.
+    pub fn check_ready(self: &Arc<Service>, then: Readiness) {
         let service = Arc::clone(self);
         let answered = move |outcome: crate::router::Outcome| match outcome {
             Ok(reply) => service.await_revision(reply.revision, labrt::now(), then),

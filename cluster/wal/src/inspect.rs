@@ -2,8 +2,9 @@
 
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 
-use labrt::files::{Folder, StdFolder};
+use labrt::files::{self, Folder};
 
 use crate::records::Record;
 use crate::replay::{Visit, log_name};
@@ -42,8 +43,8 @@ impl fmt::Display for Summary {
     }
 }
 
-pub(crate) fn existing(dir: &Path) -> Result<StdFolder, OpenError> {
-    StdFolder::open(dir).map_err(OpenError::io("open", dir.display().to_string()))
+pub(crate) fn existing(dir: &Path) -> Result<Arc<dyn Folder>, OpenError> {
+    files::open(dir).map_err(OpenError::io("open", dir.display().to_string()))
 }
 
 /// Reads the whole folder at `dir`, including the snapshots. Checks the same as
@@ -52,7 +53,7 @@ pub(crate) fn existing(dir: &Path) -> Result<StdFolder, OpenError> {
 /// # Errors
 /// As [`open`](crate::open).
 pub fn check(dir: impl AsRef<Path>) -> Result<Summary, OpenError> {
-    check_on(&existing(dir.as_ref())?)
+    check_on(&*existing(dir.as_ref())?)
 }
 
 /// [`check`] for any folder.
@@ -69,7 +70,7 @@ pub fn check_on(folder: &dyn Folder) -> Result<Summary, OpenError> {
 /// # Errors
 /// As [`open`](crate::open).
 pub fn dump(dir: impl AsRef<Path>, line: impl FnMut(&str)) -> Result<Summary, OpenError> {
-    dump_on(&existing(dir.as_ref())?, line)
+    dump_on(&*existing(dir.as_ref())?, line)
 }
 
 /// [`dump`] for any folder.

@@ -47,7 +47,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrt::files::{File, Folder, Lock, StdFolder};
+use labrt::files::{self, File, Folder, Lock, SimFolder};
 use labrt::{Content, Medium, Mutex, Persister, StoredSnapshot, Write, WriteError};
 
 use self::log::Log;
@@ -75,12 +75,16 @@ pub fn free_bytes(dir: &Path) -> u64 {
     fn wide(number: impl Into<u64>) -> u64 {
         number.into()
     }
+    if let Some(folder) = files::mounted(dir) {
+        return folder.free_bytes();
+    }
     let Ok(disk) = nix::sys::statvfs::statvfs(dir) else { return u64::MAX };
     wide(disk.blocks_available()).saturating_mul(wide(disk.fragment_size()))
 }
 
 /// Opens the folder at `dir` as a disk. Creates the folder if it does not exist. The folder is
-/// locked until the last handle of the disk is dropped.
+/// locked until the last handle of the disk is dropped. In a simulation, `dir` may be a
+/// [mounted](SimFolder::mount) folder, as for all functions of this crate.
 ///
 /// # Errors
 /// [`OpenError`]. A program must then not continue, and must not replace the folder by itself:
@@ -88,9 +92,8 @@ pub fn free_bytes(dir: &Path) -> u64 {
 /// damaged server an empty folder while the others run: Raft then refills it before it counts.
 pub fn open(dir: impl AsRef<Path>, options: Options) -> Result<Persister, OpenError> {
     let dir = dir.as_ref();
-    let folder =
-        StdFolder::create(dir).map_err(OpenError::io("create", dir.display().to_string()))?;
-    open_at(options.waits_for_room.then(|| dir.to_owned()), Arc::new(folder), options)
+    let folder = files::create(dir).map_err(OpenError::io("create", dir.display().to_string()))?;
+    open_at(options.waits_for_room.then(|| Room::of(dir)), folder, options)
 }
 
 /// [`open`] for any folder, such as a [simulated](labrt::files::SimFolder) one. A full disk is
@@ -103,7 +106,7 @@ pub fn open_on(folder: Arc<dyn Folder>, options: Options) -> Result<Persister, O
 }
 
 fn open_at(
-    path: Option<PathBuf>,
+    room: Option<Room>,
     folder: Arc<dyn Folder>,
     options: Options,
 ) -> Result<Persister, OpenError> {
@@ -136,7 +139,7 @@ fn open_at(
         written.map_err(OpenError::io("write", log_name(1)))?;
     }
     let last_snapshot = Mutex::new(state.snapshot);
-    let wal = Wal { path, folder, log: Mutex::new(log), last_snapshot, _lock: lock };
+    let wal = Wal { room, folder, log: Mutex::new(log), last_snapshot, _lock: lock };
     let content = Content { header: state.header, records: state.entries, snapshot };
     Ok(Persister::on(Box::new(wal), content))
 }
@@ -166,8 +169,8 @@ fn load(
 /// As [`open`]; and if the folder does not exist or has no data.
 pub fn read(dir: impl AsRef<Path>) -> Result<Persister, OpenError> {
     let folder = inspect::existing(dir.as_ref())?;
-    let _lock = lock_to_read(&folder)?;
-    let (state, end, snapshot) = load(&folder, &Names::list(&folder)?, &mut |_, _, _| {})?;
+    let _lock = lock_to_read(&*folder)?;
+    let (state, end, snapshot) = load(&*folder, &Names::list(&*folder)?, &mut |_, _, _| {})?;
     end.ok_or(io::ErrorKind::NotFound.into())
         .map_err(OpenError::io("find the log of a server in", folder.describe()))?;
     let content = Content { header: state.header, records: state.entries, snapshot };
@@ -273,9 +276,22 @@ fn repair(
     Ok((file, logs))
 }
 
+/// The disk whose free bytes count. Tasks of other nodes may write, too, so a mount is looked up
+/// only once.
+enum Room {
+    Real(PathBuf),
+    Simulated(SimFolder),
+}
+
+impl Room {
+    fn of(dir: &Path) -> Room {
+        files::mounted(dir).map_or_else(|| Room::Real(dir.to_owned()), Room::Simulated)
+    }
+}
+
 struct Wal {
     /// `None`: writes do not wait for room.
-    path: Option<PathBuf>,
+    room: Option<Room>,
     folder: Arc<dyn Folder>,
     log: Mutex<Log>,
     /// The number of the last snapshot file, or 0. This lock is held while a snapshot is written,
@@ -286,7 +302,11 @@ struct Wal {
 
 impl Wal {
     fn free_bytes(&self) -> u64 {
-        self.path.as_deref().map_or(u64::MAX, free_bytes)
+        match &self.room {
+            Some(Room::Real(path)) => free_bytes(path),
+            Some(Room::Simulated(folder)) => folder.free_bytes(),
+            None => u64::MAX,
+        }
     }
 
     fn wait_for_room(&self, write: &Write) {

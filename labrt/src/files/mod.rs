@@ -8,17 +8,20 @@
 //!   operating system      what was not synced, and fails on demand
 //! ```
 //! Code that writes files uses the two traits. Its tests run on a [`SimFolder`], and the program
-//! runs on a [`StdFolder`].
+//! runs on a [`StdFolder`]. A program that gets paths calls [`open`] or [`create`], and its tests
+//! [mount](SimFolder::mount) simulated folders there.
 //!
 //! Changes by [`File::write_at`] and [`Folder`] are visible at once. They survive a power cut only
 //! if they were synced: the bytes and the length of a file by [`File::sync`], its name by
 //! [`Folder::sync`].
 
+mod paths;
 mod real;
 mod simulated;
 
 use std::io;
 
+pub use paths::{create, mounted, open, read};
 pub use real::StdFolder;
 pub use simulated::{CallFault, SECTOR, SimFolder};
 

@@ -63,6 +63,8 @@ struct State {
     locks: BTreeSet<String>,
     calls: u64,
     planned: Option<(Counted, u64, CallFault)>,
+    /// The bytes that all files with a name may have together. `None`: no limit.
+    capacity: Option<u64>,
 }
 
 /// A change of names. A removed file has no other name.
@@ -140,7 +142,8 @@ impl SimFolder {
                 false => *file = Data::default(),
             }
         }
-        SimFolder::with(State { files, synced: names.clone(), names, ..State::default() })
+        let (synced, capacity) = (names.clone(), state.capacity);
+        SimFolder::with(State { files, synced, names, capacity, ..State::default() })
     }
 
     /// The folder after the end of its process, while the machine continues. Everything is there,
@@ -164,6 +167,18 @@ impl SimFolder {
     /// Plans a fault for the `nth` sync of a file or of the folder.
     pub fn plan_in_sync(&self, nth: u64, fault: CallFault) {
         self.state.lock().planned = (nth > 0).then_some((Counted::Syncs, nth, fault));
+    }
+
+    /// Gives the folder a capacity, so that its files can grow by `bytes` from now on. A write
+    /// beyond that writes what fits, and fails with ENOSPC. `u64::MAX` removes the limit.
+    pub fn set_free_bytes(&self, bytes: u64) {
+        let mut state = self.state.lock();
+        state.capacity = (bytes < u64::MAX).then(|| state.used().saturating_add(bytes));
+    }
+
+    /// The bytes by which the files can still grow. `u64::MAX` without a capacity.
+    pub fn free_bytes(&self) -> u64 {
+        self.state.lock().free()
     }
 
     /// The number of calls so far.
@@ -252,6 +267,14 @@ impl State {
             self.planned = None;
             fault
         })
+    }
+
+    fn used(&self) -> u64 {
+        self.names.values().map(|&file| self.files[file].bytes.len() as u64).sum()
+    }
+
+    fn free(&self) -> u64 {
+        self.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(self.used()))
     }
 
     fn find(&self, name: &str) -> io::Result<usize> {
@@ -467,17 +490,20 @@ impl File for SimFile {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.call(Call::Change, |data, fault| {
-            let offset = offset as usize;
-            if offset > data.bytes.len() {
+        self.folder.call(Call::Change, |state, fault| {
+            let (offset, free) = (offset as usize, state.free());
+            let data = &mut state.files[self.file];
+            let Some(overwritten) = data.bytes.len().checked_sub(offset) else {
                 return Err(io::Error::other("a write beyond the end of the file"));
-            }
+            };
+            let room = usize::try_from(free).unwrap_or(usize::MAX).saturating_add(overwritten);
+            let fitting = &bytes[..bytes.len().min(room)];
             match fault {
-                None => data.write(offset, bytes),
-                Some(CallFault::ShortWrite) => data.write(offset, &bytes[..bytes.len() / 2]),
-                Some(_) => {}
+                None => data.write(offset, fitting),
+                Some(CallFault::ShortWrite) => data.write(offset, &fitting[..fitting.len() / 2]),
+                Some(_) => return Ok(()),
             }
-            Ok(())
+            if fitting.len() < bytes.len() { Err(os_error(ENOSPC)) } else { Ok(()) }
         })
     }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 
-use super::restore::give_to_owner_of;
+use super::place::give_to_owner_of;
 use super::stored::{Roster, Stored};
 use super::{Removed, fits, is_empty, list, majority};
 use crate::config::Config;
@@ -32,7 +32,7 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
     if is_empty(folder) {
         return Ok(format!("server {} is new: start it, and the others fill it", config.id));
     }
-    let persister = crate::open_data(config, wal::AfterSync::default())?;
+    let persister = crate::ground::open_data(config, wal::AfterSync::default())?;
     let stored = Stored::read(folder)?.with_context(|| {
         format!("{} is from an older build: start its server once first", folder.display())
     })?;
@@ -140,6 +140,6 @@ pub fn join(folder: &Path, cluster: &str, id: u32, mut peers: Vec<Peer>) -> anyh
     }
     let new = Stored::new(cluster, id, present(&peers).keys(), None);
     let stored = Stored { roster: Some(Roster { first: 0, peers }), ..new };
-    labrt::files::StdFolder::create(folder).with_context(|| folder.display().to_string())?;
+    labrt::files::create(folder).with_context(|| folder.display().to_string())?;
     stored.write(folder)
 }

@@ -29,6 +29,7 @@
 //! that remembers a later start can be reached. docs/CLUSTER.md lists what no server can notice.
 
 mod members;
+mod place;
 mod restore;
 mod rules;
 #[cfg(test)]
@@ -57,7 +58,8 @@ pub use members::{change_members, join, locate, members};
 pub use restore::{
     Backup, check_end, describe, digest, is_empty, of_older_build, restore, restore_with,
 };
-pub(crate) use restore::{check_place, check_restored};
+pub(crate) use place::{check_place, make_private};
+pub(crate) use restore::check_restored;
 use rules::{Caller, Disk, Facts, Objection, Situation, decide, majority};
 pub(crate) use stored::Roster;
 use stored::{Founders, Stored};
@@ -179,7 +181,7 @@ fn contradicted(stored: &Stored, index: u64, disk: &Persister) -> Unfit {
     Unfit(format!(
         "a leader has contradicted entry {index}, which is committed in this folder: the others \
          have lost acknowledged writes, probably to an old copy of a disk. {}",
-        Advice::Choose(own, History { server: other, last: None })
+        Advice::Choose(own, History { server: other, last: None }).give()
     ))
 }
 
@@ -236,7 +238,8 @@ impl Identity {
             let is_enough =
                 |saved: &Stored| stored == Stored { start: stored.start, ..saved.clone() };
             let Some(saved) = saved.filter(is_enough) else { return Err(problem) };
-            log::warn!(target: "server", "{problem:#}. {}", Advice::MakeRoom(vec![config.id]));
+            let advice = Advice::MakeRoom(vec![config.id]).give();
+            log::warn!(target: "server", "{problem:#}. {advice}");
             stored = saved;
         }
         let own = config.members.get(&config.id).map(|own| for_servers(own));
@@ -280,8 +283,8 @@ impl Identity {
     }
 
     /// What a new server waits for, and the way out. `None` once it has its cluster.
-    pub(crate) fn waits_for(&self) -> Option<(String, Advice)> {
-        self.decide(None).err().map(|objection| (objection.to_string(), objection.advice))
+    pub(crate) fn waits_for(&self) -> Option<Objection> {
+        self.decide(None).err()
     }
 
     /// The error with which this server must end, if another server has shown a reason.
@@ -294,7 +297,7 @@ impl Identity {
         Some(match objection.advice {
             Advice::Retire => Removed(stored.id).into(),
             Advice::Restart(_) => anyhow!("{objection}"),
-            _ => Unfit(objection.to_string()).into(),
+            _ => Unfit(objection.give()).into(),
         })
     }
 
@@ -477,8 +480,8 @@ impl Introduction for Identity {
         let address = facts.address.clone();
         match self.decide(Some((Caller { id: from, is_connected }, facts))) {
             Ok(()) => Verdict::Fits { address },
-            Err(objection) if objection.ends => Verdict::Unfit(objection.to_string()),
-            Err(objection) => Verdict::Refused(objection.to_string()),
+            Err(objection) if objection.ends => Verdict::Unfit(objection.give()),
+            Err(objection) => Verdict::Refused(objection.give()),
         }
     }
 

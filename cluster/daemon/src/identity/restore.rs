@@ -1,15 +1,14 @@
 //! Backups and data folders, for the command `restore`.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::os::unix::fs::MetadataExt as _;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use labrt::files::Folder as _;
-use labrt::{Persister, Write};
+use labrt::{Persister, Write, files};
 use raft::consensus::Member;
 
+use super::place::{give_to_owner_of, has_file, names};
 use super::stored::{FILE, Roster, Stored};
 use super::{Unfit, has_data, list};
 use crate::config::Config;
@@ -17,15 +16,13 @@ use crate::peer::{Peer, Role};
 
 /// Whether a data folder is missing or has no files.
 pub fn is_empty(folder: &Path) -> bool {
-    std::fs::read_dir(folder).map_or(true, |mut entries| {
-        entries.all(|entry| entry.is_ok_and(|entry| entry.path().is_dir()))
-    })
+    names(folder).map_or(true, |names| names.is_empty())
 }
 
 /// The disk in the folder of a build that knew no identities. Nothing but its content says to which
 /// service it belongs, so check it before [`open`](crate::open) gives the folder an identity.
 pub fn of_older_build(config: &Config) -> Option<Persister> {
-    let folder = config.data.as_ref().filter(|folder| !folder.join(FILE).exists())?;
+    let folder = config.data.as_ref().filter(|folder| !has_file(folder, FILE))?;
     wal::read(folder).ok() // new, in use or damaged: the start says so
 }
 
@@ -40,30 +37,10 @@ pub fn check_end(folder: &Path, disk: &Persister) -> anyhow::Result<()> {
 /// Exists while a backup is copied into a data folder.
 const RESTORING: &str = "restoring";
 
-/// Refuses a new folder inside or around that of a server: probably `--data` is wrong. If all
-/// servers began with new folders, the cluster would have lost its data.
-pub(crate) fn check_place(folder: &Path) -> Result<(), Unfit> {
-    let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
-    if files(&folder).is_ok_and(|names| names.iter().any(|name| name.starts_with("log-"))) {
-        return Ok(());
-    }
-    let inside = std::fs::read_dir(&folder).into_iter().flatten().flatten();
-    let mut near = inside.map(|entry| entry.path()).chain(folder.parent().map(Path::to_owned));
-    match near.find(|other| other.join(FILE).exists()) {
-        None => Ok(()),
-        Some(other) => Err(Unfit(format!(
-            "{} is empty, and {} has the data of a server: correct --data. If the server shall \
-             begin with an empty folder, move the data elsewhere",
-            folder.display(),
-            other.display()
-        ))),
-    }
-}
-
 /// Refuses a folder with a part of a backup.
 pub(crate) fn check_restored(folder: &Path) -> Result<(), Unfit> {
     let at = folder.display();
-    match folder.join(RESTORING).exists() {
+    match has_file(folder, RESTORING) {
         true => Err(Unfit(format!("{at}: the command `restore` was interrupted: repeat it"))),
         false => Ok(()),
     }
@@ -152,21 +129,24 @@ fn copy(from: &Persister, to: &Persister) -> anyhow::Result<u64> {
 /// `roster`: the members of the old cluster, if they have changed while it served.
 fn fill(config: &Config, content: Content, mut roster: Option<Roster>) -> anyhow::Result<()> {
     let folder = config.data.as_deref().context("the command needs --data")?;
-    let marker = folder.join(RESTORING);
     let existing = folder.ancestors().find(|path| path.exists()).unwrap_or(folder).to_owned();
     ensure!(
-        is_empty(folder) || marker.exists(),
+        is_empty(folder) || has_file(folder, RESTORING),
         "{} has data: stop all servers, and move the folder away on each of them",
         folder.display()
     );
     let at = || folder.display().to_string();
-    let sync = || File::open(folder).and_then(|folder| folder.sync_all());
-    let lock = labrt::files::StdFolder::create(folder).with_context(at)?.lock(RESTORING);
+    let opened = files::create(folder).with_context(at)?;
+    match opened.create(RESTORING) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error).with_context(at)?,
+        _ => {}
+    }
+    let lock = opened.lock(RESTORING);
     let _lock = lock.with_context(|| format!("{}: another `restore` is running", at()))?;
-    sync()?;
+    opened.sync()?;
     // An earlier attempt may have been interrupted.
-    for name in files(folder)?.iter().filter(|name| *name != RESTORING) {
-        std::fs::remove_file(folder.join(name))?;
+    for name in opened.list()?.iter().filter(|name| *name != RESTORING) {
+        opened.remove(name)?;
     }
     let mut disk = wal::open(folder, wal::Options::default())?;
     let mut origin = match content {
@@ -194,8 +174,8 @@ fn fill(config: &Config, content: Content, mut roster: Option<Roster>) -> anyhow
     Stored { roster, ..new }.write(folder)?;
     drop(disk);
     give_to_owner_of(&existing, folder)?;
-    std::fs::remove_file(&marker)?;
-    Ok(sync()?)
+    opened.remove(RESTORING)?;
+    Ok(opened.sync()?)
 }
 
 /// Makes `members` the only ones.
@@ -209,25 +189,6 @@ fn replace(peers: &mut Vec<Peer>, members: &BTreeMap<u32, String>) {
             None => peers.push(new),
         }
     }
-}
-
-/// Gives a folder and its files to the user who owns `other`: the command may run as root, and the
-/// server does not.
-pub(super) fn give_to_owner_of(other: &Path, folder: &Path) -> std::io::Result<()> {
-    let owner = std::fs::metadata(other)?;
-    let give = |path: &Path| {
-        let own = std::fs::metadata(path)?;
-        match own.uid() == owner.uid() && own.gid() == owner.gid() {
-            true => Ok(()),
-            false => std::os::unix::fs::chown(path, Some(owner.uid()), Some(owner.gid())),
-        }
-    };
-    files(folder)?.iter().try_for_each(|name| give(&folder.join(name)))?;
-    give(folder)
-}
-
-fn files(folder: &Path) -> std::io::Result<Vec<String>> {
-    labrt::files::Folder::list(&labrt::files::StdFolder::open(folder)?)
 }
 
 /// FNV-1a.

@@ -91,11 +91,19 @@ pub(super) struct Decision {
 
 /// Why a server waits, refuses another one, or ends.
 #[derive(Clone, Debug)]
-pub(super) struct Objection {
+pub(crate) struct Objection {
     /// Whether the deciding server must end.
     pub(super) ends: bool,
     pub(super) finding: String,
-    pub(super) advice: Advice,
+    pub(crate) advice: Advice,
+}
+
+impl Objection {
+    /// The text for the operator: see [`Advice::give`].
+    pub(crate) fn give(&self) -> String {
+        self.advice.give();
+        self.to_string()
+    }
 }
 
 impl fmt::Display for Objection {

@@ -1,12 +1,11 @@
 //! The file `identity.json` in a data folder.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
-use labrt::Persister;
+use labrt::{Persister, files};
 use serde::{Deserialize, Serialize};
 
 use super::rules::Disk;
@@ -15,6 +14,9 @@ use crate::advice::Advice;
 use crate::peer::{Peer, Role};
 
 pub(super) const FILE: &str = "identity.json";
+
+/// The next content of the file, until it is complete.
+const TEMPORARY: &str = "identity.tmp";
 
 const VERSION: u32 = 1;
 
@@ -208,7 +210,7 @@ impl Stored {
     /// Reads the file in `folder`. `None` if there is none.
     pub(super) fn read(folder: &Path) -> anyhow::Result<Option<Stored>> {
         let path = folder.join(FILE);
-        let text = match std::fs::read(&path) {
+        let text = match files::read(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             // An operator may have started the server as root before.
@@ -241,7 +243,7 @@ impl Stored {
             "{} was copied incompletely: its log ends with entry {has}, and had {had}. Copy it \
              again, or else: {}",
             folder.display(),
-            Advice::Refill(self.id)
+            Advice::Refill(self.id).give()
         )))
     }
 
@@ -264,15 +266,19 @@ impl Stored {
 
     /// Replaces the file in `folder`. After a crash, it is the old or the new one.
     pub(super) fn write(&self, folder: &Path) -> anyhow::Result<()> {
-        let (path, temporary) = (folder.join(FILE), folder.join("identity.tmp"));
         let write = || {
-            let mut file = File::create(&temporary)?;
-            file.write_all(&serde_json::to_vec_pretty(self)?)?;
-            file.sync_all()?;
-            std::fs::rename(&temporary, &path)?;
-            File::open(folder)?.sync_all()
+            let folder = files::open(folder)?;
+            match folder.remove(TEMPORARY) {
+                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+            let file = folder.create(TEMPORARY)?;
+            file.write_at(0, &serde_json::to_vec_pretty(self)?)?;
+            file.sync()?;
+            folder.rename(TEMPORARY, FILE)?;
+            folder.sync()
         };
-        write().with_context(|| format!("cannot write {}", path.display()))
+        write().with_context(|| format!("cannot write {}", folder.join(FILE).display()))
     }
 
     /// Gives the folder a new start, unless no other server has seen the present one yet.

@@ -3,18 +3,15 @@
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use daemon::config::{Founding, Members};
 use daemon::identity;
-use daemon::{certs, exit_code, logs, text_of};
+use daemon::{Process, certs, exit_code, logs, text_of};
 use kvd::backup;
 use kvd::config::{Config, Settings};
 use kvd::front::Limits;
-use log::{error, info};
+use log::error;
 use rustix::fs::Mode;
 
 /// Files that the server needs for itself: log, snapshots, and connections to the other servers.
@@ -133,11 +130,7 @@ fn main() -> ExitCode {
         }
     };
     match run(&config, founding, files) {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => {
-            error!(target: "kvd", "this server has stopped: the log above has the reason");
-            ExitCode::FAILURE
-        }
+        Ok(()) => ExitCode::SUCCESS,
         Err(problem) => {
             error!(target: "kvd", "{}", text_of(&problem));
             exit_code(&problem, 1)
@@ -145,34 +138,20 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs until it gets a signal (`true`), or until the server cannot continue (`false`). `files`:
-/// the number of files that it may open.
-fn run(config: &Config, founding: Founding, files: usize) -> anyhow::Result<bool> {
+/// Runs until it gets a signal, or until the server cannot continue. `files`: the number of files
+/// that it may open.
+fn run(config: &Config, founding: Founding, files: usize) -> anyhow::Result<()> {
     let limits = Limits::default();
     let connections = limits.connections.min(files.saturating_sub(OWN_FILES));
     let (front, service) =
         kvd::server::start_with(config, founding, Limits { connections, ..limits })?;
     daemon::end_at_panics();
     let (stopper, rsm) = (front.stopper(), service.router.rsm().clone());
-    let asked = Arc::new(AtomicBool::new(false));
-    let at_signal = Arc::clone(&asked);
-    ctrlc::set_handler(move || {
-        if !at_signal.swap(true, Ordering::AcqRel) {
-            info!(target: "kvd", "stopping: transferring leadership");
-            rsm.shutdown();
-            stopper.stop();
-        }
-    })
-    .context("signals cannot be handled")?;
-    // A parent process may wait for this line. If the port in the options is 0, the line also shows
-    // the real port. The output may be closed or full.
-    let id = config.server.id;
-    let _ = writeln!(std::io::stdout(), "server {id} listens at {}", front.address()?);
+    let process = Process::this();
+    process.has_started(config.server.id, front.address()?, move || {
+        rsm.shutdown();
+        stopper.stop();
+    })?;
     front.run()?;
-    service.endpoint.stop();
-    service.group.finish(service.router.rsm().raft());
-    match service.group.unfit() {
-        Some(problem) => Err(problem),
-        None => Ok(asked.load(Ordering::Acquire)),
-    }
+    daemon::finish(&service.group, service.router.rsm().raft(), &process)
 }

@@ -17,5 +17,6 @@ pub fn run(
     name: String,
     certs: Option<&Path>,
 ) -> anyhow::Result<String> {
-    daemon::member_command::run(command, options_for_client(client, name, certs)?, "kv")
+    let options = options_for_client(client, name, certs)?;
+    daemon::member_command::run(command, options, &|line| eprintln!("kv: {line}"))
 }

@@ -2,6 +2,7 @@
 
 #[path = "../model/mod.rs"]
 mod model;
+mod operator;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

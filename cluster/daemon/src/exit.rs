@@ -1,0 +1,70 @@
+//! The end of a command: its exit code and its text.
+
+use std::process::ExitCode;
+
+use crate::config::Unresolved;
+use crate::identity::{Removed, Unfit};
+
+/// The end of a command.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Exit {
+    /// 0 for success; 1 if the server cannot continue or the request has no reply; 2 if the options
+    /// are invalid or do not fit the data folder; 3 if the server was removed.
+    pub code: u8,
+    /// With code 0, the output of the command. Otherwise the problem and the way out.
+    pub text: String,
+}
+
+impl Exit {
+    /// The end of a command with this output or problem. `otherwise`: see [`exit_code`].
+    pub fn of(outcome: anyhow::Result<String>, otherwise: u8) -> Exit {
+        match outcome {
+            Ok(text) => Exit { code: 0, text },
+            Err(problem) => Exit { code: code_of(&problem, otherwise), text: text_of(&problem) },
+        }
+    }
+}
+
+/// The text of a problem and its causes. Many errors already contain the text of their cause.
+pub fn text_of(problem: &anyhow::Error) -> String {
+    let mut text = String::new();
+    for cause in problem.chain().map(ToString::to_string) {
+        if cause.contains(&text) {
+            text = cause;
+        } else if !text.ends_with(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text
+}
+
+/// The exit code after a problem. With 2 and 3, repeating the same command does not help, and
+/// systemd does not start the server again.
+pub fn exit_code(problem: &anyhow::Error, otherwise: u8) -> ExitCode {
+    ExitCode::from(code_of(problem, otherwise))
+}
+
+fn code_of(problem: &anyhow::Error, otherwise: u8) -> u8 {
+    match otherwise {
+        _ if problem.is::<Unfit>() => 2,
+        _ if problem.is::<Removed>() => 3,
+        // The network of a machine that has just started may not be complete.
+        _ if problem.is::<Unresolved>() => 1,
+        otherwise => otherwise,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_text_of_a_problem_repeats_no_cause() {
+        let missing = std::env::temp_dir().join("no-such-folder");
+        let problem = anyhow::Error::from(wal::read(missing).unwrap_err()).context("the backup");
+        let text = text_of(&problem);
+        assert!(text.starts_with("the backup: cannot "), "{text}");
+        assert_eq!(text.matches(&problem.root_cause().to_string()).count(), 1, "{text}");
+    }
+}

@@ -1,0 +1,222 @@
+//! Opens the resources of a server: its data folder, its connections and its port.
+
+use std::collections::BTreeMap;
+use std::net::{SocketAddr, TcpListener};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use labrt::Persister;
+use labrt::net::Listener;
+
+use crate::advice::Advice;
+use crate::config::{Config, Founding, for_servers};
+use crate::group::{Group, present};
+use crate::identity::{self, Identity, Roster};
+use crate::{certs, recording};
+
+/// The longest time for a snapshot to arrive and to be saved.
+const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(120);
+
+/// The resources of a server: its connections, its disk and its port.
+#[derive(Debug)]
+pub struct Ground {
+    /// The connections to the other servers. Requests are accepted after [`wire::Endpoint::serve`].
+    pub endpoint: wire::Endpoint,
+    /// For [`rsm::Rsm::start`]: client ends to all servers, the number of this one, its disk.
+    pub options: rsm::Options,
+    /// The port for clients and servers. Pass it to [`wire::Endpoint::listen`], or to a front with
+    /// several protocols.
+    pub listener: TcpListener,
+    /// The members, if they shall be able to change: see [`Group::directory`].
+    pub group: Arc<Group>,
+}
+
+/// A [`Ground`] whose port may be simulated. Pass it to [`wire::Endpoint::listen_on`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Site {
+    pub endpoint: wire::Endpoint,
+    pub options: rsm::Options,
+    pub listener: Listener,
+    pub group: Arc<Group>,
+}
+
+/// Opens the data folder and the port, and starts to connect to the other servers.
+///
+/// `deadlines` lists, by `Service.Method`, the RPCs that may take longer than the usual 2 s.
+///
+/// # Errors
+/// [`Unfit`](identity::Unfit) if the data belongs to another server. Others if the data is damaged,
+/// belongs to a newer build or is in use, or if an address or a thread is not available. The data
+/// is then unchanged.
+///
+/// Later, the other servers may know why this one must not take part. It must then stop
+/// ([`wire::Endpoint::unfit`]).
+///
+/// A server with an empty folder that lists only itself first listens for 3 s. If a server with
+/// data calls it meanwhile, it belongs to a cluster that has grown, and it waits for a majority of
+/// it.
+pub fn open(
+    config: &Config,
+    after_sync: wal::AfterSync,
+    deadlines: BTreeMap<String, Duration>,
+) -> anyhow::Result<Ground> {
+    open_with(config, Founding::default(), after_sync, deadlines)
+}
+
+/// [`open`] with a choice of the servers that may begin a new cluster.
+///
+/// # Errors
+/// Those of [`open`].
+pub fn open_with(
+    config: &Config,
+    founding: Founding,
+    after_sync: wal::AfterSync,
+    deadlines: BTreeMap<String, Duration>,
+) -> anyhow::Result<Ground> {
+    let Site { endpoint, options, listener, group } =
+        open_site(config, founding, after_sync, deadlines)?;
+    let listener = listener.into_std().context("a simulated server must call open_site")?;
+    Ok(Ground { endpoint, options, listener, group })
+}
+
+/// [`open_with`] that also works in a simulation.
+///
+/// # Errors
+/// Those of [`open`].
+pub fn open_site(
+    config: &Config,
+    founding: Founding,
+    after_sync: wal::AfterSync,
+    mut deadlines: BTreeMap<String, Duration>,
+) -> anyhow::Result<Site> {
+    // This comes first, so that a second start of the same server ends here.
+    let persister = open_data(config, after_sync)?;
+    if let Some(folder) = &config.record {
+        recording::start(folder, config.id).with_context(|| folder.display().to_string())?;
+    }
+    let listener = bind(&config.listen)?;
+    if let (Some(tls), Some(own)) = (&config.tls, config.members.get(&config.id))
+        && let Some(host) = certs::missing_name(tls, own)
+    {
+        log::warn!(
+            target: "server",
+            "the certificate of this server lacks its address {host}, so clients reject it: remove \
+             it from the folder of the authority, and create it again (certs)"
+        );
+    }
+    if let Some(problem) = config.tls.as_ref().and_then(certs::problem) {
+        log::warn!(
+            target: "server",
+            "nobody accepts the certificate of this server: {problem}. Check the clock of this \
+             machine. If it is right, remove the certificate from the folder of the authority, and \
+             create it again (certs)"
+        );
+    }
+    for method in ["Raft.InstallSnapshot", "Raft.InstallSnapshotAndMembers"] {
+        deadlines.insert(method.to_owned(), SNAPSHOT_DEADLINE);
+    }
+    let wire = |members: &BTreeMap<u32, String>| {
+        let address = |(id, address): (&u32, &String)| (*id, for_servers(address).to_owned());
+        let members = members.iter().map(address).collect();
+        let wire = wire::Options::new(config.name.clone(), config.id, members);
+        wire::Options { deadlines: deadlines.clone(), tls: config.tls.clone(), ..wire }
+    };
+    let open = |folder| Identity::open(config, founding, folder, &persister).map(Arc::new);
+    let identity = config.data.as_deref().map(open).transpose()?;
+    let mut members = config.members.clone();
+    if let Some(identity) = identity.as_ref().filter(|identity| identity.is_new_and_alone()) {
+        listen_for_a_cluster(identity, wire(&members), &listener)?;
+    }
+    let roster = identity.as_ref().and_then(|identity| identity.run());
+    let Roster { first, peers } = roster.unwrap_or_else(|| Roster::first(&config.members));
+    for (id, address) in present(&peers) {
+        members.entry(id).or_insert(address);
+    }
+    let endpoint = match &identity {
+        Some(identity) => wire::Endpoint::introduced(wire(&members), Arc::clone(identity) as _)?,
+        None => wire::Endpoint::start(wire(&members))?,
+    };
+    let me = peers.iter().position(|peer| peer.id == config.id);
+    let options = rsm::Options {
+        peers: peers.iter().map(|peer| endpoint.end(peer.id)).collect(),
+        me: me.context("the id is not a member's")?,
+        persister,
+        max_raft_state: Some(config.log_bytes),
+        tuning: raft::Tuning::default(),
+    };
+    let group = Group::new(config.id, endpoint.clone(), identity, peers, first);
+    Ok(Site { endpoint, options, listener, group })
+}
+
+/// The interval at which a new server looks whether it has its cluster.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Waits until a new server that lists only itself has begun a cluster, or has found its old one.
+/// Its Raft must not run before: it would elect itself.
+fn listen_for_a_cluster(
+    identity: &Arc<Identity>,
+    options: wire::Options,
+    listener: &Listener,
+) -> anyhow::Result<()> {
+    if identity.waits_for().is_none() {
+        return Ok(());
+    }
+    log::info!(target: "server", "the folder is empty: listening for servers that have data");
+    let endpoint = wire::Endpoint::introduced(options.clone(), Arc::clone(identity) as _)?;
+    endpoint.set_members(&options.members); // so that servers may call that it does not list
+    endpoint.listen_on(listener.try_clone()?)?;
+    let mut told = Advice::Wait;
+    while let Some(objection) = identity.waits_for() {
+        if let Some(problem) = identity.reason_to_end() {
+            return Err(problem);
+        }
+        if objection.advice != told && objection.advice != Advice::Wait {
+            let text = objection.give();
+            log::warn!(target: "server", "{text}");
+            told = objection.advice;
+        }
+        labrt::sleep(POLL_INTERVAL);
+    }
+    endpoint.stop();
+    labrt::sleep(POLL_INTERVAL); // until the endpoint accepts no more connections
+    Ok(())
+}
+
+/// The sizes of a log file: a quarter of the log, so that the folder is not much larger.
+const FILE_BYTES: RangeInclusive<usize> = 64 << 10..=64 << 20;
+
+pub(crate) fn open_data(config: &Config, after_sync: wal::AfterSync) -> anyhow::Result<Persister> {
+    let Some(folder) = &config.data else {
+        log::warn!(target: "server", "everything is in memory: never restart this server alone");
+        return Ok(Persister::new());
+    };
+    identity::check_restored(folder)?;
+    identity::check_place(folder)?;
+    let file_bytes = (config.log_bytes / 4).clamp(*FILE_BYTES.start(), *FILE_BYTES.end()) as u64;
+    let options =
+        wal::Options { after_sync, file_bytes, waits_for_room: true, ..wal::Options::default() };
+    let persister = wal::open(folder, options).with_context(|| folder.display().to_string())?;
+    identity::make_private(folder)?;
+    Ok(persister)
+}
+
+/// Listens at the first free address of the list.
+///
+/// # Errors
+/// A text with the addresses, if none is free.
+pub fn listen(addresses: &[SocketAddr]) -> anyhow::Result<TcpListener> {
+    TcpListener::bind(addresses).with_context(|| cannot_listen(addresses))
+}
+
+/// [`listen`] that also works in a simulation.
+pub(crate) fn bind(addresses: &[SocketAddr]) -> anyhow::Result<Listener> {
+    Listener::bind(addresses).with_context(|| cannot_listen(addresses))
+}
+
+fn cannot_listen(addresses: &[SocketAddr]) -> String {
+    let list: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+    format!("cannot listen at {}", list.join(", "))
+}

@@ -1,0 +1,135 @@
+//! The process around a server: its signals, its output and its limits.
+
+use std::fmt;
+use std::io::Write as _;
+use std::net::SocketAddr;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use anyhow::Context as _;
+use labrt::Mutex;
+use rustix::fs::Mode;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// The process in which a command runs. Clones are handles to the same one.
+///
+/// The default is a stand-in, for a simulation or for several servers in one program. It handles no
+/// signals, its messages go to the log, and [`stop`](Process::stop) ends its server.
+#[derive(Clone, Default)]
+pub struct Process {
+    is_real: bool,
+    is_stopping: Arc<AtomicBool>,
+    /// Ends the server. `None` before its start.
+    shut_down: Arc<Mutex<Option<Arc<dyn Fn() + Send + Sync>>>>,
+}
+
+impl Process {
+    /// The process of this program. Once its server has started, SIGINT and SIGTERM stop it, and a
+    /// panic ends the process.
+    pub fn this() -> Process {
+        Process { is_real: true, ..Process::default() }
+    }
+
+    /// Stops the server as SIGTERM does, and waits until it has transferred its leadership. Returns
+    /// false if the server has not started yet: a signal would then end the process at once.
+    pub fn stop(&self) -> bool {
+        let Some(shut_down) = self.shut_down.lock().clone() else { return false };
+        if !self.is_stopping.swap(true, Ordering::AcqRel) {
+            log::info!(target: "server", "stopping: transferring leadership");
+            shut_down();
+        }
+        true
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_real(&self) -> bool {
+        self.is_real
+    }
+
+    /// Records that server `id` has started, and that `shut_down` stops it. Prints its `address`.
+    ///
+    /// # Errors
+    /// If signals cannot be handled, for example because another server of this process does.
+    pub fn has_started(
+        &self,
+        id: u32,
+        address: SocketAddr,
+        shut_down: impl Fn() + Send + Sync + 'static,
+    ) -> anyhow::Result<()> {
+        *self.shut_down.lock() = Some(Arc::new(shut_down));
+        if self.is_real {
+            let this = self.clone();
+            ctrlc::set_handler(move || _ = this.stop()).context("signals cannot be handled")?;
+            // A parent process may wait for this line. If the port in the options is 0, the line
+            // also shows the real port. The output may be closed or full.
+            let _ = writeln!(std::io::stdout(), "server {id} listens at {address}");
+        }
+        Ok(())
+    }
+
+    /// Shows a line to the user of a command, on standard error.
+    pub(crate) fn tell(&self, program: &str, line: &str) {
+        match self.is_real {
+            true => eprintln!("{program}: {line}"),
+            false => log::info!(target: "server", "{program}: {line}"),
+        }
+    }
+}
+
+impl fmt::Debug for Process {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Process").field("is_real", &self.is_real).finish_non_exhaustive()
+    }
+}
+
+/// Prepares this process for a server: its files are private to its user, it may open as many files
+/// as the system allows, and it returns freed memory. Returns the number of files. Call it first in
+/// `main`, because the process may start again.
+pub fn prepare_process() -> usize {
+    return_freed_memory();
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    // The allocator keeps memory for each thread. With huge pages, it takes ten times as much.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::thread::disable_transparent_huge_pages(true); // a kernel may not know it
+    let limit = getrlimit(Resource::Nofile);
+    let raised = Rlimit { current: limit.maximum, ..limit };
+    let limit = if setrlimit(Resource::Nofile, raised).is_ok() { raised } else { limit };
+    limit.current.map_or(usize::MAX, |files| usize::try_from(files).unwrap_or(usize::MAX))
+}
+
+/// From now on, a panic on any thread ends the process with exit code 1. A server that has lost one
+/// of its threads would otherwise look healthy. Call it once the server has started.
+pub fn end_at_panics() {
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        log::error!(target: "server", "this server stops, because one of its threads has panicked");
+        std::process::exit(1);
+    }));
+}
+
+/// Makes glibc return each freed block of at least 128 KiB to the system. Its own limit grows to
+/// 32 MiB, and then each thread keeps the gaps between its large blocks: a store with values of 1
+/// MB needs 3 times its size instead of 2.3 times.
+///
+/// glibc reads this variable only when a process begins, so the process executes its program again.
+/// If that fails, it continues as it is.
+fn return_freed_memory() {
+    const LIMIT: &str = "MALLOC_MMAP_THRESHOLD_";
+    if cfg!(target_env = "gnu")
+        && std::env::var_os(LIMIT).is_none()
+        && let Ok(program) = std::env::current_exe()
+    {
+        let mut words = std::env::args_os();
+        let mut again = Command::new(program);
+        if let Some(name) = words.next() {
+            again.arg0(name);
+        }
+        let _ = again.args(words).env(LIMIT, (128 << 10).to_string()).exec();
+    }
+}

@@ -1,0 +1,188 @@
+//! The clients of one cluster, from its founding or restore to its end, and their history.
+//!
+//! Each key is a count with a single writer, who raises it by one. A request can be repeated, so a
+//! client tries until it has an answer, and the history has almost no unknown outcomes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use labrt::net::SimNet;
+use labrt::{Node, random_range};
+use parking_lot::Mutex;
+use porcupine::{Model, Step};
+use serde::{Deserialize, Serialize};
+use tester::{Cluster, History};
+
+use super::machines::{OPERATOR, ip};
+use super::plan::Load;
+use super::program::{Addresses, Client, Program};
+
+pub const KEYS: usize = 2;
+
+/// The keys that the operator and the writer raise.
+pub const OPERATORS_KEY: usize = 0;
+const WRITERS_KEY: usize = 1;
+
+pub type Counts = [u64; KEYS];
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Request {
+    Read {
+        key: usize,
+    },
+    /// Has no effect unless the count is `to - 1`.
+    Raise {
+        key: usize,
+        to: u64,
+    },
+}
+
+impl Request {
+    /// Returns the count after the request.
+    pub fn execute(self, counts: &mut Counts) -> u64 {
+        match self {
+            Request::Raise { key, to } if counts[key] + 1 == to => {
+                counts[key] = to;
+                to
+            }
+            Request::Raise { key, .. } | Request::Read { key } => counts[key],
+        }
+    }
+}
+
+/// Counts that begin with these values.
+struct CountsFrom(Counts);
+
+impl Model for CountsFrom {
+    type State = Counts;
+    type Input = Request;
+    type Output = u64;
+
+    fn init(&self) -> Counts {
+        self.0
+    }
+
+    fn step(&self, counts: &Counts, request: &Request, answer: Option<&u64>) -> Step<Counts> {
+        let mut next = *counts;
+        let count = request.execute(&mut next);
+        if answer.is_none_or(|answer| *answer == count) { Step::To(next) } else { Step::Illegal }
+    }
+}
+
+/// What the operator tells the clients, and what they have reached.
+#[derive(Default)]
+pub struct Board {
+    pub servers: Addresses,
+    /// Grows when a second cluster becomes possible, and when that ends. Answers count only if this
+    /// number has stayed the same, and is even.
+    pub doubts: u64,
+    /// The highest counts that writers were told.
+    pub acknowledged: Counts,
+}
+
+/// One client. It follows the changes of the members.
+pub struct Caller {
+    program: Program,
+    board: Arc<Mutex<Board>>,
+    connected: Option<(Addresses, Client)>,
+}
+
+impl Caller {
+    pub fn new(program: Program, board: &Arc<Mutex<Board>>) -> Caller {
+        Caller { program, board: Arc::clone(board), connected: None }
+    }
+
+    /// Repeats the request until it has an answer that counts.
+    pub fn call(&mut self, request: Request) -> u64 {
+        loop {
+            let (servers, doubts) = {
+                let board = self.board.lock();
+                (board.servers.clone(), board.doubts)
+            };
+            self.connected.take_if(|(known, _)| *known != servers);
+            let connect = || (servers.clone(), self.program.connect(servers));
+            let answer = self.connected.get_or_insert_with(connect).1.attempt(request);
+            if let Some(count) = answer.filter(|_| doubts % 2 == 0 && self.board.lock().doubts == doubts) {
+                return count;
+            }
+            labrt::sleep(Duration::from_millis(random_range(20..200)));
+        }
+    }
+}
+
+#[derive(Clone)]
+pub struct Clients {
+    program: Program,
+    board: Arc<Mutex<Board>>,
+    history: History<CountsFrom>,
+    node: Node,
+}
+
+impl Clients {
+    /// Starts the clients of a cluster that has the acknowledged counts of `board`.
+    pub fn start(
+        cluster: &Cluster,
+        net: &SimNet,
+        program: Program,
+        load: Load,
+        board: &Arc<Mutex<Board>>,
+    ) -> Clients {
+        let (node, first) = (Node::new("clients"), board.lock().acknowledged);
+        net.attach(&node, ip(OPERATOR));
+        let history = History::new(cluster, CountsFrom(first));
+        let clients = Clients { program, board: Arc::clone(board), history, node };
+        if load != Load::None {
+            clients.repeat(|_| Request::Read { key: random_range(0..KEYS) });
+        }
+        if load == Load::ReadersAndWriters {
+            clients.repeat(|clients| clients.next_write(WRITERS_KEY));
+        }
+        clients
+    }
+
+    fn repeat(&self, next: fn(&Clients) -> Request) {
+        let clients = self.clone();
+        self.node.spawn_detached("client", move || {
+            let me = clients.history.new_client();
+            let mut caller = Caller::new(clients.program, &clients.board);
+            loop {
+                clients.record(me, &mut caller, next(&clients));
+                labrt::sleep(Duration::from_millis(random_range(0..400)));
+            }
+        });
+    }
+
+    pub fn next_write(&self, key: usize) -> Request {
+        Request::Raise { key, to: self.board.lock().acknowledged[key] + 1 }
+    }
+
+    /// Makes one call as a new client.
+    pub fn call(&self, request: Request) {
+        let mut caller = Caller::new(self.program, &self.board);
+        self.record(self.history.new_client(), &mut caller, request);
+    }
+
+    fn record(&self, me: i64, caller: &mut Caller, request: Request) {
+        let answer = self.history.record(me, request, |request| Ok::<_, ()>(caller.call(request)));
+        match (request, answer) {
+            (Request::Raise { key, to }, Ok(count)) if count == to => {
+                self.board.lock().acknowledged[key] = to;
+            }
+            (Request::Read { key }, Ok(count)) if count >= self.floor(key) => {}
+            // The history is probably wrong, and the first wrong answer says most.
+            _ => self.history.check(),
+        }
+    }
+
+    /// A read that has just ended may lack the last write, which can have overtaken it.
+    fn floor(&self, key: usize) -> u64 {
+        self.board.lock().acknowledged[key].saturating_sub(1)
+    }
+
+    /// Ends the clients where they are, and judges their history.
+    pub fn end(self, net: &SimNet) {
+        net.close(&self.node);
+        self.node.crash().expect("the run is simulated");
+        self.history.check();
+    }
+}

@@ -1,0 +1,198 @@
+//! A simulated machine: its address, the options of its server, its data folder, and systemd.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use daemon::config::Members;
+use daemon::{Exit, Process};
+use labrt::channel::{self, Receiver};
+use labrt::events::{self, Cluster as Event, Member};
+use labrt::files::SimFolder;
+use labrt::net::SimNet;
+use labrt::{Instant, Node};
+
+use super::program::{Addresses, DATA, Program, Running};
+
+/// The host of the operator and the clients. No fault cuts it off.
+pub const OPERATOR: u8 = 200;
+
+/// `RestartSec` in kvd.service.
+pub const RESTART_PAUSE: Duration = Duration::from_secs(1);
+
+const METRICS_PORT: u16 = 9479;
+
+pub fn ip(host: u8) -> IpAddr {
+    [10, 0, 0, host].into()
+}
+
+/// A process that runs one command, and ends with it.
+pub struct Job<T> {
+    pub node: Node,
+    pub result: Receiver<T>,
+}
+
+impl<T: Send + 'static> Job<T> {
+    /// Runs `command` on a new `node` of the machine `host`.
+    pub fn start(
+        node: Node,
+        net: &SimNet,
+        host: u8,
+        command: impl FnOnce() -> T + Send + 'static,
+    ) -> Job<T> {
+        net.attach(&node, ip(host));
+        let ((done, result), net) = (channel::bounded(1), net.clone());
+        node.spawn_detached("main", move || {
+            let _ = done.try_send(command()); // nobody may wait for it
+            kill(&net, &Node::current());
+        });
+        Job { node, result }
+    }
+}
+
+/// Ends a process. Its machine goes on.
+pub fn kill(net: &SimNet, node: &Node) {
+    net.close(node);
+    node.crash().expect("the run is simulated");
+}
+
+/// One process of a server.
+pub struct Life {
+    pub job: Job<Exit>,
+    pub process: Process,
+    pub running: Running,
+}
+
+pub struct Machine {
+    pub id: u32,
+    pub host: u8,
+    pub port: u16,
+    /// The servers in `--join` if it `joins`, otherwise those in `--cluster`.
+    pub listed: Addresses,
+    pub joins: bool,
+    pub folder: SimFolder,
+    /// Since when the folder is the server's own in the present cluster, or is to become that.
+    /// `None` for a wrong folder.
+    pub right_since: Option<Instant>,
+    /// The server's own folder, while a wrong one is mounted.
+    pub aside: Option<SimFolder>,
+    /// Whether the operator counts it among the servers of the present cluster.
+    pub is_member: bool,
+    pub life: Option<Life>,
+    /// When systemd starts the server next.
+    pub starts_at: Option<Instant>,
+    /// The end of the last process, if it has ended by itself.
+    pub exit: Option<Exit>,
+}
+
+impl Machine {
+    /// A machine with an empty folder, whose server is no member yet.
+    pub fn new(id: u32, host: u8) -> Machine {
+        let machine = Machine {
+            id,
+            host,
+            port: 7001,
+            listed: Addresses::new(),
+            joins: false,
+            folder: SimFolder::new(),
+            right_since: Some(labrt::now()),
+            aside: None,
+            is_member: false,
+            life: None,
+            starts_at: None,
+            exit: None,
+        };
+        let member = Member::Server { group: 0, server: u64::from(host) - 1 };
+        events::emit(|| Event::Member { node: machine.name(), member });
+        machine
+    }
+
+    /// The name of its nodes.
+    pub fn name(&self) -> String {
+        format!("server {} at {}", self.id, ip(self.host))
+    }
+
+    pub fn address(&self) -> String {
+        SocketAddr::new(ip(self.host), self.port).to_string()
+    }
+
+    pub fn metrics(&self) -> SocketAddr {
+        SocketAddr::new(ip(self.host), METRICS_PORT)
+    }
+
+    /// The options that all commands of its server have.
+    pub fn options(&self) -> String {
+        let (id, listed) = (self.id, Members(self.listed.clone()));
+        let list = if self.joins { "--join" } else { "--cluster" };
+        format!("--id {id} {list} {listed} --data {DATA} --log-bytes 10000 --insecure")
+    }
+
+    /// A node for a new process, with the data folder.
+    pub fn node(&self) -> Node {
+        let node = Node::new(self.name());
+        node.restart_clock();
+        self.folder.mount(&node, DATA);
+        node
+    }
+
+    /// Starts the server on `node`.
+    pub fn start(&mut self, node: Node, net: &SimNet, program: Program, waits_for_all: bool) {
+        let wait = if waits_for_all { "--wait-for-all" } else { "" };
+        let options = format!("{} --metrics {} {wait}", self.options(), self.metrics());
+        log::info!(target: "operator", "starts {}: {options}", self.name());
+        events::emit(|| Event::Started { node: self.name() });
+        let (process, running) = (Process::default(), Running::default());
+        let serve = {
+            let (process, running) = (process.clone(), running.clone());
+            move || program.serve(&options, &process, &running)
+        };
+        let job = Job::start(node, net, self.host, serve);
+        (self.life, self.starts_at, self.exit) = (Some(Life { job, process, running }), None, None);
+    }
+
+    /// Ends the process of the server at once. Returns whether there was one.
+    pub fn kill(&mut self, net: &SimNet) -> bool {
+        let Some(Life { job, .. }) = self.life.take() else { return false };
+        kill(net, &job.node);
+        self.folder = self.folder.after_kill();
+        true
+    }
+
+    /// The machine loses its power. Returns whether the server ran.
+    pub fn cut_power(&mut self, net: &SimNet) -> bool {
+        if let Some(life) = &self.life {
+            events::emit(|| Event::Crashed { node: self.name() });
+            net.vanish(&life.job.node);
+        }
+        let has_run = self.kill(net);
+        self.folder = self.folder.after_power_cut();
+        has_run
+    }
+
+    /// Does what systemd does if the process has ended. Returns its end.
+    pub fn reap(&mut self, net: &SimNet) -> Option<Exit> {
+        let job = &self.life.as_ref().filter(|life| life.job.node.is_crashed())?.job;
+        self.exit = job.result.try_recv().ok();
+        match &self.exit {
+            Some(Exit { code, text, .. }) => {
+                log::info!(target: "operator", "{} has ended with code {code}: {text}", self.name());
+                events::emit(|| Event::ShutDown { node: self.name() });
+                self.kill(net)
+            }
+            None => self.cut_power(net), // at a planned switch point
+        };
+        let is_final = self.exit.as_ref().is_some_and(|exit| exit.code >= 2);
+        self.starts_at = (!is_final).then(|| labrt::now() + RESTART_PAUSE);
+        self.exit.clone()
+    }
+
+    /// A field of the folder's `identity.json`.
+    pub fn identity(&self, field: &str) -> serde_json::Value {
+        let text = self.folder.read("identity.json").unwrap_or_default();
+        serde_json::from_slice::<serde_json::Value>(&text).unwrap_or_default()[field].clone()
+    }
+
+    /// Whether the folder is the server's own, and belongs to the cluster already.
+    pub fn has_its_data(&self) -> bool {
+        self.right_since.is_some() && self.identity("is_new") == false
+    }
+}

@@ -1,0 +1,254 @@
+//! The mistakes of the operator. Each one is taken back after some time.
+
+use std::time::Duration;
+
+use labrt::files::SimFolder;
+use labrt::random_bool;
+use labrt::sim::breach;
+
+use super::machines::kill;
+use super::plan::{Mistake, Step, Who};
+use super::procedures::{MOST_MEMBERS, is_listed, is_voter};
+use super::world::World;
+
+/// The address of no machine.
+const NOWHERE: &str = "10.0.9.9:7001";
+
+/// A copy of a running server's folder is recognised if it lacks this much.
+const OLD: Duration = Duration::from_secs(11);
+
+/// Servers that run have met after this time, and empty ones have decided whether they found a
+/// cluster.
+const MEETING: Duration = Duration::from_secs(4);
+
+impl World {
+    /// Makes a mistake, lives with it for the time `lasts`, and takes it back. `obeys`: the
+    /// operator follows the advice first.
+    pub fn make(&mut self, mistake: Mistake, step: &Step, lasts: Duration, obeys: bool) {
+        let (at, count) = (self.choose(step.who), self.members().len());
+        match mistake {
+            Mistake::RetiredBoot => self.boot_retired(),
+            Mistake::LateVolumes { count, first } => self.late_volumes(at, count, first),
+            Mistake::FullDisk { free, restarts } => return self.fill(at, free, restarts, lasts),
+            Mistake::MistypedAdd => return self.mistype_add(lasts),
+            // A single server cannot know that its folder is the wrong one.
+            _ if count == 1 => return,
+            Mistake::NeighboursFolder => {
+                let copy = self.machines[self.others(at)[0]].folder.after_power_cut();
+                self.start_with_wrong(at, copy);
+            }
+            Mistake::StrangersFolder => {
+                let folder = self.strangers_folder(self.machines[at].id);
+                self.start_with_wrong(at, folder);
+            }
+            Mistake::OldCopy => {
+                let copy = self.machines[at].folder.after_power_cut();
+                self.must_store("after a copy of a folder");
+                self.pass(OLD);
+                self.start_with_wrong(at, copy);
+            }
+            Mistake::RestoreOnOne { from_file } => self.restore_on_one(at, from_file),
+            _ if count == 2 => return,
+            Mistake::MistypedMove => return self.mistype_move(at, lasts),
+            Mistake::RemoveBesideBroken { is_full } => return self.remove_beside(at, is_full, lasts),
+            Mistake::LostChange => return self.lose_a_change(),
+        }
+        self.pass(lasts);
+        self.check_during(mistake, lasts);
+        if obeys {
+            self.obey();
+        }
+        self.take_back();
+    }
+
+    /// Checks the servers while a mistake lasts.
+    fn check_during(&mut self, mistake: Mistake, lasted: Duration) {
+        let members = self.members();
+        let (right, wrong): (Vec<usize>, Vec<usize>) =
+            members.iter().partition(|at| self.machines[**at].right_since.is_some());
+        if self.is_in_doubt() {
+            return;
+        }
+        for at in wrong {
+            let is_ready = self.readiness(at).is_ok();
+            let (name, machine) = (self.machines[at].name(), &self.machines[at]);
+            let is_silent = self.heard.is_empty() && machine.exit.is_none() && lasted > 2 * MEETING;
+            if is_ready || is_silent {
+                let what = if is_ready { "it is ready" } else { "no log names a way out" };
+                breach("a misfit is named", &format!("{name} has a wrong folder, and {what}"));
+            }
+        }
+        if right.len() > members.len() / 2 {
+            self.must_serve(&format!("during the mistake {mistake:?}"));
+        }
+    }
+
+    /// Stops the server, and keeps its folder for later.
+    fn set_aside(&mut self, at: usize) {
+        self.stop(at);
+        let machine = &mut self.machines[at];
+        machine.aside = Some(std::mem::take(&mut machine.folder));
+        machine.right_since = None;
+    }
+
+    fn start_with_wrong(&mut self, at: usize, folder: SimFolder) {
+        self.set_aside(at);
+        self.machines[at].folder = folder;
+        // The stranger may be the only server of its cluster.
+        self.set_doubt(self.machines[at].identity("members").as_array().is_some_and(|it| it.len() == 1));
+        self.start(at);
+    }
+
+    /// The folder of server `id` from before a restore, or from a cluster for trials.
+    fn strangers_folder(&mut self, id: u32) -> SimFolder {
+        let former = self.former_folders.iter().rfind(|(other, _)| *other == id);
+        if let Some((_, folder)) = former.filter(|_| random_bool(0.7)) {
+            return folder.after_kill();
+        }
+        let ids: Vec<u32> = self.addresses().into_keys().collect();
+        let trial: Vec<usize> = ids.iter().map(|id| self.add_machine(*id)).collect();
+        trial.iter().for_each(|at| self.machines[*at].right_since = None);
+        self.start_as_cluster(&trial);
+        trial.iter().for_each(|at| self.await_readiness(*at));
+        trial.iter().for_each(|at| self.stop(*at));
+        let position = ids.iter().position(|other| *other == id).expect("it is a member");
+        self.machines[trial[position]].folder.after_kill()
+    }
+
+    /// The command `restore` on one machine only, with the options that it happens to have.
+    fn restore_on_one(&mut self, at: usize, from_file: bool) {
+        let backup = self.back_up(self.others(at)[0], from_file);
+        self.settle();
+        self.set_aside(at);
+        let (listed, address) = (self.addresses(), self.machines[at].address());
+        let machine = &mut self.machines[at];
+        if machine.joins {
+            (machine.listed, machine.joins) = (listed, false);
+        }
+        machine.listed.insert(machine.id, address);
+        let is_alone = machine.listed.len() == 1;
+        self.set_doubt(is_alone);
+        self.run_restore(at, &backup);
+        self.start(at);
+    }
+
+    fn boot_retired(&mut self) {
+        for at in 0..self.machines.len() {
+            if !self.machines[at].is_member {
+                self.start(at);
+            }
+        }
+    }
+
+    fn late_volumes(&mut self, first_late: usize, count: usize, are_first: bool) {
+        let members = self.members();
+        let mut late = vec![first_late];
+        late.extend(self.others(first_late).into_iter().take(count.saturating_sub(1)));
+        let early: Vec<usize> = members.iter().copied().filter(|at| !late.contains(at)).collect();
+        members.iter().for_each(|at| self.switch_off(*at));
+        let may_fork = self.may_found(&late) && (are_first || early.is_empty());
+        self.set_doubt(may_fork);
+        // If a majority has its data, it refills the others. Their volumes are then old copies.
+        let are_refilled = !may_fork && early.len() > members.len() / 2;
+        let volumes: Vec<_> = late.iter().map(|at| self.machines[*at].folder.clone()).collect();
+        for at in &late {
+            match are_refilled {
+                true => self.machines[*at].folder = SimFolder::new(),
+                false => self.set_aside(*at),
+            }
+        }
+        let (first, second) = if are_first { (&late, &early) } else { (&early, &late) };
+        first.iter().for_each(|at| self.start(*at));
+        self.pass(MEETING);
+        second.iter().for_each(|at| self.start(*at));
+        if are_refilled {
+            self.settle();
+            self.pass(MEETING);
+            for (at, volume) in late.into_iter().zip(volumes) {
+                self.start_with_wrong(at, volume);
+            }
+            self.set_doubt(false); // these folders are no strangers
+        }
+    }
+
+    fn fill(&mut self, at: usize, free: u64, restarts: bool, lasts: Duration) {
+        self.machines[at].folder.set_free_bytes(free);
+        if restarts {
+            self.stop(at);
+            self.start(at);
+        }
+        self.pass(lasts);
+        if self.readiness(at).is_ok() {
+            let name = self.machines[at].name();
+            breach("a misfit is named", &format!("{name} has a full disk, and is ready"));
+        }
+        if self.members().len() > 2 {
+            self.must_store("beside a full disk");
+        }
+        self.take_back();
+    }
+
+    fn mistype_move(&mut self, at: usize, lasts: Duration) {
+        let (id, asked) = (self.machines[at].id, self.members());
+        for (address, lasts) in [(NOWHERE.to_owned(), lasts), (self.machines[at].address(), Duration::ZERO)] {
+            let server = format!("{id}={address}");
+            self.member(&asked, &format!("move {server}"), &|list| is_voter(list, &server));
+            self.pass(lasts);
+            self.must_serve("beside a server with a wrong address");
+        }
+    }
+
+    fn mistype_add(&mut self, lasts: Duration) {
+        let (id, asked) = (self.new_id(), self.members());
+        self.add_machine(id); // it uses up the id, and never learns of the cluster
+        let last = self.machines.len() - 1;
+        (self.machines[last].listed, self.machines[last].joins) = (self.addresses(), true);
+        self.member(&asked, &format!("add {id}={NOWHERE}"), &|list| is_listed(list, id));
+        self.pass(lasts);
+        self.must_serve("beside a new server with a wrong address");
+        self.member(&asked, &format!("remove {id}"), &|list| !is_listed(list, id));
+    }
+
+    /// Of three servers, the removal must wait until the broken one is repaired.
+    fn remove_beside(&mut self, broken: usize, is_full: bool, lasts: Duration) {
+        let (asked, old) = (self.members(), self.others(broken)[0]);
+        match is_full {
+            true => self.machines[broken].folder.set_free_bytes(0),
+            false => self.switch_off(broken),
+        }
+        self.machines[old].is_member = false;
+        let job = self.start_member(&asked, &format!("remove {}", self.machines[old].id));
+        self.pass(lasts);
+        self.must_store("after `member remove` beside a broken server");
+        self.machines[broken].folder.set_free_bytes(u64::MAX);
+        self.start(broken);
+        self.has_fault = true;
+        if !self.has_succeeded(&job, "member remove") {
+            let id = self.machines[old].id;
+            self.has_fault = true; // the first command may have done it
+            self.member(&asked, &format!("remove {id}"), &|list| !is_listed(list, id));
+        }
+        self.await_farewell(old);
+    }
+
+    fn lose_a_change(&mut self) {
+        if self.members().len() + 2 > MOST_MEMBERS {
+            return;
+        }
+        let leader = self.choose(Who::Leader);
+        let others = self.others(leader);
+        let (first, first_server) = self.new_machine(&[leader]);
+        self.cut_off(&[leader, first]);
+        let job = self.start_member(&[leader], &format!("add {first_server}"));
+        self.pass(Duration::from_millis(200));
+        kill(&self.net, &job.node);
+        self.pass(MEETING);
+        let (second, second_server) = self.new_machine(&others);
+        self.has_fault = true;
+        self.admit(second, &second_server, &others);
+        self.net.heal_all();
+        self.pass(MEETING);
+        self.has_fault = true; // the first command may have reached a new leader
+        self.admit(first, &first_server, &others);
+    }
+}

@@ -1,0 +1,95 @@
+//! Whole servers in the simulation, with an operator among the faults.
+//!
+//! ```text
+//!   seed ─▶ Plan ─▶ operator ─▶ command lines ─▶ kvd, or a service in daemon's frame
+//!                      ▲                              │ simulated folders and connections
+//!                      └────── advice, exit codes, /readyz ┘
+//! ```
+//! The operator follows the procedures of docs/CLUSTER.md, makes the usual mistakes, takes them
+//! back, and obeys the servers' advice. Only `Choose` uses the knowledge of which data is the right
+//! one. After each step, all members must become ready again.
+//!
+//! | name in the report | rule |
+//! |---|---|
+//! | those of raftcheck; not linearizable | each cluster is a correct Raft and a correct store; a restore begins a new one |
+//! | one cluster | all members have the same founders, for good, and different numbers in Raft |
+//! | healthy servers go on | a member with its right folder does not end, unless most members are strangers |
+//! | a majority serves | a healthy majority answers during a mistake elsewhere, and during a roll-out |
+//! | harmless advice | no advice gives up a member's right folder, or a cluster that has lost nothing |
+//! | a misfit is named | a server with a wrong folder or a full disk is not ready; a wrong folder gets advice or an error |
+//! | procedures work | without faults, the manual's commands succeed; a removed server ends; a restore has what its backup had |
+//! | liveness | with mistakes taken back and advice obeyed, all members become ready |
+//!
+//! In the cases of "What no server can notice", a second cluster may answer. The plan decides
+//! whether such a case is possible, never a server. Clients then ignore all answers until the
+//! mistake is taken back.
+//!
+//! # Left out
+//! TLS, kvd's protocols for clients, signals, owners of files, and earlier releases. The tests in
+//! `tests/cluster` cover them with real processes.
+
+mod clients;
+mod machines;
+mod mistakes;
+mod plan;
+mod procedures;
+mod program;
+mod report;
+mod settle;
+mod witness;
+mod world;
+
+use std::time::Duration;
+
+use tester::{Cluster, ClusterOptions, TestOptions, lab_test};
+
+use plan::{Deed, Plan};
+use program::Program;
+use witness::Witness;
+use world::World;
+
+/// The virtual time of a run. Each wait has a shorter limit of its own.
+const TIME_LIMIT: Duration = Duration::from_secs(3600);
+
+#[test]
+fn kvd_survives_its_operator() {
+    lab_test!(TestOptions::default().time_limit(TIME_LIMIT), || run(Program::Kvd));
+}
+
+#[test]
+fn a_service_survives_its_operator() {
+    lab_test!(TestOptions::default().time_limit(TIME_LIMIT), || run(Program::Service));
+}
+
+fn run(program: Program) {
+    if !labrt::is_simulated() {
+        tester::inconclusive("machines and their folders exist only in the simulation");
+    }
+    let plan: Plan = report::plan();
+    // The witness names the cluster of each Raft before the checks of `Cluster` ask for it.
+    let witness = Witness::of_run();
+    let cluster = Cluster::new(ClusterOptions::new(0).time_limit(TIME_LIMIT), |_| Vec::new());
+    cluster.begin(&format!("Test: {} with an operator", program.name()));
+    let mut world = World::new(cluster.clone(), witness, program, &plan);
+    world.found(plan.servers, plan.at_first);
+    for step in &plan.steps {
+        world.begin(step);
+        match step.deed {
+            Deed::Nothing => {}
+            Deed::RollOut => world.roll_out(),
+            Deed::PowerCut => world.power_cut(),
+            Deed::ReplaceDisk => world.replace_disk(step),
+            Deed::ReplaceMachine { is_dead } => world.replace_machine(step, is_dead),
+            Deed::Add { edits_options } => world.add(edits_options),
+            Deed::Remove => world.remove(step),
+            Deed::Move => world.change_address(step),
+            Deed::Restore { from_file, lost } => world.restore(step, from_file, lost),
+            Deed::Mistake { mistake, lasts_ms, obeys } => {
+                world.make(mistake, step, Duration::from_millis(lasts_ms), obeys);
+            }
+        }
+        world.settle();
+    }
+    world.end();
+    cluster.end();
+}

@@ -1,0 +1,269 @@
+//! What the operator does in one run. A seed generates the plan, and a file repeats it.
+//!
+//! A step that does not fit the cluster of the moment is left out, such as the removal of the only
+//! server. So any part of a plan is a plan, too, and a failure can be shrunk.
+
+use std::fmt;
+
+use labrt::{random_bool, random_range};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Plan {
+    /// The test that has failed, and the first line of its report.
+    #[serde(default)]
+    pub package: String,
+    #[serde(default)]
+    pub test: String,
+    #[serde(default)]
+    pub fails: String,
+    pub seed: u64,
+    /// The number of servers at the beginning, from 1.
+    pub servers: u32,
+    /// Whether the servers have the option `wait-for-all`.
+    pub waits_for_all: bool,
+    pub load: Load,
+    /// A fault while the cluster is founded.
+    pub at_first: Option<Fault>,
+    pub steps: Vec<Step>,
+}
+
+/// The clients besides the operator.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Load {
+    None,
+    Readers,
+    ReadersAndWriters,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Step {
+    pub deed: Deed,
+    pub who: Who,
+    /// A fault during a procedure. Mistakes have none: together they may be beyond any cure.
+    pub meanwhile: Option<Fault>,
+}
+
+/// One of the present members.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Who {
+    Leader,
+    /// Counted from the lowest id, round and round.
+    Nth(usize),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Deed {
+    Nothing,
+    RollOut,
+    /// All machines lose their power, and boot again.
+    PowerCut,
+    ReplaceDisk,
+    ReplaceMachine {
+        is_dead: bool,
+    },
+    /// `edits_options`: a server that lists only itself gets `join` afterwards, as the manual says.
+    Add {
+        edits_options: bool,
+    },
+    Remove,
+    Move,
+    /// A backup, and later its restore. `from_file`: by `kvd backup`, else by a copy of a folder.
+    Restore {
+        from_file: bool,
+        lost: Lost,
+    },
+    /// `obeys`: the operator follows the advice before taking the rest of the mistake back.
+    Mistake {
+        mistake: Mistake,
+        lasts_ms: u64,
+        obeys: bool,
+    },
+}
+
+/// What becomes of one machine in a restore. A lost machine boots after the restore.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Lost {
+    None,
+    LeftOut,
+    /// A new machine takes over its id.
+    Replaced,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Mistake {
+    /// The server gets a copy of the folder of another member.
+    NeighboursFolder,
+    /// The server gets the folder with its id from another cluster of the same name.
+    StrangersFolder,
+    OldCopy,
+    /// After a power cut, `count` servers start without their volumes. `first`: before the others.
+    LateVolumes {
+        count: usize,
+        first: bool,
+    },
+    RestoreOnOne {
+        from_file: bool,
+    },
+    /// The machines of former members boot.
+    RetiredBoot,
+    MistypedMove,
+    MistypedAdd,
+    /// The disk has only this many free bytes. `restarts`: the server restarts meanwhile.
+    FullDisk {
+        free: u64,
+        restarts: bool,
+    },
+    /// A healthy server is to be removed while another one is dead, or has a full disk.
+    RemoveBesideBroken {
+        is_full: bool,
+    },
+    /// A server joins through a leader that is cut off, and another one is added first.
+    LostChange,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Fault {
+    pub kind: FaultKind,
+    pub who: Who,
+    /// Since the beginning of the step.
+    pub at_ms: u64,
+    pub lasts_ms: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FaultKind {
+    Kill,
+    PowerCut,
+    /// From the other servers. Clients still reach it.
+    CutOff,
+    Pause,
+    /// The machine of the next server or `restore` that starts loses its power at this switch
+    /// point.
+    InNextStart(u64),
+}
+
+impl Plan {
+    /// Draws from the random numbers of the run.
+    pub fn generate(seed: u64) -> Plan {
+        let servers = one_of(&[1, 1, 2, 3, 3, 3, 3, 5]);
+        // Most faults of the past needed a cluster whose members had changed.
+        let (edits_options, is_dead) = (random_bool(0.3), random_bool(0.5));
+        let history = match servers {
+            _ if random_bool(0.3) => vec![],
+            1 => vec![Deed::Add { edits_options }; 2],
+            _ => vec![Deed::ReplaceMachine { is_dead }],
+        };
+        let later = (0..random_range(3..=6)).map(|_| Deed::generate());
+        let step = |deed| Step {
+            deed,
+            who: Who::generate(),
+            meanwhile: match deed {
+                Deed::Mistake { .. } => None,
+                _ => (deed == Deed::Nothing || random_bool(0.5)).then(Fault::generate),
+            },
+        };
+        Plan {
+            package: String::new(),
+            test: String::new(),
+            fails: String::new(),
+            seed,
+            servers,
+            waits_for_all: random_bool(0.5),
+            load: one_of(&[Load::None, Load::Readers, Load::ReadersAndWriters]),
+            at_first: random_bool(0.3).then(Fault::generate),
+            steps: history.into_iter().chain(later).map(step).collect(),
+        }
+    }
+}
+
+fn one_of<T: Copy>(choices: &[T]) -> T {
+    choices[random_range(0..choices.len())]
+}
+
+impl Who {
+    fn generate() -> Who {
+        one_of(&[Who::Leader, Who::Nth(0), Who::Nth(random_range(0..60))])
+    }
+}
+
+impl Deed {
+    fn generate() -> Deed {
+        let (yes, other) = (random_bool(0.5), random_bool(0.5));
+        if random_bool(0.5) {
+            let lost = one_of(&[Lost::None, Lost::LeftOut, Lost::Replaced]);
+            return one_of(&[
+                Deed::Nothing,
+                Deed::RollOut,
+                Deed::PowerCut,
+                Deed::ReplaceDisk,
+                Deed::ReplaceDisk,
+                Deed::ReplaceMachine { is_dead: yes },
+                Deed::Add { edits_options: yes },
+                Deed::Remove,
+                Deed::Move,
+                Deed::Restore { from_file: yes, lost },
+                Deed::Restore { from_file: yes, lost },
+            ]);
+        }
+        let mistake = one_of(&[
+            Mistake::NeighboursFolder,
+            Mistake::StrangersFolder,
+            Mistake::OldCopy,
+            Mistake::LateVolumes { count: random_range(1..=3), first: yes },
+            Mistake::LateVolumes { count: 2, first: true },
+            Mistake::RestoreOnOne { from_file: yes },
+            Mistake::RestoreOnOne { from_file: false },
+            Mistake::RetiredBoot,
+            Mistake::MistypedMove,
+            Mistake::MistypedAdd,
+            Mistake::FullDisk { free: one_of(&[0, 4_000, 40_000]), restarts: yes },
+            Mistake::RemoveBesideBroken { is_full: yes },
+            Mistake::LostChange,
+        ]);
+        Deed::Mistake { mistake, lasts_ms: one_of(&[500, 4_000, 12_000]), obeys: other }
+    }
+}
+
+impl Fault {
+    fn generate() -> Fault {
+        use FaultKind::{CutOff, InNextStart, Kill, Pause, PowerCut};
+        let early = InNextStart(random_range(1..one_of(&[40, 400])));
+        Fault {
+            kind: one_of(&[Kill, PowerCut, CutOff, Pause, early]),
+            who: Who::generate(),
+            at_ms: random_range(0..one_of(&[200, 2_000])),
+            lasts_ms: random_range(100..one_of(&[1_000, 8_000])),
+        }
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} on {:?}", self.deed, self.who)?;
+        self.meanwhile.map_or(Ok(()), |fault| write!(f, ", meanwhile {fault}"))
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Fault { kind, who, at_ms, lasts_ms } = self;
+        write!(f, "{kind:?} of {who:?} after {at_ms} ms, for {lasts_ms} ms")
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let option = if self.waits_for_all { " with wait-for-all" } else { "" };
+        write!(f, "{} servers{option}; clients: {:?}", self.servers, self.load)?;
+        self.at_first.map_or(Ok(()), |fault| write!(f, "; at first {fault}"))?;
+        self.steps.iter().try_for_each(|step| write!(f, "\n  {step}"))
+    }
+}

@@ -1,0 +1,370 @@
+//! The procedures of docs/CLUSTER.md, as the operator follows them.
+
+use std::path::Path;
+use std::time::Duration;
+
+use daemon::Exit;
+use labrt::files::SimFolder;
+use labrt::random_range;
+use labrt::sim::breach;
+
+use super::clients::{Caller, Clients, Counts, KEYS, Request};
+use super::machines::Job;
+use super::plan::{Fault, Lost, Step, Who};
+use super::program::{BACKUP, BACKUP_FILE, Program};
+use super::settle::SERVE_LIMIT;
+use super::world::World;
+
+/// The largest cluster of a run.
+pub const MOST_MEMBERS: usize = 5;
+
+/// The longest time for a command, with the fault of its step.
+const COMMAND_LIMIT: Duration = Duration::from_secs(60);
+
+/// The longest time until a removed server has ended.
+const FAREWELL_LIMIT: Duration = Duration::from_secs(20);
+
+pub struct Backup {
+    /// A copy of a data folder, or a folder with a backup file.
+    folder: SimFolder,
+    is_file: bool,
+    /// The counts that were acknowledged before the backup.
+    least: Counts,
+}
+
+impl World {
+    /// "Set up three machines", or another number. They start within some seconds.
+    pub fn found(&mut self, servers: u32, fault: Option<Fault>) {
+        self.note("founds the cluster");
+        self.witness.begin_cluster();
+        let machines: Vec<usize> = (1..=servers).map(|id| self.add_machine(id)).collect();
+        machines.iter().for_each(|at| self.machines[*at].is_member = true);
+        self.plan(fault);
+        self.start_as_cluster(&machines);
+        self.settle();
+        self.start_clients();
+        self.must_store("after the founding");
+    }
+
+    /// Lists these machines in `[cluster]` of each, and starts them in any order.
+    pub fn start_as_cluster(&mut self, machines: &[usize]) {
+        let (listed, longest) = (self.addresses_of(machines), [100, 5_000][random_range(0..2)]);
+        for at in machines {
+            let (machine, delay) = (&mut self.machines[*at], random_range(0..longest));
+            (machine.listed, machine.joins) = (listed.clone(), false);
+            machine.starts_at = Some(labrt::now() + Duration::from_millis(delay));
+            machine.exit = None;
+        }
+    }
+
+    fn start_clients(&mut self) {
+        let World { cluster, net, program, load, board, .. } = self;
+        self.clients = Some(Clients::start(cluster, net, *program, *load, board));
+    }
+
+    /// "Restart, and roll out a new build".
+    pub fn roll_out(&mut self) {
+        for at in self.members() {
+            self.stop(at);
+            if self.members().len() >= 3 && !self.has_fault {
+                self.must_serve("while one server is stopped, and the others were ready");
+            }
+            self.start(at);
+            self.await_readiness(at);
+        }
+    }
+
+    pub fn power_cut(&mut self) {
+        for at in self.members() {
+            self.switch_off(at);
+            let delay = Duration::from_millis(random_range(0..3_000));
+            self.machines[at].starts_at = Some(labrt::now() + delay);
+        }
+    }
+
+    /// "Replace a disk". In a cluster of two, the servers then advise a restore.
+    pub fn replace_disk(&mut self, step: &Step) {
+        let at = self.choose(step.who);
+        // If no server reaches it, an empty server that lists only itself begins a second cluster.
+        let may_be_alone = self.has_fault && self.may_found(&[at]);
+        if self.members().len() > 1 && !may_be_alone {
+            self.empty_the_disk(at);
+        }
+    }
+
+    /// Whether these servers can begin a cluster, if their folders are empty and no other server
+    /// calls them.
+    pub fn may_found(&self, empty: &[usize]) -> bool {
+        let founders = || empty.iter().map(|at| &self.machines[*at]).filter(|it| !it.joins);
+        founders().any(|machine| {
+            let present = founders().filter(|it| machine.listed.contains_key(&it.id)).count();
+            let listed = machine.listed.len();
+            present == listed || !self.waits_for_all && present > listed / 2
+        })
+    }
+
+    pub fn new_id(&self) -> u32 {
+        self.machines.iter().map(|machine| machine.id).max().unwrap_or(0) + 1
+    }
+
+    /// Sets up a machine with a new id and `join`, and starts it. Returns it with `ID=ADDRESS`.
+    pub fn new_machine(&mut self, through: &[usize]) -> (usize, String) {
+        let id = self.new_id();
+        let at = self.add_machine(id);
+        (self.machines[at].listed, self.machines[at].joins) = (self.addresses_of(through), true);
+        self.start(at);
+        (at, format!("{id}={}", self.machines[at].address()))
+    }
+
+    /// "Replace a machine".
+    pub fn replace_machine(&mut self, step: &Step, is_dead: bool) {
+        let (old, count) = (self.choose(step.who), self.members().len());
+        if count == 1 {
+            return;
+        }
+        let is_dead = is_dead && count > 2;
+        if is_dead {
+            self.switch_off(old);
+        }
+        let (new, server) = self.new_machine(&self.others(old));
+        let id = self.machines[old].id;
+        let asked = self.members();
+        (self.machines[old].is_member, self.machines[new].is_member) = (false, true);
+        let is_done = |list: &str| is_voter(list, &server) && !is_listed(list, id);
+        self.member(&asked, &format!("replace {id} {server}"), &is_done);
+        if !is_dead {
+            self.await_farewell(old);
+        }
+    }
+
+    /// "Add servers".
+    pub fn add(&mut self, edits_options: bool) {
+        let members = self.members();
+        if members.len() < MOST_MEMBERS {
+            let (new, server) = self.new_machine(&members);
+            self.admit(new, &server, &members);
+            let listed = self.addresses();
+            let first = &mut self.machines[members[0]];
+            if edits_options && first.listed.len() == 1 {
+                (first.listed, first.joins) = (listed, true);
+            }
+        }
+    }
+
+    /// `member add` and `member promote`, through the servers `asked`.
+    pub fn admit(&mut self, new: usize, server: &str, asked: &[usize]) {
+        let id = self.machines[new].id;
+        self.machines[new].is_member = true;
+        self.member(asked, &format!("add {server}"), &|list| is_listed(list, id));
+        self.member(asked, &format!("promote {id}"), &|list| is_voter(list, server));
+    }
+
+    /// "Remove a server".
+    pub fn remove(&mut self, step: &Step) {
+        let (old, asked) = (self.choose(step.who), self.members());
+        if asked.len() > 1 {
+            let id = self.machines[old].id;
+            self.machines[old].is_member = false;
+            self.member(&asked, &format!("remove {id}"), &|list| !is_listed(list, id));
+            self.await_farewell(old);
+        }
+    }
+
+    pub fn await_farewell(&mut self, old: usize) {
+        self.outlast_faults();
+        let deadline = labrt::now() + FAREWELL_LIMIT;
+        while self.machines[old].exit.as_ref().is_none_or(|exit| exit.code != 3) {
+            if labrt::now() > deadline {
+                let name = self.machines[old].name();
+                breach("procedures work", &format!("{name} was removed, and does not end with code 3"));
+            }
+            self.pass(Duration::from_millis(100));
+        }
+    }
+
+    /// "Change an address": the server gets another port.
+    pub fn change_address(&mut self, step: &Step) {
+        let (at, asked) = (self.choose(step.who), self.members());
+        let (before, program) = (self.addresses_of(&asked), self.program);
+        self.machines[at].port += 1;
+        let server = format!("{}={}", self.machines[at].id, self.machines[at].address());
+        let command = format!("move {server}");
+        let job = self.command(move || program.member(before, &command));
+        if !self.has_succeeded(&job, "member move") {
+            // The server may listen at either address by now.
+            let (others, alone) = (self.others(at), self.members().len() == 1);
+            if alone && self.machines[at].identity("roster").is_null() {
+                return self.machines[at].port -= 1;
+            }
+            let asked = if alone { asked } else { others };
+            self.member(&asked, &format!("move {server}"), &|list| is_voter(list, &server));
+        }
+        self.stop(at);
+        self.start(at);
+    }
+
+    /// Starts the command `member` with these servers in its options.
+    pub fn start_member(&self, asked: &[usize], command: &str) -> Job<Exit> {
+        log::info!(target: "operator", "member {command}");
+        let (servers, command, program) = (self.addresses_of(asked), command.to_owned(), self.program);
+        self.command(move || program.member(servers, &command))
+    }
+
+    /// Runs the command `member`. After a fault, the operator looks at the list of the members, and
+    /// repeats the command unless it `is_done`.
+    pub fn member(&mut self, asked: &[usize], command: &str, is_done: &dyn Fn(&str) -> bool) {
+        let job = self.start_member(asked, command);
+        if self.has_succeeded(&job, &format!("member {command}")) {
+            return;
+        }
+        let known: Vec<usize> = asked.iter().copied().chain(self.members()).collect();
+        let job = self.start_member(&known, "list");
+        if !self.wait_for(&job.result, COMMAND_LIMIT).is_some_and(|exit| is_done(&exit.text)) {
+            self.member(&known, command, is_done);
+        }
+    }
+
+    /// Waits for a command. It may fail only in a step with a fault, which is then over.
+    pub fn has_succeeded(&mut self, job: &Job<Exit>, command: &str) -> bool {
+        let text = match self.wait_for(&job.result, COMMAND_LIMIT) {
+            Some(Exit { code: 0, .. }) => return true,
+            Some(exit) => exit.text,
+            None if job.node.is_crashed() => "its machine has crashed".to_owned(),
+            None => breach("procedures work", &format!("`{command}` does not end")),
+        };
+        if !self.has_fault {
+            breach("procedures work", &format!("`{command}` fails: {text}"));
+        }
+        log::info!(target: "operator", "`{command}` has failed: {text}");
+        self.outlast_faults();
+        self.pass(Duration::from_secs(6)); // until broken connections have ended
+        self.has_fault = false;
+        false
+    }
+
+    /// "Back up". A service has only copies of folders. `at`: the server whose folder is copied.
+    pub fn back_up(&mut self, at: usize, from_file: bool) -> Backup {
+        let least = self.board.lock().acknowledged;
+        if !from_file || self.program == Program::Service {
+            self.await_readiness(at); // so it has what was acknowledged
+            self.stop(at);
+            let folder = self.machines[at].folder.after_kill();
+            self.start(at);
+            return Backup { folder, is_file: false, least };
+        }
+        loop {
+            let (servers, program, folder) = (self.addresses(), self.program, SimFolder::new());
+            let filled = folder.clone();
+            let job = self.command(move || {
+                let keep = |bytes| filled.put(BACKUP_FILE, bytes);
+                Exit::of(program.back_up(servers).map(keep).map(|()| String::new()), 1)
+            });
+            if self.has_succeeded(&job, "kvd backup") {
+                return Backup { folder, is_file: true, least };
+            }
+        }
+    }
+
+    /// Runs the command `restore` on a stopped machine, into an empty folder.
+    pub fn run_restore(&mut self, at: usize, backup: &Backup) {
+        self.machines[at].folder = SimFolder::new();
+        loop {
+            let (node, program) = (self.node_of(at), self.program);
+            backup.folder.after_kill().mount(&node, BACKUP);
+            let (options, host) = (self.machines[at].options(), self.machines[at].host);
+            let from = match backup.is_file {
+                true => Path::new(BACKUP).join(BACKUP_FILE),
+                false => BACKUP.into(),
+            };
+            let job = Job::start(node, &self.net, host, move || program.restore(&from, &options));
+            let has_succeeded = self.has_succeeded(&job, "restore");
+            let machine = &mut self.machines[at];
+            machine.folder = machine.folder.after_power_cut();
+            // It may have been interrupted after its last write.
+            let is_whole = machine.folder.read("restoring").is_none() && machine.identity("id") != serde_json::Value::Null;
+            if has_succeeded || is_whole {
+                return;
+            }
+        }
+    }
+
+    /// "Back up", and "Restore" a little later. A lost machine boots afterwards.
+    pub fn restore(&mut self, step: &Step, from_file: bool, lost: Lost) {
+        let at = self.choose(step.who);
+        let backup = self.back_up(self.choose(Who::Nth(1)), from_file);
+        self.pass(Duration::from_millis(random_range(0..2_000)));
+        let is_lost = lost != Lost::None && self.members().len() > 2;
+        if is_lost {
+            self.switch_off(at);
+            (self.machines[at].is_member, self.machines[at].right_since) = (false, None);
+            if lost == Lost::Replaced {
+                let new = self.add_machine(self.machines[at].id);
+                self.machines[new].is_member = true;
+            }
+        }
+        self.restore_all(&backup);
+        if is_lost {
+            self.note("the lost machine boots");
+            self.start(at);
+            self.pass(Duration::from_secs(4));
+            self.must_serve("beside a machine from before the restore");
+            self.stop(at);
+        }
+    }
+
+    /// The way out if most disks are lost.
+    pub fn restore_from_folder_of(&mut self, at: usize) {
+        self.members().into_iter().for_each(|at| self.stop(at));
+        let (folder, least) = (self.machines[at].folder.after_kill(), self.board.lock().acknowledged);
+        self.restore_all(&Backup { folder, is_file: false, least });
+    }
+
+    fn restore_all(&mut self, backup: &Backup) {
+        self.note("restores all servers");
+        self.clients.take().expect("the cluster has begun").end(&self.net);
+        let members = self.members();
+        members.iter().for_each(|at| self.stop(*at));
+        for machine in &mut self.machines {
+            if machine.is_member && machine.has_its_data() {
+                self.former_folders.push((machine.id, machine.folder.after_kill()));
+            }
+            machine.right_since = machine.is_member.then(labrt::now);
+        }
+        let listed = self.addresses();
+        for at in &members {
+            (self.machines[*at].listed, self.machines[*at].joins) = (listed.clone(), false);
+            self.run_restore(*at, backup);
+        }
+        self.witness.begin_cluster();
+        (self.founders, self.heard) = (None, Vec::new());
+        self.start_as_cluster(&members);
+        self.settle();
+        let counts = self.read_counts();
+        let most = self.board.lock().acknowledged.map(|count| count + 1);
+        if (0..KEYS).any(|key| !(backup.least[key]..=most[key]).contains(&counts[key])) {
+            let least = backup.least;
+            let detail = format!("a restore has the counts {counts:?}, its backup at least {least:?}");
+            breach("procedures work", &detail);
+        }
+        self.board.lock().acknowledged = counts;
+        self.start_clients();
+    }
+
+    /// The counts of a cluster that has no clients yet.
+    fn read_counts(&mut self) -> Counts {
+        let mut caller = Caller::new(self.program, &self.board);
+        let job = self.command(move || std::array::from_fn(|key| caller.call(Request::Read { key })));
+        let counts = self.wait_for(&job.result, SERVE_LIMIT);
+        counts.unwrap_or_else(|| breach("liveness", "the restored servers are ready, and answer no read"))
+    }
+}
+
+/// Whether the output of `member list` has this id.
+pub fn is_listed(list: &str, id: u32) -> bool {
+    list.lines().any(|line| line.starts_with(&format!("{id}=")))
+}
+
+/// Whether it has `ID=ADDRESS` as a server that counts.
+pub fn is_voter(list: &str, server: &str) -> bool {
+    list.lines().any(|line| line == server)
+}

@@ -1,0 +1,205 @@
+//! The end of each step: the operator obeys the advice until all members are ready, and checks
+//! them.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use daemon::advice::Advice;
+use labrt::files::SimFolder;
+use labrt::sim::breach;
+
+use super::clients::{KEYS, OPERATORS_KEY, Request};
+use super::machines::kill;
+use super::plan::Load;
+use super::world::World;
+
+/// The longest time until a server is ready, once nothing is in its way but what an advice names.
+const READY_LIMIT: Duration = Duration::from_secs(40);
+
+/// The longest time in which a healthy majority must answer. A connection to a silent machine ends
+/// after 5 s, and a client may try each server.
+pub const SERVE_LIMIT: Duration = Duration::from_secs(20);
+
+/// The pause of an operator between two looks.
+const LOOK_INTERVAL: Duration = Duration::from_millis(300);
+
+impl World {
+    /// Waits until all members are ready, and checks that they are one cluster.
+    pub fn settle(&mut self) {
+        self.outlast_faults();
+        self.board.lock().servers = self.addresses();
+        while let Some(at) = self.members().into_iter().find(|at| self.readiness(*at).is_err()) {
+            self.await_readiness(at);
+        }
+        self.heard.clear();
+        self.check_one_cluster();
+    }
+
+    /// `until curl -fs …/readyz`, by an operator who reads the logs meanwhile.
+    pub fn await_readiness(&mut self, at: usize) {
+        let deadline = labrt::now() + READY_LIMIT;
+        while let Err(reason) = self.readiness(at) {
+            if labrt::now() > deadline {
+                let (name, limit) = (self.machines[at].name(), READY_LIMIT.as_secs());
+                breach("liveness", &format!("{name} is not ready after {limit} s: {reason}"));
+            }
+            self.pass(LOOK_INTERVAL);
+            self.obey();
+        }
+    }
+
+    fn check_one_cluster(&mut self) {
+        let mut numbers = BTreeSet::new();
+        for machine in self.members().into_iter().map(|at| &self.machines[at]) {
+            let (name, founders) = (machine.name(), machine.identity("founders"));
+            let first = self.founders.get_or_insert_with(|| founders.clone());
+            if founders != *first {
+                breach("one cluster", &format!("{name} has the founders {founders}, not {first}"));
+            }
+            let life = machine.life.as_ref();
+            let number = life.and_then(|life| self.witness.number_of(&life.job.node));
+            if let Some(number) = number.filter(|number| !numbers.insert(*number)) {
+                breach("one cluster", &format!("{name} and another member have the number {number}"));
+            }
+        }
+    }
+
+    /// Does what the logs say.
+    pub fn obey(&mut self) {
+        for (from, advice) in std::mem::take(&mut self.heard) {
+            if !self.machines[from].is_member {
+                continue; // nobody reads the log of a machine that should be off
+            }
+            let name = self.machines[from].name();
+            log::info!(target: "operator", "obeys {name}: {advice}");
+            match advice {
+                Advice::Start(ids) => self.start_members(&ids),
+                Advice::Restart(id) => self.start_members(&[id]),
+                Advice::EditOptions => self.members().into_iter().for_each(|at| self.edit(at)),
+                Advice::Join(_) => self.edit(from),
+                Advice::Refill(id) => {
+                    // Several servers give the same advice.
+                    let is_wrong = |at: &usize| self.machines[*at].right_since.is_none();
+                    if let Some(at) = self.member_with(id).filter(is_wrong) {
+                        self.empty_the_disk(at);
+                    }
+                }
+                Advice::Restore => self.bring_back_or_restore(&name),
+                Advice::MakeRoom(ids) => {
+                    for at in ids.into_iter().filter_map(|id| self.member_with(id)) {
+                        self.machines[at].folder.set_free_bytes(u64::MAX);
+                    }
+                }
+                Advice::Choose(..) => self.take_back(),
+                Advice::Wait | Advice::Retire => {}
+                other => panic!("the operator does not know the advice {other:?}"),
+            }
+        }
+    }
+
+    fn start_members(&mut self, ids: &[u32]) {
+        for id in ids {
+            // A machine that a fault has switched off comes back by itself.
+            let is_stopped = |at: &usize| self.machines[*at].starts_at.is_none();
+            if let Some(at) = self.member_with(*id).filter(is_stopped) {
+                self.start(at);
+            }
+        }
+    }
+
+    /// Writes the present members into the options of a server. Restarts it if it is not ready.
+    fn edit(&mut self, at: usize) {
+        let listed = self.addresses();
+        if std::mem::replace(&mut self.machines[at].listed, listed) != self.machines[at].listed
+            && self.readiness(at).is_err()
+        {
+            self.stop(at);
+            self.start(at);
+        }
+    }
+
+    /// Stops the server, moves its folder aside for good, and starts it with an empty one.
+    pub fn empty_the_disk(&mut self, at: usize) {
+        self.stop(at);
+        let machine = &mut self.machines[at];
+        (machine.folder, machine.aside) = (SimFolder::new(), None);
+        machine.right_since = Some(labrt::now());
+        self.start(at);
+    }
+
+    fn bring_back_or_restore(&mut self, adviser: &str) {
+        let members = self.members();
+        if members.iter().any(|at| self.machines[*at].aside.is_some()) {
+            return self.take_back();
+        }
+        let whole: Vec<usize> =
+            members.iter().copied().filter(|at| self.machines[*at].has_its_data()).collect();
+        if whole.len() > members.len() / 2 {
+            breach("harmless advice", &format!("{adviser} advises a restore, and nothing is lost"));
+        }
+        if let Some(&remaining) = whole.first() {
+            self.restore_from_folder_of(remaining);
+        }
+    }
+
+    /// Gives all members their right folders and room, starts them, and switches other machines
+    /// off.
+    pub fn take_back(&mut self) {
+        self.note("takes the mistake back");
+        for at in 0..self.machines.len() {
+            self.machines[at].folder.set_free_bytes(u64::MAX);
+            if !self.machines[at].is_member || self.machines[at].aside.is_some() {
+                self.stop(at);
+            }
+        }
+        for at in self.members() {
+            if let Some(own) = self.machines[at].aside.take() {
+                self.machines[at].folder = own;
+                self.machines[at].right_since = Some(labrt::now());
+            }
+        }
+        // A server may be about to end because of what it has seen.
+        self.pass(LOOK_INTERVAL);
+        self.set_doubt(false);
+        self.heard.clear();
+        self.members().into_iter().for_each(|at| self.start(at));
+    }
+
+    /// The cluster must answer a request of the operator. `rule` and `when` are for the report.
+    pub fn must_answer(&mut self, request: Request, rule: &'static str, when: &str) {
+        let clients = self.clients.clone().expect("the cluster has begun");
+        let job = self.command(move || clients.call(request));
+        if self.wait_for(&job.result, SERVE_LIMIT).is_none() {
+            kill(&self.net, &job.node);
+            let limit = SERVE_LIMIT.as_secs();
+            breach(rule, &format!("{request:?} has no answer after {limit} s, {when}"));
+        }
+    }
+
+    /// The cluster must take a write.
+    pub fn must_store(&mut self, when: &str) {
+        let write = self.clients.as_ref().expect("the cluster has begun").next_write(OPERATORS_KEY);
+        self.must_answer(write, "a majority serves", when);
+    }
+
+    /// [`must_store`](World::must_store), or a read if the run has only readers.
+    pub fn must_serve(&mut self, when: &str) {
+        match self.load {
+            Load::Readers => {
+                self.must_answer(Request::Read { key: OPERATORS_KEY }, "a majority serves", when);
+            }
+            Load::None | Load::ReadersAndWriters => self.must_store(when),
+        }
+    }
+
+    /// Reads all keys, writes once more, and judges the history.
+    pub fn end(&mut self) {
+        self.note("the last look");
+        for key in 0..KEYS {
+            self.must_answer(Request::Read { key }, "liveness", "at the end");
+        }
+        self.must_store("at the end");
+        self.clients.take().expect("the cluster has begun").end(&self.net);
+        (0..self.machines.len()).for_each(|at| self.switch_off(at));
+    }
+}

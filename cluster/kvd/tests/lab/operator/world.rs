@@ -1,0 +1,377 @@
+//! The machines of a run, and the passing of time: systemd, planned faults, and the rules that hold
+//! at every moment.
+//!
+//! One task owns the world. All its waits go through [`World::pass`] or [`World::wait_for`].
+//! Machines are named by their positions in [`World::machines`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use daemon::Exit;
+use daemon::advice::Advice;
+use labrt::channel::{self, Receiver, RecvTimeoutError};
+use labrt::files::SimFolder;
+use labrt::net::SimNet;
+use labrt::sim::breach;
+use labrt::{Instant, Node};
+use parking_lot::Mutex;
+use tester::{Cluster, Kind};
+
+use super::clients::{Board, Clients};
+use super::machines::{Job, Machine, OPERATOR, ip, kill};
+use super::plan::{Fault, FaultKind, Load, Plan, Step, Who};
+use super::program::{Addresses, Program, ask_kvd, ask_service};
+use super::witness::Witness;
+
+/// The interval at which systemd and the faults act.
+const TICK: Duration = Duration::from_millis(50);
+
+/// Servers remember the facts of another one for 5 s. So their advice may be this much out of date.
+const OUT_OF_DATE: Duration = Duration::from_secs(6);
+
+/// The longest time from SIGTERM to the end of a server.
+const STOP_LIMIT: Duration = Duration::from_secs(20);
+
+/// The longest time for an answer of `/readyz`.
+const READY_LIMIT: Duration = Duration::from_secs(5);
+
+/// The row of the operator on the page.
+const OPERATOR_ROW: &str = "$ Operator";
+
+enum Planned {
+    Begin(Fault),
+    Heal,
+    Resume(Node),
+}
+
+pub struct World {
+    pub cluster: Cluster,
+    pub witness: Witness,
+    pub net: SimNet,
+    pub program: Program,
+    pub load: Load,
+    pub waits_for_all: bool,
+    pub machines: Vec<Machine>,
+    pub board: Arc<Mutex<Board>>,
+    /// `None` during a founding or a restore.
+    pub clients: Option<Clients>,
+    /// The founders of the present cluster, once it has been ready.
+    pub founders: Option<serde_json::Value>,
+    /// The folders of clusters before a restore, with the ids of their servers.
+    pub former_folders: Vec<(u32, SimFolder)>,
+    /// The advice that the operator has not obeyed yet, with the machine that gave it.
+    pub heard: Vec<(usize, Advice)>,
+    /// Whether the present step has a fault, so that commands may fail.
+    pub has_fault: bool,
+    planned: Vec<(Instant, Planned)>,
+    /// See [`FaultKind::InNextStart`].
+    crash_in_next_start: Option<u64>,
+    /// The machine of each node that has run a server.
+    homes: Vec<(u64, usize)>,
+    /// Asks `/readyz`.
+    monitor: Node,
+}
+
+impl World {
+    pub fn new(cluster: Cluster, witness: Witness, program: Program, plan: &Plan) -> World {
+        let (net, monitor) = (SimNet::new(), Node::new("operator"));
+        net.attach(&monitor, ip(OPERATOR));
+        World {
+            cluster,
+            witness,
+            net,
+            program,
+            load: plan.load,
+            waits_for_all: plan.waits_for_all,
+            machines: Vec::new(),
+            board: Arc::default(),
+            clients: None,
+            founders: None,
+            former_folders: Vec::new(),
+            heard: Vec::new(),
+            has_fault: false,
+            planned: Vec::new(),
+            crash_in_next_start: None,
+            homes: Vec::new(),
+            monitor,
+        }
+    }
+
+    /// Adds a machine with an empty folder.
+    pub fn add_machine(&mut self, id: u32) -> usize {
+        self.machines.push(Machine::new(id, self.machines.len() as u8 + 1));
+        self.machines.len() - 1
+    }
+
+    /// The present members, by id.
+    pub fn members(&self) -> Vec<usize> {
+        let mut members: Vec<usize> = (0..self.machines.len()).collect();
+        members.retain(|at| self.machines[*at].is_member);
+        members.sort_by_key(|at| self.machines[*at].id);
+        members
+    }
+
+    pub fn member_with(&self, id: u32) -> Option<usize> {
+        self.members().into_iter().find(|at| self.machines[*at].id == id)
+    }
+
+    pub fn addresses_of(&self, machines: &[usize]) -> Addresses {
+        machines.iter().map(|at| (self.machines[*at].id, self.machines[*at].address())).collect()
+    }
+
+    pub fn addresses(&self) -> Addresses {
+        self.addresses_of(&self.members())
+    }
+
+    pub fn choose(&self, who: Who) -> usize {
+        let members = self.members();
+        let leads = |at: &&usize| {
+            let life = self.machines[**at].life.as_ref();
+            life.is_some_and(|life| self.witness.has_led_last(&life.job.node))
+        };
+        match who {
+            Who::Leader => *members.iter().find(leads).unwrap_or(&members[0]),
+            Who::Nth(nth) => members[nth % members.len()],
+        }
+    }
+
+    /// The members besides `at`.
+    pub fn others(&self, at: usize) -> Vec<usize> {
+        self.members().into_iter().filter(|other| *other != at).collect()
+    }
+
+    /// Shows a step on the page, and plans its fault.
+    pub fn begin(&mut self, step: &Step) {
+        self.note(&step.to_string());
+        self.plan(step.meanwhile);
+    }
+
+    /// Shows what the operator does from now on, in the log and on the page.
+    pub fn note(&self, text: &str) {
+        log::info!(target: "operator", "{text}");
+        self.cluster.annotations().continuous(Kind::Info, OPERATOR_ROW, text, "");
+    }
+
+    pub fn plan(&mut self, fault: Option<Fault>) {
+        self.has_fault = fault.is_some();
+        match fault {
+            Some(Fault { kind: FaultKind::InNextStart(nth), .. }) => {
+                self.crash_in_next_start = Some(nth);
+            }
+            Some(fault) => self.plan_at(fault.at_ms, Planned::Begin(fault)),
+            None => {}
+        }
+    }
+
+    fn plan_at(&mut self, after_ms: u64, planned: Planned) {
+        self.planned.push((labrt::now() + Duration::from_millis(after_ms), planned));
+    }
+
+    /// Waits until the planned faults are over.
+    pub fn outlast_faults(&mut self) {
+        let is_down = |machine: &Machine| machine.starts_at.is_some() && machine.exit.is_none();
+        while !self.planned.is_empty() || self.machines.iter().any(is_down) {
+            self.pass(TICK);
+        }
+        self.crash_in_next_start = None;
+    }
+
+    /// A node for a process of a machine, which the planned fault may crash.
+    pub fn node_of(&mut self, at: usize) -> Node {
+        let node = self.machines[at].node();
+        if let Some(nth) = self.crash_in_next_start.take() {
+            node.crash_at_switch_point(nth).expect("the run is simulated");
+        }
+        node
+    }
+
+    /// `systemctl start`.
+    pub fn start(&mut self, at: usize) {
+        if self.machines[at].life.is_none() {
+            let node = self.node_of(at);
+            if self.machines[at].right_since.is_some() {
+                self.witness.expect(&node);
+            }
+            self.homes.push((node.id(), at));
+            self.machines[at].start(node, &self.net, self.program, self.waits_for_all);
+        }
+    }
+
+    /// `systemctl stop`.
+    pub fn stop(&mut self, at: usize) {
+        if let Some(life) = &self.machines[at].life {
+            let (process, node, net) = (life.process.clone(), life.job.node.clone(), self.net.clone());
+            node.resume().expect("the run is simulated");
+            node.spawn_detached("signal", move || {
+                if !process.stop() {
+                    kill(&net, &Node::current());
+                }
+            });
+            let deadline = labrt::now() + STOP_LIMIT;
+            while !node.is_crashed() {
+                if labrt::now() > deadline {
+                    let name = self.machines[at].name();
+                    breach("procedures work", &format!("{name} does not end after SIGTERM"));
+                }
+                self.pass(TICK);
+            }
+            self.tick();
+        }
+        self.machines[at].kill(&self.net); // systemd may have been quick
+        self.machines[at].starts_at = None;
+    }
+
+    /// The machine loses its power, and stays off.
+    pub fn switch_off(&mut self, at: usize) {
+        self.machines[at].cut_power(&self.net);
+        self.machines[at].starts_at = None;
+    }
+
+    /// Cuts the links between these machines and all others.
+    pub fn cut_off(&self, side: &[usize]) {
+        let hosts: Vec<u8> = side.iter().map(|at| self.machines[*at].host).collect();
+        // The next two machines may be added meanwhile.
+        for other in (1..=self.machines.len() as u8 + 2).filter(|other| !hosts.contains(other)) {
+            hosts.iter().for_each(|host| self.net.cut(ip(*host), ip(other)));
+        }
+    }
+
+    pub fn pass(&mut self, time: Duration) {
+        let until = labrt::now() + time;
+        while labrt::now() < until {
+            labrt::sleep_until(until.min(labrt::now() + TICK));
+            self.tick();
+        }
+    }
+
+    /// The result of a task. `None` if it is killed, or not finished within `limit`.
+    pub fn wait_for<T>(&mut self, result: &Receiver<T>, limit: Duration) -> Option<T> {
+        let deadline = labrt::now() + limit;
+        loop {
+            match result.recv_timeout(TICK) {
+                Err(RecvTimeoutError::Timeout) if labrt::now() < deadline => self.tick(),
+                outcome => return outcome.ok(),
+            }
+        }
+    }
+
+    /// Starts a command on the operator's machine.
+    pub fn command<T: Send + 'static>(&self, run: impl FnOnce() -> T + Send + 'static) -> Job<T> {
+        Job::start(Node::new("operator"), &self.net, OPERATOR, run)
+    }
+
+    /// What `/readyz` of a server answers.
+    pub fn readiness(&mut self, at: usize) -> Result<(), String> {
+        let machine = &self.machines[at];
+        let Some(life) = &machine.life else {
+            let end = machine.exit.as_ref().map(|exit| format!("it has ended: {}", exit.text));
+            return Err(end.unwrap_or_else(|| "it does not run".to_owned()));
+        };
+        let ((answer, answered), address) = (channel::bounded(1), machine.metrics());
+        let running = life.running.clone();
+        match self.program {
+            Program::Kvd => life.job.node.spawn_detached("readyz", move || {
+                let _ = answer.try_send(ask_kvd(&running)); // it may be too late
+            }),
+            Program::Service => self.monitor.spawn_detached("readyz", move || {
+                let _ = answer.try_send(ask_service(address));
+            }),
+        }
+        self.wait_for(&answered, READY_LIMIT).unwrap_or_else(|| Err("no answer".to_owned()))
+    }
+
+    /// Whether a second cluster may answer at present.
+    pub fn is_in_doubt(&self) -> bool {
+        self.board.lock().doubts % 2 == 1
+    }
+
+    pub fn set_doubt(&mut self, doubt: bool) {
+        let has_changed = doubt != self.is_in_doubt();
+        self.board.lock().doubts += u64::from(has_changed);
+    }
+
+    fn tick(&mut self) {
+        let now = labrt::now();
+        let due: Vec<_> = self.planned.extract_if(.., |(at, _)| *at <= now).collect();
+        for (_, planned) in due {
+            match planned {
+                Planned::Begin(fault) => self.inject(fault),
+                Planned::Heal => self.net.heal_all(),
+                Planned::Resume(node) => node.resume().expect("the run is simulated"),
+            }
+        }
+        for (node, advice) in self.witness.take_advice() {
+            let home = self.homes.iter().rfind(|(other, _)| *other == node);
+            if let Some(&(_, at)) = home.filter(|_| advice != Advice::Wait) {
+                self.hear(at, advice);
+            }
+        }
+        for at in 0..self.machines.len() {
+            if let Some(exit) = self.machines[at].reap(&self.net) {
+                self.check_exit(at, &exit);
+            }
+            if self.machines[at].starts_at.is_some_and(|time| time <= now) {
+                self.start(at);
+            }
+        }
+    }
+
+    fn inject(&mut self, Fault { kind, who, lasts_ms, .. }: Fault) {
+        let (at, lasts) = (self.choose(who), Duration::from_millis(lasts_ms));
+        let text = format!("{kind:?} of {}", self.machines[at].name());
+        log::info!(target: "operator", "fault: {text}");
+        self.cluster.annotations().point_of(Kind::Fault, tester::FAULT_ROW, &text, "");
+        let machine = &mut self.machines[at];
+        match (kind, machine.life.as_ref().map(|life| life.job.node.clone())) {
+            (FaultKind::CutOff, _) => {
+                self.cut_off(&[at]);
+                self.plan_at(lasts_ms, Planned::Heal);
+            }
+            (FaultKind::Pause, Some(node)) => {
+                node.pause().expect("the run is simulated");
+                self.plan_at(lasts_ms, Planned::Resume(node));
+            }
+            (FaultKind::Kill | FaultKind::PowerCut, Some(_)) => {
+                match kind {
+                    FaultKind::Kill => machine.kill(&self.net),
+                    _ => machine.cut_power(&self.net),
+                };
+                machine.starts_at = Some(labrt::now() + lasts);
+            }
+            _ => {} // the server does not run
+        }
+    }
+
+    /// Keeps an advice for the operator, unless it would do harm.
+    fn hear(&mut self, from: usize, advice: Advice) {
+        let subject = match advice {
+            Advice::Refill(id) => self.member_with(id).map(|at| &self.machines[at]),
+            _ => None,
+        };
+        if let Some(subject) = subject.filter(|subject| subject.has_its_data()) {
+            if subject.right_since.is_some_and(|since| since.elapsed() > OUT_OF_DATE) {
+                let (from, name) = (self.machines[from].name(), subject.name());
+                let detail = format!("{from} advises to give up the right folder of {name}");
+                breach("harmless advice", &detail);
+            }
+        } else if !self.heard.contains(&(from, advice.clone())) {
+            self.heard.push((from, advice));
+        }
+    }
+
+    fn check_exit(&self, at: usize, exit: &Exit) {
+        let machine = &self.machines[at];
+        let is_asked = exit.code == 0;
+        let is_restart = exit.code == 1 && self.heard.contains(&(at, Advice::Restart(machine.id)));
+        // Most members may be strangers.
+        let is_outvoted = exit.code == 2 && self.is_in_doubt();
+        if machine.is_member
+            && machine.right_since.is_some()
+            && !(is_asked || is_restart || is_outvoted)
+        {
+            let (name, Exit { code, text, .. }) = (machine.name(), exit);
+            let detail = format!("{name} has its right folder, and ends with code {code}: {text}");
+            breach("healthy servers go on", &detail);
+        }
+    }
+}
