@@ -65,6 +65,7 @@ pub mod files;
 pub mod hang;
 mod line;
 pub mod mark;
+pub mod net;
 mod node;
 pub mod oneshot;
 mod record;

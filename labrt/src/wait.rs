@@ -21,6 +21,8 @@ pub(crate) enum Wait {
     Join {
         task: Option<u64>,
     },
+    /// A connection, bytes, or room for bytes on a simulated network.
+    Network,
     Sleep,
     /// The end of a pause that the simulator has made.
     Pause,
@@ -36,6 +38,7 @@ impl std::fmt::Display for Wait {
             Wait::Answer => f.write_str("waits for an answer"),
             Wait::Join { task: Some(task) } => write!(f, "waits for task #{task} to end"),
             Wait::Join { task: None } => f.write_str("waits for a task to end"),
+            Wait::Network => f.write_str("waits for the network"),
             Wait::Sleep => f.write_str("sleeps"),
             Wait::Pause => f.write_str("is held up by the simulator"),
         }
