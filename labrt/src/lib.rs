@@ -1,4 +1,4 @@
-//! Tasks, time, locks, channels, randomness and disk: one blocking API on two back ends.
+//! Tasks, time, locks, channels, randomness, disk and TCP: one blocking API on two back ends.
 //!
 //! Code written against this crate looks like ordinary threaded code and runs in two ways:
 //!

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::net::{Shutdown, TcpStream};
+use std::net::Shutdown;
+use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
+use labrt::Mutex;
+use labrt::net::{Acceptor, Stream};
 
 use crate::hello::CLIENT;
 
@@ -16,18 +18,29 @@ pub(crate) struct Accepted {
 #[derive(Default)]
 struct State {
     stopped: bool,
+    /// Each belongs to a thread, which closes the port when it ends.
+    acceptors: Vec<Weak<Acceptor>>,
     last: u64,
     /// Connections without a complete hello, the oldest first.
-    greeting: VecDeque<(u64, TcpStream)>,
+    greeting: VecDeque<(u64, Stream)>,
     /// Connections with a hello, each with the id of the other server.
-    open: BTreeMap<u64, (u32, TcpStream)>,
+    open: BTreeMap<u64, (u32, Stream)>,
 }
 
 impl Accepted {
+    /// Lets `acceptor` stop with the endpoint.
+    pub(crate) fn add_acceptor(&self, acceptor: &Arc<Acceptor>) {
+        let mut state = self.state.lock();
+        if state.stopped {
+            return acceptor.stop();
+        }
+        state.acceptors.push(Arc::downgrade(acceptor));
+    }
+
     /// Adds a new connection. If too many connections have not sent their hello yet, the oldest of
     /// them is closed. So a server that sends its hello at once gets through, however many others
     /// only connect.
-    pub(crate) fn add(&self, stream: &TcpStream, limit: usize) -> io::Result<u64> {
+    pub(crate) fn add(&self, stream: &Stream, limit: usize) -> io::Result<u64> {
         let copy = stream.try_clone()?;
         let mut state = self.state.lock();
         if state.stopped {
@@ -95,6 +108,7 @@ impl Accepted {
     pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
         state.stopped = true;
+        state.acceptors.iter().filter_map(Weak::upgrade).for_each(|acceptor| acceptor.stop());
         let greeting = state.greeting.iter().map(|(_, stream)| stream);
         for stream in greeting.chain(state.open.values().map(|(_, stream)| stream)) {
             let _ = stream.shutdown(Shutdown::Both); // it may be closed already

@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use labrpc::{Answer, CallError};
-use labrt::Instant;
 use labrt::events::rpc;
-use parking_lot::Mutex;
+use labrt::{Instant, Mutex};
 
 use crate::station::Way;
 
@@ -82,18 +81,23 @@ impl Calls {
         }
     }
 
-    /// Ends all calls whose deadline has passed. First passes their number to `count`.
-    pub(crate) fn expire(&self, count: impl FnOnce(u64)) {
+    /// Ends all calls whose deadline has passed. First passes their number to `count`. Returns the
+    /// next deadline.
+    pub(crate) fn expire(&self, count: impl FnOnce(u64)) -> Option<Instant> {
         let now = labrt::now();
         let is_over = |_: &u64, waiting: &mut Waiting| {
             waiting.deadline.is_some_and(|deadline| deadline <= now)
         };
-        let ended: Vec<_> = self.state.lock().waiting.extract_if(.., is_over).collect();
+        let mut state = self.state.lock();
+        let ended: Vec<_> = state.waiting.extract_if(.., is_over).collect();
+        let next = state.waiting.values().filter_map(|waiting| waiting.deadline).min();
+        drop(state);
         count(ended.len() as u64);
         for (id, waiting) in ended {
             self.way.failed(id);
             waiting.answer.give(Err(CallError::NoReply));
         }
+        next
     }
 
     /// Ends all calls: their connection is lost.

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::net::{Shutdown, TcpStream};
+use std::net::Shutdown;
 use std::time::Duration;
+
+use labrt::net;
 
 use crate::frame::{self, Frame, FrameError, FrameReader, Kind};
 use crate::outbox::{Message, Next, Outbox};
@@ -44,8 +46,7 @@ impl From<io::Error> for Ended {
     }
 }
 
-pub(crate) fn prepare(stream: &TcpStream) -> io::Result<()> {
-    stream.set_nonblocking(false)?;
+pub(crate) fn prepare(stream: &net::Stream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(READ_TIMEOUT))?;
     stream.set_write_timeout(Some(SILENCE))
@@ -110,7 +111,7 @@ pub(crate) fn read_all(
 }
 
 /// Ends a connection: both threads notice.
-pub(crate) fn close(stream: &TcpStream, outbox: &Outbox) {
+pub(crate) fn close(stream: &net::Stream, outbox: &Outbox) {
     outbox.close();
     let _ = stream.shutdown(Shutdown::Both); // it may be closed already
 }

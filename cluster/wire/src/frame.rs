@@ -129,7 +129,7 @@ impl<R: Read> FrameReader<R> {
             if let Some(found) = find(self)? {
                 return Ok(found);
             }
-            if began.get_or_insert_with(labrt::now).elapsed() > self.patience {
+            if began.get_or_insert_with(labrt::now).elapsed() >= self.patience {
                 return Err(FrameError::Silent(self.patience));
             }
             self.fill()?;

@@ -1,13 +1,13 @@
 //! Connections that other processes have opened to this one. They carry requests and our replies.
 
 use std::io::{self, Write};
-use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use labrpc::{CallError, Caller};
 use labrt::events::rpc;
+use labrt::net;
 use log::{info, warn};
 
 use crate::connection::{self, Ended};
@@ -20,13 +20,13 @@ use crate::outbox::{Message, Outbox};
 use crate::shared::Shared;
 use crate::station::Way;
 use crate::stream::{self, Stream};
-use crate::tls;
+use crate::{tasks, tls};
 
 /// A connection without a complete hello is closed after this time.
 const GREETING: Duration = Duration::from_secs(2);
 
 /// Serves a new connection on threads of its own.
-pub(crate) fn accept(shared: &Arc<Shared>, stream: TcpStream) -> io::Result<()> {
+pub(crate) fn accept(shared: &Arc<Shared>, stream: net::Stream) -> io::Result<()> {
     connection::prepare(&stream)?;
     let id = shared.incoming.add(&stream, shared.options.limits.greetings)?;
     let serving = Arc::clone(shared);
@@ -34,14 +34,14 @@ pub(crate) fn accept(shared: &Arc<Shared>, stream: TcpStream) -> io::Result<()> 
         serve(&serving, id, stream);
         serving.incoming.remove(id);
     };
-    let started = std::thread::Builder::new().name("wire-in".to_owned()).spawn(serve);
+    let started = tasks::start(&shared.node, "wire-in", None, serve);
     if started.is_err() {
         shared.incoming.remove(id);
     }
     started.map(drop)
 }
 
-fn serve(shared: &Arc<Shared>, id: u64, tcp: TcpStream) {
+fn serve(shared: &Arc<Shared>, id: u64, tcp: net::Stream) {
     let Options { limits, .. } = &*shared.options;
     let Some(mut stream) = secured(&shared.options, tcp) else { return };
     let mut reader = match stream.try_clone() {
@@ -71,7 +71,7 @@ fn serve(shared: &Arc<Shared>, id: u64, tcp: TcpStream) {
 }
 
 /// Performs the TLS handshake, if TLS is on. Plain text and invalid certificates are then rejected.
-fn secured(options: &Options, tcp: TcpStream) -> Option<Stream> {
+fn secured(options: &Options, tcp: net::Stream) -> Option<Stream> {
     let Some(tls) = &options.tls else { return Some(Stream::plain(tcp)) };
     let (mut first, began) = ([0], labrt::now());
     loop {
@@ -132,7 +132,7 @@ fn greeting(
     Ok(hello.from)
 }
 
-fn peer(tcp: &TcpStream) -> String {
+fn peer(tcp: &net::Stream) -> String {
     tcp.peer_addr().map_or_else(|_| "?".to_owned(), |address| address.to_string())
 }
 
@@ -183,7 +183,7 @@ fn converse(
         connection::close(&writer.tcp, &to_write);
         ended
     };
-    let writing = match std::thread::Builder::new().name("wire-out".to_owned()).spawn(write) {
+    let writing = match tasks::start(&shared.node, "wire-out", None, write) {
         Ok(writing) => writing,
         Err(error) => return Some(error.into()),
     };

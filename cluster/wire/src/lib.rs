@@ -33,8 +33,13 @@
 //! server names its id. Without TLS, a hello names the cluster and both servers. This protects only
 //! against mistakes, so listen where only members of the cluster can connect.
 //!
-//! # Left out
-//! Use inside a simulation.
+//! # In a simulation
+//! An endpoint runs unchanged on a [`SimNet`](labrt::net::SimNet). Start it on a node that is
+//! attached to the network, and pass its port to [`Endpoint::listen_on`]. Its threads are then tasks
+//! of this node. Leave TLS off: its keys and its clock do not depend on the seed.
+//!
+//! All locks are labrt's. No lock that a destructor or a call needs is held at a switch point, so a
+//! node can crash anywhere.
 //!
 //! [`NoReply`]: labrpc::CallError::NoReply
 #![forbid(unsafe_code)]
@@ -52,6 +57,7 @@ mod outbox;
 mod shared;
 mod station;
 mod stream;
+mod tasks;
 pub mod tls;
 
 use std::collections::BTreeMap;
@@ -63,7 +69,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use labrpc::{Answer, CallError, ClientEnd, Request, Server, Transport};
-use parking_lot::Mutex;
+use labrt::net::{Acceptor, Listener};
+use labrt::{Mutex, Node};
 
 pub use hello::{CLIENT, MAGIC, MAX_CLUSTER_NAME, VERSION};
 pub use introduction::{Introduction, Verdict};
@@ -106,8 +113,11 @@ impl Drop for StopAtEnd {
     }
 }
 
-/// How often deadlines of calls are looked at.
-const LOOK_AT_DEADLINES: Duration = Duration::from_millis(50);
+/// The shortest pause between two looks at the deadlines of calls. A call ends so much too late.
+const DEADLINE_PAUSE_MIN: Duration = Duration::from_millis(50);
+
+/// The longest such pause. The thread that looks outlives its endpoint by so much.
+const DEADLINE_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// How often changed facts are sent to the other servers.
 const LOOK_AT_FACTS: Duration = Duration::from_secs(1);
@@ -144,7 +154,7 @@ impl Endpoint {
         if *me != CLIENT && !members.contains_key(me) {
             return Err(Error::NotAMember(*me));
         }
-        let options = Arc::new(options);
+        let (options, node) = (Arc::new(options), Node::current());
         let shared = Arc::new_cyclic(|shared| {
             let others = options.members.iter().filter(|(id, _)| **id != options.me);
             let link = |(id, address): (&u32, &String)| {
@@ -153,6 +163,8 @@ impl Endpoint {
             Shared {
                 links: Mutex::new(others.map(link).collect()),
                 can_change: AtomicBool::new(false),
+                changing: Mutex::default(),
+                node: node.clone(),
                 options: Arc::clone(&options),
                 incoming: Accepted::default(),
                 server: Mutex::default(),
@@ -164,21 +176,23 @@ impl Endpoint {
         });
         let stop = Arc::new(StopAtEnd(Arc::downgrade(&shared)));
         for link in shared.links() {
-            link.start()?;
+            link.start(&node)?;
         }
         let weak = Arc::downgrade(&shared);
-        std::thread::Builder::new().name("wire-deadlines".to_owned()).spawn(move || {
+        // No call that is made during a pause of this length can expire in it.
+        let longest = options.shortest_deadline().min(DEADLINE_PAUSE_MAX);
+        tasks::start(&node, "wire-deadlines", None, move || {
             while let Some(shared) = weak.upgrade() {
-                for link in shared.links() {
-                    link.expire();
-                }
+                let latest = labrt::now() + longest;
+                let links = shared.links().into_iter();
+                let next = links.filter_map(|link| link.expire()).fold(latest, Ord::min);
                 drop(shared);
-                labrt::sleep(LOOK_AT_DEADLINES);
+                labrt::sleep((next - labrt::now()).max(DEADLINE_PAUSE_MIN));
             }
         })?;
         let weak = Arc::downgrade(&shared);
         if shared.introduction.is_some() {
-            std::thread::Builder::new().name("wire-facts".to_owned()).spawn(move || {
+            tasks::start(&node, "wire-facts", None, move || {
                 while let Some(shared) = weak.upgrade().filter(|it| !it.incoming.is_stopped()) {
                     shared.introduce_again();
                     drop(shared);
@@ -202,25 +216,32 @@ impl Endpoint {
     /// valid while its server is a member. From now on, unknown servers may connect, because they
     /// may have been added a moment ago: the [`Introduction`] decides about them.
     pub fn set_members(&self, members: &BTreeMap<u32, String>) {
-        let Shared { links, options, can_change, .. } = &*self.shared;
+        let Shared { links, options, can_change, changing, incoming, node, .. } = &*self.shared;
         can_change.store(true, Ordering::Release);
-        let mut links = links.lock();
-        if self.shared.incoming.is_stopped() {
+        let _changing = changing.lock();
+        if incoming.is_stopped() {
             return;
         }
-        for (_, former) in links.extract_if(.., |id, _| !members.contains_key(id)) {
-            former.retire();
-        }
+        let mut links = links.lock();
+        let former: Vec<_> = links.extract_if(.., |id, _| !members.contains_key(id)).collect();
+        let mut staying = Vec::new();
         for (id, address) in members.iter().filter(|(id, _)| ![options.me, CLIENT].contains(id)) {
             if let Some(link) = links.get(id) {
-                link.move_to(address);
+                staying.push((Arc::clone(link), address));
                 continue;
             }
             let link = Link::new(options, Arc::downgrade(&self.shared), *id, address.clone());
-            match link.start() {
+            match link.start(node) {
                 Ok(()) => drop(links.insert(*id, link)),
                 Err(problem) => log::error!(target: "wire", "no thread for server {id}: {problem}"),
             }
+        }
+        drop(links);
+        former.iter().for_each(|(_, link)| link.retire());
+        staying.iter().for_each(|(link, address)| link.move_to(address));
+        // A stop in the meantime may have missed the new links.
+        if incoming.is_stopped() {
+            self.shared.links().iter().for_each(|link| link.retire());
         }
     }
 
@@ -237,7 +258,8 @@ impl Endpoint {
 
     /// Passes all requests that arrive from now on to `server`.
     pub fn serve(&self, server: Server) {
-        *self.shared.server.lock() = Some(Arc::new(server));
+        let former = self.shared.server.lock().replace(Arc::new(server));
+        drop(former); // without the lock
     }
 
     /// Accepts connections at `listener`, on a thread of its own, until the endpoint ends.
@@ -245,26 +267,26 @@ impl Endpoint {
     /// # Errors
     /// If the listener or the thread fails.
     pub fn listen(&self, listener: TcpListener) -> io::Result<SocketAddr> {
+        self.listen_on(listener.into())
+    }
+
+    /// [`listen`](Endpoint::listen) with a listener of either back end. Returns its address.
+    ///
+    /// # Errors
+    /// If the listener or the thread fails.
+    pub fn listen_on(&self, listener: Listener) -> io::Result<SocketAddr> {
         let address = listener.local_addr()?;
-        listener.set_nonblocking(true)?;
+        let acceptor = Arc::new(Acceptor::new(listener)?);
+        self.shared.incoming.add_acceptor(&acceptor);
         let weak = Arc::downgrade(&self.shared);
-        let accept = move || {
-            loop {
-                match listener.accept() {
-                    Ok((stream, _)) => {
-                        let Some(shared) = weak.upgrade() else { return };
-                        // If no thread can be started for it, the connection is closed.
-                        let _ = incoming::accept(&shared, stream);
-                    }
-                    // No connection is waiting, or there is no file descriptor for it.
-                    Err(_) => labrt::sleep(ACCEPT_PAUSE),
-                }
-                if weak.upgrade().is_none_or(|shared| shared.incoming.is_stopped()) {
-                    return;
-                }
+        tasks::start(&self.shared.node, "wire-accept", None, move || {
+            while let Some(stream) = acceptor.accept()
+                && let Some(shared) = weak.upgrade()
+            {
+                // If no thread can be started for it, the connection is closed.
+                let _ = incoming::accept(&shared, stream);
             }
-        };
-        std::thread::Builder::new().name("wire-accept".to_owned()).spawn(accept)?;
+        })?;
         Ok(address)
     }
 
@@ -274,7 +296,8 @@ impl Endpoint {
     /// # Errors
     /// If the connection or its thread fails.
     pub fn accept(&self, stream: TcpStream) -> io::Result<()> {
-        incoming::accept(&self.shared, stream)
+        stream.set_nonblocking(false)?;
+        incoming::accept(&self.shared, stream.into())
     }
 
     /// The connections to the other servers, by id.
@@ -308,9 +331,6 @@ impl Endpoint {
         self.shared.stop();
     }
 }
-
-/// How long the listener rests when nobody connects.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(5);
 
 impl fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

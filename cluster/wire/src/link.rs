@@ -8,15 +8,14 @@
 //! they end. So a caller that repeats its request at once does not run in a tight loop.
 
 use std::io::{self, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use labrpc::{Answer, CallError, Request, Transport};
 use labrt::events::rpc;
+use labrt::{Condvar, Instant, Mutex, Node, net};
 use log::{info, warn};
-use parking_lot::{Condvar, Mutex};
 
 use crate::calls::Calls;
 use crate::connection::{self, Ended};
@@ -28,6 +27,7 @@ use crate::outbox::{Message, Outbox};
 use crate::shared::Shared;
 use crate::station::Way;
 use crate::stream::Stream;
+use crate::tasks;
 use crate::tls::server_name;
 
 /// The pause after a connection was lost or could not be opened. It doubles with each failure in a
@@ -110,8 +110,12 @@ impl Link {
         })
     }
 
+    fn outbox(&self) -> Arc<Outbox> {
+        Arc::clone(&self.outbox.lock())
+    }
+
     pub(crate) fn stats(&self) -> PeerStats {
-        let (queue_bytes, calls) = (self.outbox.lock().bytes(), self.calls.count());
+        let (queue_bytes, calls) = (self.outbox().bytes(), self.calls.count());
         PeerStats { queue_bytes, calls, ..self.stats.lock().clone() }
     }
 
@@ -119,9 +123,9 @@ impl Link {
         self.stats.lock().connected
     }
 
-    /// Ends the calls whose deadline has passed.
-    pub(crate) fn expire(&self) {
-        self.calls.expire(|expired| self.stats.lock().expired += expired);
+    /// Ends the calls whose deadline has passed. Returns the next deadline.
+    pub(crate) fn expire(&self) -> Option<Instant> {
+        self.calls.expire(|expired| self.stats.lock().expired += expired)
     }
 
     /// Whether the first attempt to connect has ended, with or without success.
@@ -138,17 +142,16 @@ impl Link {
         *self.told.lock() = address;
     }
 
-    pub(crate) fn start(self: &Arc<Link>) -> io::Result<()> {
+    pub(crate) fn start(self: &Arc<Link>, node: &Node) -> io::Result<()> {
         let running = Arc::clone(self);
-        let thread = std::thread::Builder::new().name(format!("wire-to-{}", self.to));
-        thread.spawn(move || running.run()).map(drop)
+        tasks::start(node, "wire-to", Some(self.to), move || running.run()).map(drop)
     }
 
     pub(crate) fn move_to(&self, address: &str) {
         let before = std::mem::replace(&mut *self.address.lock(), address.to_owned());
         if before != address {
             if self.is_connected() {
-                self.outbox.lock().close(); // ends the connection
+                self.outbox().close(); // ends the connection
             }
             self.poke();
         }
@@ -169,7 +172,7 @@ impl Link {
     pub(crate) fn retire(&self) {
         self.control.lock().stopped = true;
         self.changed.notify_all();
-        self.outbox.lock().close();
+        self.outbox().close();
     }
 
     pub(crate) fn is_stopped(&self) -> bool {
@@ -209,7 +212,7 @@ impl Link {
             }
             let mut control = self.control.lock();
             if !control.stopped && !control.poked {
-                self.changed.wait_for(&mut control, pause);
+                self.changed.wait_timeout(&mut control, pause);
             }
             control.poked = false;
             pause = (2 * pause).min(LONGEST_PAUSE);
@@ -234,8 +237,8 @@ impl Link {
     fn connect_to(&self, address: &str) -> Result<(Stream, FrameReader<Stream>), String> {
         let text = |error: io::Error| error.to_string();
         let mut last = "the name has no address".to_owned();
-        for address in address.to_socket_addrs().map_err(text)? {
-            match TcpStream::connect_timeout(&address, CONNECT) {
+        for address in net::resolve(address).map_err(text)? {
+            match net::Stream::connect_timeout(&address, CONNECT) {
                 Ok(stream) => return self.greet(stream),
                 Err(error) => last = error.to_string(),
             }
@@ -243,7 +246,7 @@ impl Link {
         Err(last)
     }
 
-    fn greet(&self, tcp: TcpStream) -> Result<(Stream, FrameReader<Stream>), String> {
+    fn greet(&self, tcp: net::Stream) -> Result<(Stream, FrameReader<Stream>), String> {
         let text = |error: io::Error| error.to_string();
         connection::prepare(&tcp).map_err(text)?;
         let Options { cluster, me, tls, .. } = &*self.options;
@@ -306,7 +309,7 @@ impl Link {
         if self.is_connected() {
             let (service, method) = introduction::NAMES;
             let body = with_names(introduction.facts(self.to, None), service, method);
-            let outbox = Arc::clone(&self.outbox.lock());
+            let outbox = self.outbox();
             // If the queue is full, the next connection begins with the facts.
             let _ = outbox.push(Message { kind: Kind::Request, call: introduction::CALL, body });
         }
@@ -325,7 +328,7 @@ impl Link {
     }
 
     fn converse(self: &Arc<Link>, mut stream: Stream, mut reader: FrameReader<Stream>) -> Ended {
-        let outbox = Arc::clone(&self.outbox.lock());
+        let outbox = self.outbox();
         let (link, to_read) = (Arc::clone(self), Arc::clone(&outbox));
         let read = move || {
             let limit = link.options.limits.message_bytes;
@@ -335,8 +338,7 @@ impl Link {
             to_read.close();
             ended
         };
-        let name = format!("wire-from-{}", self.to);
-        let reading = match std::thread::Builder::new().name(name).spawn(read) {
+        let reading = match tasks::start(&Node::current(), "wire-from", Some(self.to), read) {
             Ok(reading) => reading,
             Err(error) => return error.into(),
         };
@@ -374,7 +376,7 @@ impl Link {
         old.close();
         self.calls.end_all();
         if self.is_stopped() {
-            self.outbox.lock().close();
+            self.outbox().close();
         }
     }
 }
@@ -401,7 +403,7 @@ impl Transport for Link {
             bytes,
             fate: rpc::Fate::Delivered,
         });
-        let outbox = Arc::clone(&self.outbox.lock());
+        let outbox = self.outbox();
         if !outbox.push(Message { kind: Kind::Request, call, body }) {
             self.stats.lock().dropped += 1;
             self.calls.end(call, Err(CallError::NoReply));

@@ -33,6 +33,10 @@ impl Options {
         Options { cluster: cluster.into(), me, members, deadline, deadlines, tls: None, limits }
     }
 
+    pub(crate) fn shortest_deadline(&self) -> Duration {
+        self.deadlines.values().copied().fold(self.deadline, Duration::min)
+    }
+
     pub(crate) fn deadline(&self, service: &str, method: &str) -> Duration {
         if self.deadlines.is_empty() {
             return self.deadline;

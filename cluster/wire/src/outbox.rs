@@ -8,8 +8,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use labrt::Instant;
-use parking_lot::{Condvar, Mutex};
+use labrt::{Condvar, Instant, Mutex};
 
 use crate::frame::{self, CHUNK, Kind};
 
@@ -99,7 +98,7 @@ impl Outbox {
             if !buffer.is_empty() {
                 return Next::Send(sent);
             }
-            if self.changed.wait_for(&mut state, patience).timed_out() && !state.has_work() {
+            if self.changed.wait_timeout(&mut state, patience) && !state.has_work() {
                 return Next::Idle;
             }
         }

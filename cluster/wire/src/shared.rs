@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use labrpc::Server;
-use labrt::Instant;
-use parking_lot::Mutex;
+use labrt::{Instant, Mutex, Node};
 
 use crate::accepted::Accepted;
 use crate::introduction::{Introduction, Verdict};
@@ -19,10 +18,14 @@ const FIRST_ANSWERS: Duration = Duration::from_secs(2);
 
 pub(crate) struct Shared {
     pub(crate) options: Arc<Options>,
+    /// In a simulation, the node of all tasks of the endpoint.
+    pub(crate) node: Node,
     /// By the id of the other server.
     pub(crate) links: Mutex<BTreeMap<u32, Arc<Link>>>,
     /// Whether the members can change. Unknown servers may then connect.
     pub(crate) can_change: AtomicBool,
+    /// Held during a change of the members.
+    pub(crate) changing: Mutex<()>,
     pub(crate) incoming: Accepted,
     /// The server that handles requests. `None` before [`Endpoint::serve`](crate::Endpoint::serve);
     /// requests then end with `NoReply`.
@@ -93,7 +96,7 @@ impl Shared {
     }
 
     pub(crate) fn stop(&self) {
-        self.incoming.stop(); // first, so that no link is added afterwards
+        self.incoming.stop(); // first, so that a link that is added afterwards is retired
         for link in self.links() {
             link.stop();
         }

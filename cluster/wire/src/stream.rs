@@ -2,11 +2,11 @@
 //! they share one session (docs/ARCHITECTURE.md).
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{Shutdown, TcpStream};
+use std::net::Shutdown;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use labrt::{Mutex, net};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConnection, Connection, ServerConnection};
 
@@ -17,7 +17,7 @@ const READ: usize = 16 * 1024;
 /// A handle to a connection. Clones belong to the same connection, so one thread can read while
 /// another one writes.
 pub(crate) struct Stream {
-    pub(crate) tcp: TcpStream,
+    pub(crate) tcp: net::Stream,
     session: Option<Arc<Mutex<Session>>>,
     buffer: Vec<u8>,
 }
@@ -30,12 +30,17 @@ struct Session {
 }
 
 impl Stream {
-    pub(crate) fn plain(tcp: TcpStream) -> Stream {
+    pub(crate) fn plain(tcp: net::Stream) -> Stream {
         Stream { tcp, session: None, buffer: Vec::new() }
     }
 
     /// Performs the handshake of a client with server `to`, with a time limit.
-    pub(crate) fn call(tcp: TcpStream, tls: &Tls, to: u32, within: Duration) -> io::Result<Stream> {
+    pub(crate) fn call(
+        tcp: net::Stream,
+        tls: &Tls,
+        to: u32,
+        within: Duration,
+    ) -> io::Result<Stream> {
         let name = ServerName::try_from(server_name(to)).map_err(io::Error::other)?;
         let session =
             ClientConnection::new(Arc::clone(&tls.client), name).map_err(io::Error::other)?;
@@ -43,12 +48,12 @@ impl Stream {
     }
 
     /// Becomes the called side.
-    pub(crate) fn answer(tcp: TcpStream, tls: &Tls, within: Duration) -> io::Result<Stream> {
+    pub(crate) fn answer(tcp: net::Stream, tls: &Tls, within: Duration) -> io::Result<Stream> {
         let session = ServerConnection::new(Arc::clone(&tls.server)).map_err(io::Error::other)?;
         Stream::greet(tcp, session.into(), within)
     }
 
-    fn greet(tcp: TcpStream, mut tls: Connection, within: Duration) -> io::Result<Stream> {
+    fn greet(tcp: net::Stream, mut tls: Connection, within: Duration) -> io::Result<Stream> {
         let began = labrt::now();
         loop {
             while tls.wants_write() {
@@ -92,7 +97,7 @@ impl Stream {
 /// Closes a connection so that the other side receives the last bytes. If it were closed with
 /// unread input, it would be reset, and the reason for a rejection would be lost. Takes at most a
 /// second.
-pub(crate) fn part(mut tcp: &TcpStream) {
+pub(crate) fn part(mut tcp: &net::Stream) {
     let _ = tcp.shutdown(Shutdown::Write); // it may be gone
     let (mut rest, began) = ([0; 4096], labrt::now());
     while began.elapsed() < Duration::from_millis(500) && matches!(tcp.read(&mut rest), Ok(1..)) {}

@@ -11,6 +11,7 @@ mod events;
 mod hangs;
 mod locks;
 mod marks;
+mod net;
 mod nodes;
 mod oneshot;
 mod tasks;

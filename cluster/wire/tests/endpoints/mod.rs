@@ -1,10 +1,11 @@
 //! Endpoints on the loopback interface for the tests.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use labrpc::{Method, Server, Service};
+use labrt::net::Listener;
 use wire::{CLIENT, Endpoint, Limits, Options};
 
 /// Returns its argument.
@@ -35,8 +36,8 @@ pub fn test_server() -> Server {
     Server::new().add(service)
 }
 
-pub fn local_listener() -> (TcpListener, SocketAddr) {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has free ports");
+pub fn local_listener() -> (Listener, SocketAddr) {
+    let listener = Listener::bind(&[([127, 0, 0, 1], 0).into()]).expect("loopback has free ports");
     let address = listener.local_addr().unwrap();
     (listener, address)
 }
@@ -47,7 +48,7 @@ pub fn server(limits: Limits) -> (Endpoint, SocketAddr) {
     let members = BTreeMap::from([(1, address.to_string()), (2, "127.0.0.1:1".to_owned())]);
     let endpoint = Endpoint::start(Options { limits, ..Options::new("test", 1, members) }).unwrap();
     endpoint.serve(test_server());
-    endpoint.listen(listener).unwrap();
+    endpoint.listen_on(listener).unwrap();
     (endpoint, address)
 }
 

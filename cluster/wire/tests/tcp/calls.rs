@@ -7,7 +7,7 @@ use std::time::Duration;
 use labrpc::{CallError, Method};
 use wire::Limits;
 
-use super::{Echo, Hang, client, server, test_server, wait_for};
+use super::{Echo, Hang, client, on_both, server, test_server, wait_for};
 
 struct Missing;
 
@@ -20,74 +20,87 @@ impl Method for Missing {
 
 #[test]
 fn a_call_gets_its_reply_or_the_servers_reason() {
-    let (_server, address) = server(Limits::default());
-    let client = client(address, Duration::from_secs(5));
-    let end = client.end(1);
-    assert_eq!(end.call::<Echo>(&b"hello".to_vec()), Ok(b"hello".to_vec()));
-    let Err(CallError::Remote(reason)) = end.call::<Missing>(&()) else { panic!("it exists") };
-    assert!(reason.contains(r#"no method "Missing", only ["Echo", "Hang"]"#), "{reason}");
-    assert_eq!(client.end(9).call::<Echo>(&Vec::new()), Err(CallError::NoReply), "no such server");
+    on_both(|| {
+        let (_server, address) = server(Limits::default());
+        let client = client(address, Duration::from_secs(5));
+        let end = client.end(1);
+        assert_eq!(end.call::<Echo>(&b"hello".to_vec()), Ok(b"hello".to_vec()));
+        let Err(CallError::Remote(reason)) = end.call::<Missing>(&()) else { panic!("it exists") };
+        assert!(reason.contains(r#"no method "Missing", only ["Echo", "Hang"]"#), "{reason}");
+        assert_eq!(
+            client.end(9).call::<Echo>(&Vec::new()),
+            Err(CallError::NoReply),
+            "no such server"
+        );
+    });
 }
 
 /// Short calls finish while a long message is in flight, in both directions.
 #[test]
 fn a_large_message_does_not_hold_up_short_ones() {
-    let (_server, address) = server(Limits::default());
-    let client = client(address, Duration::from_secs(20));
-    let end = client.end(1);
-    let large: Vec<u8> = (0..100_000_000_u32).map(|n| (n >> 8) as u8).collect();
-    let (ended, sent) = (Arc::new(AtomicBool::new(false)), large.clone());
-    let at_end = Arc::clone(&ended);
-    end.call_then::<Echo>(&large, move |reply| {
-        assert!(reply == Ok(sent), "it comes back as it was");
-        at_end.store(true, Ordering::Release);
+    on_both(|| {
+        let (_server, address) = server(Limits::default());
+        let client = client(address, Duration::from_secs(20));
+        let end = client.end(1);
+        let bytes: u32 = if labrt::is_simulated() { 3_000_000 } else { 100_000_000 };
+        let large: Vec<u8> = (0..bytes).map(|n| (n >> 8) as u8).collect();
+        let (ended, sent) = (Arc::new(AtomicBool::new(false)), large.clone());
+        let at_end = Arc::clone(&ended);
+        end.call_then::<Echo>(&large, move |reply| {
+            assert!(reply == Ok(sent), "it comes back as it was");
+            at_end.store(true, Ordering::Release);
+        });
+        let mut short = 0;
+        while !ended.load(Ordering::Acquire) {
+            assert_eq!(end.call::<Echo>(&vec![1]), Ok(vec![1]));
+            short += 1;
+            assert!(short < 10_000_000, "the large call never ends");
+        }
+        assert!(short > 10, "only {short} short calls ended meanwhile");
     });
-    let mut short = 0;
-    while !ended.load(Ordering::Acquire) {
-        assert_eq!(end.call::<Echo>(&vec![1]), Ok(vec![1]));
-        short += 1;
-        assert!(short < 10_000_000, "the large call never ends");
-    }
-    assert!(short > 10, "only {short} short calls ended meanwhile");
 }
 
 /// A call ends at its deadline, even if the handler keeps the responder forever.
 #[test]
 fn a_call_without_an_answer_ends_by_its_deadline() {
-    let (_server, address) = server(Limits::default());
-    let client = client(address, Duration::from_millis(300));
-    wait_for("a connection", || client.peers()[0].connected);
-    let began = labrt::now();
-    assert_eq!(client.end(1).call::<Hang>(&()), Err(CallError::NoReply));
-    assert!(began.elapsed() >= Duration::from_millis(300));
-    assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
-    assert_eq!(client.peers()[0].expired, 1);
+    on_both(|| {
+        let (_server, address) = server(Limits::default());
+        let client = client(address, Duration::from_millis(300));
+        wait_for("a connection", || client.peers()[0].connected);
+        let began = labrt::now();
+        assert_eq!(client.end(1).call::<Hang>(&()), Err(CallError::NoReply));
+        assert!(began.elapsed() >= Duration::from_millis(300));
+        assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
+        assert_eq!(client.peers()[0].expired, 1);
+    });
 }
 
 /// When the server is back, the client connects again. Calls in between end with `NoReply`.
 #[test]
 fn a_lost_connection_is_made_again() {
-    let (first, address) = server(Limits::default());
-    let client = client(address, Duration::from_secs(2));
-    let end = client.end(1);
-    assert_eq!(end.call::<Echo>(&vec![1]), Ok(vec![1]));
-    let lost = Arc::new(AtomicU32::new(0));
-    let counted = Arc::clone(&lost);
-    end.call_then::<Hang>(&(), move |reply| {
-        assert_eq!(reply, Err(CallError::NoReply));
-        counted.fetch_add(1, Ordering::Relaxed);
+    on_both(|| {
+        let (first, address) = server(Limits::default());
+        let client = client(address, Duration::from_secs(2));
+        let end = client.end(1);
+        assert_eq!(end.call::<Echo>(&vec![1]), Ok(vec![1]));
+        let lost = Arc::new(AtomicU32::new(0));
+        let counted = Arc::clone(&lost);
+        end.call_then::<Hang>(&(), move |reply| {
+            assert_eq!(reply, Err(CallError::NoReply));
+            counted.fetch_add(1, Ordering::Relaxed);
+        });
+        drop(first);
+        wait_for("the end of the call", || lost.load(Ordering::Relaxed) == 1);
+        assert_eq!(end.call::<Echo>(&vec![2]), Err(CallError::NoReply));
+        let members = [(1, address.to_string())].into();
+        let second = wire::Endpoint::start(wire::Options::new("test", 1, members)).unwrap();
+        second.serve(test_server());
+        let mut listener = None;
+        wait_for("the port", || {
+            listener = labrt::net::Listener::bind(&[address]).ok();
+            listener.is_some()
+        });
+        second.listen_on(listener.unwrap()).unwrap();
+        wait_for("a reply", || end.call::<Echo>(&vec![3]) == Ok(vec![3]));
     });
-    drop(first);
-    wait_for("the end of the call", || lost.load(Ordering::Relaxed) == 1);
-    assert_eq!(end.call::<Echo>(&vec![2]), Err(CallError::NoReply));
-    let members = [(1, address.to_string())].into();
-    let second = wire::Endpoint::start(wire::Options::new("test", 1, members)).unwrap();
-    second.serve(test_server());
-    let mut listener = None;
-    wait_for("the port", || {
-        listener = std::net::TcpListener::bind(address).ok();
-        listener.is_some()
-    });
-    second.listen(listener.unwrap()).unwrap();
-    wait_for("a reply", || end.call::<Echo>(&vec![3]) == Ok(vec![3]));
 }

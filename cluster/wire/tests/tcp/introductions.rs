@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use wire::{Endpoint, Introduction, Options, Verdict};
 
-use super::{Echo, local_listener, test_server, wait_for};
+use super::{Echo, local_listener, on_both, test_server, wait_for};
 
 /// Accepts servers with the same fact. A server with a smaller one must not take part.
 #[derive(Clone)]
@@ -56,7 +56,7 @@ fn pair(facts: [Option<Fact>; 2]) -> [Endpoint; 2] {
         };
         let endpoint = endpoint.unwrap();
         endpoint.serve(test_server());
-        endpoint.listen(listener).unwrap();
+        endpoint.listen_on(listener).unwrap();
         endpoint
     })
 }
@@ -67,81 +67,91 @@ fn answers(from: &Endpoint, to: u32) -> bool {
 
 #[test]
 fn equal_servers_and_older_builds_talk() {
-    for facts in [[Some(5), Some(5)], [Some(5), None], [None, Some(5)]] {
-        let [one, two] = pair(facts.map(|fact| fact.map(Fact::new)));
-        wait_for("an answer of server 2", || answers(&one, 2));
-        wait_for("an answer of server 1", || answers(&two, 1));
-    }
+    on_both(|| {
+        for facts in [[Some(5), Some(5)], [Some(5), None], [None, Some(5)]] {
+            let [one, two] = pair(facts.map(|fact| fact.map(Fact::new)));
+            wait_for("an answer of server 2", || answers(&one, 2));
+            wait_for("an answer of server 1", || answers(&two, 1));
+        }
+    });
 }
 
 #[test]
 fn an_unfit_server_stops_without_a_call() {
-    let [old, new] = pair([4, 5].map(|fact| Some(Fact::new(fact))));
-    wait_for("the end of server 1", || old.unfit().is_some());
-    assert_eq!(old.unfit().unwrap(), "server 2 is larger");
-    assert_eq!(new.unfit(), None);
-    assert!(!answers(&old, 2) && !answers(&new, 1));
+    on_both(|| {
+        let [old, new] = pair([4, 5].map(|fact| Some(Fact::new(fact))));
+        wait_for("the end of server 1", || old.unfit().is_some());
+        assert_eq!(old.unfit().unwrap(), "server 2 is larger");
+        assert_eq!(new.unfit(), None);
+        assert!(!answers(&old, 2) && !answers(&new, 1));
+    });
 }
 
 #[test]
 fn changed_facts_are_judged_on_the_open_connection() {
-    let facts = [5, 5].map(Fact::new);
-    let [one, two] = pair(facts.clone().map(Some));
-    wait_for("an answer of server 2", || answers(&one, 2));
-    facts[0].0.store(4, Ordering::Release);
-    wait_for("the end of server 1", || one.unfit().is_some());
-    assert_eq!(one.unfit().unwrap(), "server 2 is larger");
-    assert_eq!((two.unfit(), one.peers()[0].connects), (None, 1));
+    on_both(|| {
+        let facts = [5, 5].map(Fact::new);
+        let [one, two] = pair(facts.clone().map(Some));
+        wait_for("an answer of server 2", || answers(&one, 2));
+        facts[0].0.store(4, Ordering::Release);
+        wait_for("the end of server 1", || one.unfit().is_some());
+        assert_eq!(one.unfit().unwrap(), "server 2 is larger");
+        assert_eq!((two.unfit(), one.peers()[0].connects), (None, 1));
+    });
 }
 
 /// Before its first answer, a server also asks the members in its log. Later members do not
 /// interrupt it. The new ones in this test accept a connection, and are silent for a second.
 #[test]
 fn only_the_first_members_are_asked_before_an_answer() {
-    let began = labrt::now();
-    let [(first, one), (second, two), (_third, three), (_fourth, four)] =
-        [(); 4].map(|()| local_listener());
-    let addresses = [one, two, three, four].map(|address| address.to_string());
-    let members =
-        |count| (1..).zip(addresses.iter().cloned()).take(count).collect::<BTreeMap<_, _>>();
-    let [one, two] = [(1, first), (2, second)].map(|(id, listener)| {
-        let options = Options::new("test", id, members(2));
-        let endpoint = Endpoint::introduced(options, Arc::new(Fact::new(5))).unwrap();
-        endpoint.listen(listener).unwrap();
-        endpoint
+    on_both(|| {
+        let began = labrt::now();
+        let [(first, one), (second, two), (_third, three), (_fourth, four)] =
+            [(); 4].map(|()| local_listener());
+        let addresses = [one, two, three, four].map(|address| address.to_string());
+        let members =
+            |count| (1..).zip(addresses.iter().cloned()).take(count).collect::<BTreeMap<_, _>>();
+        let [one, two] = [(1, first), (2, second)].map(|(id, listener)| {
+            let options = Options::new("test", id, members(2));
+            let endpoint = Endpoint::introduced(options, Arc::new(Fact::new(5))).unwrap();
+            endpoint.listen_on(listener).unwrap();
+            endpoint
+        });
+        wait_for("a connection to server 1", || two.peers()[0].connected);
+        assert!(!answers(&two, 1), "server 1 has not opened its log yet");
+        one.set_members(&members(3));
+        one.serve(test_server());
+        wait_for("an answer of server 1", || answers(&two, 1));
+        assert!(began.elapsed() >= Duration::from_secs(1), "server 3 was not asked");
+        one.set_members(&members(4));
+        assert!(answers(&two, 1), "server 4 interrupts server 1");
     });
-    wait_for("a connection to server 1", || two.peers()[0].connected);
-    assert!(!answers(&two, 1), "server 1 has not opened its log yet");
-    one.set_members(&members(3));
-    one.serve(test_server());
-    wait_for("an answer of server 1", || answers(&two, 1));
-    assert!(began.elapsed() >= Duration::from_secs(1), "server 3 was not asked");
-    one.set_members(&members(4));
-    assert!(answers(&two, 1), "server 4 interrupts server 1");
 }
 
 /// The address in the options is outdated, but the other server tells its present one.
 #[test]
 fn a_server_is_found_at_the_address_that_it_tells() {
-    struct At(String);
-    impl Introduction for At {
-        fn facts(&self, _: u32, _: Option<&str>) -> Vec<u8> {
-            self.0.clone().into_bytes()
+    on_both(|| {
+        struct At(String);
+        impl Introduction for At {
+            fn facts(&self, _: u32, _: Option<&str>) -> Vec<u8> {
+                self.0.clone().into_bytes()
+            }
+            fn judge(&self, _: u32, facts: &[u8], _: bool) -> Verdict {
+                Verdict::Fits { address: Some(String::from_utf8(facts.to_vec()).unwrap()) }
+            }
         }
-        fn judge(&self, _: u32, facts: &[u8], _: bool) -> Verdict {
-            Verdict::Fits { address: Some(String::from_utf8(facts.to_vec()).unwrap()) }
-        }
-    }
-    let [(first, one), (second, two)] = [local_listener(), local_listener()];
-    let start = |id, listener, own: String, other: &str| {
-        let members = BTreeMap::from([(id, own.clone()), (3 - id, other.to_owned())]);
-        let options = Options::new("test", id, members);
-        let endpoint = Endpoint::introduced(options, Arc::new(At(own))).unwrap();
-        endpoint.serve(test_server());
-        endpoint.listen(listener).unwrap();
-        endpoint
-    };
-    let one_knows = start(1, first, one.to_string(), "127.0.0.1:1");
-    let _two = start(2, second, two.to_string(), &one.to_string());
-    wait_for("an answer of server 2", || answers(&one_knows, 2));
+        let [(first, one), (second, two)] = [local_listener(), local_listener()];
+        let start = |id, listener, own: String, other: &str| {
+            let members = BTreeMap::from([(id, own.clone()), (3 - id, other.to_owned())]);
+            let options = Options::new("test", id, members);
+            let endpoint = Endpoint::introduced(options, Arc::new(At(own))).unwrap();
+            endpoint.serve(test_server());
+            endpoint.listen_on(listener).unwrap();
+            endpoint
+        };
+        let one_knows = start(1, first, one.to_string(), "127.0.0.1:1");
+        let _two = start(2, second, two.to_string(), &one.to_string());
+        wait_for("an answer of server 2", || answers(&one_knows, 2));
+    });
 }

@@ -1,10 +1,11 @@
-//! Endpoints over real sockets on the loopback interface: the guarantees of calls, identities, and
-//! a complete replicated service.
+//! Endpoints over real sockets on the loopback interface, and in the simulator: the guarantees of
+//! calls, identities, and a complete replicated service.
 
 #[path = "../endpoints/mod.rs"]
 mod endpoints;
 
 mod calls;
+mod faults;
 mod hellos;
 mod introductions;
 mod members;
@@ -12,3 +13,25 @@ mod service;
 mod tls;
 
 use endpoints::{Echo, Hang, client, local_listener, server, test_server, wait_for};
+use labrt::Node;
+use labrt::net::SimNet;
+use labrt::sim::{self, Config};
+
+/// Runs `body` on real sockets, and under some seeds on one simulated machine.
+fn on_both(body: fn()) {
+    body();
+    for seed in 1..=5 {
+        simulate(Config::new(seed), move || {
+            SimNet::new().attach(&Node::current(), [10, 0, 0, 1].into());
+            body();
+        });
+    }
+}
+
+/// Runs a simulation that must pass, and whose tasks must all end with it.
+fn simulate(config: Config, body: impl FnOnce() + Send + 'static) -> sim::Report {
+    let run = sim::run(config, body);
+    run.result.unwrap_or_else(|failure| panic!("{failure}"));
+    assert_eq!(run.report.leaked, Vec::<String>::new(), "seed {}", run.report.seed);
+    run.report
+}

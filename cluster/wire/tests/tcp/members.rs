@@ -7,40 +7,46 @@ use labrpc::CallError;
 use labrt::oneshot;
 use wire::{Endpoint, Limits, Options};
 
-use super::{Echo, Hang, local_listener, server, test_server, wait_for};
+use super::{Echo, Hang, local_listener, on_both, server, test_server, wait_for};
 
 #[test]
 fn members_come_move_and_go() {
-    let (one, address) = server(Limits::default());
-    let serve = |id: u32| {
-        let (listener, at) = local_listener();
-        let members = BTreeMap::from([(1, address.to_string()), (id, at.to_string())]);
-        let endpoint = Endpoint::start(Options::new("test", id, members)).unwrap();
-        endpoint.serve(test_server());
-        endpoint.listen(listener).unwrap();
-        (endpoint, at.to_string())
-    };
-    let (three, at) = serve(3);
-    let back = three.end(1);
-    assert_eq!(back.call::<Echo>(&vec![1]), Err(CallError::NoReply), "server 3 is no member yet");
-    one.set_members(&BTreeMap::from([(3, at)]));
-    let end = one.end(3);
-    wait_for("an answer of the new server", || end.call::<Echo>(&vec![1]) == Ok(vec![1]));
-    wait_for("an answer for the new server", || back.call::<Echo>(&vec![1]) == Ok(vec![1]));
+    on_both(|| {
+        let (one, address) = server(Limits::default());
+        let serve = |id: u32| {
+            let (listener, at) = local_listener();
+            let members = BTreeMap::from([(1, address.to_string()), (id, at.to_string())]);
+            let endpoint = Endpoint::start(Options::new("test", id, members)).unwrap();
+            endpoint.serve(test_server());
+            endpoint.listen_on(listener).unwrap();
+            (endpoint, at.to_string())
+        };
+        let (three, at) = serve(3);
+        let back = three.end(1);
+        assert_eq!(
+            back.call::<Echo>(&vec![1]),
+            Err(CallError::NoReply),
+            "server 3 is no member yet"
+        );
+        one.set_members(&BTreeMap::from([(3, at)]));
+        let end = one.end(3);
+        wait_for("an answer of the new server", || end.call::<Echo>(&vec![1]) == Ok(vec![1]));
+        wait_for("an answer for the new server", || back.call::<Echo>(&vec![1]) == Ok(vec![1]));
 
-    // The same client end leads to the new address.
-    let (moved, at) = serve(3);
-    one.set_members(&BTreeMap::from([(3, at)]));
-    drop(three);
-    wait_for("an answer at the new address", || end.call::<Echo>(&vec![2]) == Ok(vec![2]));
+        // The same client end leads to the new address.
+        let (moved, at) = serve(3);
+        one.set_members(&BTreeMap::from([(3, at)]));
+        drop(three);
+        wait_for("an answer at the new address", || end.call::<Echo>(&vec![2]) == Ok(vec![2]));
 
-    // The calls of a former member end, without a wait for their deadline.
-    let (to, ended) = oneshot::channel();
-    end.call_then::<Hang>(&(), move |reply| drop(to.send(reply)));
-    one.set_members(&BTreeMap::new());
-    let reply = ended.recv_timeout(Duration::from_secs(1));
-    assert!(matches!(reply, Ok(Err(CallError::NoReply))), "the call goes on");
-    assert_eq!(end.call::<Echo>(&vec![3]), Err(CallError::NoReply));
-    assert!(one.peers().is_empty());
-    drop(moved);
+        // The calls of a former member end, without a wait for their deadline.
+        let (to, ended) = oneshot::channel();
+        end.call_then::<Hang>(&(), move |reply| drop(to.send(reply)));
+        one.set_members(&BTreeMap::new());
+        let reply = ended.recv_timeout(Duration::from_secs(1));
+        assert!(matches!(reply, Ok(Err(CallError::NoReply))), "the call goes on");
+        assert_eq!(end.call::<Echo>(&vec![3]), Err(CallError::NoReply));
+        assert!(one.peers().is_empty());
+        drop(moved);
+    });
 }

@@ -64,7 +64,7 @@ fn server(tls: Option<Tls>) -> (Endpoint, SocketAddr) {
     let (listener, address) = local_listener();
     let endpoint = Endpoint::start(Options { tls, ..options(1, address) }).unwrap();
     endpoint.serve(test_server());
-    endpoint.listen(listener).unwrap();
+    endpoint.listen_on(listener).unwrap();
     (endpoint, address)
 }
 

@@ -1,0 +1,189 @@
+//! Endpoints on simulated machines whose processes end, lose power, or are cut off.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use labrpc::CallError;
+use labrt::Node;
+use labrt::net::{Listener, SimNet};
+use labrt::sim::{self, Config, Pauses};
+use wire::{Endpoint, Options};
+
+use super::{Echo, Hang, simulate, test_server, wait_for};
+
+fn ip(id: u32) -> IpAddr {
+    [10, 0, 0, id as u8].into()
+}
+
+/// Starts a process of server `id` of `count`. One of its tasks owns a handle, as `main` would.
+fn start(net: &SimNet, id: u32, count: u32) -> (Node, Endpoint) {
+    let node = Node::new(format!("server-{id}"));
+    net.attach(&node, ip(id));
+    net.set_name(node.name(), ip(id));
+    let members = (1..=count).map(|id| (id, format!("server-{id}:7000"))).collect();
+    let endpoint = node.enter(|| {
+        let endpoint = Endpoint::start(Options::new("test", id, members)).unwrap();
+        endpoint.serve(test_server());
+        let everywhere = SocketAddr::from(([0; 4], 7000));
+        endpoint.listen_on(Listener::bind(&[everywhere]).unwrap()).unwrap();
+        endpoint
+    });
+    let owned = endpoint.clone();
+    node.spawn("main", move || {
+        let _owned = owned;
+        labrt::sleep(Duration::from_secs(3600));
+    });
+    (node, endpoint)
+}
+
+fn answers(from: &Endpoint, to: u32) -> bool {
+    from.end(to).call::<Echo>(&vec![1]) == Ok(vec![1])
+}
+
+/// Runs `body` under some seeds with server 1, and with the node of server 2, which has answered.
+fn with_two(body: fn(&SimNet, &Endpoint, &Node)) {
+    for seed in 1..=20 {
+        simulate(Config::new(seed), move || {
+            let net = SimNet::new();
+            let (two, _) = start(&net, 2, 2);
+            let (_, one) = start(&net, 1, 2);
+            wait_for("an answer", || answers(&one, 2));
+            body(&net, &one, &two);
+        });
+    }
+}
+
+fn problem(endpoint: &Endpoint) -> String {
+    endpoint.peers()[0].problem.clone().unwrap_or_default()
+}
+
+#[test]
+fn the_end_of_a_process_is_noticed_at_once() {
+    with_two(|net, one, two| {
+        two.crash().unwrap();
+        net.close(two);
+        assert_eq!(two.live_tasks(), 0);
+        labrt::sleep(Duration::from_millis(100));
+        assert_eq!(problem(one), "connection refused");
+        start(net, 2, 2);
+        wait_for("an answer of the new process", || answers(one, 2));
+        assert_eq!(one.peers()[0].connects, 2);
+    });
+}
+
+#[test]
+fn a_loss_of_power_is_noticed_by_the_silence() {
+    with_two(|net, one, two| {
+        two.crash().unwrap();
+        net.vanish(two);
+        labrt::sleep(Duration::from_millis(4900));
+        assert!(one.peers()[0].connected);
+        labrt::sleep(Duration::from_millis(200));
+        assert_eq!(problem(one), "nothing came for 5s");
+        wait_for("a failed attempt", || problem(one) == "timed out");
+        start(net, 2, 2);
+        wait_for("an answer of the new process", || answers(one, 2));
+    });
+}
+
+#[test]
+fn a_machine_that_is_back_resets_the_old_connection() {
+    with_two(|net, one, two| {
+        net.vanish(two);
+        two.crash().unwrap();
+        assert_eq!(one.end(2).call::<Echo>(&vec![1]), Err(CallError::NoReply));
+        start(net, 2, 2);
+        labrt::sleep(Duration::from_millis(100));
+        assert_eq!(one.peers()[0].connects, 2);
+        assert!(answers(one, 2));
+    });
+}
+
+#[test]
+fn a_connection_survives_a_short_cut_but_no_long_one() {
+    with_two(|net, one, _| {
+        for (seconds, connects) in [(3, 1), (8, 2)] {
+            net.cut(ip(1), ip(2));
+            let began = labrt::now();
+            assert!(!answers(one, 2));
+            assert!((2000..=2050).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
+            labrt::sleep_until(began + Duration::from_secs(seconds));
+            net.heal_all();
+            wait_for("an answer", || answers(one, 2));
+            assert_eq!(one.peers()[0].connects, connects);
+        }
+    });
+}
+
+/// A stopped endpoint frees its port without a further connection, and its tasks end.
+#[test]
+fn a_stopped_endpoint_leaves_nothing_behind() {
+    simulate(Config::new(1), || {
+        let (net, node) = (SimNet::new(), Node::new("server"));
+        net.attach(&node, ip(1));
+        let (server, address) = node.enter(|| super::server(wire::Limits::default()));
+        labrt::sleep(Duration::from_secs(3));
+        drop(server);
+        labrt::sleep(Duration::from_millis(1));
+        node.enter(|| Listener::bind(&[address])).unwrap();
+        labrt::sleep(Duration::from_secs(1));
+        assert_eq!(node.oldest_task(), None);
+    });
+}
+
+/// Three servers call each other. Each crashes at a random switch point and is replaced.
+fn crashes() {
+    let net = SimNet::new();
+    let busy = |id: u32| {
+        let (node, endpoint) = start(&net, id, 3);
+        node.spawn("caller", move || {
+            loop {
+                let end = endpoint.end(labrt::random_range(1..=3));
+                end.call_then::<Hang>(&(), drop);
+                let _ = end.call::<Echo>(&vec![0; labrt::random_range(0..100)]);
+                labrt::sleep(Duration::from_millis(20));
+            }
+        });
+        node
+    };
+    let mut nodes = [1, 2, 3].map(busy);
+    for id in [1, 2, 3, 1] {
+        let node = &mut nodes[id as usize - 1];
+        node.crash_at_switch_point(labrt::random_range(1..300)).unwrap();
+        wait_for("the crash", || node.is_crashed());
+        if labrt::random_bool(0.5) {
+            net.close(node)
+        } else {
+            net.vanish(node)
+        }
+        *node = busy(id);
+    }
+    nodes[0].crash().unwrap();
+    net.close(&nodes[0]);
+    let (_, one) = start(&net, 1, 3);
+    wait_for("answers", || answers(&one, 2) && answers(&one, 3));
+}
+
+#[test]
+fn a_process_can_crash_anywhere() {
+    for seed in 1..=100 {
+        simulate(Config::new(seed).pauses(Pauses::LABS), crashes);
+    }
+}
+
+#[test]
+fn the_same_seed_gives_the_same_run() {
+    let hash = |seed| sim::check_determinism(&Config::new(seed), crashes).unwrap().trace_hash;
+    assert_ne!(hash(1), hash(2));
+}
+
+/// Five servers send 2,400 pings in a minute. Little else may wake their tasks.
+#[test]
+fn idle_servers_cost_few_switches() {
+    let report = simulate(Config::new(1), || {
+        let net = SimNet::new();
+        (1..=5).for_each(|id| drop(start(&net, id, 5)));
+        labrt::sleep(Duration::from_secs(60));
+    });
+    assert!(report.switches < 20_000, "{} switches", report.switches);
+}
