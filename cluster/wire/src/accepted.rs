@@ -27,6 +27,18 @@ struct State {
     open: BTreeMap<u64, (u32, Stream)>,
 }
 
+impl State {
+    fn stop_acceptors(&self) {
+        self.acceptors.iter().filter_map(Weak::upgrade).for_each(|acceptor| acceptor.stop());
+    }
+}
+
+impl Drop for State {
+    fn drop(&mut self) {
+        self.stop_acceptors();
+    }
+}
+
 impl Accepted {
     /// Lets `acceptor` stop with the endpoint.
     pub(crate) fn add_acceptor(&self, acceptor: &Arc<Acceptor>) {
@@ -108,7 +120,7 @@ impl Accepted {
     pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
         state.stopped = true;
-        state.acceptors.iter().filter_map(Weak::upgrade).for_each(|acceptor| acceptor.stop());
+        state.stop_acceptors();
         let greeting = state.greeting.iter().map(|(_, stream)| stream);
         for stream in greeting.chain(state.open.values().map(|(_, stream)| stream)) {
             let _ = stream.shutdown(Shutdown::Both); // it may be closed already

@@ -374,10 +374,11 @@ impl Link {
         let fresh = Arc::new(Outbox::new(self.options.limits.queue_bytes));
         let old = std::mem::replace(&mut *self.outbox.lock(), fresh);
         old.close();
-        self.calls.end_all();
+        // First, or a call in between would wait forever: a former member's calls never expire.
         if self.is_stopped() {
             self.outbox().close();
         }
+        self.calls.end_all();
     }
 }
 

@@ -1,7 +1,7 @@
 //! The contract of a call.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use labrpc::{CallError, Method};
@@ -44,18 +44,20 @@ fn a_large_message_does_not_hold_up_short_ones() {
         let end = client.end(1);
         let bytes: u32 = if labrt::is_simulated() { 3_000_000 } else { 100_000_000 };
         let large: Vec<u8> = (0..bytes).map(|n| (n >> 8) as u8).collect();
-        let (ended, sent) = (Arc::new(AtomicBool::new(false)), large.clone());
-        let at_end = Arc::clone(&ended);
+        let (sent, (at_end, ended)) = (large.clone(), labrt::channel::bounded(1));
         end.call_then::<Echo>(&large, move |reply| {
-            assert!(reply == Ok(sent), "it comes back as it was");
-            at_end.store(true, Ordering::Release);
+            let _ = at_end.send(reply == Ok(sent));
         });
         let mut short = 0;
-        while !ended.load(Ordering::Acquire) {
+        let is_same = loop {
+            if let Ok(is_same) = ended.try_recv() {
+                break is_same;
+            }
             assert_eq!(end.call::<Echo>(&vec![1]), Ok(vec![1]));
             short += 1;
             assert!(short < 10_000_000, "the large call never ends");
-        }
+        };
+        assert!(is_same, "it comes back as it was");
         assert!(short > 10, "only {short} short calls ended meanwhile");
     });
 }

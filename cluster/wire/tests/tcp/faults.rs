@@ -123,11 +123,17 @@ fn a_stopped_endpoint_leaves_nothing_behind() {
         net.attach(&node, ip(1));
         let (server, address) = node.enter(|| super::server(wire::Limits::default()));
         labrt::sleep(Duration::from_secs(3));
-        drop(server);
+        server.stop();
         labrt::sleep(Duration::from_millis(1));
         node.enter(|| Listener::bind(&[address])).unwrap();
+        drop(server);
         labrt::sleep(Duration::from_secs(1));
         assert_eq!(node.oldest_task(), None);
+
+        let (dropped, address) = node.enter(|| super::server(wire::Limits::default()));
+        drop(dropped);
+        labrt::sleep(Duration::from_millis(1));
+        node.enter(|| Listener::bind(&[address])).unwrap();
     });
 }
 

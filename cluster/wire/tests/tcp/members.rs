@@ -9,6 +9,7 @@ use wire::{Endpoint, Limits, Options};
 
 use super::{Echo, Hang, local_listener, on_both, server, test_server, wait_for};
 
+/// Under seed 5, the last call is made while the link of the former member ends.
 #[test]
 fn members_come_move_and_go() {
     on_both(|| {
