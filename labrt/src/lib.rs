@@ -84,7 +84,7 @@ pub use record::Record;
 pub use rng::{Rng, random_bool, random_range, random_u64, rng};
 pub use sync::{Condvar, Mutex, MutexGuard};
 pub use task::{JoinError, JoinHandle, spawn, spawn_named, yield_now};
-pub use time::{Instant, after, now, sleep, sleep_until};
+pub use time::{Instant, after, later, now, sleep, sleep_until};
 
 /// Whether the calling code runs in a simulation.
 pub fn is_simulated() -> bool {

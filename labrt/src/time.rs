@@ -136,7 +136,7 @@ pub fn sleep_until(deadline: Instant) {
 ///
 /// The callback belongs to no node. It is called even if the node that set it has crashed, just as
 /// a message in flight arrives after its sender has crashed. If the work must end with its node,
-/// use a task.
+/// use a task, or [`later`].
 ///
 /// The callback must not block. It can send on a [`oneshot`](crate::oneshot), notify, spawn, and
 /// take locks that are held briefly. Networks and timers are built from callbacks; for other
@@ -153,5 +153,40 @@ pub fn after(delay: Duration, callback: impl FnOnce() + Send + 'static) {
                 world.add_callback(at.0, callback);
             });
         }
+    }
+}
+
+/// [`after`] for the timers of a process. In a simulation, `callback` belongs to the node of the
+/// caller: it sees the clock of this node, waits while the node is paused, and ends with it.
+pub fn later(delay: Duration, callback: impl FnOnce() + Send + 'static) {
+    if sim::context() == Context::Threads {
+        return after(delay, callback);
+    }
+    let node = crate::Node::current();
+    after(delay, move || node.spawn_detached("timer", callback));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Node, channel};
+
+    #[test]
+    fn a_timer_of_a_process_has_its_clock_and_ends_with_it() {
+        const SECOND: Duration = Duration::from_secs(1);
+        let run = sim::run(sim::Config::new(1), || {
+            sleep(60 * SECOND);
+            let (node, (times, fired)) = (Node::new("process"), channel::bounded(2));
+            node.restart_clock();
+            for delay in [SECOND, 3 * SECOND] {
+                let times = times.clone();
+                node.enter(|| later(delay, move || times.try_send(now()).unwrap()));
+            }
+            sleep(2 * SECOND);
+            node.crash().unwrap();
+            sleep(2 * SECOND);
+            [fired.try_recv().ok(), fired.try_recv().ok()]
+        });
+        assert_eq!(run.result.unwrap(), [Some(Instant(0) + SECOND), None]);
     }
 }

@@ -68,7 +68,7 @@ pub struct Checker {
 struct State {
     groups: Vec<Arc<Mutex<Members>>>,
     /// By the node on which the current life of a server runs.
-    servers: BTreeMap<u64, (GroupId, Server)>,
+    servers: BTreeMap<u64, (Option<GroupId>, Server)>,
 }
 
 /// A group of servers that share one log.
@@ -102,7 +102,12 @@ impl Checker {
     /// Assigns the new life of server `me` to `node`, which must be new, too.
     pub fn assign(&self, node: &labrt::Node, group: GroupId, me: usize) {
         let server = self.life(group, me);
-        self.state.lock().servers.insert(node.id(), (group, server));
+        self.state.lock().servers.insert(node.id(), (Some(group), server));
+    }
+
+    /// Leaves the server on `node` unchecked, because its group is not known.
+    pub fn ignore(&self, node: &labrt::Node) {
+        self.state.lock().servers.insert(node.id(), (None, Server::default()));
     }
 
     /// The server that is assigned to `node`.
@@ -112,7 +117,7 @@ impl Checker {
 
     /// The group of the server that is assigned to `node`.
     pub fn group_at(&self, node: &labrt::Node) -> Option<GroupId> {
-        Some(self.state.lock().servers.get(&node.id())?.0)
+        self.state.lock().servers.get(&node.id())?.0
     }
 }
 

@@ -88,7 +88,8 @@ impl fmt::Display for Advice {
             Advice::Wait => f.write_str("This ends by itself"),
             Advice::Start(ids) => write!(
                 f,
-                "Start server {}. If there was data, check that the volumes are mounted. If most \
+                "Start server {}. If there was data, check that the volumes are mounted. If these \
+                 are no longer members, give this server --join with a running one. If most \
                  servers have lost their data for good, {RESTORE}",
                 list(ids)
             ),

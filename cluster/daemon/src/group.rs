@@ -201,7 +201,7 @@ impl Group {
         }
         // They connect again, and learn from the introduction that they were removed.
         let endpoint = self.endpoint.clone();
-        labrt::after(FAREWELL, move || {
+        labrt::later(FAREWELL, move || {
             let former = peers.iter().filter(|peer| !peer.is_member());
             former.for_each(|peer| endpoint.disconnect(peer.id));
         });

@@ -207,7 +207,7 @@ impl Backups {
         };
         found.used = labrt::now();
         let later = Arc::clone(&self.kept);
-        labrt::after(KEPT, move || {
+        labrt::later(KEPT, move || {
             later.lock().take_if(|last| last.used.elapsed() >= KEPT);
         });
         let (backup, file) = (found.number, Arc::clone(&found.file));

@@ -304,7 +304,7 @@ impl Router {
             };
             let nothing_happened = matches!(outcome, Err(Failure::Unavailable));
             if nothing_happened && router.may_search(until) {
-                labrt::after(RETRY_PAUSE, move || router.attempt(again, until, then));
+                labrt::later(RETRY_PAUSE, move || router.attempt(again, until, then));
             } else {
                 then(outcome);
             }

@@ -136,7 +136,7 @@ impl Service {
         } else if began.elapsed() >= CATCH_UP_TIMEOUT {
             then(Err("this server is behind the leader"));
         } else {
-            labrt::after(POLL_INTERVAL, move || self.await_revision(revision, began, then));
+            labrt::later(POLL_INTERVAL, move || self.await_revision(revision, began, then));
         }
     }
 

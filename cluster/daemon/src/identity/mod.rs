@@ -106,6 +106,8 @@ pub(crate) struct Identity {
     persister: Persister,
     address: Option<String>,
     founding: Founding,
+    /// See [`Facts::process`].
+    process: u64,
     /// Held while the file is written, and locked before `stored`. Introductions share their
     /// connections with heartbeats, so they must not wait for a slow disk.
     file: Mutex<File>,
@@ -130,6 +132,8 @@ struct Meetings {
     met: BTreeMap<u32, Facts>,
     /// The time of each of these facts.
     times: BTreeMap<u32, Instant>,
+    /// The facts with which each server was last admitted.
+    admitted: BTreeMap<u32, Facts>,
     /// Whether a server with data has called since the start. Unlike its facts, this never expires.
     has_met_data: bool,
     offer: Founders,
@@ -249,6 +253,7 @@ impl Identity {
         let meetings = Meetings {
             met: BTreeMap::new(),
             times: BTreeMap::new(),
+            admitted: BTreeMap::new(),
             has_met_data: false,
             offer: Founders::new(),
             waits_until: labrt::now() + wait,
@@ -260,6 +265,7 @@ impl Identity {
             persister: persister.clone(),
             address,
             founding,
+            process: labrt::random_u64(),
             file: Mutex::new(File { content: stored.clone(), is_behind: false }),
             stored: Mutex::new(stored),
             meetings: Mutex::new(meetings),
@@ -318,7 +324,7 @@ impl Identity {
         file: Option<MutexGuard<'_, File>>,
     ) -> Result<(), Objection> {
         let (mut stored, now) = (self.stored.lock(), labrt::now());
-        let Meetings { met, times, has_met_data, offer, waits_until, runs, end } =
+        let Meetings { met, times, admitted, has_met_data, offer, waits_until, runs, end } =
             &mut *self.meetings.lock();
         if let Some(objection) = end {
             return Err(objection.clone());
@@ -327,7 +333,7 @@ impl Identity {
         met.retain(|id, _| times.contains_key(id));
         let caller = call.map(|(caller, facts)| {
             times.insert(caller.id, now);
-            met.insert(caller.id, facts);
+            met.insert(caller.id, latest(facts, admitted.get(&caller.id)));
             caller
         });
         // The server with data may be away for a while. Its cluster exists all the same.
@@ -355,7 +361,7 @@ impl Identity {
         self.has_news.fetch_or(has_entered || decision.offer != *offer, Ordering::AcqRel);
         (*stored, *offer) = (decision.save, decision.offer);
         match (&decision.ruling, caller) {
-            (Ok(()), Some(caller)) => drop(met.remove(&caller.id)),
+            (Ok(()), Some(caller)) => admitted.extend(met.remove_entry(&caller.id)),
             (Err(objection), _) if objection.ends => *end = Some(objection.clone()),
             _ => {}
         }
@@ -431,6 +437,16 @@ impl Identity {
     }
 }
 
+/// Two servers have two connections, so later facts can overtake earlier ones. The earlier ones
+/// would look like an old copy of the folder, or like a folder that is still new.
+fn latest(facts: Facts, admitted: Option<&Facts>) -> Facts {
+    let is_later = |admitted: &&Facts| {
+        let is_same_process = facts.process.is_some() && facts.process == admitted.process;
+        is_same_process && (facts.stored.is_new || admitted.stored.start.is_after(&facts.stored.start))
+    };
+    admitted.filter(is_later).cloned().unwrap_or(facts)
+}
+
 fn other_members(folder: &Path, has: &str, ids: &[u32]) -> Unfit {
     Unfit(format!(
         "{} belongs to a cluster of {has}, and --cluster lists {}. If the members shall change, \
@@ -467,7 +483,7 @@ impl Introduction for Identity {
         let (stored, disk) = (self.stored.lock(), summary(&self.persister));
         let facts = rules::facts(&stored, disk, self.founding, &self.meetings.lock().offer);
         let (address, refusal) = (self.address.clone(), refusal.map(str::to_owned));
-        serde_json::to_vec(&Facts { address, refusal, ..facts }).unwrap_or_default()
+        serde_json::to_vec(&Facts { address, refusal, process: Some(self.process), ..facts }).unwrap_or_default()
     }
 
     fn judge(&self, from: u32, facts: &[u8], is_connected: bool) -> Verdict {

@@ -46,6 +46,9 @@ pub(super) struct Facts {
     /// From a new server that may found a cluster: the founders that it offers, or none.
     #[serde(default)]
     pub(super) offer: Option<Founders>,
+    /// Random, as old as the process. `None` from earlier releases.
+    #[serde(default)]
+    pub(super) process: Option<u64>,
 }
 
 /// What the rules need to know about a disk.
@@ -147,7 +150,7 @@ pub(super) fn facts(stored: &Stored, disk: Disk, founding: Founding, offer: &Fou
     told.roster.take_if(|_| stored.is_new);
     let offer = may_found(stored, disk, founding).then(|| offer.clone());
     let (has_data, last) = (disk.has_data, Some(disk.last));
-    Facts { stored: told, has_data, address: None, refusal: None, last, offer }
+    Facts { stored: told, has_data, address: None, refusal: None, last, offer, process: None }
 }
 
 /// An empty folder with a list has it from a running cluster.
@@ -426,10 +429,12 @@ fn admit(now: Situation<'_>, me: &mut Stored, caller: Caller) -> Result<(), Obje
     }
     let known = me.known.get(&from).copied();
     if !theirs.continues(peer.has_data, known.as_ref()) {
+        // The facts may only have been long on their way. The other server knows better, above.
         let finding = format!(
-            "the data folder of server {from} is an old copy, or was replaced by another one"
+            "server {from} shows an earlier start than server {id} remembers. If its data folder \
+             is an old copy, it ends, and its log names the way out"
         );
-        return refuse(finding, Advice::Refill(from));
+        return refuse(finding, Advice::Wait);
     }
     let is_other_folder = known.is_some_and(|known| known.folder != theirs.start.folder);
     if caller.is_connected && !peer.has_data && is_other_folder {

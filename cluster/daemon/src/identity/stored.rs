@@ -101,6 +101,11 @@ impl Start {
         (self.folder, self.random) == (other.folder, other.random)
     }
 
+    /// Of two starts of one process: whether this is the later one.
+    pub(super) fn is_after(&self, other: &Start) -> bool {
+        self.number > other.number
+    }
+
     /// This start with a number that follows on what another server remembers. Both servers come to
     /// the same number.
     pub(super) fn after(self, remembered: Option<Start>, has_data: bool) -> Start {

@@ -84,7 +84,7 @@ impl Router {
         let (router, again) = (self.clone(), Arc::clone(&queries));
         let decide: ThenSeen = Box::new(move |seen| match seen {
             Seen::Unavailable if router.may_search(until) => {
-                labrt::after(RETRY_PAUSE, move || router.query(again, until, then));
+                labrt::later(RETRY_PAUSE, move || router.query(again, until, then));
             }
             seen => then(seen),
         });

@@ -73,6 +73,12 @@ impl World {
             let name = self.machines[from].name();
             log::info!(target: "operator", "obeys {name}: {advice}");
             match advice {
+                Advice::Start(_) if self.remaining().is_some() => return self.bring_back_or_restore(&name),
+                Advice::Start(ids) if ids.iter().any(|id| self.member_with(*id).is_none()) => {
+                    self.start_members(&ids);
+                    self.machines[from].joins = true;
+                    self.edit(from);
+                }
                 Advice::Start(ids) => self.start_members(&ids),
                 Advice::Restart(id) => self.start_members(&[id]),
                 Advice::EditOptions => self.members().into_iter().for_each(|at| self.edit(at)),
@@ -84,7 +90,7 @@ impl World {
                         self.empty_the_disk(at);
                     }
                 }
-                Advice::Restore => self.bring_back_or_restore(&name),
+                Advice::Restore => return self.bring_back_or_restore(&name),
                 Advice::MakeRoom(ids) => {
                     for at in ids.into_iter().filter_map(|id| self.member_with(id)) {
                         self.machines[at].folder.set_free_bytes(u64::MAX);
@@ -127,18 +133,21 @@ impl World {
         self.start(at);
     }
 
+    /// A member with data, if most members have lost theirs for good.
+    fn remaining(&self) -> Option<usize> {
+        let mut members = self.members();
+        let count = members.len();
+        members.retain(|at| self.machines[*at].has_its_data() || self.machines[*at].aside.is_some());
+        members.first().copied().filter(|_| self.founders.is_some() && members.len() <= count / 2)
+    }
+
     fn bring_back_or_restore(&mut self, adviser: &str) {
-        let members = self.members();
-        if members.iter().any(|at| self.machines[*at].aside.is_some()) {
+        if self.members().iter().any(|at| self.machines[*at].aside.is_some()) {
             return self.take_back();
         }
-        let whole: Vec<usize> =
-            members.iter().copied().filter(|at| self.machines[*at].has_its_data()).collect();
-        if whole.len() > members.len() / 2 {
-            breach("harmless advice", &format!("{adviser} advises a restore, and nothing is lost"));
-        }
-        if let Some(&remaining) = whole.first() {
-            self.restore_from_folder_of(remaining);
+        match self.remaining() {
+            Some(at) => self.restore_from_folder_of(at),
+            None => breach("harmless advice", &format!("{adviser} advises a restore, and nothing is lost")),
         }
     }
 

@@ -20,7 +20,7 @@ pub struct Witness(Arc<Mutex<Seen>>);
 struct Seen {
     /// The present cluster, for raftcheck.
     group: Option<GroupId>,
-    /// The processes that may take part in a cluster. Each other Raft is checked alone.
+    /// The processes that may take part in a cluster. The others have wrong folders.
     groups: BTreeMap<u64, GroupId>,
     numbers: BTreeMap<u64, usize>,
     /// The last process that has taken a step as a leader.
@@ -40,8 +40,9 @@ impl Witness {
         observer::register(move |start| {
             let (mut seen, number) = (watching.0.lock(), start.node.id().get());
             seen.numbers.insert(start.home.id(), number);
-            if let Some(group) = seen.groups.get(&start.home.id()) {
-                checker().assign(start.home, *group, number);
+            match seen.groups.get(&start.home.id()) {
+                Some(group) => checker().assign(start.home, *group, number),
+                None => checker().ignore(start.home),
             }
             Box::new(watching.clone())
         });
