@@ -51,7 +51,11 @@ pub enum Command {
 ///
 /// # Errors
 /// A text that says what to do.
-pub fn run(command: &Command, mut options: wire::Options, tell: Tell<'_>) -> anyhow::Result<String> {
+pub fn run(
+    command: &Command,
+    mut options: wire::Options,
+    tell: Tell<'_>,
+) -> anyhow::Result<String> {
     let asked = Cluster::at(options.clone())?;
     let present = asked.list();
     ensure!(!present.is_empty(), "no server lists its members: {}", asked.problem());

@@ -55,11 +55,11 @@ use crate::peer::{Peer, changes, present};
 
 pub(crate) use members::{Standing, standing};
 pub use members::{change_members, join, locate, members};
+pub(crate) use place::{check_place, make_private};
+pub(crate) use restore::check_restored;
 pub use restore::{
     Backup, check_end, describe, digest, is_empty, of_older_build, restore, restore_with,
 };
-pub(crate) use place::{check_place, make_private};
-pub(crate) use restore::check_restored;
 use rules::{Caller, Disk, Facts, Objection, Situation, decide, majority};
 pub(crate) use stored::Roster;
 use stored::{Founders, Stored};
@@ -442,7 +442,8 @@ impl Identity {
 fn latest(facts: Facts, admitted: Option<&Facts>) -> Facts {
     let is_later = |admitted: &&Facts| {
         let is_same_process = facts.process.is_some() && facts.process == admitted.process;
-        is_same_process && (facts.stored.is_new || admitted.stored.start.is_after(&facts.stored.start))
+        is_same_process
+            && (facts.stored.is_new || admitted.stored.start.is_after(&facts.stored.start))
     };
     admitted.filter(is_later).cloned().unwrap_or(facts)
 }
@@ -483,7 +484,8 @@ impl Introduction for Identity {
         let (stored, disk) = (self.stored.lock(), summary(&self.persister));
         let facts = rules::facts(&stored, disk, self.founding, &self.meetings.lock().offer);
         let (address, refusal) = (self.address.clone(), refusal.map(str::to_owned));
-        serde_json::to_vec(&Facts { address, refusal, process: Some(self.process), ..facts }).unwrap_or_default()
+        serde_json::to_vec(&Facts { address, refusal, process: Some(self.process), ..facts })
+            .unwrap_or_default()
     }
 
     fn judge(&self, from: u32, facts: &[u8], is_connected: bool) -> Verdict {

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use labrt::files;
 
-use super::stored::FILE;
 use super::Unfit;
+use super::stored::FILE;
 
 /// The names of the files in a folder, and of the links to files.
 pub(super) fn names(folder: &Path) -> std::io::Result<Vec<String>> {

@@ -102,7 +102,9 @@ impl Caller {
             self.connected.take_if(|(known, _)| *known != servers);
             let connect = || (servers.clone(), self.program.connect(servers));
             let answer = self.connected.get_or_insert_with(connect).1.attempt(request);
-            if let Some(count) = answer.filter(|_| doubts % 2 == 0 && self.board.lock().doubts == doubts) {
+            if let Some(count) =
+                answer.filter(|_| doubts % 2 == 0 && self.board.lock().doubts == doubts)
+            {
                 return count;
             }
             labrt::sleep(Duration::from_millis(random_range(20..200)));

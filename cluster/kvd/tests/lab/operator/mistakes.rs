@@ -43,17 +43,22 @@ impl World {
             }
             Mistake::OldCopy => {
                 let copy = self.machines[at].folder.after_power_cut();
+                self.outlast_faults();
                 self.must_store("after a copy of a folder");
                 self.pass(OLD);
                 self.start_with_wrong(at, copy);
             }
             Mistake::RestoreOnOne { from_file } => self.restore_on_one(at, from_file),
             _ if count == 2 => return,
+            Mistake::OldCopyWithoutWitness => return self.old_copy_without_witness(at),
             Mistake::MistypedMove => return self.mistype_move(at, lasts),
-            Mistake::RemoveBesideBroken { is_full } => return self.remove_beside(at, is_full, lasts),
+            Mistake::RemoveBesideBroken { is_full } => {
+                return self.remove_beside(at, is_full, lasts);
+            }
             Mistake::LostChange => return self.lose_a_change(),
         }
         self.pass(lasts);
+        self.outlast_faults();
         self.check_during(mistake, lasts);
         if obeys {
             self.obey();
@@ -95,7 +100,9 @@ impl World {
         self.set_aside(at);
         self.machines[at].folder = folder;
         // The stranger may be the only server of its cluster.
-        self.set_doubt(self.machines[at].identity("members").as_array().is_some_and(|it| it.len() == 1));
+        self.set_doubt(
+            self.machines[at].identity("members").as_array().is_some_and(|it| it.len() == 1),
+        );
         self.start(at);
     }
 
@@ -130,6 +137,34 @@ impl World {
         self.set_doubt(is_alone);
         self.run_restore(at, &backup);
         self.start(at);
+    }
+
+    /// No server can prevent that acknowledged writes are lost. But the third server must keep
+    /// them, so that its folder can be restored.
+    fn old_copy_without_witness(&mut self, at: usize) {
+        let [absent, third] = self.others(at)[..] else { return };
+        self.stop(absent);
+        let copy = self.machines[at].folder.after_power_cut();
+        self.must_store("while one server is stopped");
+        self.pass(OLD);
+        // With many further entries, a snapshot would replace the writes unnoticed.
+        self.end_clients();
+        self.await_readiness(third);
+        for other in [third, at] {
+            self.stop(other);
+        }
+        self.machines[at].folder = copy;
+        self.members().into_iter().for_each(|other| self.machines[other].right_since = None);
+        for other in [at, absent] {
+            self.start(other);
+        }
+        self.pass(2 * MEETING);
+        self.start(third);
+        self.pass(MEETING);
+        self.stop(third);
+        self.start(third); // a restart must not erase them either
+        self.pass(MEETING);
+        self.restore_from_folder_of(third);
     }
 
     fn boot_retired(&mut self) {
@@ -178,6 +213,7 @@ impl World {
             self.start(at);
         }
         self.pass(lasts);
+        self.outlast_faults();
         if self.readiness(at).is_ok() {
             let name = self.machines[at].name();
             breach("a misfit is named", &format!("{name} has a full disk, and is ready"));
@@ -190,7 +226,9 @@ impl World {
 
     fn mistype_move(&mut self, at: usize, lasts: Duration) {
         let (id, asked) = (self.machines[at].id, self.members());
-        for (address, lasts) in [(NOWHERE.to_owned(), lasts), (self.machines[at].address(), Duration::ZERO)] {
+        for (address, lasts) in
+            [(NOWHERE.to_owned(), lasts), (self.machines[at].address(), Duration::ZERO)]
+        {
             let server = format!("{id}={address}");
             self.member(&asked, &format!("move {server}"), &|list| is_voter(list, &server));
             self.pass(lasts);

@@ -42,7 +42,7 @@ pub enum Load {
 pub struct Step {
     pub deed: Deed,
     pub who: Who,
-    /// A fault during a procedure. Mistakes have none: together they may be beyond any cure.
+    /// A fault during the step.
     pub meanwhile: Option<Fault>,
 }
 
@@ -103,6 +103,8 @@ pub enum Mistake {
     /// The server gets the folder with its id from another cluster of the same name.
     StrangersFolder,
     OldCopy,
+    /// An old copy and a server that was down form a majority, while the third server is stopped.
+    OldCopyWithoutWitness,
     /// After a power cut, `count` servers start without their volumes. `first`: before the others.
     LateVolumes {
         count: usize,
@@ -166,7 +168,7 @@ impl Plan {
             deed,
             who: Who::generate(),
             meanwhile: match deed {
-                Deed::Mistake { .. } => None,
+                Deed::Mistake { mistake, .. } if !mistake.bears_faults() => None,
                 _ => (deed == Deed::Nothing || random_bool(0.5)).then(Fault::generate),
             },
         };
@@ -194,6 +196,14 @@ impl Who {
     }
 }
 
+impl Mistake {
+    /// Whether it can be cured in spite of a fault, and needs no certain order of events.
+    pub fn bears_faults(self) -> bool {
+        use Mistake::{LateVolumes, LostChange, OldCopyWithoutWitness};
+        !matches!(self, LateVolumes { .. } | LostChange | OldCopyWithoutWitness)
+    }
+}
+
 impl Deed {
     fn generate() -> Deed {
         let (yes, other) = (random_bool(0.5), random_bool(0.5));
@@ -217,6 +227,7 @@ impl Deed {
             Mistake::NeighboursFolder,
             Mistake::StrangersFolder,
             Mistake::OldCopy,
+            Mistake::OldCopyWithoutWitness,
             Mistake::LateVolumes { count: random_range(1..=3), first: yes },
             Mistake::LateVolumes { count: 2, first: true },
             Mistake::RestoreOnOne { from_file: yes },

@@ -62,6 +62,13 @@ impl World {
         self.clients = Some(Clients::start(cluster, net, *program, *load, board));
     }
 
+    /// Ends the clients, if there are any, and judges their history.
+    pub fn end_clients(&mut self) {
+        if let Some(clients) = self.clients.take() {
+            clients.end(&self.net);
+        }
+    }
+
     /// "Restart, and roll out a new build".
     pub fn roll_out(&mut self) {
         for at in self.members() {
@@ -176,7 +183,10 @@ impl World {
         while self.machines[old].exit.as_ref().is_none_or(|exit| exit.code != 3) {
             if labrt::now() > deadline {
                 let name = self.machines[old].name();
-                breach("procedures work", &format!("{name} was removed, and does not end with code 3"));
+                breach(
+                    "procedures work",
+                    &format!("{name} was removed, and does not end with code 3"),
+                );
             }
             self.pass(Duration::from_millis(100));
         }
@@ -206,7 +216,8 @@ impl World {
     /// Starts the command `member` with these servers in its options.
     pub fn start_member(&self, asked: &[usize], command: &str) -> Job<Exit> {
         log::info!(target: "operator", "member {command}");
-        let (servers, command, program) = (self.addresses_of(asked), command.to_owned(), self.program);
+        let (servers, command, program) =
+            (self.addresses_of(asked), command.to_owned(), self.program);
         self.command(move || program.member(servers, &command))
     }
 
@@ -281,7 +292,8 @@ impl World {
             let machine = &mut self.machines[at];
             machine.folder = machine.folder.after_power_cut();
             // It may have been interrupted after its last write.
-            let is_whole = machine.folder.read("restoring").is_none() && machine.identity("id") != serde_json::Value::Null;
+            let is_whole = machine.folder.read("restoring").is_none()
+                && machine.identity("id") != serde_json::Value::Null;
             if has_succeeded || is_whole {
                 return;
             }
@@ -315,13 +327,14 @@ impl World {
     /// The way out if most disks are lost.
     pub fn restore_from_folder_of(&mut self, at: usize) {
         self.members().into_iter().for_each(|at| self.stop(at));
-        let (folder, least) = (self.machines[at].folder.after_kill(), self.board.lock().acknowledged);
+        let (folder, least) =
+            (self.machines[at].folder.after_kill(), self.board.lock().acknowledged);
         self.restore_all(&Backup { folder, is_file: false, least });
     }
 
     fn restore_all(&mut self, backup: &Backup) {
         self.note("restores all servers");
-        self.clients.take().expect("the cluster has begun").end(&self.net);
+        self.end_clients();
         let members = self.members();
         members.iter().for_each(|at| self.stop(*at));
         for machine in &mut self.machines {
@@ -343,7 +356,8 @@ impl World {
         let most = self.board.lock().acknowledged.map(|count| count + 1);
         if (0..KEYS).any(|key| !(backup.least[key]..=most[key]).contains(&counts[key])) {
             let least = backup.least;
-            let detail = format!("a restore has the counts {counts:?}, its backup at least {least:?}");
+            let detail =
+                format!("a restore has the counts {counts:?}, its backup at least {least:?}");
             breach("procedures work", &detail);
         }
         self.board.lock().acknowledged = counts;
@@ -353,9 +367,12 @@ impl World {
     /// The counts of a cluster that has no clients yet.
     fn read_counts(&mut self) -> Counts {
         let mut caller = Caller::new(self.program, &self.board);
-        let job = self.command(move || std::array::from_fn(|key| caller.call(Request::Read { key })));
+        let job =
+            self.command(move || std::array::from_fn(|key| caller.call(Request::Read { key })));
         let counts = self.wait_for(&job.result, SERVE_LIMIT);
-        counts.unwrap_or_else(|| breach("liveness", "the restored servers are ready, and answer no read"))
+        counts.unwrap_or_else(|| {
+            breach("liveness", "the restored servers are ready, and answer no read")
+        })
     }
 }
 

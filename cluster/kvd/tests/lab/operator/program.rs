@@ -186,7 +186,8 @@ impl Client {
             return clerk.call_until(labrt::now() + ATTEMPT, (request, "x".repeat(padding))).ok();
         }
         let ends = self.endpoint.ends();
-        let answer = ends[self.next % ends.len()].call_within::<Forward>(ATTEMPT, &txn(request).into());
+        let answer =
+            ends[self.next % ends.len()].call_within::<Forward>(ATTEMPT, &txn(request).into());
         let Ok(Ok(reply)) = answer else {
             self.next += 1;
             return None;

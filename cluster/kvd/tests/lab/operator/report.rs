@@ -19,8 +19,8 @@ pub fn plan() -> Plan {
     // It is drawn in any case, so that a given plan leaves the same random numbers for the rest.
     let generated = Plan::generate(run.seed().unwrap_or_default());
     let plan = match run.input().map(|text| serde_json::from_str::<Plan>(&text)) {
-        Some(Ok(given)) if (1..=5).contains(&given.servers) => given,
-        Some(Ok(_)) => fatal!("the plan needs 1 to 5 servers"),
+        Some(Ok(given)) if !(1..=5).contains(&given.servers) => fatal!("a plan has 1 to 5 servers"),
+        Some(Ok(given)) => given,
         Some(Err(error)) => fatal!("not a plan of the operator: {error}"),
         None => generated,
     };
@@ -59,7 +59,8 @@ fn json(plan: &Plan) -> String {
 fn shrink(mut best: Plan, failed: &FailedRun<'_>) -> Plan {
     let (watch, limit) = (Stopwatch::start(), failed.shrink.unwrap_or(SHRINK_LIMIT));
     let fails = |tried: Plan| {
-        let seeds = (tried.seed..tried.seed.saturating_add(SEEDS)).take_while(|_| watch.elapsed() < limit);
+        let seeds =
+            (tried.seed..tried.seed.saturating_add(SEEDS)).take_while(|_| watch.elapsed() < limit);
         seeds.map(|seed| Plan { seed, ..tried.clone() }).find_map(|tried| {
             let outcome = failed.rerun(tried.seed, &json(&tried));
             let Verdict::Fail(report) = &outcome.verdict else { return None };

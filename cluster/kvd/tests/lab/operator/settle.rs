@@ -59,7 +59,10 @@ impl World {
             let life = machine.life.as_ref();
             let number = life.and_then(|life| self.witness.number_of(&life.job.node));
             if let Some(number) = number.filter(|number| !numbers.insert(*number)) {
-                breach("one cluster", &format!("{name} and another member have the number {number}"));
+                breach(
+                    "one cluster",
+                    &format!("{name} and another member have the number {number}"),
+                );
             }
         }
     }
@@ -73,7 +76,9 @@ impl World {
             let name = self.machines[from].name();
             log::info!(target: "operator", "obeys {name}: {advice}");
             match advice {
-                Advice::Start(_) if self.remaining().is_some() => return self.bring_back_or_restore(&name),
+                Advice::Start(_) if self.remaining().is_some() => {
+                    return self.bring_back_or_restore(&name);
+                }
                 Advice::Start(ids) if ids.iter().any(|id| self.member_with(*id).is_none()) => {
                     self.start_members(&ids);
                     self.machines[from].joins = true;
@@ -137,7 +142,8 @@ impl World {
     fn remaining(&self) -> Option<usize> {
         let mut members = self.members();
         let count = members.len();
-        members.retain(|at| self.machines[*at].has_its_data() || self.machines[*at].aside.is_some());
+        members
+            .retain(|at| self.machines[*at].has_its_data() || self.machines[*at].aside.is_some());
         members.first().copied().filter(|_| self.founders.is_some() && members.len() <= count / 2)
     }
 
@@ -147,7 +153,10 @@ impl World {
         }
         match self.remaining() {
             Some(at) => self.restore_from_folder_of(at),
-            None => breach("harmless advice", &format!("{adviser} advises a restore, and nothing is lost")),
+            None => breach(
+                "harmless advice",
+                &format!("{adviser} advises a restore, and nothing is lost"),
+            ),
         }
     }
 
@@ -176,6 +185,7 @@ impl World {
 
     /// The cluster must answer a request of the operator. `rule` and `when` are for the report.
     pub fn must_answer(&mut self, request: Request, rule: &'static str, when: &str) {
+        self.outlast_faults();
         let clients = self.clients.clone().expect("the cluster has begun");
         let job = self.command(move || clients.call(request));
         if self.wait_for(&job.result, SERVE_LIMIT).is_none() {
@@ -208,7 +218,7 @@ impl World {
             self.must_answer(Request::Read { key }, "liveness", "at the end");
         }
         self.must_store("at the end");
-        self.clients.take().expect("the cluster has begun").end(&self.net);
+        self.end_clients();
         (0..self.machines.len()).for_each(|at| self.switch_off(at));
     }
 }

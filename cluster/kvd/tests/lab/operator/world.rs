@@ -200,7 +200,8 @@ impl World {
     /// `systemctl stop`.
     pub fn stop(&mut self, at: usize) {
         if let Some(life) = &self.machines[at].life {
-            let (process, node, net) = (life.process.clone(), life.job.node.clone(), self.net.clone());
+            let (process, node, net) =
+                (life.process.clone(), life.job.node.clone(), self.net.clone());
             node.resume().expect("the run is simulated");
             node.spawn_detached("signal", move || {
                 if !process.stop() {
