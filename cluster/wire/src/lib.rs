@@ -35,8 +35,8 @@
 //!
 //! # In a simulation
 //! An endpoint runs unchanged on a [`SimNet`](labrt::net::SimNet). Start it on a node that is
-//! attached to the network, and pass its port to [`Endpoint::listen_on`]. Its threads are then tasks
-//! of this node. Leave TLS off: its keys and its clock do not depend on the seed.
+//! attached to the network, and pass its port to [`Endpoint::listen_on`]. Its threads are then
+//! tasks of this node. Leave TLS off: its keys and its clock do not depend on the seed.
 //!
 //! All locks are labrt's. No lock that a destructor or a call needs is held at a switch point, so a
 //! node can crash anywhere.

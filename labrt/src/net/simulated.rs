@@ -26,7 +26,7 @@ use crate::{Node, sim};
 /// [`Node::crash`] leaves the sockets of a node open and silent, although destructors run. Call
 /// [`close`](SimNet::close) or [`vanish`](SimNet::vanish) before or after it.
 ///
-/// No method is a switch point. Outside the simulation that created the network, none has an effect.
+/// No method is a switch point. Outside the simulation of the network, none has an effect.
 #[derive(Clone)]
 pub struct SimNet {
     /// Never held at a switch point.
