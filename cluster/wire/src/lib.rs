@@ -48,6 +48,7 @@ mod accepted;
 mod calls;
 mod connection;
 mod frame;
+mod held;
 mod hello;
 mod incoming;
 mod introduction;
@@ -78,6 +79,7 @@ pub use link::PeerStats;
 pub use options::{Limits, Options};
 
 use accepted::Accepted;
+use held::Held;
 use link::Link;
 use shared::Shared;
 
@@ -96,7 +98,8 @@ pub enum Error {
 }
 
 /// One process of a cluster, or a client of the cluster. Clones are handles to the same endpoint.
-/// When the last one is dropped, all connections are closed.
+/// When the last one and its client ends are dropped, all connections are closed. Keep a handle for
+/// as long as the client ends are in use.
 #[derive(Clone)]
 pub struct Endpoint {
     shared: Arc<Shared>,
@@ -158,7 +161,7 @@ impl Endpoint {
         let shared = Arc::new_cyclic(|shared| {
             let others = options.members.iter().filter(|(id, _)| **id != options.me);
             let link = |(id, address): (&u32, &String)| {
-                (*id, Link::new(&options, shared.clone(), *id, address.clone()))
+                (*id, Held::new(Link::new(&options, shared.clone(), *id, address.clone())))
             };
             Shared {
                 links: Mutex::new(others.map(link).collect()),
@@ -232,7 +235,7 @@ impl Endpoint {
             }
             let link = Link::new(options, Arc::downgrade(&self.shared), *id, address.clone());
             match link.start(node) {
-                Ok(()) => drop(links.insert(*id, link)),
+                Ok(()) => drop(links.insert(*id, Held::new(link))),
                 Err(problem) => log::error!(target: "wire", "no thread for server {id}: {problem}"),
             }
         }

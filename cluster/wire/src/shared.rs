@@ -9,8 +9,8 @@ use labrpc::Server;
 use labrt::{Instant, Mutex, Node};
 
 use crate::accepted::Accepted;
+use crate::held::Held;
 use crate::introduction::{Introduction, Verdict};
-use crate::link::Link;
 use crate::options::Options;
 
 /// The longest time that a new server waits for the first answers of all others.
@@ -21,7 +21,7 @@ pub(crate) struct Shared {
     /// In a simulation, the node of all tasks of the endpoint.
     pub(crate) node: Node,
     /// By the id of the other server.
-    pub(crate) links: Mutex<BTreeMap<u32, Arc<Link>>>,
+    pub(crate) links: Mutex<BTreeMap<u32, Arc<Held>>>,
     /// Whether the members can change. Unknown servers may then connect.
     pub(crate) can_change: AtomicBool,
     /// Held during a change of the members.
@@ -40,11 +40,11 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn links(&self) -> Vec<Arc<Link>> {
+    pub(crate) fn links(&self) -> Vec<Arc<Held>> {
         self.links.lock().values().cloned().collect()
     }
 
-    pub(crate) fn link(&self, to: u32) -> Option<Arc<Link>> {
+    pub(crate) fn link(&self, to: u32) -> Option<Arc<Held>> {
         self.links.lock().get(&to).cloned()
     }
 

@@ -137,6 +137,22 @@ fn a_stopped_endpoint_leaves_nothing_behind() {
     });
 }
 
+/// A server that waits to join asks with a new endpoint twice a second.
+#[test]
+fn a_dropped_client_leaves_no_task_and_no_connection() {
+    simulate(Config::new(1), || {
+        let (net, node) = (SimNet::new(), Node::new("client"));
+        let (_, server) = start(&net, 1, 1);
+        net.attach(&node, ip(9));
+        let options = Options::new("test", wire::CLIENT, [(1, "server-1:7000".to_owned())].into());
+        let client = node.enter(|| Endpoint::start(options)).unwrap();
+        wait_for("an answer", || answers(&client, 1));
+        drop(client);
+        labrt::sleep(Duration::from_secs(2));
+        assert_eq!((node.oldest_task(), server.incoming_connections()), (None, 0));
+    });
+}
+
 /// Three servers call each other. Each crashes at a random switch point and is replaced.
 fn crashes() {
     let net = SimNet::new();

@@ -13,7 +13,7 @@
 //! |---|---|
 //! | those of raftcheck; not linearizable | each cluster is a correct Raft and a correct store; a restore begins a new one |
 //! | one cluster | all members have the same founders, for good, and different numbers in Raft |
-//! | healthy servers go on | a member with its right folder does not end, unless most members are strangers |
+//! | healthy servers go on | a member with its right folder does not end, unless most members are strangers, and leaks no tasks |
 //! | a majority serves | a healthy majority answers during a mistake elsewhere, and during a roll-out |
 //! | harmless advice | no advice gives up a member's right folder, or a cluster that has lost nothing |
 //! | a misfit is named | a server with a wrong folder or a full disk is not ready; a wrong folder gets advice or an error |

@@ -20,6 +20,9 @@ const READY_LIMIT: Duration = Duration::from_secs(40);
 /// after 5 s, and a client may try each server.
 pub const SERVE_LIMIT: Duration = Duration::from_secs(20);
 
+/// A server has four tasks for each other one, two for each client, and a dozen of its own.
+const MOST_TASKS: usize = 70;
+
 /// The pause of an operator between two looks.
 const LOOK_INTERVAL: Duration = Duration::from_millis(300);
 
@@ -57,6 +60,10 @@ impl World {
                 breach("one cluster", &format!("{name} has the founders {founders}, not {first}"));
             }
             let life = machine.life.as_ref();
+            let tasks = life.map_or(0, |life| life.job.node.live_tasks());
+            if tasks > MOST_TASKS {
+                breach("healthy servers go on", &format!("{name} has {tasks} tasks"));
+            }
             let number = life.and_then(|life| self.witness.number_of(&life.job.node));
             if let Some(number) = number.filter(|number| !numbers.insert(*number)) {
                 breach(
@@ -132,6 +139,8 @@ impl World {
     /// Stops the server, moves its folder aside for good, and starts it with an empty one.
     pub fn empty_the_disk(&mut self, at: usize) {
         self.stop(at);
+        // After some seconds, the others try to connect only once a second.
+        self.pass(Duration::from_millis(labrt::random_range(0..4_000)));
         let machine = &mut self.machines[at];
         (machine.folder, machine.aside) = (SimFolder::new(), None);
         machine.right_since = Some(labrt::now());
