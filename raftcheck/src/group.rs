@@ -121,6 +121,11 @@ impl Group {
         Ok(())
     }
 
+    /// Whether server `me` was recorded in `term`, or in a later one.
+    pub(crate) fn knows_term(&self, me: usize, term: u64) -> bool {
+        self.terms.get(&me).is_some_and(|seen| *seen >= term)
+    }
+
     /// Records a vote that was saved or sent.
     ///
     /// A second vote is harmless if it goes to the leader of that term, because it elects nobody.

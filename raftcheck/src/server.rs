@@ -475,7 +475,10 @@ impl Shown {
                 self.cut(term, first)?;
             }
             let mut before = state.term_at(first.wrapping_sub(1));
-            for index in first..=state.last_index() {
+            // The only voter leads before its term is saved, and a crash can undo the whole term.
+            let may_be_undone = changes.unsaved && !group.knows_term(me, term);
+            let is_early = may_be_undone && state.role() == Role::Leader;
+            for index in (first..=state.last_index()).filter(|_| !is_early) {
                 let (Some(of), Some(command)) = (state.term_at(index), state.command_at(index))
                 else {
                     continue;

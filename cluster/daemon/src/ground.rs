@@ -131,7 +131,7 @@ pub fn open_site(
         listen_for_a_cluster(identity, wire(&members), &listener)?;
     }
     let roster = identity.as_ref().and_then(|identity| identity.run());
-    let Roster { first, peers } = roster.unwrap_or_else(|| Roster::first(&config.members));
+    let Roster { first, peers, .. } = roster.unwrap_or_else(|| Roster::first(&config.members));
     for (id, address) in present(&peers) {
         members.entry(id).or_insert(address);
     }

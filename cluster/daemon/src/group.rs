@@ -174,6 +174,7 @@ impl Group {
             cluster_id: stored.as_ref().and_then(|stored| stored.cluster_id()),
             is_new: stored.as_ref().is_some_and(|stored| stored.is_new),
             has_changed: roster.is_some(),
+            committed_at: roster.as_ref().map_or(0, |roster| roster.index),
             committed: roster.map_or_else(|| Peer::all(&self.first), |roster| roster.peers),
             latest,
             leads: leads.filter(|_| !raft.state().is_stopped()),
@@ -185,7 +186,8 @@ impl Group {
     /// Saves the committed members, if they have changed.
     fn follow(&self, raft: &Raft) {
         let mut last = self.committed.lock();
-        let entry = raft.inspect(|node| node.members_entry(node.commit()).cloned());
+        let (entry, commit) =
+            raft.inspect(|node| (node.members_entry(node.commit()).cloned(), node.commit().get()));
         if entry == *last {
             return;
         }
@@ -193,7 +195,7 @@ impl Group {
         *last = entry;
         let peers = Peer::all(&list);
         if let Some(identity) = &self.identity
-            && identity.follow(&peers)
+            && identity.follow(&peers, commit)
         {
             let members: Vec<String> =
                 peers.iter().filter(|peer| peer.is_member()).map(ToString::to_string).collect();

@@ -57,9 +57,11 @@ pub fn find_members(
         (Standing::Restored(_), Some(known)) => known,
         (Standing::Restored(ids), None) => search.addresses_of(Some(&ids))?,
         (Standing::Settled { members, .. }, None) => search.addresses_of(members.as_deref())?,
-        (Standing::Settled { cluster_id, .. }, Some(known)) => {
-            search.newer_addresses(known, cluster_id, saved.as_deref())?
-        }
+        (Standing::Settled { cluster_id, index, .. }, Some(known)) => search.newer_addresses(
+            known,
+            cluster_id,
+            saved.as_deref().map(|peers| (peers, index)),
+        )?,
     };
     if written.as_ref().is_some_and(|written| *written != members) {
         info!(target: "server", "the members have changed since --cluster was written");
@@ -68,15 +70,14 @@ pub fn find_members(
         warn!(target: "server", "{}", replace_cluster_by_join(id));
     }
     // The address in the log may be mistyped. The cluster must run to take that back.
-    if let (Some(own), Some(old)) =
-        (members.get_mut(&id), written.and_then(|it| it.get(&id).cloned()))
-        && settings.listen.is_none()
-        && *own != old
-        && !can_listen_at(own)
-        && can_listen_at(&old)
-    {
-        warn!(target: "server", "this server cannot listen at its address {own}, and uses {old}");
-        *own = old;
+    if let Some(own) = members.get_mut(&id).filter(|_| settings.listen.is_none()) {
+        let earlier = [identity::last_address(&folder)?, written.and_then(|mut it| it.remove(&id))];
+        let mut others =
+            earlier.into_iter().flatten().filter(|old| for_servers(old) != for_servers(own));
+        if let Some(old) = others.find(|old| !can_listen_at(own) && can_listen_at(old)) {
+            warn!(target: "server", "this server cannot listen at its address {own}, and uses {old}");
+            *own = old;
+        }
     }
     settings.cluster = Some(Members(members));
     Ok(())
@@ -111,7 +112,8 @@ impl Search<'_> {
         reports.retain(|(_, report)| cluster_id.is_none_or(|id| id == report.cluster_id));
         report::keep_largest_cluster(&mut reports);
         let reports = reports.into_iter().map(|(_, report)| report);
-        Ok(reports.max_by_key(|it| (it.has_changed, changes(&it.committed), it.commit)))
+        Ok(reports
+            .max_by_key(|it| (it.has_changed, changes(&it.committed), it.committed_at, it.commit)))
     }
 
     /// Asks the servers at `--join`, or else the `known` ones, until `take` has no objection to
@@ -186,15 +188,20 @@ impl Search<'_> {
     }
 
     /// Replaces addresses that have changed while this server was down. Its own may be gone, so it
-    /// cannot wait for the log. `saved`: the list in its folder.
+    /// cannot wait for the log. `saved`: the list in its folder, and the index of that list.
     fn newer_addresses(
         &self,
         mut known: Addresses,
         cluster_id: Option<u64>,
-        saved: Option<&[Peer]>,
+        saved: Option<(&[Peer], u64)>,
     ) -> anyhow::Result<Addresses> {
         let is_newer = |report: &Report| match saved {
-            Some(saved) => changes(&report.committed) >= changes(saved),
+            Some((saved, _)) if report.committed_at == 0 => {
+                changes(&report.committed) >= changes(saved)
+            }
+            Some((saved, at)) => {
+                (changes(&report.committed), report.committed_at) >= (changes(saved), at)
+            }
             None => report.has_changed,
         };
         // Only a cluster without an id can have servers that do not know `has_changed`.

@@ -8,13 +8,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use daemon::config::Config;
 use daemon::identity::{self, Backup};
 use labrt::Persister;
 use raft::consensus::{Member, MemberKind};
 use raft::{Directory, ServerId, offline};
-use rsm::{Rsm, Snapshot as _};
+use rsm::{Rsm, Snapshot as _, SubmitError};
 
 use crate::backup;
 use crate::store::{Store, Txn};
@@ -65,12 +65,16 @@ fn replay(persister: Persister) -> anyhow::Result<Store> {
     let directory = Directory { first, connect: Arc::new(|_| Vec::new()) };
     let rsm = Rsm::start_changing(options, directory, Store::default())?;
     let began = labrt::now();
-    while !rsm.raft().state().is_leader() {
-        ensure!(began.elapsed() < ELECTION_TIMEOUT, "the log of the backup cannot be executed");
-        labrt::sleep(Duration::from_millis(10));
-    }
-    // An entry of the new term commits all earlier ones (§5.4.2).
-    let executed = rsm.submit(Txn::default());
+    // An entry of the new term commits all earlier ones (§5.4.2). A new leader may refuse the first
+    // one, until it has announced its release.
+    let executed = loop {
+        match rsm.submit(Txn::default()) {
+            Err(SubmitError::WrongLeader) if began.elapsed() < ELECTION_TIMEOUT => {
+                labrt::sleep(Duration::from_millis(10));
+            }
+            outcome => break outcome,
+        }
+    };
     let store = rsm.with_machine(Store::clone); // the copy shares the entries
     rsm.kill();
     executed.context("the log of the backup cannot be executed")??;

@@ -163,6 +163,10 @@ impl Shared {
         let messages = std::mem::take(&mut effects.messages);
         let (first, held): (Vec<_>, Vec<_>) = if saved {
             (messages, Vec::new())
+        } else if state.node.members().voters.is_single() && !state.saving.has_saved_header() {
+            // The only voter leads without waiting for a vote. After a crash it could lead the same
+            // term again, and its learners would have other entries of this term.
+            (Vec::new(), messages)
         } else {
             messages.into_iter().partition(Outgoing::may_precede_save)
         };

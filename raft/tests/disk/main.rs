@@ -2,6 +2,7 @@
 //! incompletely written.
 
 mod contradictions;
+mod only_voter;
 mod room;
 mod snapshots;
 

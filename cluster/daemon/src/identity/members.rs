@@ -103,19 +103,27 @@ pub(crate) enum Standing {
     /// The folder is restored, and its cluster has not begun yet.
     Restored(Vec<u32>),
     /// The folder belongs to a cluster. Earlier releases save no id, and the first one no members.
-    Settled { cluster_id: Option<u64>, members: Option<Vec<u32>> },
+    /// `index`: see [`Roster::index`].
+    Settled { cluster_id: Option<u64>, members: Option<Vec<u32>>, index: u64 },
 }
 
 pub(crate) fn standing(folder: &Path) -> anyhow::Result<Standing> {
     Ok(match Stored::read(folder)? {
         None if is_empty(folder) => Standing::Empty,
-        None => Standing::Settled { cluster_id: None, members: None },
+        None => Standing::Settled { cluster_id: None, members: None, index: 0 },
         Some(stored) if stored.is_new && stored.origin().is_none() => Standing::Empty,
         Some(stored) if stored.is_new => Standing::Restored(stored.members),
-        Some(stored) => {
-            Standing::Settled { cluster_id: stored.cluster_id(), members: Some(stored.members) }
-        }
+        Some(stored) => Standing::Settled {
+            cluster_id: stored.cluster_id(),
+            index: stored.roster.map_or(0, |roster| roster.index),
+            members: Some(stored.members),
+        },
     })
+}
+
+/// The address with which the server of this folder has last started.
+pub(crate) fn last_address(folder: &Path) -> anyhow::Result<Option<String>> {
+    Ok(Stored::read(folder)?.and_then(|stored| stored.address))
 }
 
 /// Replaces addresses that other servers have read in the log by those that this folder knows
@@ -139,7 +147,7 @@ pub fn join(folder: &Path, cluster: &str, id: u32, mut peers: Vec<Peer>) -> anyh
         peer.role = Role::Learner;
     }
     let new = Stored::new(cluster, id, present(&peers).keys(), None);
-    let stored = Stored { roster: Some(Roster { first: 0, peers }), ..new };
+    let stored = Stored { roster: Some(Roster { first: 0, peers, index: 0 }), ..new };
     labrt::files::create(folder).with_context(|| folder.display().to_string())?;
     stored.write(folder)
 }

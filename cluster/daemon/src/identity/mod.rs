@@ -53,7 +53,7 @@ use crate::advice::{Advice, History, list};
 use crate::config::{Config, Founding, for_servers};
 use crate::peer::{Peer, changes, present};
 
-pub(crate) use members::{Standing, standing};
+pub(crate) use members::{Standing, last_address, standing};
 pub use members::{change_members, join, locate, members};
 pub(crate) use place::{check_place, make_private};
 pub(crate) use restore::check_restored;
@@ -232,6 +232,9 @@ impl Identity {
                 Stored::new(&config.name, config.id, &ids, None)
             }
         };
+        let own = config.members.get(&config.id).map(|own| for_servers(own));
+        let address = own.filter(|address| !address.ends_with(":0")).map(str::to_owned);
+        stored.address.clone_from(&address);
         stored.begin(disk);
         if stored.is_changed {
             raft::offline::begin_era(persister)?;
@@ -239,15 +242,14 @@ impl Identity {
         }
         if let Err(problem) = stored.write(folder) {
             // On a full disk, the server must still vote. It goes on with its last start.
-            let is_enough =
-                |saved: &Stored| stored == Stored { start: stored.start, ..saved.clone() };
+            let is_enough = |saved: &Stored| {
+                stored == Stored { start: stored.start, address: address.clone(), ..saved.clone() }
+            };
             let Some(saved) = saved.filter(is_enough) else { return Err(problem) };
             let advice = Advice::MakeRoom(vec![config.id]).give();
             log::warn!(target: "server", "{problem:#}. {advice}");
             stored = saved;
         }
-        let own = config.members.get(&config.id).map(|own| for_servers(own));
-        let address = own.filter(|address| !address.ends_with(":0")).map(str::to_owned);
         // Nobody can know the address of a single server whose port the system chooses.
         let wait = if ids.len() == 1 && address.is_none() { Duration::ZERO } else { FIRST_CALLS };
         let meetings = Meetings {
@@ -373,12 +375,14 @@ impl Identity {
         self.stored.lock().end
     }
 
-    /// Saves committed members. Returns whether they are new.
-    pub(crate) fn follow(&self, peers: &[Peer]) -> bool {
+    /// Saves the members at the commit index `index`. Returns whether they are new.
+    pub(crate) fn follow(&self, peers: &[Peer], index: u64) -> bool {
         let mut stored = self.stored.lock();
         // After a restart, the log may not be committed up to the saved change yet.
-        let is_old =
-            |roster: &Roster| roster.peers == peers || changes(&roster.peers) > changes(peers);
+        let is_old = |roster: &Roster| {
+            roster.peers == peers
+                || (changes(&roster.peers), roster.index) > (changes(peers), index)
+        };
         if peers.is_empty() || stored.roster.as_ref().is_some_and(is_old) {
             return false;
         }
@@ -386,7 +390,7 @@ impl Identity {
         let members = present(peers);
         stored.moved.retain(|id, (old, _)| members.get(id) == Some(old));
         stored.members = members.into_keys().collect();
-        stored.roster = Some(Roster { first, peers: peers.to_vec() });
+        stored.roster = Some(Roster { first, peers: peers.to_vec(), index });
         drop(stored);
         self.save();
         true

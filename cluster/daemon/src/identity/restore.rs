@@ -162,7 +162,8 @@ fn fill(config: &Config, content: Content, mut roster: Option<Roster>) -> anyhow
         }
     };
     // The members of the old cluster may be lost for good.
-    if let Some(Roster { peers, .. }) = &mut roster {
+    if let Some(Roster { peers, index, .. }) = &mut roster {
+        *index = 0; // the log may begin anew
         replace(peers, &config.members);
         let list: Vec<_> = peers.iter().map(Peer::to_member).collect();
         drop(disk);

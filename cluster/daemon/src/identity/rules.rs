@@ -357,7 +357,7 @@ fn enter(now: Situation<'_>, me: &mut Stored, peer: &Facts) -> Result<(), Object
         let is_joining = me.roster.is_some();
         match &theirs.roster {
             Some(roster) if theirs.number(id).is_some() => {
-                me.roster = Some(Roster { first: 0, peers: roster.peers.clone() });
+                me.roster = Some(Roster { first: 0, ..roster.clone() });
                 me.members.clone_from(&theirs.members);
                 me.moved.clone_from(&theirs.moved);
             }

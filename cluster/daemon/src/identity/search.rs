@@ -102,7 +102,7 @@ fn new_folder(id: u32, members: &[u32], number: u64, origin: Option<u64>) -> Fol
 fn roster(last: u32, members: &[u32]) -> Roster {
     let role = |id| if members.contains(&id) { Role::Voter } else { Role::Removed };
     let peer = |id| Peer { number: id - 1, id, address: String::new(), role: role(id) };
-    Roster { first: 0, peers: (1..=last).map(peer).collect() }
+    Roster { first: 0, peers: (1..=last).map(peer).collect(), index: 0 }
 }
 
 /// The folder of a server that has served with `founders` and `members`.

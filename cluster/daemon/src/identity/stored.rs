@@ -61,6 +61,9 @@ pub(crate) struct Stored {
     /// leader could write the new addresses.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) moved: BTreeMap<u32, (String, String)>,
+    /// The address of the server at its last start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) address: Option<String>,
     /// The last committed entry at the last regular end of the server. The log never ends before
     /// it.
     #[serde(default)]
@@ -83,11 +86,15 @@ pub(crate) struct Roster {
     pub(crate) first: usize,
     /// By Raft's number.
     pub(crate) peers: Vec<Peer>,
+    /// The commit index at which the list was read from the log. 0 if it is not known. Only this
+    /// tells the later one of two lists that differ in an address.
+    #[serde(default)]
+    pub(crate) index: u64,
 }
 
 impl Roster {
     pub(crate) fn first(members: &BTreeMap<u32, String>) -> Roster {
-        Roster { first: members.len(), peers: Peer::first(members) }
+        Roster { first: members.len(), peers: Peer::first(members), index: 0 }
     }
 }
 
@@ -138,6 +145,7 @@ impl Stored {
             is_changed: false,
             roster: None,
             moved: BTreeMap::new(),
+            address: None,
             end: 0,
             is_new: true,
             founders: Founders::new(),

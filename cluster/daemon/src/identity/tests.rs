@@ -237,7 +237,7 @@ fn a_stranger_removes_nobody() {
     }
     let mut peers = Peer::first(&"1=a:1,2=b:1,3=c:1".parse::<Members>().unwrap().0);
     peers[0].role = Role::Removed;
-    other.servers[2].follow(&peers);
+    other.servers[2].follow(&peers, 1);
     let before = std::fs::read(group.at(1).join(FILE)).unwrap();
     let [theirs, _] = meet(&other.servers[2], &group.servers[0]);
     assert!(matches!(theirs, Verdict::Refused(_)), "{theirs:?}");

@@ -75,6 +75,9 @@ impl Outgoing {
     /// Whether this request may leave before its step is saved. This holds for a leader's
     /// AppendEntries: the leader's term has been durable since it requested votes, and its own copy
     /// of the entries does not count before it is durable (dissertation §10.2.1).
+    ///
+    /// The only voter of a group requests no votes. Its requests to learners must wait until its
+    /// term is saved, whatever this function returns.
     pub fn may_precede_save(&self) -> bool {
         matches!(self.request, Request::Append(_))
     }

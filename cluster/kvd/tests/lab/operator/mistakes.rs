@@ -231,7 +231,10 @@ impl World {
         {
             let server = format!("{id}={address}");
             self.member(&asked, &format!("move {server}"), &|list| is_voter(list, &server));
-            self.pass(lasts);
+            self.pass(lasts / 2);
+            self.stop(at);
+            self.start(at);
+            self.pass(lasts / 2);
             self.must_serve("beside a server with a wrong address");
         }
     }

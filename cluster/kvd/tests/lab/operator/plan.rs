@@ -160,7 +160,7 @@ impl Plan {
         let (edits_options, is_dead) = (random_bool(0.3), random_bool(0.5));
         let history = match servers {
             _ if random_bool(0.3) => vec![],
-            1 => vec![Deed::Add { edits_options }; 2],
+            1 => vec![Deed::Add { edits_options }, Deed::Add { edits_options }, Deed::ReplaceDisk],
             _ => vec![Deed::ReplaceMachine { is_dead }],
         };
         let later = (0..random_range(3..=6)).map(|_| Deed::generate());

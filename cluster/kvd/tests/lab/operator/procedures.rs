@@ -93,7 +93,8 @@ impl World {
     pub fn replace_disk(&mut self, step: &Step) {
         let at = self.choose(step.who);
         // If no server reaches it, an empty server that lists only itself begins a second cluster.
-        let may_be_alone = self.has_fault && self.may_found(&[at]);
+        let is_long = |fault: Fault| fault.lasts_ms > 1_000 || self.members().len() == 2;
+        let may_be_alone = step.meanwhile.is_some_and(is_long) && self.may_found(&[at]);
         if self.members().len() > 1 && !may_be_alone {
             self.empty_the_disk(at);
         }

@@ -1,0 +1,73 @@
+//! The only voter of a group leads without waiting for anybody, also not for its disk.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use labrpc::{Network, Server};
+use labrt::sim::{self, Config};
+use labrt::{Content, Medium, Persister, Write, WriteError, sleep};
+use raft::consensus::{Member, MemberKind};
+use raft::{Change, Directory, Options, Raft, ServerId, Tuning};
+
+/// A disk whose writes wait while the flag is set.
+struct Stuck(Arc<AtomicBool>);
+
+impl Medium for Stuck {
+    fn write(&self, _: &Write) -> Result<(), WriteError> {
+        while self.0.load(Ordering::Relaxed) {
+            sleep(Duration::from_millis(10));
+        }
+        Ok(())
+    }
+}
+
+/// Starts server 0, the only voter, or server 1, which is to become its learner.
+fn start(network: &Network, ends: &[labrpc::ClientEnd], me: usize, disk: &Persister) -> Raft {
+    let voter = Member { id: ServerId::new(0), kind: MemberKind::Voter, address: String::new() };
+    let (first, ends) = (if me == 0 { vec![voter] } else { Vec::new() }, ends.to_vec());
+    let connect = move |all: &[Member]| all.iter().map(|it| ends[it.id.get()].clone()).collect();
+    let options =
+        Options { peers: Vec::new(), me, persister: disk.clone(), tuning: Tuning::default() };
+    let directory = Directory { first, connect: Arc::new(connect) };
+    let (raft, applied) = Raft::start_changing(options, directory, |_| Ok(())).unwrap();
+    labrt::spawn(move || applied.iter().count());
+    network.add_server(me.to_string(), Server::new().add(raft.service()));
+    raft
+}
+
+/// After a crash, the voter would lead the same term again, and write other entries at the same
+/// places. The learner could not tell them from its own, and would differ for good.
+#[test]
+fn a_learner_gets_nothing_of_a_term_that_is_not_saved() {
+    let run = sim::run(Config::new(1), || {
+        let (network, is_stuck) = (Network::new(), Arc::new(AtomicBool::new(false)));
+        let ends = ["0", "1"].map(|name| {
+            let end = network.make_end(format!("to {name}")).unwrap();
+            network.connect(format!("to {name}"), name).unwrap();
+            network.enable(format!("to {name}"), true).unwrap();
+            end
+        });
+        let disk = Persister::on(Box::new(Stuck(Arc::clone(&is_stuck))), Content::default());
+        let voter = start(&network, &ends, 0, &disk);
+        let learner = start(&network, &ends, 1, &Persister::new());
+        super::wait_to_lead(&voter);
+        let add = Change::Add { id: ServerId::new(1), address: String::new() };
+        voter.change_members(&add, Duration::from_secs(1)).unwrap();
+        sleep(Duration::from_secs(2));
+        let last = || learner.inspect(|node| node.last());
+        let before = last();
+        voter.kill();
+
+        is_stuck.store(true, Ordering::Relaxed);
+        let voter = start(&network, &ends, 0, &disk);
+        super::wait_to_lead(&voter);
+        let proposed = voter.propose("early").unwrap();
+        sleep(Duration::from_millis(250));
+        assert_eq!((last(), learner.state().term), (before, before.term));
+        is_stuck.store(false, Ordering::Relaxed);
+        sleep(Duration::from_secs(2));
+        assert_eq!(last().index, proposed.index);
+    });
+    run.result.unwrap();
+}
