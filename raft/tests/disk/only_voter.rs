@@ -48,7 +48,7 @@ fn a_learner_gets_nothing_of_a_term_that_is_not_saved() {
             network.enable(format!("to {name}"), true).unwrap();
             end
         });
-        let disk = Persister::on(Box::new(Stuck(Arc::clone(&is_stuck))), Content::default());
+        let disk = Persister::new();
         let voter = start(&network, &ends, 0, &disk);
         let learner = start(&network, &ends, 1, &Persister::new());
         super::wait_to_lead(&voter);
@@ -60,6 +60,9 @@ fn a_learner_gets_nothing_of_a_term_that_is_not_saved() {
         voter.kill();
 
         is_stuck.store(true, Ordering::Relaxed);
+        let records = disk.records().into_iter().map(Into::into).collect();
+        let content = Content { header: disk.header(), records, snapshot: None };
+        let disk = Persister::on(Box::new(Stuck(Arc::clone(&is_stuck))), content);
         let voter = start(&network, &ends, 0, &disk);
         super::wait_to_lead(&voter);
         let proposed = voter.propose("early").unwrap();

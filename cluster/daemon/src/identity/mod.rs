@@ -174,8 +174,9 @@ fn last_entry(persister: &Persister) -> u64 {
 
 fn summary(persister: &Persister) -> Disk {
     let (has_data, last) = (has_data(persister), last_entry(persister));
-    let past = persister.with_header(|header, _| SavedHeader::read(header).map(|it| it.past));
-    Disk { has_data, is_blank: last == 0 && matches!(past, Ok(Past::Empty)), last }
+    let header = persister.with_header(|header, _| SavedHeader::read(header).ok());
+    let is_blank = last == 0 && header.as_ref().is_some_and(|header| header.past == Past::Empty);
+    Disk { has_data, is_blank, term: header.map_or(0, |header| header.term.get()), last }
 }
 
 /// The error of a server whose leader has contradicted the committed entry `index`.
@@ -335,6 +336,7 @@ impl Identity {
         met.retain(|id, _| times.contains_key(id));
         let caller = call.map(|(caller, facts)| {
             times.insert(caller.id, now);
+            let facts = Facts { is_second: caller.is_connected, ..facts };
             met.insert(caller.id, latest(facts, admitted.get(&caller.id)));
             caller
         });

@@ -9,8 +9,9 @@ use labrt::{Persister, Write, files};
 use raft::consensus::Member;
 
 use super::place::{give_to_owner_of, has_file, names};
+use super::rules::Disk;
 use super::stored::{FILE, Roster, Stored};
-use super::{Unfit, has_data, list};
+use super::{Unfit, has_data, list, summary};
 use crate::config::Config;
 use crate::peer::{Peer, Role};
 
@@ -172,7 +173,8 @@ fn fill(config: &Config, content: Content, mut roster: Option<Roster>) -> anyhow
         origin ^= digest(&Member::encode(&list));
     }
     let new = Stored::new(&config.name, config.id, config.members.keys(), Some(origin));
-    Stored { roster, ..new }.write(folder)?;
+    let Disk { term, last, .. } = summary(&disk);
+    Stored { roster, restored: Some((term, last)), ..new }.write(folder)?;
     drop(disk);
     give_to_owner_of(&existing, folder)?;
     opened.remove(RESTORING)?;

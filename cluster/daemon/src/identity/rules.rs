@@ -49,6 +49,9 @@ pub(super) struct Facts {
     /// Random, as old as the process. `None` from earlier releases.
     #[serde(default)]
     pub(super) process: Option<u64>,
+    /// Set by the receiver: [`Caller::is_connected`] held when these facts came.
+    #[serde(skip)]
+    pub(super) is_second: bool,
 }
 
 /// What the rules need to know about a disk.
@@ -58,6 +61,7 @@ pub(super) struct Disk {
     pub(super) has_data: bool,
     /// Raft has saved neither a vote nor an entry.
     pub(super) is_blank: bool,
+    pub(super) term: u64,
     pub(super) last: u64,
 }
 
@@ -150,7 +154,16 @@ pub(super) fn facts(stored: &Stored, disk: Disk, founding: Founding, offer: &Fou
     told.roster.take_if(|_| stored.is_new);
     let offer = may_found(stored, disk, founding).then(|| offer.clone());
     let (has_data, last) = (disk.has_data, Some(disk.last));
-    Facts { stored: told, has_data, address: None, refusal: None, last, offer, process: None }
+    Facts {
+        stored: told,
+        has_data,
+        address: None,
+        refusal: None,
+        last,
+        offer,
+        process: None,
+        is_second: false,
+    }
 }
 
 /// An empty folder with a list has it from a running cluster.
@@ -190,17 +203,22 @@ impl<'a> Situation<'a> {
         let (id, from, voters) = (me.id, peer.stored.id, me.voters());
         let is_stranger = |peer: &&Facts| {
             let is_related = !me.is_new && are_related((me, self.disk.has_data), peer.folder());
-            voters.contains(&peer.stored.id) && !is_related
+            // A former machine with the id of a member is not that member.
+            voters.contains(&peer.stored.id) && !is_related && !peer.is_second
         };
-        let ends = self.settled().filter(is_stranger).count() >= majority(voters.len());
+        let strangers = self.settled().filter(is_stranger).count();
+        // Servers that start together can take different offers. Those without a majority try again.
+        let is_unused = !me.is_new && me.is_unused(self.disk);
+        let is_hopeless = voters.len() - strangers < majority(voters.len());
+        let ends = strangers >= majority(voters.len()) || is_unused && is_hopeless;
         let finding = format!(
             "the data folders of server {from} and server {id} belong to different clusters"
         );
         let own = History { server: id, last: Some(self.disk.last) };
         let other = History { server: from, last: peer.last };
         let advice = match ends {
-            // A blank folder is new again at each start.
-            true if self.disk.is_blank => Advice::Restart(id),
+            // Such a folder is new again at each start.
+            true if is_unused => Advice::Restart(id),
             true => Advice::Choose(own, other),
             false if me.is_new => Advice::Choose(own, other),
             false => Advice::Choose(other, own),

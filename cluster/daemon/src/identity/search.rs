@@ -144,7 +144,12 @@ impl Machine {
 
 impl Folder {
     fn disk(&self) -> Disk {
-        Disk { has_data: self.history.is_some(), is_blank: self.history.is_none(), last: 0 }
+        Disk {
+            has_data: self.history.is_some(),
+            is_blank: self.history.is_none(),
+            term: 0,
+            last: 0,
+        }
     }
 
     /// Whether the two have committed different things.

@@ -74,6 +74,9 @@ pub(crate) struct Stored {
     /// Empty while the folder is new, and if an earlier release has begun its cluster.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) founders: Founders,
+    /// The term and the last entry of the disk after the command `restore`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) restored: Option<(u64, u64)>,
     /// A leader has contradicted this committed entry. The server does not start again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) contradicted: Option<u64>,
@@ -149,6 +152,7 @@ impl Stored {
             end: 0,
             is_new: true,
             founders: Founders::new(),
+            restored: None,
             contradicted: None,
         }
     }
@@ -188,11 +192,17 @@ impl Stored {
             || self.accepted.folder != before.accepted.folder
     }
 
+    /// Whether Raft has saved nothing since the folder was empty, or since it was restored.
+    pub(super) fn is_unused(&self, disk: Disk) -> bool {
+        disk.is_blank || self.restored == Some((disk.term, disk.last))
+    }
+
     /// Prepares the folder for a start of its server, with this disk.
     pub(super) fn begin(&mut self, disk: Disk) {
-        if disk.is_blank {
-            // Nobody relies on it, so a founding that a crash has interrupted can be repeated.
-            (self.is_new, self.founders, self.known) = (true, Founders::new(), BTreeMap::new());
+        if self.is_unused(disk) {
+            // Nobody relies on it, so a founding that has not come about can be repeated.
+            (self.is_new, self.founders) = (true, Founders::new());
+            self.known.retain(|id, _| *id == ORIGIN && !disk.is_blank);
         } else if self.is_new && self.origin().is_none() {
             self.meet_first_release(); // only that one runs Raft and ignores this file
         }

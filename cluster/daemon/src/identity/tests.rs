@@ -4,8 +4,9 @@ use labrt::{Persister, Write};
 use wire::{Introduction as _, Verdict};
 
 use super::members::is_one_step;
+use super::rules::Disk;
 use super::stored::{FILE, Stored};
-use super::{Identity, Unfit, has_data};
+use super::{Identity, Unfit, has_data, members};
 use crate::config::{Founding, Members, Settings};
 use crate::peer::{Peer, Role};
 
@@ -242,6 +243,61 @@ fn a_stranger_removes_nobody() {
     let [theirs, _] = meet(&other.servers[2], &group.servers[0]);
     assert!(matches!(theirs, Verdict::Refused(_)), "{theirs:?}");
     assert_eq!(std::fs::read(group.at(1).join(FILE)).unwrap(), before);
+}
+
+/// After a restart, Raft's commit index begins at the snapshot, before the last move.
+#[test]
+fn a_saved_address_never_goes_back() {
+    let group = Group::new("moved");
+    group.meet_all();
+    let at =
+        |port: u32| Peer::first(&format!("1=a:{port},2=b:1,3=c:1").parse::<Members>().unwrap().0);
+    let follows = |port, index| group.servers[0].follow(&at(port), index);
+    assert_eq!([follows(2, 20), follows(1, 10), follows(3, 30)], [true, false, true]);
+    assert_eq!(members(&group.at(1)).unwrap(), Some(at(3)));
+}
+
+#[test]
+fn a_former_machine_does_not_count_in_place_of_its_successor() {
+    let (group, other) = (Group::new("successor"), Group::new("former"));
+    for group in [&group, &other] {
+        group.meet_all();
+        (1..=3).for_each(|id| group.fill(id));
+    }
+    let judge = |id: u32, is_connected| {
+        group.servers[0].judge(id, &other.servers[id as usize - 1].facts(1, None), is_connected)
+    };
+    assert!(matches!(judge(3, true), Verdict::Refused(_)));
+    assert!(matches!(judge(2, false), Verdict::Refused(_)), "the right server 3 is connected");
+    assert!(matches!(judge(3, false), Verdict::Unfit(_)), "now most voters are strangers");
+}
+
+/// The two connections of two servers keep no common order.
+#[test]
+fn overtaken_facts_are_no_old_copy() {
+    let group = Group::new("overtaken");
+    group.meet_all();
+    let (one, two) = (&group.servers[0], &group.servers[1]);
+    let earlier = one.facts(2, None);
+    group.fill(1);
+    assert!(one.renew());
+    for facts in [one.facts(2, None), earlier] {
+        let verdict = two.judge(1, &facts, true);
+        assert!(matches!(verdict, Verdict::Fits { .. }), "{verdict:?}");
+    }
+}
+
+/// Two servers have taken different offers. Neither can have used its founders.
+#[test]
+fn a_restored_folder_that_was_never_used_is_new_again() {
+    let disk = |term| Disk { has_data: true, is_blank: false, term, last: 7 };
+    let new = Stored { restored: Some((1, 7)), ..Stored::new("kvd", 1, &[1, 2, 3], Some(99)) };
+    for (term, is_new) in [(1, true), (2, false)] {
+        let mut stored = Stored { is_new: false, founders: [(1, 5)].into(), ..new.clone() };
+        stored.begin(disk(term));
+        assert_eq!((stored.is_new, stored.founders.is_empty()), (is_new, is_new));
+        assert_eq!(stored.origin(), Some(99));
+    }
 }
 
 #[test]

@@ -35,6 +35,7 @@ mod plan;
 mod procedures;
 mod program;
 mod report;
+mod scenes;
 mod settle;
 mod witness;
 mod world;
@@ -53,19 +54,24 @@ const TIME_LIMIT: Duration = Duration::from_secs(3600);
 
 #[test]
 fn kvd_survives_its_operator() {
-    lab_test!(TestOptions::default().time_limit(TIME_LIMIT), || run(Program::Kvd));
+    lab_test!(options(), || run(Program::Kvd, Plan::generate));
 }
 
 #[test]
 fn a_service_survives_its_operator() {
-    lab_test!(TestOptions::default().time_limit(TIME_LIMIT), || run(Program::Service));
+    lab_test!(options(), || run(Program::Service, Plan::generate));
 }
 
-fn run(program: Program) {
+fn options() -> TestOptions {
+    TestOptions::default().time_limit(TIME_LIMIT)
+}
+
+/// `generate` makes the plan of a seed.
+fn run(program: Program, generate: fn(u64) -> Plan) {
     if !labrt::is_simulated() {
         tester::inconclusive("machines and their folders exist only in the simulation");
     }
-    let plan: Plan = report::plan();
+    let plan = report::plan(generate);
     // The witness names the cluster of each Raft before the checks of `Cluster` ask for it.
     let witness = Witness::of_run();
     let cluster = Cluster::new(ClusterOptions::new(0).time_limit(TIME_LIMIT), |_| Vec::new());

@@ -173,16 +173,18 @@ impl Plan {
             },
         };
         Plan {
-            package: String::new(),
-            test: String::new(),
-            fails: String::new(),
-            seed,
-            servers,
             waits_for_all: random_bool(0.5),
             load: one_of(&[Load::None, Load::Readers, Load::ReadersAndWriters]),
             at_first: random_bool(0.3).then(Fault::generate),
-            steps: history.into_iter().chain(later).map(step).collect(),
+            ..Plan::of(seed, servers, history.into_iter().chain(later).map(step).collect())
         }
+    }
+
+    /// These steps, beside readers and writers.
+    pub fn of(seed: u64, servers: u32, steps: Vec<Step>) -> Plan {
+        let [package, test, fails] = Default::default();
+        let (waits_for_all, load, at_first) = (false, Load::ReadersAndWriters, None);
+        Plan { package, test, fails, seed, servers, waits_for_all, load, at_first, steps }
     }
 }
 

@@ -14,10 +14,10 @@ const SHRINK_LIMIT: Duration = Duration::from_secs(20);
 const SEEDS: u64 = 4;
 
 /// The plan in `LAB_SCHEDULE` or in the options of the test, or else that of the seed.
-pub fn plan() -> Plan {
+pub fn plan(generate: fn(u64) -> Plan) -> Plan {
     let run = current();
     // It is drawn in any case, so that a given plan leaves the same random numbers for the rest.
-    let generated = Plan::generate(run.seed().unwrap_or_default());
+    let generated = generate(run.seed().unwrap_or_default());
     let plan = match run.input().map(|text| serde_json::from_str::<Plan>(&text)) {
         Some(Ok(given)) if !(1..=5).contains(&given.servers) => fatal!("a plan has 1 to 5 servers"),
         Some(Ok(given)) => given,

@@ -1,0 +1,82 @@
+//! Fixed plans. Together they have every procedure and every mistake, in the orders that have
+//! broken earlier rules. The seed still decides the timing.
+
+use tester::lab_test;
+
+use super::plan::Deed::{self, Add, Remove, ReplaceDisk, ReplaceMachine, Restore, RollOut};
+use super::plan::{Fault, FaultKind, Load, Lost, Mistake, Plan, Step, Who};
+use super::program::Program;
+use super::{options, run};
+
+const FIRST: Who = Who::Nth(0);
+
+fn on(who: Who, deed: Deed) -> Step {
+    Step { deed, who, meanwhile: None }
+}
+
+fn wrong(who: Who, mistake: Mistake) -> Step {
+    on(who, Deed::Mistake { mistake, lasts_ms: 4_000, obeys: true })
+}
+
+#[test]
+fn strangers_end_no_healthy_server() {
+    lab_test!(options(), || run(Program::Kvd, |seed| {
+        let steps = vec![
+            on(Who::Nth(2), ReplaceMachine { is_dead: true }),
+            wrong(FIRST, Mistake::RestoreOnOne { from_file: false }),
+            on(Who::Nth(2), Restore { from_file: true, lost: Lost::Replaced }),
+            wrong(Who::Leader, Mistake::StrangersFolder),
+            wrong(Who::Leader, Mistake::NeighboursFolder),
+            wrong(FIRST, Mistake::RetiredBoot),
+        ];
+        Plan::of(seed, 3, steps)
+    }));
+}
+
+#[test]
+fn the_last_copy_of_a_write_is_kept() {
+    lab_test!(options(), || run(Program::Kvd, |seed| {
+        let late = Mistake::LateVolumes { count: 2, first: true };
+        let mistakes = [late, Mistake::OldCopy, Mistake::OldCopyWithoutWitness];
+        Plan::of(seed, 3, mistakes.map(|mistake| wrong(FIRST, mistake)).into())
+    }));
+}
+
+/// The first server still lists only itself.
+#[test]
+fn a_service_grows_from_one_server_and_shrinks_again() {
+    lab_test!(options(), || run(Program::Service, |seed| {
+        let grow = Add { edits_options: false };
+        let deeds = [grow, grow, ReplaceDisk, ReplaceDisk, RollOut, Remove, ReplaceDisk, Remove];
+        Plan { load: Load::Readers, ..Plan::of(seed, 1, deeds.map(|deed| on(FIRST, deed)).into()) }
+    }));
+}
+
+#[test]
+fn wrong_changes_of_a_quiet_cluster_are_taken_back() {
+    lab_test!(options(), || run(Program::Kvd, |seed| {
+        let steps = vec![
+            wrong(Who::Leader, Mistake::FullDisk { free: 0, restarts: false }),
+            wrong(FIRST, Mistake::MistypedAdd),
+            wrong(Who::Leader, Mistake::LostChange),
+            // This server has only `join` in its options.
+            wrong(Who::Nth(4), Mistake::MistypedMove),
+            on(Who::Leader, Deed::Move),
+            on(FIRST, Deed::PowerCut),
+            on(FIRST, Remove),
+            on(FIRST, Remove),
+            wrong(FIRST, Mistake::RemoveBesideBroken { is_full: true }),
+        ];
+        Plan { load: Load::None, ..Plan::of(seed, 3, steps) }
+    }));
+}
+
+/// The only voter leads a term that it cannot save, and forgets it.
+#[test]
+fn a_single_server_crashes_with_a_full_disk() {
+    lab_test!(options(), || run(Program::Service, |seed| {
+        let kill = Fault { kind: FaultKind::Kill, who: FIRST, at_ms: 1_500, lasts_ms: 100 };
+        let full = wrong(FIRST, Mistake::FullDisk { free: 0, restarts: true });
+        Plan::of(seed, 1, vec![Step { meanwhile: Some(kill), ..full }])
+    }));
+}
