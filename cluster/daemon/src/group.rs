@@ -164,6 +164,7 @@ impl Group {
     }
 
     pub(crate) fn report(&self, raft: &Raft, disk: &Persister) -> Report {
+        let followed = raft.inspect(|node| node.commit().get());
         self.follow(raft);
         let latest = Peer::all(&raft.members());
         let (leads, commit) =
@@ -174,7 +175,7 @@ impl Group {
             cluster_id: stored.as_ref().and_then(|stored| stored.cluster_id()),
             is_new: stored.as_ref().is_some_and(|stored| stored.is_new),
             has_changed: roster.is_some(),
-            committed_at: roster.as_ref().map_or(0, |roster| roster.index),
+            committed_at: roster.as_ref().map_or(0, |roster| roster.index.max(followed)),
             committed: roster.map_or_else(|| Peer::all(&self.first), |roster| roster.peers),
             latest,
             leads: leads.filter(|_| !raft.state().is_stopped()),

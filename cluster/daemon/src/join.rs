@@ -70,8 +70,12 @@ pub fn find_members(
         warn!(target: "server", "{}", replace_cluster_by_join(id));
     }
     // The address in the log may be mistyped. The cluster must run to take that back.
-    if let Some(own) = members.get_mut(&id).filter(|_| settings.listen.is_none()) {
-        let earlier = [identity::last_address(&folder)?, written.and_then(|mut it| it.remove(&id))];
+    let written = written.and_then(|mut written| written.remove(&id));
+    let is_from_log = |own: &&mut String| Some(&**own) != written.as_ref();
+    if let Some(own) =
+        members.get_mut(&id).filter(is_from_log).filter(|_| settings.listen.is_none())
+    {
+        let earlier = [identity::last_address(&folder)?, written];
         let mut others =
             earlier.into_iter().flatten().filter(|old| for_servers(old) != for_servers(own));
         if let Some(old) = others.find(|old| !can_listen_at(own) && can_listen_at(old)) {

@@ -25,7 +25,7 @@ pub(crate) struct Report {
     /// Whether `committed` comes from the log. Otherwise it comes from the server's options.
     pub(crate) has_changed: bool,
     pub(crate) committed: Vec<Peer>,
-    /// The commit index at which `committed` was read. 0 if it is not known.
+    /// A commit index at which the members were `committed`. 0 if it is not known.
     pub(crate) committed_at: u64,
     /// With a change that may not be committed.
     pub(crate) latest: Vec<Peer>,

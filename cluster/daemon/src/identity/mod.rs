@@ -235,7 +235,7 @@ impl Identity {
         };
         let own = config.members.get(&config.id).map(|own| for_servers(own));
         let address = own.filter(|address| !address.ends_with(":0")).map(str::to_owned);
-        stored.address.clone_from(&address);
+        stored.address = config.members.get(&config.id).cloned();
         stored.begin(disk);
         if stored.is_changed {
             raft::offline::begin_era(persister)?;
@@ -244,7 +244,12 @@ impl Identity {
         if let Err(problem) = stored.write(folder) {
             // On a full disk, the server must still vote. It goes on with its last start.
             let is_enough = |saved: &Stored| {
-                stored == Stored { start: stored.start, address: address.clone(), ..saved.clone() }
+                stored
+                    == Stored {
+                        start: stored.start,
+                        address: stored.address.clone(),
+                        ..saved.clone()
+                    }
             };
             let Some(saved) = saved.filter(is_enough) else { return Err(problem) };
             let advice = Advice::MakeRoom(vec![config.id]).give();

@@ -15,9 +15,9 @@ use super::{Unfit, has_data, list, summary};
 use crate::config::Config;
 use crate::peer::{Peer, Role};
 
-/// Whether a data folder is missing or has no files.
+/// Whether a data folder is missing or has no files. False if it cannot be read.
 pub fn is_empty(folder: &Path) -> bool {
-    names(folder).map_or(true, |names| names.is_empty())
+    names(folder).map_or_else(|error| error.kind() == ErrorKind::NotFound, |names| names.is_empty())
 }
 
 /// The disk in the folder of a build that knew no identities. Nothing but its content says to which

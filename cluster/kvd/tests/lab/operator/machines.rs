@@ -16,6 +16,12 @@ use super::program::{Addresses, DATA, Program, Running};
 /// The host of the operator and the clients. No fault cuts it off.
 pub const OPERATOR: u8 = 200;
 
+/// A machine that moves gets a host that differs by this number.
+pub const MOVED: u8 = 64;
+
+/// Servers remember the facts of another one for 5 s. So their advice may be this much out of date.
+const OUT_OF_DATE: Duration = Duration::from_secs(6);
+
 /// `RestartSec` in kvd.service.
 pub const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
@@ -64,6 +70,8 @@ pub struct Life {
 
 pub struct Machine {
     pub id: u32,
+    /// The name of its nodes, with its first address.
+    pub name: String,
     pub host: u8,
     pub port: u16,
     /// The servers in `--join` if it `joins`, otherwise those in `--cluster`.
@@ -89,6 +97,7 @@ impl Machine {
     pub fn new(id: u32, host: u8) -> Machine {
         let machine = Machine {
             id,
+            name: format!("server {id} at {}", ip(host)),
             host,
             port: 7001,
             listed: Addresses::new(),
@@ -102,13 +111,8 @@ impl Machine {
             exit: None,
         };
         let member = Member::Server { group: 0, server: u64::from(host) - 1 };
-        events::emit(|| Event::Member { node: machine.name(), member });
+        events::emit(|| Event::Member { node: machine.name.clone(), member });
         machine
-    }
-
-    /// The name of its nodes.
-    pub fn name(&self) -> String {
-        format!("server {} at {}", self.id, ip(self.host))
     }
 
     pub fn address(&self) -> String {
@@ -128,7 +132,7 @@ impl Machine {
 
     /// A node for a new process, with the data folder.
     pub fn node(&self) -> Node {
-        let node = Node::new(self.name());
+        let node = Node::new(self.name.as_str());
         node.restart_clock();
         self.folder.mount(&node, DATA);
         node
@@ -138,8 +142,8 @@ impl Machine {
     pub fn start(&mut self, node: Node, net: &SimNet, program: Program, waits_for_all: bool) {
         let wait = if waits_for_all { "--wait-for-all" } else { "" };
         let options = format!("{} --metrics {} {wait}", self.options(), self.metrics());
-        log::info!(target: "operator", "starts {}: {options}", self.name());
-        events::emit(|| Event::Started { node: self.name() });
+        log::info!(target: "operator", "starts {}: {options}", self.name);
+        events::emit(|| Event::Started { node: self.name.clone() });
         let (process, running) = (Process::default(), Running::default());
         let serve = {
             let (process, running) = (process.clone(), running.clone());
@@ -160,7 +164,7 @@ impl Machine {
     /// The machine loses its power. Returns whether the server ran.
     pub fn cut_power(&mut self, net: &SimNet) -> bool {
         if let Some(life) = &self.life {
-            events::emit(|| Event::Crashed { node: self.name() });
+            events::emit(|| Event::Crashed { node: self.name.clone() });
             net.vanish(&life.job.node);
         }
         let has_run = self.kill(net);
@@ -174,8 +178,8 @@ impl Machine {
         self.exit = job.result.try_recv().ok();
         match &self.exit {
             Some(Exit { code, text, .. }) => {
-                log::info!(target: "operator", "{} has ended with code {code}: {text}", self.name());
-                events::emit(|| Event::ShutDown { node: self.name() });
+                log::info!(target: "operator", "{} has ended with code {code}: {text}", self.name);
+                events::emit(|| Event::ShutDown { node: self.name.clone() });
                 self.kill(net)
             }
             None => self.cut_power(net), // at a planned switch point
@@ -189,6 +193,11 @@ impl Machine {
     pub fn identity(&self, field: &str) -> serde_json::Value {
         let text = self.folder.read("identity.json").unwrap_or_default();
         serde_json::from_slice::<serde_json::Value>(&text).unwrap_or_default()[field].clone()
+    }
+
+    /// Whether it has had its data for so long that no server remembers another folder of it.
+    pub fn is_sound(&self) -> bool {
+        self.right_since.is_some_and(|since| since.elapsed() > OUT_OF_DATE) && self.has_its_data()
     }
 
     /// Whether the folder is the server's own, and belongs to the cluster already.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use daemon::advice::Advice;
 use labrt::files::SimFolder;
 use labrt::random_bool;
 use labrt::sim::breach;
@@ -72,12 +73,21 @@ impl World {
         let (right, wrong): (Vec<usize>, Vec<usize>) =
             members.iter().partition(|at| self.machines[**at].right_since.is_some());
         if self.is_in_doubt() {
+            // No client may ask, but the right servers must go on.
+            if right.len() > members.len() / 2 && mistake.bears_faults() {
+                right.into_iter().for_each(|at| self.await_readiness(at));
+            }
             return;
         }
         for at in wrong {
             let is_ready = self.readiness(at).is_ok();
-            let (name, machine) = (self.machines[at].name(), &self.machines[at]);
-            let is_silent = self.heard.is_empty() && machine.exit.is_none() && lasted > 2 * MEETING;
+            let (name, machine) = (self.machines[at].name.clone(), &self.machines[at]);
+            let is_about_it = |(from, advice): &(usize, Advice)| match advice {
+                Advice::Choose(one, other) => [one.server, other.server].contains(&machine.id),
+                _ => *from == at,
+            };
+            let is_named = self.heard.iter().any(is_about_it) || machine.exit.is_some();
+            let is_silent = !is_named && lasted > 2 * MEETING;
             if is_ready || is_silent {
                 let what = if is_ready { "it is ready" } else { "no log names a way out" };
                 breach("a misfit is named", &format!("{name} has a wrong folder, and {what}"));
@@ -215,7 +225,7 @@ impl World {
         self.pass(lasts);
         self.outlast_faults();
         if self.readiness(at).is_ok() {
-            let name = self.machines[at].name();
+            let name = self.machines[at].name.clone();
             breach("a misfit is named", &format!("{name} has a full disk, and is ready"));
         }
         if self.members().len() > 2 {

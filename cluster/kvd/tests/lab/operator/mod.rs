@@ -11,7 +11,7 @@
 //!
 //! | name in the report | rule |
 //! |---|---|
-//! | those of raftcheck; not linearizable | each cluster is a correct Raft and a correct store; a restore begins a new one |
+//! | those of raftcheck; not linearizable; exactly once | each cluster is a correct Raft and a correct store; a restore begins a new one |
 //! | one cluster | all members have the same founders, for good, and different numbers in Raft |
 //! | healthy servers go on | a member with its right folder does not end, unless most members are strangers, and leaks no tasks |
 //! | a majority serves | a healthy majority answers during a mistake elsewhere, and during a roll-out |
@@ -25,7 +25,7 @@
 //! mistake is taken back.
 //!
 //! # Left out
-//! TLS, kvd's protocols for clients, signals, owners of files, and earlier releases. The tests in
+//! TLS, names of hosts, kvd's protocols for clients, signals, owners of files, and earlier releases. The tests in
 //! `tests/cluster` cover them with real processes.
 
 mod clients;
@@ -88,7 +88,8 @@ fn run(program: Program, generate: fn(u64) -> Plan) {
             Deed::ReplaceMachine { is_dead } => world.replace_machine(step, is_dead),
             Deed::Add { edits_options } => world.add(edits_options),
             Deed::Remove => world.remove(step),
-            Deed::Move => world.change_address(step),
+            Deed::Move { to_other_host } => world.change_address(step, to_other_host),
+            Deed::MoveAll => world.change_all_addresses(),
             Deed::Restore { from_file, lost } => world.restore(step, from_file, lost),
             Deed::Mistake { mistake, lasts_ms, obeys } => {
                 world.make(mistake, step, Duration::from_millis(lasts_ms), obeys);

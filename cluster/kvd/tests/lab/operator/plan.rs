@@ -71,7 +71,12 @@ pub enum Deed {
         edits_options: bool,
     },
     Remove,
-    Move,
+    /// A server gets another port, and one of three or more servers may get another machine address.
+    Move {
+        to_other_host: bool,
+    },
+    /// All addresses change while all servers are stopped.
+    MoveAll,
     /// A backup, and later its restore. `from_file`: by `kvd backup`, else by a copy of a folder.
     Restore {
         from_file: bool,
@@ -147,6 +152,10 @@ pub enum FaultKind {
     /// From the other servers. Clients still reach it.
     CutOff,
     Pause,
+    /// Of all machines.
+    SlowNetwork,
+    /// On all machines, in the code of connections, disks and identities.
+    SlowTasks,
     /// The machine of the next server or `restore` that starts loses its power at this switch
     /// point.
     InNextStart(u64),
@@ -220,7 +229,8 @@ impl Deed {
                 Deed::ReplaceMachine { is_dead: yes },
                 Deed::Add { edits_options: yes },
                 Deed::Remove,
-                Deed::Move,
+                Deed::Move { to_other_host: yes },
+                Deed::MoveAll,
                 Deed::Restore { from_file: yes, lost },
                 Deed::Restore { from_file: yes, lost },
             ]);
@@ -247,10 +257,10 @@ impl Deed {
 
 impl Fault {
     fn generate() -> Fault {
-        use FaultKind::{CutOff, InNextStart, Kill, Pause, PowerCut};
+        use FaultKind::{CutOff, InNextStart, Kill, Pause, PowerCut, SlowNetwork, SlowTasks};
         let early = InNextStart(random_range(1..one_of(&[40, 400])));
         Fault {
-            kind: one_of(&[Kill, PowerCut, CutOff, Pause, early]),
+            kind: one_of(&[Kill, PowerCut, CutOff, Pause, early, SlowNetwork, SlowTasks]),
             who: Who::generate(),
             at_ms: random_range(0..one_of(&[200, 2_000])),
             lasts_ms: random_range(100..one_of(&[1_000, 8_000])),

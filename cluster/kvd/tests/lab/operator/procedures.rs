@@ -9,7 +9,7 @@ use labrt::random_range;
 use labrt::sim::breach;
 
 use super::clients::{Caller, Clients, Counts, KEYS, Request};
-use super::machines::Job;
+use super::machines::{Job, MOVED, Machine, ip};
 use super::plan::{Fault, Lost, Step, Who};
 use super::program::{BACKUP, BACKUP_FILE, Program};
 use super::settle::SERVE_LIMIT;
@@ -183,7 +183,7 @@ impl World {
         let deadline = labrt::now() + FAREWELL_LIMIT;
         while self.machines[old].exit.as_ref().is_none_or(|exit| exit.code != 3) {
             if labrt::now() > deadline {
-                let name = self.machines[old].name();
+                let name = self.machines[old].name.clone();
                 breach(
                     "procedures work",
                     &format!("{name} was removed, and does not end with code 3"),
@@ -193,25 +193,57 @@ impl World {
         }
     }
 
-    /// "Change an address": the server gets another port.
-    pub fn change_address(&mut self, step: &Step) {
-        let (at, asked) = (self.choose(step.who), self.members());
-        let (before, program) = (self.addresses_of(&asked), self.program);
-        self.machines[at].port += 1;
-        let server = format!("{}={}", self.machines[at].id, self.machines[at].address());
-        let command = format!("move {server}");
-        let job = self.command(move || program.member(before, &command));
+    /// "Change an address".
+    pub fn change_address(&mut self, step: &Step, to_other_host: bool) {
+        let (at, members) = (self.choose(step.who), self.members());
+        let Machine { id, host, port, .. } = self.machines[at];
+        // The others must commit the change alone, while this machine lacks the address.
+        let host = if to_other_host && members.len() > 2 { host ^ MOVED } else { host };
+        let address = format!("{}:{}", ip(host), port + 1);
+        let server = format!("{id}={address}");
+        // A server goes on listening at its old port until it is restarted.
+        let job = self.start_member(&members, &format!("move {server}"));
         if !self.has_succeeded(&job, "member move") {
-            // The server may listen at either address by now.
-            let (others, alone) = (self.others(at), self.members().len() == 1);
-            if alone && self.machines[at].identity("roster").is_null() {
-                return self.machines[at].port -= 1;
+            let asked = match members.len() {
+                1 if self.machines[at].identity("roster")["peers"]
+                    .to_string()
+                    .contains(&address) =>
+                {
+                    None
+                }
+                1 => Some(members),
+                _ => Some(self.others(at)),
+            };
+            if let Some(asked) = asked {
+                self.member(&asked, &format!("move {server}"), &|list| is_voter(list, &server));
             }
-            let asked = if alone { asked } else { others };
-            self.member(&asked, &format!("move {server}"), &|list| is_voter(list, &server));
         }
         self.stop(at);
+        (self.machines[at].host, self.machines[at].port) = (host, port + 1);
         self.start(at);
+    }
+
+    /// "If all addresses change at once".
+    pub fn change_all_addresses(&mut self) {
+        let members = self.members();
+        members.iter().for_each(|at| self.stop(*at));
+        members.iter().for_each(|at| self.machines[*at].host ^= MOVED);
+        let (listed, program) = (self.addresses(), self.program);
+        for at in &members {
+            (self.machines[*at].listed, self.machines[*at].joins) = (listed.clone(), false);
+            loop {
+                let (node, machine) = (self.node_of(*at), &self.machines[*at]);
+                let options = machine.options();
+                let job =
+                    Job::start(node, &self.net, machine.host, move || program.members(&options));
+                let has_succeeded = self.has_succeeded(&job, "members");
+                self.machines[*at].folder = self.machines[*at].folder.after_power_cut();
+                if has_succeeded {
+                    break;
+                }
+            }
+        }
+        self.start_as_cluster(&members);
     }
 
     /// Starts the command `member` with these servers in its options.

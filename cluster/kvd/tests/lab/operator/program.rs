@@ -1,7 +1,7 @@
 //! The two programs that the operator runs, behind the same commands: kvd, and a small service in
 //! daemon's frame. Each function runs on the node of its process.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -48,14 +48,22 @@ pub type Running = Arc<Mutex<Weak<kvd::service::Service>>>;
 
 /// The service: the counts of the clients.
 #[derive(Default, Serialize, Deserialize)]
-struct Counters(Counts);
+struct Counters {
+    counts: Counts,
+    /// The tickets of all writes. A repeated write changes no count, so only these would show it.
+    tickets: BTreeSet<u64>,
+}
 
 impl StateMachine for Counters {
-    type Request = (Request, String);
+    /// With a random ticket for each call of a clerk, and padding.
+    type Request = (Request, u64, String);
     type Reply = u64;
 
-    fn do_op(&mut self, (request, _padding): (Request, String)) -> u64 {
-        request.execute(&mut self.0)
+    fn do_op(&mut self, (request, ticket, _): Self::Request) -> u64 {
+        if matches!(request, Request::Raise { .. }) && !self.tickets.insert(ticket) {
+            labrt::sim::breach("exactly once", &format!("{request:?} is executed twice"));
+        }
+        request.execute(&mut self.counts)
     }
 }
 
@@ -140,6 +148,15 @@ impl Program {
         Exit::of(config.and_then(|config| kvd::restore::restore(&config.server, backup)), 1)
     }
 
+    /// The command `members`, with the options of a stopped server.
+    pub fn members(self, options: &str) -> Exit {
+        if self == Program::Service {
+            return run_service(&format!("members {options}"), &Process::default());
+        }
+        let config = KvdLine::parse_from(words(options)).settings.complete();
+        Exit::of(config.and_then(|config| daemon::identity::change_members(&config.server)), 1)
+    }
+
     /// A client of these servers.
     pub fn connect(self, servers: Addresses) -> Client {
         let endpoint = wire::Endpoint::start(self.client_of(servers)).expect("valid options");
@@ -183,7 +200,8 @@ impl Client {
     pub fn attempt(&mut self, request: Request) -> Option<u64> {
         if let Some(clerk) = &self.clerk {
             let padding = if matches!(request, Request::Read { .. }) { 0 } else { PADDING };
-            return clerk.call_until(labrt::now() + ATTEMPT, (request, "x".repeat(padding))).ok();
+            let request = (request, labrt::random_u64(), "x".repeat(padding));
+            return clerk.call_until(labrt::now() + ATTEMPT, request).ok();
         }
         let ends = self.endpoint.ends();
         let answer =

@@ -61,7 +61,8 @@ fn wrong_changes_of_a_quiet_cluster_are_taken_back() {
             wrong(Who::Leader, Mistake::LostChange),
             // This server has only `join` in its options.
             wrong(Who::Nth(4), Mistake::MistypedMove),
-            on(Who::Leader, Deed::Move),
+            on(Who::Leader, Deed::Move { to_other_host: true }),
+            on(FIRST, Deed::MoveAll),
             on(FIRST, Deed::PowerCut),
             on(FIRST, Remove),
             on(FIRST, Remove),

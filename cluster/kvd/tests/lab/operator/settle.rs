@@ -43,7 +43,7 @@ impl World {
         let deadline = labrt::now() + READY_LIMIT;
         while let Err(reason) = self.readiness(at) {
             if labrt::now() > deadline {
-                let (name, limit) = (self.machines[at].name(), READY_LIMIT.as_secs());
+                let (name, limit) = (self.machines[at].name.clone(), READY_LIMIT.as_secs());
                 breach("liveness", &format!("{name} is not ready after {limit} s: {reason}"));
             }
             self.pass(LOOK_INTERVAL);
@@ -54,7 +54,7 @@ impl World {
     fn check_one_cluster(&mut self) {
         let mut numbers = BTreeSet::new();
         for machine in self.members().into_iter().map(|at| &self.machines[at]) {
-            let (name, founders) = (machine.name(), machine.identity("founders"));
+            let (name, founders) = (machine.name.clone(), machine.identity("founders"));
             let first = self.founders.get_or_insert_with(|| founders.clone());
             if founders != *first {
                 breach("one cluster", &format!("{name} has the founders {founders}, not {first}"));
@@ -80,7 +80,7 @@ impl World {
             if !self.machines[from].is_member {
                 continue; // nobody reads the log of a machine that should be off
             }
-            let name = self.machines[from].name();
+            let name = self.machines[from].name.clone();
             log::info!(target: "operator", "obeys {name}: {advice}");
             match advice {
                 Advice::Start(_) if self.remaining().is_some() => {

@@ -4,6 +4,7 @@
 //! One task owns the world. All its waits go through [`World::pass`] or [`World::wait_for`].
 //! Machines are named by their positions in [`World::machines`].
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +13,13 @@ use daemon::advice::Advice;
 use labrt::channel::{self, Receiver, RecvTimeoutError};
 use labrt::files::SimFolder;
 use labrt::net::SimNet;
-use labrt::sim::breach;
+use labrt::sim::{Stalls, breach};
 use labrt::{Instant, Node};
 use parking_lot::Mutex;
 use tester::{Cluster, Kind};
 
 use super::clients::{Board, Clients};
-use super::machines::{Job, Machine, OPERATOR, ip, kill};
+use super::machines::{Job, MOVED, Machine, OPERATOR, ip, kill};
 use super::plan::{Fault, FaultKind, Load, Plan, Step, Who};
 use super::program::{Addresses, Program, ask_kvd, ask_service};
 use super::witness::Witness;
@@ -26,14 +27,17 @@ use super::witness::Witness;
 /// The interval at which systemd and the faults act.
 const TICK: Duration = Duration::from_millis(50);
 
-/// Servers remember the facts of another one for 5 s. So their advice may be this much out of date.
-const OUT_OF_DATE: Duration = Duration::from_secs(6);
-
-/// The longest time from SIGTERM to the end of a server.
-const STOP_LIMIT: Duration = Duration::from_secs(20);
+/// The longest time from SIGTERM to the end of a server: `TimeoutStopSec` in kvd.service.
+const STOP_LIMIT: Duration = Duration::from_secs(15);
 
 /// The longest time for an answer of `/readyz`.
 const READY_LIMIT: Duration = Duration::from_secs(5);
+
+/// The time that a packet takes.
+const USUAL_DELAY: Range<Duration> = Duration::from_micros(100)..Duration::from_millis(1);
+
+/// The longest delay of a packet in a slow network, and of a slow task.
+const SLOW: Duration = Duration::from_millis(400);
 
 /// The row of the operator on the page.
 const OPERATOR_ROW: &str = "$ Operator";
@@ -211,7 +215,7 @@ impl World {
             let deadline = labrt::now() + STOP_LIMIT;
             while !node.is_crashed() {
                 if labrt::now() > deadline {
-                    let name = self.machines[at].name();
+                    let name = self.machines[at].name.clone();
                     breach("procedures work", &format!("{name} does not end after SIGTERM"));
                 }
                 self.pass(TICK);
@@ -232,7 +236,8 @@ impl World {
     pub fn cut_off(&self, side: &[usize]) {
         let hosts: Vec<u8> = side.iter().map(|at| self.machines[*at].host).collect();
         // The next two machines may be added meanwhile.
-        for other in (1..=self.machines.len() as u8 + 2).filter(|other| !hosts.contains(other)) {
+        let all = (1..=self.machines.len() as u8 + 2).flat_map(|host| [host, host + MOVED]);
+        for other in all.filter(|other| !hosts.contains(other)) {
             hosts.iter().for_each(|host| self.net.cut(ip(*host), ip(other)));
         }
     }
@@ -281,6 +286,13 @@ impl World {
         self.wait_for(&answered, READY_LIMIT).unwrap_or_else(|| Err("no answer".to_owned()))
     }
 
+    /// Whether most members have had their right folders for so long that no server remembers
+    /// another one.
+    pub fn is_majority_right(&self) -> bool {
+        let members = self.members();
+        members.iter().filter(|at| self.machines[**at].is_sound()).count() > members.len() / 2
+    }
+
     /// Whether a second cluster may answer at present.
     pub fn is_in_doubt(&self) -> bool {
         self.board.lock().doubts % 2 == 1
@@ -297,7 +309,11 @@ impl World {
         for (_, planned) in due {
             match planned {
                 Planned::Begin(fault) => self.inject(fault),
-                Planned::Heal => self.net.heal_all(),
+                Planned::Heal => {
+                    self.net.heal_all();
+                    self.net.set_delay(USUAL_DELAY);
+                    labrt::sim::set_stalls(None);
+                }
                 Planned::Resume(node) => node.resume().expect("the run is simulated"),
             }
         }
@@ -319,13 +335,21 @@ impl World {
 
     fn inject(&mut self, Fault { kind, who, lasts_ms, .. }: Fault) {
         let (at, lasts) = (self.choose(who), Duration::from_millis(lasts_ms));
-        let text = format!("{kind:?} of {}", self.machines[at].name());
+        let text = format!("{kind:?} of {}", self.machines[at].name);
         log::info!(target: "operator", "fault: {text}");
         self.cluster.annotations().point_of(Kind::Fault, tester::FAULT_ROW, &text, "");
         let machine = &mut self.machines[at];
         match (kind, machine.life.as_ref().map(|life| life.job.node.clone())) {
             (FaultKind::CutOff, _) => {
                 self.cut_off(&[at]);
+                self.plan_at(lasts_ms, Planned::Heal);
+            }
+            (FaultKind::SlowNetwork, _) => {
+                self.net.set_delay(USUAL_DELAY.start..SLOW);
+                self.plan_at(lasts_ms, Planned::Heal);
+            }
+            (FaultKind::SlowTasks, _) => {
+                labrt::sim::set_stalls(Some(Stalls::new("cluster/", 30, SLOW)));
                 self.plan_at(lasts_ms, Planned::Heal);
             }
             (FaultKind::Pause, Some(node)) => {
@@ -345,17 +369,27 @@ impl World {
 
     /// Keeps an advice for the operator, unless it would do harm.
     fn hear(&mut self, from: usize, advice: Advice) {
-        let subject = match advice {
-            Advice::Refill(id) => self.member_with(id).map(|at| &self.machines[at]),
+        let (adviser, member) =
+            (&self.machines[from], |id| self.member_with(id).map(|at| &self.machines[at]));
+        let harm = match advice {
+            Advice::Refill(id) => match member(id).filter(|member| member.has_its_data()) {
+                Some(member) if !member.is_sound() => return, // it is about an earlier folder
+                member => member.map(|it| format!("to give up the right folder of {}", it.name)),
+            },
+            Advice::Restore if adviser.is_member && self.founders.is_some() => {
+                self.is_majority_right().then(|| "a restore, and nothing is lost".to_owned())
+            }
+            // The text first describes how to go on with the second history.
+            Advice::Choose(first, _) if adviser.is_sound() && self.is_majority_right() => {
+                (first.server == adviser.id)
+                    .then(|| "first of all to give up its own data".to_owned())
+            }
             _ => None,
         };
-        if let Some(subject) = subject.filter(|subject| subject.has_its_data()) {
-            if subject.right_since.is_some_and(|since| since.elapsed() > OUT_OF_DATE) {
-                let (from, name) = (self.machines[from].name(), subject.name());
-                let detail = format!("{from} advises to give up the right folder of {name}");
-                breach("harmless advice", &detail);
-            }
-        } else if !self.heard.contains(&(from, advice.clone())) {
+        if let Some(harm) = harm {
+            breach("harmless advice", &format!("{} advises {harm}", adviser.name));
+        }
+        if !self.heard.contains(&(from, advice.clone())) {
             self.heard.push((from, advice));
         }
     }
@@ -363,14 +397,14 @@ impl World {
     fn check_exit(&self, at: usize, exit: &Exit) {
         let machine = &self.machines[at];
         let is_asked = exit.code == 0;
-        let is_restart = exit.code == 1 && self.heard.contains(&(at, Advice::Restart(machine.id)));
-        // Most members may be strangers.
-        let is_outvoted = exit.code == 2 && self.is_in_doubt();
+        let is_restart =
+            exit.code == 1 && exit.text.ends_with(&Advice::Restart(machine.id).to_string());
+        let is_outvoted = exit.code == 2 && self.is_in_doubt() && !self.is_majority_right();
         if machine.is_member
             && machine.right_since.is_some()
             && !(is_asked || is_restart || is_outvoted)
         {
-            let (name, Exit { code, text, .. }) = (machine.name(), exit);
+            let (name, Exit { code, text, .. }) = (machine.name.clone(), exit);
             let detail = format!("{name} has its right folder, and ends with code {code}: {text}");
             breach("healthy servers go on", &detail);
         }
