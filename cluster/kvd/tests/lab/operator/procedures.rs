@@ -219,7 +219,11 @@ impl World {
             }
         }
         self.stop(at);
-        (self.machines[at].host, self.machines[at].port) = (host, port + 1);
+        let machine = &mut self.machines[at];
+        if let Some(own) = machine.listed.get_mut(&id).filter(|_| host != machine.host) {
+            *own = address;
+        }
+        (machine.host, machine.port) = (host, port + 1);
         self.start(at);
     }
 
