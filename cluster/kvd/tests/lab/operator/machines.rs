@@ -70,7 +70,7 @@ pub struct Life {
 
 pub struct Machine {
     pub id: u32,
-    /// The name of its nodes, with its first address.
+    /// The name of its nodes.
     pub name: String,
     pub host: u8,
     pub port: u16,
@@ -94,10 +94,12 @@ pub struct Machine {
 
 impl Machine {
     /// A machine with an empty folder, whose server is no member yet.
-    pub fn new(id: u32, host: u8) -> Machine {
+    pub fn new(id: u32, host: u8, is_first_with_id: bool) -> Machine {
+        // The page draws a call between the nodes that have wire's names for its servers.
+        let name = wire::tls::server_name(id);
         let machine = Machine {
             id,
-            name: format!("server {id} at {}", ip(host)),
+            name: if is_first_with_id { name } else { format!("{name} at {}", ip(host)) },
             host,
             port: 7001,
             listed: Addresses::new(),

@@ -16,7 +16,7 @@ use labrt::net::SimNet;
 use labrt::sim::{Stalls, breach};
 use labrt::{Instant, Node};
 use parking_lot::Mutex;
-use tester::{Cluster, Kind};
+use tester::{Cluster, FAULT_ROW, Kind};
 
 use super::clients::{Board, Clients};
 use super::machines::{Job, MOVED, Machine, OPERATOR, ip, kill};
@@ -45,6 +45,8 @@ const OPERATOR_ROW: &str = "$ Operator";
 enum Planned {
     Begin(Fault),
     Heal,
+    /// Ends the fault on the page.
+    Over,
     Resume(Node),
 }
 
@@ -103,7 +105,8 @@ impl World {
 
     /// Adds a machine with an empty folder.
     pub fn add_machine(&mut self, id: u32) -> usize {
-        self.machines.push(Machine::new(id, self.machines.len() as u8 + 1));
+        let is_first = self.machines.iter().all(|machine| machine.id != id);
+        self.machines.push(Machine::new(id, self.machines.len() as u8 + 1, is_first));
         self.machines.len() - 1
     }
 
@@ -150,10 +153,10 @@ impl World {
         self.plan(step.meanwhile);
     }
 
-    /// Shows what the operator does from now on, in the log and on the page.
+    /// Shows what the operator does, in the log and on the page.
     pub fn note(&self, text: &str) {
         log::info!(target: "operator", "{text}");
-        self.cluster.annotations().continuous(Kind::Info, OPERATOR_ROW, text, "");
+        self.cluster.annotations().point_of(Kind::Info, OPERATOR_ROW, text, "");
     }
 
     pub fn plan(&mut self, fault: Option<Fault>) {
@@ -314,6 +317,7 @@ impl World {
                     self.net.set_delay(USUAL_DELAY);
                     labrt::sim::set_stalls(None);
                 }
+                Planned::Over => self.cluster.annotations().continuous_end(FAULT_ROW),
                 Planned::Resume(node) => node.resume().expect("the run is simulated"),
             }
         }
@@ -337,7 +341,8 @@ impl World {
         let (at, lasts) = (self.choose(who), Duration::from_millis(lasts_ms));
         let text = format!("{kind:?} of {}", self.machines[at].name);
         log::info!(target: "operator", "fault: {text}");
-        self.cluster.annotations().point_of(Kind::Fault, tester::FAULT_ROW, &text, "");
+        self.cluster.annotations().continuous(Kind::Fault, FAULT_ROW, &text, "");
+        self.plan_at(lasts_ms, Planned::Over);
         let machine = &mut self.machines[at];
         match (kind, machine.life.as_ref().map(|life| life.job.node.clone())) {
             (FaultKind::CutOff, _) => {
