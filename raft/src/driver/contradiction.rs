@@ -12,13 +12,6 @@ use super::shared::State;
 use crate::messages::Request;
 use crate::types::{Index, LogPosition};
 
-#[derive(Default)]
-pub(super) struct Contradictions {
-    /// Entries up to here were committed before the start. `None`: requests are not checked.
-    committed: Option<Index>,
-    found: Option<Index>,
-}
-
 impl State {
     /// Whether this request of a present leader contradicts a committed entry. Records the entry.
     #[inline]

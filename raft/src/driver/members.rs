@@ -1,6 +1,5 @@
 //! Members that come and go (§6): the client ends to them, and changes on request.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,27 +12,7 @@ use super::methods::ListMembers;
 use super::reads::Ended;
 use super::shared::State;
 use crate::consensus::{ChangeRejected, Event, Member, MemberKind, Members, Node, Servers};
-use crate::types::{Command, Index, LogPosition, ServerId};
-
-/// Returns a client end to each of these servers, in the same order.
-pub type Connect = Arc<dyn Fn(&[Member]) -> Vec<ClientEnd> + Send + Sync>;
-
-/// How a server finds the others if the members of its group can change.
-#[derive(Clone)]
-pub struct Directory {
-    /// The members at the beginning of the log. They count until the first change. Empty on a
-    /// server that joins an existing group.
-    pub first: Vec<Member>,
-    /// Called at the start and after each change, with all members and all former ones. Raft's lock
-    /// is held, so it must not block.
-    pub connect: Connect,
-}
-
-impl fmt::Debug for Directory {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Directory").field("first", &self.first).finish_non_exhaustive()
-    }
-}
+use crate::types::{Index, LogPosition, ServerId};
 
 /// A change of the members of a group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -107,19 +86,6 @@ impl Change {
             (Change::Move { address, .. }, Some(member)) => member.address.clone_from(address),
         }
         Ok(list)
-    }
-}
-
-/// The members that the client ends belong to.
-pub(super) struct Known {
-    pub(super) directory: Directory,
-    /// The entry with them. `None`: there was no change yet.
-    entry: Option<Command>,
-}
-
-impl Known {
-    pub(super) fn new(directory: Directory) -> Known {
-        Known { directory, entry: None }
     }
 }
 

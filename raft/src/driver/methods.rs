@@ -1,14 +1,14 @@
 //! The RPC methods of Raft.
 
 use labrpc::Method;
+use serde::{Deserialize, Serialize};
 
-use super::parts::Part;
 use super::{Change, ChangeError};
 use crate::messages::{
     AppendEntriesArgs, AppendEntriesReply, InstallSnapshotArgs, InstallSnapshotReply,
     RequestVoteArgs, RequestVoteReply, TimeoutNowArgs, TimeoutNowReply,
 };
-use crate::types::Command;
+use crate::types::{Command, Snapshot};
 
 pub(super) const SERVICE: &str = "Raft";
 
@@ -38,9 +38,9 @@ methods! {
     /// The RPC `Raft.InstallSnapshot` (Figure 13).
     pub InstallSnapshot = "InstallSnapshot"(InstallSnapshotArgs) -> InstallSnapshotReply;
 
-    /// The RPC `Raft.InstallSnapshotAndMembers`: a snapshot with the last entry with members that it
-    /// includes. Groups whose members have never changed do not use it, so older builds understand
-    /// them.
+    /// The RPC `Raft.InstallSnapshotAndMembers`: a snapshot with the last entry with members that
+    /// it includes. Groups whose members have never changed do not use it, so older builds
+    /// understand them.
     pub(super) InstallSnapshotAndMembers =
         "InstallSnapshotAndMembers"((InstallSnapshotArgs, Command)) -> InstallSnapshotReply;
 
@@ -48,13 +48,25 @@ methods! {
     pub(super) SnapshotPart = "SnapshotPart"(Part) -> bool;
 
     /// The RPC `Raft.Members`: returns the members that the server knows, for
-    /// [`Member::decode`](crate::consensus::Member::decode). Builds without it cannot change members.
+    /// [`Member::decode`](crate::consensus::Member::decode). Builds without it cannot change
+    /// members.
     pub ListMembers = "Members"(()) -> Command;
 
-    /// The RPC `Raft.ChangeMembers`: calls [`Raft::change_members`](crate::Raft::change_members) on a
-    /// server, which must lead.
+    /// The RPC `Raft.ChangeMembers`: calls [`Raft::change_members`](crate::Raft::change_members) on
+    /// a server, which must lead.
     pub ChangeMembers = "ChangeMembers"(Change) -> Result<(), ChangeError>;
 
     /// The RPC `Raft.TimeoutNow` (Ongaro's dissertation §3.10).
     pub TimeoutNow = "TimeoutNow"(TimeoutNowArgs) -> TimeoutNowReply;
+}
+
+/// The arguments of [`SnapshotPart`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Part {
+    /// Position and checksum of the whole snapshot, and the data of this part.
+    pub(super) part: Snapshot,
+    /// Bytes before this part.
+    pub(super) offset: u64,
+    /// Bytes of the whole snapshot.
+    pub(super) length: u64,
 }

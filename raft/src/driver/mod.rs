@@ -23,6 +23,7 @@ mod apply_effects;
 mod calls;
 mod contradiction;
 mod delivery;
+mod directory;
 mod handlers;
 mod members;
 mod methods;
@@ -59,10 +60,10 @@ use crate::timing::{Time, Timing};
 use crate::types::{Command, Index, ServerId, Term};
 
 use calls::{Calls, LastAppend};
-use contradiction::Contradictions;
 use delivery::Delivery;
-use members::Known;
-pub use members::{Change, ChangeError, Connect, Directory};
+use directory::Known;
+pub use directory::{Connect, Directory};
+pub use members::{Change, ChangeError};
 pub use methods::{
     AppendEntries, ChangeMembers, InstallSnapshot, ListMembers, RequestVote, TimeoutNow,
 };
@@ -70,7 +71,7 @@ use persistence::Loaded;
 pub use persistence::{CorruptState, SavedHeader, read_log, read_snapshot};
 use reads::{Ended, Reads};
 use saving::Saving;
-use shared::{OwnSnapshots, Shared, State, rng};
+use shared::{Contradictions, OwnSnapshots, Shared, State, rng};
 use status::{AtomicStatus, status_of};
 pub use stopped::{begin_era, begin_group, begin_group_with, is_settled, replace_members};
 

@@ -13,9 +13,8 @@ use std::time::Duration;
 
 use labrpc::{CallError, ClientEnd};
 use labrt::Mutex;
-use serde::{Deserialize, Serialize};
 
-use super::methods::SnapshotPart;
+use super::methods::{Part, SnapshotPart};
 use crate::messages::InstallSnapshotArgs;
 use crate::types::Snapshot;
 
@@ -27,17 +26,6 @@ const PART: usize = 4 << 20;
 
 /// Collected bytes are dropped if no further part arrives for this time.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// A part of a snapshot.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Part {
-    /// Position and checksum of the whole snapshot, and the data of this part.
-    part: Snapshot,
-    /// Bytes before this part.
-    offset: u64,
-    /// Bytes of the whole snapshot.
-    length: u64,
-}
 
 /// Sends the data of a large snapshot. Returns the request that follows, or `None` if the follower
 /// does not answer.

@@ -15,9 +15,8 @@ use crate::timing::{TICK, Time};
 use crate::types::{Index, ServerId};
 
 use super::calls::{Calls, LastAppend};
-use super::contradiction::Contradictions;
 use super::delivery::Delivery;
-use super::members::Known;
+use super::directory::Known;
 use super::parts::Parts;
 use super::persistence::Records;
 use super::reads::{Ended, OnNewTerm, Reads};
@@ -121,6 +120,15 @@ impl Shared {
         let millis = u64::try_from(TICK.as_millis()).ok()?.checked_mul(time.get())?;
         Some(self.started + Duration::from_millis(millis))
     }
+}
+
+/// The state of the check for leaders that contradict a committed entry.
+#[derive(Default)]
+pub(super) struct Contradictions {
+    /// Entries up to here were committed before the start. `None`: requests are not checked.
+    pub(super) committed: Option<Index>,
+    /// The entry at which the server has stopped.
+    pub(super) found: Option<Index>,
 }
 
 /// Snapshots of the service that are waiting to be saved.
