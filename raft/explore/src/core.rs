@@ -10,14 +10,13 @@
 use std::fmt;
 
 use raft_core::consensus::{
-    Config, Event as CoreEvent, Members, Node, Outgoing, Past, RestoreError, RoleKind, Rules, Save,
-    Saved, Sent,
+    Config, Event as CoreEvent, Members, Node, Outgoing, Past, RoleKind, Rules, Save, Saved, Sent,
 };
 use raft_core::messages::{
     AppendOutcome, Reply, Request, RequestVoteArgs, RequestVoteReply, VoteKind,
 };
 use raft_core::timing::Time;
-use raft_core::types::{Command, Entry as LogEntry, Index, LogPosition, ServerId, Term};
+use raft_core::types::{Command, Index, LogPosition, ServerId, Term};
 
 use crate::server::{Entry, Event, Server, View};
 use crate::{Action, members};
@@ -50,65 +49,17 @@ pub enum CoreMessage {
 }
 
 impl CoreServer {
-    /// A group of servers that have never run.
-    ///
-    /// # Errors
-    /// If the configuration is invalid.
-    pub fn group(servers: u32, rules: Rules) -> Result<Vec<CoreServer>, RestoreError> {
-        let start = |id| {
-            let config = Config { rules, ..Config::new(ServerId::new(id), servers) };
-            Ok(CoreServer::new(Node::new(config, Time::ZERO, &mut lowest)?))
-        };
-        (0..servers).map(start).collect()
-    }
-
-    /// A group with all rules in which each crash of a server also empties its disk. S0 leads the
-    /// first term, and all have its first entry: before that, an emptied server passes for a new
-    /// one.
-    ///
-    /// # Errors
-    /// If the configuration is invalid.
-    pub fn losing_disks(servers: u32) -> Result<Vec<CoreServer>, RestoreError> {
-        let group = CoreServer::group(servers, Rules::default())?.into_iter();
-        let group = group.map(|server| CoreServer { emptied: Some(0), ..server }).collect();
-        Ok(members::after(group, &[Action::ElectionTimeout, Action::Propose]))
-    }
-
-    /// A group of three after three elections, with logs that conflict: `[1 3 3]`, `[2]` and `[]`.
-    /// All servers are in T3, and all their messages are lost.
-    ///
-    /// # Errors
-    /// If the configuration is invalid.
-    pub fn conflicting() -> Result<Vec<CoreServer>, RestoreError> {
-        let start = |(id, terms): (u32, &[u64])| {
-            let (last, entries) = (terms.last().copied().unwrap_or(0), (1..).zip(terms));
-            let saved = Saved {
-                term: Term::new(last),
-                entries: entries
-                    .map(|(index, &term)| LogEntry {
-                        term: Term::new(term),
-                        command: command(index),
-                    })
-                    .collect(),
-                ..Saved::default()
-            };
-            let config = Config::paper(ServerId::new(id), 3);
-            let node = Node::restore(config, saved, Time::ZERO, &mut lowest)?;
-            let mut server = CoreServer::new(node);
-            for _ in last..3 {
-                server.step(Event::Own(Action::ElectionTimeout), &mut |_, _| {});
-            }
-            Ok(server)
-        };
-        (0..).zip([&[1, 3, 3][..], &[2], &[]]).map(start).collect()
-    }
-
     /// A server that has saved everything.
     pub(crate) fn new(node: Node) -> CoreServer {
         let requests = vec![0; node.config().servers as usize];
         let mut server = CoreServer { node, requests, disk: None, emptied: None };
         server.renumber(&mut []);
         server
+    }
+
+    /// The same server, but each crash also empties its disk.
+    pub(crate) fn losing_disk(self) -> CoreServer {
+        CoreServer { emptied: Some(0), ..self }
     }
 
     /// The first lines of a scenario with `servers` like this one, and the number of its calls.
@@ -406,7 +357,7 @@ impl fmt::Display for CoreMessage {
 }
 
 /// The command that clients propose for an index. So an entry at another index is noticed.
-fn command(index: u64) -> Command {
+pub(crate) fn command(index: u64) -> Command {
     Command::from(index.to_string().as_str())
 }
 

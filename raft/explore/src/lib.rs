@@ -31,6 +31,7 @@
 
 mod action;
 mod core;
+mod groups;
 mod invariants;
 mod limits;
 mod locals;
@@ -111,7 +112,8 @@ pub fn explore_changes(
     explore_group(CoreServer::changing(servers, learners.min(servers - 1)), limits, report)
 }
 
-/// [`explore_core`] for three servers whose logs conflict at the start ([`CoreServer::conflicting`]).
+/// [`explore_core`] for three servers whose logs conflict at the start
+/// ([`CoreServer::conflicting`]).
 ///
 /// # Errors
 /// See [`Error`].

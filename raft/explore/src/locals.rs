@@ -1,8 +1,8 @@
 //! The states of single servers, each stored only once.
 //!
 //! A state of the group consists of one number for each server and two more numbers. Servers change
-//! one at a time, so the same local states occur in many combinations, and the effect of an event on
-//! a server is computed only once.
+//! one at a time, so the same local states occur in many combinations, and the effect of an event
+//! on a server is computed only once.
 //!
 //! A local state is a server with the messages that it has sent. A message stays in the network
 //! after it has arrived, because it may arrive again. A message that never arrives is lost.

@@ -1,47 +1,10 @@
-//! Groups whose members change.
+//! Changes of the members, as actions of a leader.
 
-use raft_core::consensus::{
-    ChangeRejected, Config, Effects, Member, MemberKind, Members, Node, RestoreError,
-};
+use raft_core::consensus::{ChangeRejected, Effects, Member, MemberKind, Members, Node};
 use raft_core::timing::Time;
 use raft_core::types::ServerId;
 
 use crate::Action;
-use crate::core::{CoreServer, lowest};
-use crate::server::{Event, Server as _};
-
-impl CoreServer {
-    /// A group whose members can change, with the rules of the paper. S0 leads the first term, and
-    /// all its messages have arrived. The last `learners` of the `servers` do not vote at first.
-    ///
-    /// # Errors
-    /// If the configuration is invalid.
-    pub fn changing(servers: u32, learners: u32) -> Result<Vec<CoreServer>, RestoreError> {
-        let voters = Members::first(servers - learners).voters;
-        let others = Members::first(servers).voters.iter().filter(|id| !voters.contains(*id));
-        let members = Some(Members { voters, learners: others.collect() });
-        let start = |id| {
-            let config = Config { members, ..Config::paper(ServerId::new(id), servers) };
-            Ok(CoreServer::new(Node::new(config, Time::ZERO, &mut lowest)?))
-        };
-        let group = (0..servers).map(start).collect::<Result<_, _>>()?;
-        Ok(after(group, &[Action::ElectionTimeout]))
-    }
-}
-
-/// The group after actions of S0, when all messages have arrived.
-pub(crate) fn after(mut group: Vec<CoreServer>, actions: &[Action]) -> Vec<CoreServer> {
-    let mut messages = Vec::new();
-    for &action in actions {
-        group[0].step(Event::Own(action), &mut |to, message| messages.push((to, message)));
-        while !messages.is_empty() {
-            let (to, message) = messages.remove(0);
-            let mut send = |to, message| messages.push((to, message));
-            group[to].step(Event::Receive(&message), &mut send);
-        }
-    }
-    group
-}
 
 /// Whether a leader can be asked for this change, or to transfer its leadership.
 pub(crate) fn can_change(node: &Node, action: Action) -> bool {

@@ -82,7 +82,8 @@ impl Paper {
         (0..servers).map(server).collect()
     }
 
-    /// A group in which S0 leads the first term. In its own log only, S0 has removed the last server.
+    /// A group in which S0 leads the first term. In its own log only, S0 has removed the last
+    /// server.
     pub fn led(servers: usize, bug: Bug) -> Vec<Paper> {
         let mut group = Paper::group(servers, bug);
         group.iter_mut().for_each(|server| (server.term, server.vote) = (1, Some(0)));
