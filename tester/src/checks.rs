@@ -21,8 +21,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(4);
 /// shorter time between a change and its save.
 const SAVED_AFTER: Duration = Duration::from_millis(200);
 
-/// If the answer takes this long, a task of the server waits while it holds a lock: tasks with a lock
-/// are never held up. The observer itself may be, for a shorter time.
+/// If the answer takes this long, a task of the server waits while it holds a lock: tasks with a
+/// lock are never held up. The observer itself may be, for a shorter time.
 const SLOW: Duration = Duration::from_millis(150);
 
 /// The number of slow answers in a life after which the run fails. A node may be paused meanwhile.
@@ -164,9 +164,9 @@ impl ServiceChecks {
     }
 
     /// Looks at the term and the role of the server every few milliseconds, until it ends. So a
-    /// second leader of a term is noticed, and reports, the log and the page name terms and leaders,
-    /// whatever the Raft shows of itself. It includes [`show`](ServiceChecks::show). Call it on the
-    /// server's node, after its start.
+    /// second leader of a term is noticed, and reports, the log and the page name terms and
+    /// leaders, whatever the Raft shows of itself. It includes [`show`](ServiceChecks::show). Call
+    /// it on the server's node, after its start.
     ///
     /// Does nothing if the Raft shows its state to the checker, or on threads.
     pub fn watch(&self, raft: &Raft) {

@@ -9,94 +9,23 @@ use labrpc::{LinkFaults, Network};
 use labrt::events::{self, Cluster as ClusterEvent};
 use labrt::{Instant, Node};
 use parking_lot::Mutex;
-use runner::{
-    CleanUp, Highlight, Run, Stopwatch, TIME_LIMIT, cancel_clean_up, current, on_clean_up,
-};
+use runner::{CleanUp, Highlight, Run, Stopwatch, cancel_clean_up, current, on_clean_up};
 
 use crate::annotations::{Annotations, Kind};
 use crate::client::Client;
-use crate::disk::DiskKind;
 use crate::fatal;
 use crate::group::Group;
 use crate::invariants;
-use crate::report::{self, Lines};
-use crate::server::{self, Hosted, ServerName, ServerSetup, Starter};
+use crate::options::ClusterOptions;
+use crate::report;
+use crate::server::{Hosted, ServerName, ServerSetup, Starter};
 
 /// The group that always exists.
 pub const GROUP_0: u64 = 0;
 
 /// Virtual time after which a task of a killed server counts as a leak. It is longer than any call
 /// in the course's tests.
-const LEAK_PATIENCE: Duration = Duration::from_secs(10);
-
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct ClusterOptions {
-    /// Servers of group 0.
-    pub servers: usize,
-    /// Whether the network is reliable. Servers always start on a reliable network.
-    pub reliable: bool,
-    /// Time the cluster may live.
-    pub time_limit: Duration,
-    /// The edition of the course whose lines [`begin`](Cluster::begin) and [`end`](Cluster::end)
-    /// print.
-    pub lines: Lines,
-    /// Raft's intervals, rules and limits, for all servers. The default depends on the variable
-    /// `LAB_RULES`: with `paper` it is the rules of the paper, otherwise Raft's own default.
-    pub tuning: raft::Tuning,
-    /// The storage of the servers' state. The default depends on the variable `LAB_DISK`: with
-    /// `files` it is simulated files, otherwise memory.
-    pub disk: DiskKind,
-}
-
-impl ClusterOptions {
-    /// This many servers on a reliable network.
-    pub fn new(servers: usize) -> ClusterOptions {
-        ClusterOptions {
-            servers,
-            reliable: true,
-            time_limit: TIME_LIMIT,
-            lines: Lines::default(),
-            tuning: server::tuning_of_environment(),
-            disk: DiskKind::of_environment(),
-        }
-    }
-
-    /// Sets whether the network is reliable.
-    #[must_use]
-    pub fn reliable(mut self, reliable: bool) -> ClusterOptions {
-        self.reliable = reliable;
-        self
-    }
-
-    /// Sets the intervals, rules and limits of Raft.
-    #[must_use]
-    pub fn tuning(mut self, tuning: raft::Tuning) -> ClusterOptions {
-        self.tuning = tuning;
-        self
-    }
-
-    /// Sets the kind of storage for the servers' state.
-    #[must_use]
-    pub fn disk(mut self, disk: DiskKind) -> ClusterOptions {
-        self.disk = disk;
-        self
-    }
-
-    /// Sets the edition of the course whose output lines are printed.
-    #[must_use]
-    pub fn lines(mut self, lines: Lines) -> ClusterOptions {
-        self.lines = lines;
-        self
-    }
-
-    /// Sets the time limit. See also [`TestOptions`](crate::TestOptions).
-    #[must_use]
-    pub fn time_limit(mut self, limit: Duration) -> ClusterOptions {
-        self.time_limit = limit;
-        self
-    }
-}
+const LEAK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Groups of servers, their clients and the network between them: the course's `Config`. Clones are
 /// handles to the same cluster.
@@ -476,19 +405,19 @@ impl Cluster {
         if !labrt::is_simulated() {
             return;
         }
-        let patience = labrt::now() + LEAK_PATIENCE;
+        let deadline = labrt::now() + LEAK_TIMEOUT;
         let mut pause = Duration::from_millis(1);
         loop {
             let survivors: Vec<Node> = groups.iter().flat_map(Group::survivors).collect();
             let Some(first) = survivors.first() else { return };
-            if labrt::now() >= patience {
+            if labrt::now() >= deadline {
                 let name = |node: &Node| format!("{} ({})", node.name(), node.live_tasks());
                 let list = survivors.iter().map(name).collect::<Vec<String>>().join(", ");
                 let task = first.oldest_task().unwrap_or_default();
                 self.inner.annotations.point_of(Kind::Failure, "leak", &list, "");
                 fatal!(
                     "servers with tasks that go on {} s after their kill: {list}; the first is {task}",
-                    LEAK_PATIENCE.as_secs()
+                    LEAK_TIMEOUT.as_secs()
                 );
             }
             labrt::sleep(pause);

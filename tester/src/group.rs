@@ -19,11 +19,11 @@ use raftcheck::GroupId;
 use crate::activity::Activity;
 use crate::annotations::Annotations;
 use crate::checks::ServiceChecks;
-use crate::cluster::ClusterOptions;
 use crate::fatal;
 use crate::inside::Judge;
 use crate::invariants;
 use crate::must::must;
+use crate::options::ClusterOptions;
 use crate::server::{Hosted, Incarnation, ServerName, ServerSetup, Starter};
 use crate::waits::{Waiting, Waits};
 
@@ -501,7 +501,7 @@ impl Group {
 
     /// Whether a server has started from a snapshot, or has received one from its leader. Only then
     /// can a wrong snapshot explain a wrong answer.
-    pub fn has_restored_snapshot(&self) -> bool {
+    pub(crate) fn has_restored_snapshot(&self) -> bool {
         let servers = self.inner.servers.lock();
         servers.has_started_from_snapshot
             || servers.slots.iter().any(|slot| slot.node.has_received_snapshot())

@@ -43,6 +43,7 @@
 //!
 //! ```text
 //!   cluster.rs     network, groups and clients of one test; statistics; the end
+//!   options.rs     the settings of a cluster
 //!   group.rs       servers of one group: start, shut down, crash, connect, partition
 //!   server.rs      the parts of a server, and one life of it
 //!   disk.rs        the disk of a server, and its content after a crash
@@ -87,6 +88,7 @@ mod invariants;
 pub mod kv;
 mod must;
 pub mod nemesis;
+mod options;
 pub mod oracle;
 mod randstring;
 mod report;
@@ -99,11 +101,12 @@ mod wire;
 pub use annotations::{Annotation, Annotations, CHECKER_ROW, FAULT_ROW, Kind, TEST_ROW};
 pub use checks::ServiceChecks;
 pub use client::Client;
-pub use cluster::{Cluster, ClusterOptions, GROUP_0};
+pub use cluster::{Cluster, GROUP_0};
 pub use disk::DiskKind;
 pub use findings::Findings;
 pub use group::Group;
 pub use history::History;
+pub use options::ClusterOptions;
 pub use randstring::randstring;
 pub use report::Lines;
 pub use runner::{

@@ -5,8 +5,8 @@
 //!   "our logs are equal up to 7" leaves   the disk must have 7 entries
 //! ```
 //!
-//! On a disk that returns at once, the checks of each step (`invariants`) find the same. So messages
-//! are decoded only if the disk is slow.
+//! On a disk that returns at once, the checks of each step (`invariants`) find the same. So
+//! messages are decoded only if the disk is slow.
 
 use std::collections::BTreeMap;
 

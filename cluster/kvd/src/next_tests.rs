@@ -28,7 +28,7 @@ use crate::store::{Op, OpResult, Range, Txn};
 const SERVER: &str = "KVD_NEXT_RELEASE";
 
 /// The longest time for an election, a start or a refusal.
-const PATIENCE: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Parser)]
 struct Options {
@@ -142,7 +142,7 @@ impl Cluster {
         };
         let began = labrt::now();
         while is_ready().is_none() {
-            assert!(began.elapsed() < PATIENCE, "server {} is not ready", server + 1);
+            assert!(began.elapsed() < STEP_TIMEOUT, "server {} is not ready", server + 1);
             labrt::sleep(Duration::from_millis(20));
         }
     }
@@ -156,7 +156,7 @@ impl Cluster {
             let (to, outcome) = labrt::oneshot::channel();
             forward(end, Txn::of(op.clone()), move |outcome| drop(to.send(outcome)));
             match outcome.recv().unwrap() {
-                Err(Failure::Unavailable | Failure::Unknown) if began.elapsed() < PATIENCE => {}
+                Err(Failure::Unavailable | Failure::Unknown) if began.elapsed() < STEP_TIMEOUT => {}
                 outcome => return outcome,
             }
             labrt::sleep(Duration::from_millis(20));
@@ -170,7 +170,7 @@ impl Cluster {
         let (mut servers, is_over) = (self.addresses.clone(), Arc::clone(is_over));
         servers.rotate_left(first);
         labrt::spawn(move || {
-            let (mut client, mut written) = (Client::new(servers, PATIENCE), 0);
+            let (mut client, mut written) = (Client::new(servers, STEP_TIMEOUT), 0);
             let mut is_first_loss = true;
             while !is_over.load(Ordering::Relaxed) {
                 let put = json!({
@@ -181,7 +181,7 @@ impl Cluster {
                 loop {
                     match client.call("/v3/kv/put", &put) {
                         Ok(_) => break,
-                        Err(Error::Unavailable(_)) if began.elapsed() < PATIENCE => {}
+                        Err(Error::Unavailable(_)) if began.elapsed() < STEP_TIMEOUT => {}
                         // On a busy machine, there may be an election beside the transfers.
                         Err(Error::Unknown(_)) if is_first_loss => is_first_loss = false,
                         Err(problem) => panic!("client {first}, write {written}: {problem}"),
@@ -237,7 +237,7 @@ fn servers_get_the_next_release_while_clients_write() {
 
     // All data is there, and the new field counts from the same entry on all servers.
     let writes = cluster.call(Op::Writes).unwrap().results;
-    let mut readers = Client::new(cluster.addresses.clone(), PATIENCE);
+    let mut readers = Client::new(cluster.addresses.clone(), STEP_TIMEOUT);
     for (client, written) in written.iter().enumerate() {
         let [from, to] = ["/", "0"].map(|end| base64(format!("client {client}{end}")));
         let range = json!({ "key": from, "range_end": to, "count_only": true });

@@ -6,15 +6,16 @@ use std::sync::atomic::AtomicUsize;
 use kvapi::{Clerk, Error, Version};
 use labrpc::ClientEnd;
 use labrt::Instant;
+use runner::{Highlight, current};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::ELECTION_TIMEOUT;
+use super::clerk;
 use super::load::Budget;
 use super::op_log::{Answer, Op, OpLog, Request, done};
 use super::partitioner::Partitioner;
-use super::recorder;
-use super::verdict::{Legality, judge_history};
+use super::verdict::{Legality, contradiction, judge_history};
 use crate::client::Client;
 use crate::cluster::{Cluster, GROUP_0};
 use crate::fatal;
@@ -46,7 +47,7 @@ pub type KvHarness = Harness<Versioned>;
 /// A clerk of the versioned service with its network client.
 ///
 /// Calls through [`Clerk`] are neither recorded nor counted. Calls through the [`KvHarness`] are.
-pub type TestClerk = recorder::TestClerk<dyn Clerk + Send + Sync>;
+pub type TestClerk = clerk::TestClerk<dyn Clerk + Send + Sync>;
 
 impl Clerk for TestClerk {
     fn get_until(&self, deadline: Instant, key: &str) -> Result<(String, Version), Error> {
@@ -96,6 +97,24 @@ impl<A: Api> Clone for Harness<A> {
     }
 }
 
+/// Writes the history after the run. Of a failed run, it also marks the operations that contradict
+/// each other.
+fn write_after_run(log: &Arc<OpLog>) {
+    let log = Arc::clone(log);
+    current().artifact("history", "history.jsonl", move |path, failed| {
+        if log.is_empty() {
+            return Ok(None);
+        }
+        log.write_json_lines(path)?;
+        let ops = log.ops();
+        let found = failed.then(|| contradiction(&ops)).flatten().map(|found| {
+            let focus = ops[found.stuck].returned.as_ref().map(|(at, _)| at.as_nanos());
+            Highlight { marked: found.ops, focus, text: found.text }
+        });
+        Ok(Some(found.unwrap_or_default()))
+    });
+}
+
 impl<A: Api> Harness<A> {
     /// `make_clerk` gets a client and its client ends to the servers of group 0. They are in random
     /// order, so no clerk can rely on the index of a server.
@@ -105,7 +124,7 @@ impl<A: Api> Harness<A> {
         random_keys: bool,
     ) -> Harness<A> {
         let (log, group) = (Arc::new(OpLog::new()), cluster.group(GROUP_0));
-        recorder::write_after_run(&log);
+        write_after_run(&log);
         let (judged, maker) = (Arc::default(), Arc::new(make_clerk));
         Harness { cluster, group, log, judged, maker, random_keys, budget: None }
     }
@@ -141,16 +160,16 @@ impl<A: Api> Harness<A> {
     }
 
     /// A clerk that reaches all servers.
-    pub fn make_clerk(&self) -> recorder::TestClerk<A::Clerk> {
+    pub fn make_clerk(&self) -> clerk::TestClerk<A::Clerk> {
         self.clerk(self.cluster().make_client())
     }
 
     /// A clerk that knows all servers of group 0 but reaches only these.
-    pub fn make_clerk_to(&self, servers: &[usize]) -> recorder::TestClerk<A::Clerk> {
+    pub fn make_clerk_to(&self, servers: &[usize]) -> clerk::TestClerk<A::Clerk> {
         self.clerk(self.cluster.make_client_to(&self.group.server_names_of(servers)))
     }
 
-    fn clerk(&self, client: Client) -> recorder::TestClerk<A::Clerk> {
+    fn clerk(&self, client: Client) -> clerk::TestClerk<A::Clerk> {
         let mut servers = self.group.server_names();
         for last in (1..servers.len()).rev() {
             servers.swap(last, labrt::random_range(0..=last));
@@ -160,7 +179,7 @@ impl<A: Api> Harness<A> {
     }
 
     /// Removes the clerk's ends from the network.
-    pub fn delete_clerk(&self, clerk: &recorder::TestClerk<A::Clerk>) {
+    pub fn delete_clerk(&self, clerk: &clerk::TestClerk<A::Clerk>) {
         self.cluster().delete_client(clerk.client());
     }
 
@@ -168,7 +187,7 @@ impl<A: Api> Harness<A> {
     pub fn spawn_clients<R: Send + 'static>(
         &self,
         n: usize,
-        run: impl Fn(usize, &recorder::TestClerk<A::Clerk>) -> R + Send + Sync + 'static,
+        run: impl Fn(usize, &clerk::TestClerk<A::Clerk>) -> R + Send + Sync + 'static,
     ) -> Vec<labrt::JoinHandle<R>> {
         let run = Arc::new(run);
         let client = |number| {

@@ -4,7 +4,7 @@
 //!   client tasks ──▶ KvHarness::get / put ──▶ the service's Clerk ──▶ Client ──▶ network
 //!                        │  call and return, with times
 //!                        ▼
-//!                      OpLog ──▶ verdict.rs: porcupine ──▶ legal · illegal (fail) · undecided (inconclusive)
+//!                      OpLog ──▶ verdict.rs: porcupine ──▶ legal · illegal · undecided
 //!                        └─────▶ history.jsonl
 //! ```
 //!
@@ -15,6 +15,7 @@
 //! services are built: a checker that shares code with the service would share its mistakes.
 
 pub mod append;
+mod clerk;
 mod generic;
 mod harness;
 mod load;

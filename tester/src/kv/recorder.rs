@@ -1,77 +1,28 @@
-//! Clerks whose operations are recorded, and the verdict on the record.
+//! Records the operations of clerks, and fails the test if their history is illegal.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kvapi::Error;
 use labrt::Instant;
 use labrt::events::{self, Operation};
-use runner::{Highlight, current, fatal, inconclusive};
+use runner::{current, fatal, inconclusive};
 
+use super::clerk::TestClerk;
 use super::harness::{Api, Harness};
-use super::op_log::{Answer, Fallen, Op, OpLog, Request};
-use super::verdict::{Legality, contradiction};
+use super::op_log::{Answer, Fallen, Op, Request};
+use super::verdict::Legality;
 use crate::client::Client;
 use crate::group::Group;
 
 /// A simulated operation fails the test after this time. No fault of a test lasts as long.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A clerk with its network client. Clones are handles to the same clerk.
-pub struct TestClerk<C: ?Sized> {
-    inner: Arc<Inner<C>>,
-}
-
-struct Inner<C: ?Sized> {
-    clerk: Box<C>,
-    client: Client,
-    number: i64,
-    /// Whether a recorded operation is open.
-    busy: AtomicBool,
-}
-
-impl<C: ?Sized> Clone for TestClerk<C> {
-    fn clone(&self) -> TestClerk<C> {
-        TestClerk { inner: Arc::clone(&self.inner) }
-    }
-}
-
-impl<C: ?Sized> TestClerk<C> {
-    /// The clerk's network client, to disconnect and connect the clerk.
-    pub fn client(&self) -> &Client {
-        &self.inner.client
-    }
-
-    /// The clerk itself. Its calls are neither recorded nor counted.
-    pub fn bare(&self) -> &C {
-        &self.inner.clerk
-    }
-}
-
-/// Writes the history after the run. Of a failed run, it also marks the operations that contradict
-/// each other.
-pub(super) fn write_after_run(log: &Arc<OpLog>) {
-    let log = Arc::clone(log);
-    current().artifact("history", "history.jsonl", move |path, failed| {
-        if log.is_empty() {
-            return Ok(None);
-        }
-        log.write_json_lines(path)?;
-        let ops = log.ops();
-        let found = failed.then(|| contradiction(&ops)).flatten().map(|found| {
-            let focus = ops[found.stuck].returned.as_ref().map(|(at, _)| at.as_nanos());
-            Highlight { marked: found.ops, focus, text: found.text }
-        });
-        Ok(Some(found.unwrap_or_default()))
-    });
-}
-
 impl<A: Api> Harness<A> {
     pub(super) fn clerk_of(&self, clerk: Box<A::Clerk>, client: Client) -> TestClerk<A::Clerk> {
-        let (number, busy) = (self.log().new_client(), AtomicBool::new(false));
+        let number = self.log().new_client();
         events::emit(|| Operation::Clerk { clerk: number, node: client.node() });
-        TestClerk { inner: Arc::new(Inner { clerk, client, number, busy }) }
+        TestClerk::new(clerk, client, number)
     }
 
     /// Makes a call and records it with its times and its answer. In a simulation, the test fails
@@ -86,8 +37,8 @@ impl<A: Api> Harness<A> {
     ) -> Result<T, Error> {
         // Two tasks that use one clerk are recorded as two clients, because operations of one
         // client must not overlap.
-        let alone = !clerk.inner.busy.swap(true, Ordering::SeqCst);
-        let number = if alone { clerk.inner.number } else { self.log().new_client() };
+        let own_number = clerk.occupy();
+        let number = own_number.unwrap_or_else(|| self.log().new_client());
         events::emit(|| Operation::Called { clerk: number, request: request.brief() });
         let waiting = self.group.waiting(|| format!("clerk {number}: {}", request.brief()));
         let open = self.log().call(number, request);
@@ -95,7 +46,7 @@ impl<A: Api> Harness<A> {
             true => labrt::now() + OPERATION_TIMEOUT,
             false => Instant::from_nanos(u64::MAX),
         };
-        let result = call(&clerk.inner.clerk, deadline);
+        let result = call(clerk.bare(), deadline);
         drop(waiting);
         if labrt::now() >= deadline && matches!(result, Err(Error::TimedOut)) {
             let asked = |ops: &[Op]| {
@@ -119,8 +70,8 @@ impl<A: Api> Harness<A> {
             self.cluster().annotations().checker_failure("not linearizable", &why);
             fatal!("history is not linearizable: {why}");
         }
-        if alone {
-            clerk.inner.busy.store(false, Ordering::SeqCst);
+        if own_number.is_some() {
+            clerk.release();
         }
         result
     }

@@ -8,8 +8,8 @@ use super::schedule::{Fault, FaultKind, Messages, Schedule, Target};
 /// Defines the type and its list, with the words for each kind.
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident: $words:literal,)*) => {
-        /// One way in which a cluster is degraded from the beginning to the end of a run. A majority
-        /// stays healthy and connected under each, so the cluster must serve.
+        /// One way in which a cluster is degraded from the beginning to the end of a run. A
+        /// majority stays healthy and connected under each, so the cluster must serve.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         #[non_exhaustive]
         pub enum Lasting {

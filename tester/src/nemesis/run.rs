@@ -22,7 +22,7 @@ const CHECK_INTERVAL: Duration = Duration::from_micros(500);
 
 /// How long the nemesis waits to learn who leads while disks are slow. Many servers hold their lock
 /// while they save, and answer late. The nemesis must not be late itself: it has faults to end.
-const LEADER_PATIENCE: Duration = Duration::from_millis(10);
+const LEADER_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// Returns the current leader, if the test knows it.
 type Leader = Arc<dyn Fn() -> Option<usize> + Send + Sync>;
@@ -197,7 +197,7 @@ impl Run {
         let leader = Arc::clone(&self.leader);
         // Nobody receives a late answer.
         spawn_named("who-leads", move || _ = sender.send(leader()));
-        receiver.recv_timeout(LEADER_PATIENCE).ok().flatten()
+        receiver.recv_timeout(LEADER_TIMEOUT).ok().flatten()
     }
 
     fn begin(&mut self, number: usize) {

@@ -42,8 +42,8 @@ impl Situation {
         self.changes.push(labrt::now());
     }
 
-    /// The conditions have changed: whether a majority can serve, whether clients reach servers, and
-    /// whether no message between servers is lost or delayed by chance.
+    /// The conditions have changed: whether a majority can serve, whether clients reach servers,
+    /// and whether no message between servers is lost or delayed by chance.
     pub(crate) fn set_health(
         &mut self,
         can_serve: impl Fn(&[usize]) -> bool,

@@ -3,9 +3,9 @@
 use kvapi::append::Clerk;
 use labrpc::ClientEnd;
 
+use super::super::clerk;
 use super::super::harness::{Api, Harness};
 use super::super::op_log::{Answer, Op, Request, done};
-use super::super::recorder;
 use super::super::verdict::{Legality, judge_append_history};
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -24,7 +24,7 @@ impl Api for Unversioned {
 }
 
 /// A clerk with its network client. Clones are handles to the same clerk.
-pub type TestClerk = recorder::TestClerk<dyn Clerk + Send + Sync>;
+pub type TestClerk = clerk::TestClerk<dyn Clerk + Send + Sync>;
 
 /// The harness of the service with Put, Append and Get.
 ///

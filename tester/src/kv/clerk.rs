@@ -1,0 +1,53 @@
+//! The clerk of a service, as a test holds it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::client::Client;
+
+/// A clerk with its network client. Clones are handles to the same clerk.
+pub struct TestClerk<C: ?Sized> {
+    inner: Arc<Inner<C>>,
+}
+
+struct Inner<C: ?Sized> {
+    clerk: Box<C>,
+    client: Client,
+    number: i64,
+    /// Whether a recorded operation is open.
+    busy: AtomicBool,
+}
+
+impl<C: ?Sized> Clone for TestClerk<C> {
+    fn clone(&self) -> TestClerk<C> {
+        TestClerk { inner: Arc::clone(&self.inner) }
+    }
+}
+
+impl<C: ?Sized> TestClerk<C> {
+    pub(super) fn new(clerk: Box<C>, client: Client, number: i64) -> TestClerk<C> {
+        let busy = AtomicBool::new(false);
+        TestClerk { inner: Arc::new(Inner { clerk, client, number, busy }) }
+    }
+
+    /// Begins a recorded operation. Returns the clerk's number in the history; `None` if another
+    /// operation is open.
+    pub(super) fn occupy(&self) -> Option<i64> {
+        (!self.inner.busy.swap(true, Ordering::SeqCst)).then_some(self.inner.number)
+    }
+
+    /// Ends the operation that has [occupied](TestClerk::occupy) the clerk.
+    pub(super) fn release(&self) {
+        self.inner.busy.store(false, Ordering::SeqCst);
+    }
+
+    /// The clerk's network client, to disconnect and connect the clerk.
+    pub fn client(&self) -> &Client {
+        &self.inner.client
+    }
+
+    /// The clerk itself. Its calls are neither recorded nor counted.
+    pub fn bare(&self) -> &C {
+        &self.inner.clerk
+    }
+}
