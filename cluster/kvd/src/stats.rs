@@ -11,7 +11,6 @@ use labrt::{Instant, Mutex};
 
 pub(crate) use crate::room::AskRoom;
 use crate::room::{Limit, Machine};
-use crate::router::Outcome;
 
 /// A number that only grows.
 #[derive(Debug, Default)]
@@ -105,7 +104,7 @@ impl Stats {
     }
 
     /// Counts the outcome of a transaction that began at this time.
-    pub(crate) fn count(&self, times: &Times, began: Instant, outcome: &Outcome) {
+    pub(crate) fn count<T, E>(&self, times: &Times, began: Instant, outcome: &Result<T, E>) {
         match outcome {
             Ok(_) => times.add(began.elapsed()),
             Err(_) => self.failures.add(1),
