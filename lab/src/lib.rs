@@ -17,7 +17,6 @@ mod interval;
 mod last_run;
 pub mod options;
 pub mod parts;
-mod pgo;
 pub mod play;
 mod programs;
 pub mod progress;

@@ -5,9 +5,9 @@
 //!           ◀──the data of the page───              ◀──one line── (runner::Mode::Play)
 //! ```
 //!
-//! The page can run schedules, build the test again, and save schedules below `target/lab`. It sends
-//! no paths and no commands. The server listens on the loopback address, and answers only its own
-//! page: see `refusal`.
+//! The page can run schedules, build the test again, and save schedules below `target/lab`. It
+//! sends no paths and no commands. The server listens on the loopback address, and answers only its
+//! own page: see `refusal`.
 
 use std::io::{BufRead as _, BufReader, IsTerminal as _, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};

@@ -1,5 +1,5 @@
-//! Commands that are programs of their own, which `lab` starts: `lab grade …` is `staff grade …`. So
-//! the first test of a learner does not wait until they are built.
+//! Commands that are programs of their own, which `lab` starts: `lab grade …` is `staff grade …`.
+//! So the first test of a learner does not wait until they are built.
 
 use std::env;
 use std::ffi::OsString;

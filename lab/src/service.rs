@@ -1,7 +1,7 @@
 //! `lab new-service`: creates a service by copying `services/tally` under another name.
 //!
-//! The template is a normal crate of the workspace, so its tests run with all others. Elsewhere, the
-//! new service is a workspace of its own, whose manifest [`elsewhere`] writes.
+//! The template is a normal crate of the workspace, so its tests run with all others. Elsewhere,
+//! the new service is a workspace of its own, whose manifest [`elsewhere`] writes.
 
 mod elsewhere;
 
@@ -24,8 +24,8 @@ const RESERVED: &str = "abstract alloc as async await become box break build con
     loop macro match mod move mut override priv proc_macro pub ref return self static std struct \
     super test trait true try type typeof unsafe unsized use virtual where while yield";
 
-/// Creates `services/NAME` in the workspace of the labs, or `NAME` in another folder, and prints the
-/// next steps. `from` says where the crates of the labs are: a URL for git, or a folder.
+/// Creates `services/NAME` in the workspace of the labs, or `NAME` in another folder, and prints
+/// the next steps. `from` says where the crates of the labs are: a URL for git, or a folder.
 pub fn new_service(name: &str, from: Option<&str>) -> Result<()> {
     let here = std::env::current_dir()?;
     let is_in_package = here.ancestors().any(|folder| folder.join("Cargo.toml").is_file());

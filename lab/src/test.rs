@@ -13,7 +13,9 @@ use std::time::Duration;
 use anyhow::Result;
 use runner::{Backend, Settings};
 
-use crate::binaries::{Binary, Selection, Test, absolute, cargo, share_runs_folder};
+use crate::binaries::{
+    Binary, Selection, Test, absolute, cargo, remove_repetitions, share_runs_folder,
+};
 use crate::failures::Failure;
 use crate::last_run::{Begun, LastRun};
 use crate::options::{backend, number};
@@ -134,7 +136,10 @@ pub fn test(asked: &Asked) -> Result<bool> {
     let findings = rules::of_tree(Path::new("."));
     findings.iter().for_each(|finding| println!("{finding}"));
     let built = selection.build(&asked.profile, false)?;
-    let tests = selection.tests(&built.binaries, asked.filter.as_deref(), false)?;
+    let mut tests = selection.tests(&built.binaries, asked.filter.as_deref(), false)?;
+    if asked.seeds.is_some() && !is_whole {
+        remove_repetitions(&mut tests);
+    }
     let mut jobs = Vec::new();
     for binaries in built.binaries.chunk_by(|a, b| a.package == b.package) {
         let processes = binaries.iter().filter_map(|binary| {
@@ -227,8 +232,8 @@ fn next_step(asked: &Asked, passed: bool, first: Option<&Failure>) -> Option<Str
     })
 }
 
-/// The limit for shrinking a failed schedule of faults, unless `LAB_SHRINK` sets another one. Several
-/// tests may fail, and their user waits.
+/// The limit for shrinking a failed schedule of faults, unless `LAB_SHRINK` sets another one.
+/// Several tests may fail, and their user waits.
 const SHRINK: Duration = Duration::from_secs(3);
 
 /// A part that has passed under so many seeds is done.

@@ -1,6 +1,7 @@
 //! The manifest of a service outside the workspace of the labs.
 //!
-//! The template takes versions, features and folders from that workspace. Here they are written out:
+//! The template takes versions, features and folders from that workspace. Here they are written
+//! out:
 //!
 //! ```text
 //!   rsm.workspace = true         rsm = { git = "https://…" }

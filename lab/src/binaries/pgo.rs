@@ -9,7 +9,8 @@ use std::{env, fs};
 
 use anyhow::{Context as _, Result, bail};
 
-use crate::binaries::{Built, Selection, Test, absolute};
+use super::built::{Built, Test, absolute};
+use super::selection::Selection;
 use crate::last_run::modified;
 
 /// The name that requests these builds. Cargo has no profile of this name.

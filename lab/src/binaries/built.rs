@@ -1,0 +1,143 @@
+//! The test binaries that cargo has built, and the tests in them.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, Result, bail};
+use cargo_metadata::{Artifact, Message};
+use runner::Settings;
+
+/// One test in a binary.
+#[derive(Clone, Debug)]
+pub struct Test {
+    pub package: String,
+    /// The part of the labs or the package, by which the test was selected; `-` for neither.
+    pub part: String,
+    /// Its name in the test binary: `election_3a::initial_election_3a`.
+    pub path: String,
+    pub binary: PathBuf,
+    /// The folder in which cargo would run it.
+    pub folder: PathBuf,
+}
+
+impl Test {
+    /// The last part of its path: `initial_election_3a`.
+    pub fn name(&self) -> &str {
+        last(&self.path)
+    }
+
+    /// The command that runs only this test, without the variables of the runner.
+    pub fn command(&self) -> Command {
+        let mut command = self.process(&self.binary);
+        command.args(["--exact", &self.path, "--nocapture", "--test-threads=1"]);
+        command
+    }
+
+    /// The command that starts a program in the folder of the test, without the variables of the
+    /// runner.
+    pub fn process(&self, program: &Path) -> Command {
+        let mut command = Command::new(program);
+        command.current_dir(&self.folder).stdin(Stdio::null());
+        for variable in Settings::VARIABLES {
+            command.env_remove(variable);
+        }
+        share_runs_folder(&mut command);
+        command
+    }
+}
+
+/// Makes a test process write the files of its runs where this program looks for them.
+pub(crate) fn share_runs_folder(command: &mut Command) {
+    command.env("LAB_RUNS", absolute(&runner::runs_folder()));
+}
+
+/// The absolute path of a test binary, which is valid in any folder.
+pub fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf())
+}
+
+/// The name of the test with this path.
+pub(super) fn last(path: &str) -> &str {
+    path.rsplit("::").next().unwrap_or(path)
+}
+
+/// A program with tests.
+#[derive(Clone, Debug)]
+pub struct Binary {
+    pub package: String,
+    /// Name of the test target; empty for unit tests.
+    pub(super) target: String,
+    pub path: PathBuf,
+    pub folder: PathBuf,
+}
+
+/// The result of a build.
+#[derive(Default)]
+pub struct Built {
+    pub binaries: Vec<Binary>,
+    /// Whether there is a library, whose documentation may have tests.
+    pub library: bool,
+}
+
+impl Built {
+    /// Runs a cargo command that builds tests and reports the binaries as JSON.
+    pub fn by(mut command: Command) -> Result<Built> {
+        Ok(Built::read(&Built::messages(&mut command)?))
+    }
+
+    /// Runs a cargo command that builds tests, and returns its messages for [`read`](Built::read).
+    /// Cargo shows its progress and the errors of the compiler on stderr.
+    pub fn messages(command: &mut Command) -> Result<Vec<u8>> {
+        let built = command.stderr(Stdio::inherit()).output().context("cannot start cargo")?;
+        if !built.status.success() {
+            bail!("the tests could not be built");
+        }
+        Ok(built.stdout)
+    }
+
+    /// The test binaries among the messages of cargo.
+    pub fn read(messages: &[u8]) -> Built {
+        let mut result = Built::default();
+        let messages = String::from_utf8_lossy(messages);
+        for message in Message::parse_stream(messages.as_bytes()).flatten() {
+            let Message::CompilerArtifact(artifact) = message else { continue };
+            let Artifact { package_id, manifest_path, target, profile, executable, .. } = artifact;
+            let (Some(path), Some(folder), true) =
+                (executable, manifest_path.parent(), profile.test)
+            else {
+                continue;
+            };
+            result.library |= target.is_lib();
+            let (package, path, folder) =
+                (package_name(&package_id.repr), path.into(), folder.into());
+            // The unit tests of this crate are no lab tests, although the crate has their name.
+            let target = if target.is_test() { target.name } else { String::new() };
+            result.binaries.push(Binary { package, target, path, folder });
+        }
+        result.binaries.sort_by(|a, b| (&a.package, &a.target).cmp(&(&b.package, &b.target)));
+        result
+    }
+}
+
+/// `raft-core` of `path+file:///labs/raft/core#raft-core@0.1.0`, `raft` of `…/labs/raft#0.1.0`.
+fn package_name(id: &str) -> String {
+    let (url, version) = id.rsplit_once('#').unwrap_or((id, ""));
+    match version.split_once('@') {
+        Some((name, _)) => name.to_owned(),
+        None => url.rsplit('/').next().unwrap_or(url).to_owned(),
+    }
+}
+
+/// The paths of a binary's tests.
+pub(super) fn list(binary: &Binary) -> Result<Vec<String>> {
+    let listed = Command::new(&binary.path)
+        .current_dir(&binary.folder)
+        .args(["--list", "--format", "terse"])
+        .output()
+        .with_context(|| format!("cannot start {}", binary.path.display()))?;
+    if !listed.status.success() {
+        bail!("{} cannot list its tests: {}", binary.path.display(), listed.status);
+    }
+    let text = String::from_utf8_lossy(&listed.stdout);
+    Ok(text.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
+}

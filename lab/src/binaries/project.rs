@@ -1,0 +1,114 @@
+//! Cargo, and the workspace in which it runs.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result, bail};
+use cargo_metadata::MetadataCommand;
+
+/// The cargo that has started this program, otherwise the one on the path.
+pub fn cargo() -> Command {
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // `cargo run` describes this program's package in variables. Some build scripts depend on them,
+    // so `cargo test` would build their crates again after each `cargo lab`.
+    let describes_package =
+        |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(describes_package) {
+            cargo.env_remove(name);
+        }
+    }
+    cargo
+}
+
+/// The names of the workspace's crates.
+pub fn crates() -> Result<Vec<String>> {
+    let metadata = match MetadataCommand::new().no_deps().exec() {
+        Err(cargo_metadata::Error::CargoMetadata { stderr }) => bail!("{}", stderr.trim()),
+        metadata => metadata?,
+    };
+    Ok(metadata.packages.iter().map(|package| package.name.to_string()).collect())
+}
+
+/// The folder of the workspace.
+pub fn workspace() -> Result<PathBuf> {
+    let project = cargo()
+        .args(["locate-project", "--workspace", "--message-format=plain"])
+        .output()
+        .context("cannot start cargo")?;
+    if !project.status.success() {
+        bail!("{}", String::from_utf8_lossy(&project.stderr).trim());
+    }
+    let path = PathBuf::from(String::from_utf8_lossy(&project.stdout).trim());
+    path.parent().map(Path::to_path_buf).context("there is no workspace here")
+}
+
+/// Adds `+mark` to the version of the packages in a copy of the workspace.
+///
+/// Cargo needs this if the copy is built in the target folder of the original. It tells packages
+/// apart by their versions, not by their folders. With equal versions, it takes the build of the
+/// copy for one of the original, and does not build changed files.
+pub fn mark_versions(folder: &Path, mark: &str) -> Result<()> {
+    let path = folder.join("Cargo.toml");
+    let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+    let marked = with_marked_version(&text, mark)
+        .with_context(|| format!("{}: [workspace.package] sets no version", path.display()))?;
+    std::fs::write(&path, marked).with_context(|| path.display().to_string())
+}
+
+fn with_marked_version(manifest: &str, mark: &str) -> Option<String> {
+    const VERSION: &str = "\nversion = \"";
+    let section = manifest.find("[workspace.package]\n")?;
+    let start = section + manifest[section..].find(VERSION)? + VERSION.len();
+    let end = start + manifest[start..].find('"')?;
+    let is_in_section = !manifest[section..start].contains("\n[");
+    is_in_section.then(|| format!("{}+{mark}{}", &manifest[..end], &manifest[end..]))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    /// Writes a workspace with the package `one`.
+    fn write_workspace(folder: &Path) {
+        fs::create_dir_all(folder.join("one/src")).unwrap();
+        let root = "[workspace]\nmembers = [\"one\"]\n\n\
+                    [workspace.package]\nedition = \"2024\"\nversion = \"0.1.0\"\n";
+        fs::write(folder.join("Cargo.toml"), root).unwrap();
+        let package = "[package]\nname = \"one\"\nversion.workspace = true\n";
+        fs::write(folder.join("one/Cargo.toml"), package).unwrap();
+        fs::write(folder.join("one/src/lib.rs"), "").unwrap();
+    }
+
+    #[test]
+    fn a_marked_copy_in_the_same_target_folder_hides_no_change() {
+        let folder = std::env::temp_dir().join(format!("lab-marked-{}", std::process::id()));
+        let (target, copy) = (folder.join("target"), folder.join("target/copy"));
+        write_workspace(&folder);
+        let builds = |folder: &Path| {
+            let mut command = cargo();
+            command.args(["build", "--quiet", "--offline"]).env("CARGO_TARGET_DIR", &target);
+            command.current_dir(folder).output().unwrap().status.success()
+        };
+        assert!(builds(&folder));
+        write_workspace(&copy);
+        mark_versions(&copy, "copy").unwrap();
+        assert!(builds(&copy));
+        fs::write(folder.join("one/src/lib.rs"), "this is no code").unwrap();
+        let changed = builds(&folder);
+        fs::remove_dir_all(&folder).unwrap();
+        assert!(!changed, "cargo did not notice the change");
+    }
+
+    #[test]
+    fn a_manifest_without_a_version_is_not_marked() {
+        let marked = |text: &str| with_marked_version(text, "x");
+        assert_eq!(marked("[workspace.package]\nedition = \"2024\"\n\n[a]\nversion = \"1\""), None);
+        assert_eq!(marked("version = \"1\""), None);
+        let front = "[workspace.package]\nrust-version = \"1.91\"\n";
+        let text = format!("{front}version = \"1.2.3\"\n");
+        assert_eq!(marked(&text).unwrap(), format!("{front}version = \"1.2.3+x\"\n"));
+    }
+}

@@ -1,0 +1,249 @@
+//! The tests that a command has asked for, and the options with which cargo builds them.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Result, bail};
+
+use super::built::{Binary, Built, Test, last, list};
+use super::project::{cargo, crates};
+use crate::parts::{self, PARTS, Part};
+use crate::typed;
+
+/// A set of tests.
+#[derive(Clone, Debug)]
+pub enum Selection {
+    /// All tests of these parts of the labs.
+    Parts(Vec<&'static Part>),
+    Packages(Vec<String>),
+    Workspace,
+    /// All tests of this binary, which is not built again.
+    Binary(PathBuf),
+}
+
+impl fmt::Display for Selection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<&str> = match self {
+            Selection::Parts(parts) => parts.iter().map(|part| part.name).collect(),
+            Selection::Packages(packages) => packages.iter().map(String::as_str).collect(),
+            Selection::Workspace => vec!["everything"],
+            Selection::Binary(path) => return write!(f, "{}", path.display()),
+        };
+        f.write_str(&names.join(","))
+    }
+}
+
+impl Selection {
+    /// The tests that the text of an option selects: parts of the labs, or crates of the workspace,
+    /// such as services. Without a text, all tests of a workspace that has none of the labs.
+    /// `option` is the option with this text, for errors.
+    pub fn parse(option: &str, text: &str) -> Result<Selection> {
+        let error = match parts::parse(option, text) {
+            Ok(parts) => return Ok(Selection::Parts(parts)),
+            Err(error) => error,
+        };
+        let wanted: Vec<String> = text.split(',').map(|name| name.trim().to_owned()).collect();
+        // No crate has a name like `9` or `4c-3a`, so cargo need not be asked.
+        if wanted.iter().any(|name| name.starts_with(|first: char| first.is_ascii_digit())) {
+            return Err(error);
+        }
+        if text.is_empty() {
+            return match Selection::all() {
+                Selection::Workspace => Ok(Selection::Workspace),
+                _ => Err(error),
+            };
+        }
+        let crates = crates()?;
+        if wanted.iter().all(|name| crates.contains(name)) {
+            return Ok(Selection::Packages(wanted));
+        }
+        bail!("{error}, or a crate: {}", crates.join(", "))
+    }
+
+    /// All parts of the labs, or all tests of a workspace that has none of the labs.
+    pub fn all() -> Selection {
+        match crates() {
+            Ok(crates) if !has_labs(&crates) => Selection::Workspace,
+            _ => Selection::Parts(PARTS.iter().collect()),
+        }
+    }
+
+    /// The options `-p` for cargo. None for the whole workspace.
+    pub fn package_options(&self) -> Vec<String> {
+        let mut packages: Vec<&str> = match self {
+            Selection::Parts(parts) => {
+                parts.iter().flat_map(|part| part.packages).copied().collect()
+            }
+            Selection::Packages(packages) => packages.iter().map(String::as_str).collect(),
+            Selection::Workspace | Selection::Binary(_) => Vec::new(),
+        };
+        packages.sort_unstable();
+        packages.dedup();
+        packages.iter().flat_map(|package| ["-p".to_owned(), (*package).to_owned()]).collect()
+    }
+
+    /// The part of a test, or its package; `None` if it is not selected. Sweeps leave out second
+    /// targets.
+    fn part_of<'a>(&self, binary: &'a Binary, name: &str, sweep: bool) -> Option<&'a str> {
+        let Selection::Parts(parts) = self else { return Some(&binary.package) };
+        let fits = |part: &&&Part| {
+            let target = binary.target == "lab" || !sweep && part.also == Some(&binary.target);
+            target && part.packages.contains(&binary.package.as_str()) && name.contains(part.filter)
+        };
+        parts.iter().find(fits).map(|part| part.name)
+    }
+
+    /// The command that builds the binaries in a profile of cargo. With `whole_workspace`, the lab
+    /// tests of all packages are built, not only those of the selected ones.
+    pub fn command(&self, profile: &str, sweep: bool, whole_workspace: bool) -> Command {
+        let mut command = cargo();
+        command.args(["test", "--no-run", "--profile", profile]);
+        command.arg("--message-format=json-render-diagnostics");
+        if !matches!(self, Selection::Parts(_)) || !whole_workspace {
+            command.args(self.package_options());
+        }
+        if let Selection::Parts(parts) = self {
+            command.args(["--test", "lab"]);
+            for target in parts.iter().filter(|_| !sweep).filter_map(|part| part.also) {
+                command.args(["--test", target]);
+            }
+        }
+        command
+    }
+
+    /// Builds the lab tests of all packages in the workspace at `folder`. Other workspaces can use
+    /// the same `target` folder, if this one has [marked versions](mark_versions).
+    pub fn build_labs_in(&self, folder: &Path, target: &Path) -> Result<Built> {
+        let mut command = cargo();
+        command.current_dir(folder).env("CARGO_TARGET_DIR", target);
+        command.args(["test", "--quiet", "--no-run", "--test", "lab*"]);
+        command.arg("--message-format=json-render-diagnostics").args(self.package_options());
+        Built::by(command)
+    }
+
+    /// The tests in `binaries` that have the name `filter`; if there are none, those whose names
+    /// contain it.
+    ///
+    /// # Errors
+    /// If a binary cannot list its tests, or if no test matches. The error then lists similar
+    /// names.
+    pub fn tests(
+        &self,
+        binaries: &[Binary],
+        filter: Option<&str>,
+        sweep: bool,
+    ) -> Result<Vec<Test>> {
+        let mut all = Vec::new();
+        // A sweep would run the original test twice under each seed.
+        let are_left_out = sweep && filter.is_none_or(|filter| !filter.contains("seed"));
+        // `lab`, and `lab-…` for tests that are built only with the whole package.
+        let is_lab = |binary: &Binary| binary.target == "lab" || binary.target.starts_with("lab-");
+        let has_lab_tests =
+            |package: &str| binaries.iter().any(|it| is_lab(it) && it.package == package);
+        for binary in binaries {
+            // Most other tests of such a package take no seeds.
+            if sweep && !is_lab(binary) && has_lab_tests(&binary.package) {
+                continue;
+            }
+            for path in list(binary)? {
+                if are_left_out && original_of(last(&path)).is_some() {
+                    continue;
+                }
+                let Some(part) = self.part_of(binary, last(&path), sweep) else { continue };
+                let Binary { package, path: file, folder, .. } = binary.clone();
+                all.push(Test { package, part: part.to_owned(), path, binary: file, folder });
+            }
+        }
+        let Some(filter) = filter else {
+            return if all.is_empty() { bail!("there are no such tests") } else { Ok(all) };
+        };
+        // Modules and other tests may contain the name of a test.
+        let has_name = |test: &Test| test.name() == filter || test.path == filter;
+        let is_name = all.iter().any(has_name);
+        let (tests, others): (Vec<Test>, Vec<Test>) = all
+            .into_iter()
+            .partition(|test| has_name(test) || !is_name && test.path.contains(filter));
+        if tests.is_empty() {
+            let names: Vec<&str> = others.iter().map(Test::name).collect();
+            bail!(
+                "{}: no test has a name with this text; {}",
+                typed("test", filter),
+                similar(filter, &names)
+            );
+        }
+        Ok(tests)
+    }
+}
+
+/// The test that this one repeats under a seed that once failed: `figure8_3c` for
+/// `figure8_seed_487_3c`. `None` if the name has no seed.
+fn original_of(name: &str) -> Option<String> {
+    let (front, number) = name.split_once("_seed_")?;
+    let back = number.trim_start_matches(|it: char| it.is_ascii_digit());
+    (back.len() < number.len()).then(|| format!("{front}{back}"))
+}
+
+/// Removes each test that repeats another one of `tests` under a seed of its own. If the user
+/// chooses the seeds, both tests make the same runs.
+pub(crate) fn remove_repetitions(tests: &mut Vec<Test>) {
+    let all: Vec<(PathBuf, String)> =
+        tests.iter().map(|test| (test.binary.clone(), test.name().to_owned())).collect();
+    tests.retain(|test| {
+        original_of(test.name()).is_none_or(|name| !all.contains(&(test.binary.clone(), name)))
+    });
+}
+
+fn has_labs(crates: &[String]) -> bool {
+    PARTS.iter().flat_map(|part| part.packages).any(|package| crates.iter().any(|it| it == package))
+}
+
+/// The names that are most similar to `wanted`, for an error.
+fn similar(wanted: &str, names: &[&str]) -> String {
+    const SHOWN: usize = 5;
+    let likeness = |name: &str| {
+        // A part of a name may be meant.
+        let words: Vec<&str> = name.split('_').collect();
+        let count = wanted.split('_').count().min(words.len());
+        let parts = words.windows(count).map(|window| strsim::jaro(wanted, &window.join("_")));
+        parts.fold(strsim::jaro(wanted, name), f64::max)
+    };
+    let mut scored: Vec<(f64, &str)> = names.iter().map(|name| (likeness(name), *name)).collect();
+    scored.sort_by(|a, b| b.0.total_cmp(&a.0).then(a.1.cmp(b.1)));
+    scored.dedup();
+    let close = scored.iter().filter(|(score, _)| *score > 0.75);
+    let close: Vec<&str> = close.take(SHOWN).map(|(_, name)| *name).collect();
+    if !close.is_empty() {
+        return format!("similar: {}", close.join(", "));
+    }
+    let all: Vec<&str> = scored.iter().take(SHOWN).map(|(_, name)| *name).collect();
+    format!("there are {} tests, such as {}", scored.len(), all.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tests_of_one_seed_are_known_by_their_names() {
+        assert_eq!(original_of("figure8_seed_487_3c").as_deref(), Some("figure8_3c"));
+        assert_eq!(original_of("every_seed_is_handed_out_once").or(original_of("speed_4c")), None);
+    }
+
+    #[test]
+    fn a_repetition_is_removed_only_beside_its_original() {
+        let test = |(binary, path): (&str, &str)| Test {
+            package: String::new(),
+            part: String::new(),
+            path: path.to_owned(),
+            binary: binary.into(),
+            folder: PathBuf::new(),
+        };
+        let kept = [("a", "m::x_4c"), ("a", "m::y_seed_7_4c"), ("b", "m::x_seed_8_4c")];
+        let mut tests: Vec<Test> =
+            kept.into_iter().chain([("a", "m::x_seed_56_4c")]).map(test).collect();
+        remove_repetitions(&mut tests);
+        let paths: Vec<&str> = tests.iter().map(|test| test.path.as_str()).collect();
+        assert_eq!(paths, kept.map(|(_, path)| path));
+    }
+}
