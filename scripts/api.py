@@ -193,7 +193,8 @@ class Lister:
             yield from self.module(crate, it, path)
         elif kind == "function":
             inputs = [type_ for _, type_ in it["sig"]["inputs"]]
-            yield f"{path}: fn{show_generics(it['generics'])}{show_call(inputs, it['sig']['output'])}"
+            call = show_call(inputs, it["sig"]["output"])
+            yield f"{path}: fn{show_generics(it['generics'])}{call}"
             if it["header"]["is_const"]:
                 yield f"{path}: const fn"
         elif kind in ("constant", "assoc_const", "static"):
@@ -255,7 +256,8 @@ class Lister:
             yield f"{path}: a match has just the variants {{{names}}}"
 
     def trait(self, crate: Json, trait: Json, path: str) -> Iterator[str]:
-        yield f"{path}: trait{show_generics(trait['generics'])} {show_bounds(trait['bounds'])}".rstrip()
+        bounds = show_bounds(trait["bounds"])
+        yield f"{path}: trait{show_generics(trait['generics'])} {bounds}".rstrip()
         if trait["is_dyn_compatible"]:
             yield f"{path}: can be used with dyn"
         for member in self.items(crate, trait["items"]):

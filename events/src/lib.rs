@@ -87,6 +87,7 @@ impl Parts {
     pub const OPERATION: Parts = Parts(16);
     pub const MARK: Parts = Parts(32);
     pub const LOG: Parts = Parts(64);
+    /// The events of [`Service`].
     pub const SERVICE: Parts = Parts(128);
     pub const ALL: Parts = Parts(255);
 

@@ -199,8 +199,8 @@ impl Node {
         sim::if_simulated(|world| world.nodes.is_crashed(self.inner.number)).unwrap_or(false)
     }
 
-    /// Whether the node is neither crashed nor paused, so that a callback may act for it. Always true
-    /// on threads.
+    /// Whether the node is neither crashed nor paused, so that a callback may act for it. Always
+    /// true on threads.
     pub fn is_running(&self) -> bool {
         let number = self.inner.number;
         let runs = |world: &mut World| world.accepts(number) && !world.nodes.is_paused(number);

@@ -1,5 +1,5 @@
-//! Runs for `lab play` ([`Mode::Play`](crate::Mode::Play)): each line on standard input is the input
-//! of a run, and the answer is one line with the data of its page.
+//! Runs for `lab play` ([`Mode::Play`](crate::Mode::Play)): each line on standard input is the
+//! input of a run, and the answer is one line with the data of its page.
 //!
 //! Each input is run once, in this process, and its events stay in memory. Of the files of a run,
 //! only histories are written: the page marks the operations in them that contradict each other.

@@ -55,7 +55,7 @@ struct Taken {
 }
 
 impl Share {
-    /// The present size.
+    /// The present size, in bytes.
     pub fn bytes(&self) -> usize {
         self.0.bytes.load(Relaxed)
     }
@@ -78,7 +78,8 @@ impl Share {
         has_room
     }
 
-    /// Sets the size to that of memory which is already allocated.
+    /// Sets the size to that of memory which is already allocated, even if that exceeds the
+    /// budget.
     pub fn set(&self, bytes: usize) {
         if bytes != self.bytes() {
             self.0.budget.part(bytes).used.fetch_add(bytes, Relaxed);

@@ -242,8 +242,8 @@ fn temporary(what: &str) -> PathBuf {
     std::env::temp_dir().join(format!("lab-bench-{}-{what}", std::process::id()))
 }
 
-/// Compares with the last measurement of the same compiler and profile, and prints how the number of
-/// instructions has changed in each part. Returns whether no part has grown too much.
+/// Compares with the last measurement of the same compiler and profile, and prints how the number
+/// of instructions has changed in each part. Returns whether no part has grown too much.
 fn compare(history: &[Measurement], now: &Measurement) -> bool {
     let build = |of: &Measurement| (of.rustc.clone(), of.profile.clone(), of.incremental);
     let Some(before) = history.iter().rev().find(|before| build(before) == build(now)) else {

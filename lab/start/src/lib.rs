@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// A line on the terminal that shows the seconds, too, so that nobody wonders whether a command still
-/// works. The line goes when this value is dropped. Without a terminal, or by `default`, there is
-/// none.
+/// A line on the terminal that shows the seconds, too, so that nobody wonders whether a command
+/// still works. The line goes when this value is dropped. Without a terminal, or by `default`,
+/// there is none.
 #[derive(Default)]
 pub struct Ticking(Option<Arc<Mutex<String>>>);
 

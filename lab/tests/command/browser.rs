@@ -1,4 +1,5 @@
-//! Drives a headless browser with a mouse and a keyboard, through the pipe of its debugging protocol.
+//! Drives a headless browser with a mouse and a keyboard, through the pipe of its debugging
+//! protocol.
 //!
 //! Needs Chromium (`chromium`, or the program that `CHROMIUM` names).
 
@@ -10,7 +11,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 /// The time within which the page must come to a state, also on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub struct Browser {
     child: Child,
@@ -108,7 +109,7 @@ impl Browser {
     pub fn wait_for(&mut self, expression: &str) {
         let start = labrt::now();
         while self.value(expression) != true {
-            assert!(start.elapsed() < PATIENCE, "never true: {expression}");
+            assert!(start.elapsed() < PAGE_TIMEOUT, "never true: {expression}");
             labrt::sleep(Duration::from_millis(10));
         }
     }
@@ -119,8 +120,8 @@ impl Browser {
         self.call("Input.dispatchMouseEvent", event);
     }
 
-    /// Presses the mouse at a point of the window, moves it by `by` pixels to the right in some steps,
-    /// and releases it.
+    /// Presses the mouse at a point of the window, moves it by `by` pixels to the right in some
+    /// steps, and releases it.
     pub fn drag(&mut self, (x, y): (f64, f64), by: f64) {
         self.mouse("mouseMoved", (x, y), 0);
         self.mouse("mousePressed", (x, y), 1);
@@ -130,8 +131,8 @@ impl Browser {
         self.mouse("mouseReleased", (x + by, y), 0);
     }
 
-    /// A point in the element that the expression returns: at this share of its width, in the middle
-    /// of its height.
+    /// A point in the element that the expression returns: at this share of its width, in the
+    /// middle of its height.
     pub fn point(&mut self, element: &str, share: f64) -> (f64, f64) {
         let edges = format!(
             "(() => {{ const b = ({element}).getBoundingClientRect(); return [b.x, b.y, b.width, b.height]; }})()"

@@ -1,5 +1,5 @@
-//! Commands on a crate that belongs to no part of the labs, such as a service. The crate is this one,
-//! with its misbehaving tests.
+//! Commands on a crate that belongs to no part of the labs, such as a service. The crate is this
+//! one, with its misbehaving tests.
 
 use super::{bad_seeds, command, text};
 

@@ -6,8 +6,8 @@ use std::process::Command;
 
 use super::misbehaving;
 
-/// A failed run has a log already. A run that passed is repeated for it, even if an older run of the
-/// same test has left one.
+/// A failed run has a log already. A run that passed is repeated for it, even if an older run of
+/// the same test has left one.
 #[test]
 fn the_last_run_is_shown_whether_it_passed_or_not() {
     // Programs in a target folder of their own: other tests run commands at the same time.

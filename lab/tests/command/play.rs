@@ -261,8 +261,8 @@ fn a_saved_run_can_be_replayed() {
     assert!(output.status.success() && text.contains("play seed 4: pass"), "{text}");
 }
 
-/// Runs may end their process or never yield. The next run has a new process. A broken rule does not
-/// end a run.
+/// Runs may end their process or never yield. The next run has a new process. A broken rule does
+/// not end a run.
 #[test]
 fn the_server_survives_its_runs() {
     let this = std::env::current_exe().unwrap();
@@ -338,8 +338,9 @@ fn only_the_page_itself_is_answered() {
     assert!(["", "422"].contains(&&*server.request("POST /save", &[&host, &own], &large).0));
 }
 
-/// Prints the time from a change to the new picture: `cargo test -p lab --test command -- --nocapture
-/// --exact play::times`. There is no bound, because other tests may keep the machine busy.
+/// Prints the time from a change to the new picture:
+/// `cargo test -p lab --test command -- --nocapture --exact play::times`. There is no bound,
+/// because other tests may keep the machine busy.
 #[test]
 fn times() {
     let Some((_server, mut page)) = open("times") else { return };

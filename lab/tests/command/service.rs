@@ -174,7 +174,8 @@ fn the_page_leads_to_three_servers() {
     assert_eq!(unknown.unwrap().status.code(), Some(2));
 }
 
-/// Elsewhere, the service has a manifest of its own, which cargo accepts with the versions of the labs.
+/// Elsewhere, the service has a manifest of its own, which cargo accepts with the versions of the
+/// labs.
 #[test]
 fn a_service_outside_the_workspace() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();

@@ -37,7 +37,8 @@ pub struct Stalls {
 impl Stalls {
     /// Stalls at one in `one_in` of the points at which a task could [pause](Pauses), if the path
     /// of this point, or of the line that spawned the task, contains `folder`. A stall lasts
-    /// between half of `longest` and all of it, but at most an hour.
+    /// between half of `longest` and all of it, but at most an hour. With `one_in` 0, no task
+    /// stalls.
     pub fn new(folder: &'static str, one_in: u32, longest: Duration) -> Stalls {
         Stalls { folder, one_in, longest: longest.min(Duration::from_secs(3600)) }
     }
@@ -61,8 +62,8 @@ pub struct Config {
     /// The same for the tasks of all other nodes, which check no histories. Default: 3 s.
     pub server_runaway: Duration,
     /// Wall-clock time for which the thread of the simulation may sleep (in a real lock, a real
-    /// sleep, or blocking I/O) before the run fails. Default: 4 s. For a single task, never more than
-    /// three times the limit of CPU time without a switch.
+    /// sleep, or blocking I/O) before the run fails. Default: 4 s. For a single task, never more
+    /// than three times the limit of CPU time without a switch.
     pub asleep: Duration,
     /// CPU time that a run may use while virtual time stands still, however often tasks switch.
     /// Default: 60 s.

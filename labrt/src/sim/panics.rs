@@ -138,8 +138,8 @@ fn describe_panic(info: &PanicHookInfo<'_>) -> Panic {
     Panic { thrown, text, line }
 }
 
-/// The frames of a backtrace that lie in code of the workspace above labrt, one a line, the innermost
-/// first: `at ./src/raft.rs:43:9, in raft::raft::Raft::start`.
+/// The frames of a backtrace that lie in code of the workspace above labrt, one a line, the
+/// innermost first: `at ./src/raft.rs:43:9, in raft::raft::Raft::start`.
 fn own_frames(backtrace: &str) -> String {
     const FOREIGN: [&str; 4] = ["/rustc/", "/registry/", "labrt/src/", "runner/src/"];
     let mut frames = Vec::new();

@@ -88,8 +88,8 @@ fn a_real_sleep_among_tasks_that_switch_is_reported_with_its_line() {
     assert!(failure.message.contains(&line("// sleepers")), "{failure}");
 }
 
-/// A task sleeps really, and then for a moment of virtual time. So time moves, but the run would take
-/// minutes.
+/// A task sleeps really, and then for a moment of virtual time. So time moves, but the run would
+/// take minutes.
 #[test]
 fn real_sleeps_between_virtual_ones_end_the_run() {
     let mut config = Config::new(1);

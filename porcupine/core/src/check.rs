@@ -143,6 +143,9 @@ pub fn check_operations<M: Model>(
 }
 
 /// Like [`check_operations`], but checks all partitions, and lists the operations of each.
+///
+/// # Errors
+/// Those of [`check_operations`].
 pub fn check_partitions<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],

@@ -14,8 +14,8 @@
 //!
 //! ```text
 //!   client 1   ├─── put x ───*┤
-//!   client 2        ├───────────*── get → x ──┤          linearizable: put at its *, then get at its *
-//!   client 3   ├─ get → "" *─┤                            (and before both the get of the empty value)
+//!   client 2        ├───────────*── get → x ──┤      linearizable: put at its *, then get at its *
+//!   client 3   ├─ get → "" *─┤                        (and before both the get of the empty value)
 //! ```
 //!
 //! Operations that overlap may take effect in either order. Others may not:

@@ -153,6 +153,10 @@ impl Records {
     }
 
     /// Like [`Records::read_with_notes`], for a text whose functions have other names.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Line`] names the first line that cannot be read.
     pub fn read_renamed(
         from: impl BufRead,
         format: Format,

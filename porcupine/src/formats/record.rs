@@ -113,7 +113,8 @@ impl Scale {
 pub struct Renames(BTreeMap<String, Arc<str>>);
 
 impl Renames {
-    /// Reads the function `name` of the file as `function`.
+    /// Reads the function `name` of the file as `function`. Replaces an earlier call with this
+    /// `name`.
     pub fn add(&mut self, name: &str, function: &str) {
         self.0.insert(name.into(), function.into());
     }

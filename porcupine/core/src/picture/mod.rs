@@ -30,7 +30,8 @@ pub fn picture<M: Model>(
     picture_with_names(model, history, report, options, &|_| None)
 }
 
-/// Like [`picture`], for clients that have names. `name_of` gets the number of a client.
+/// Like [`picture`], for clients that have names. `name_of` gets the number of a client. With
+/// `None`, the page shows the number.
 pub fn picture_with_names<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],

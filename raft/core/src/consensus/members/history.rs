@@ -10,8 +10,8 @@ use crate::types::{Command, Index};
 pub(in crate::consensus) struct History {
     first: Members,
     latest: Members,
-    /// The entries with members, with their indexes: the last one in the snapshot, which counts with
-    /// the last index of the snapshot, and all after it. `None` if the members are fixed.
+    /// The entries with members, with their indexes: the last one in the snapshot, which counts
+    /// with the last index of the snapshot, and all after it. `None` if the members are fixed.
     changes: Option<Vec<(Index, Command)>>,
 }
 
