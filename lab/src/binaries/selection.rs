@@ -113,7 +113,7 @@ impl Selection {
     }
 
     /// Builds the lab tests of all packages in the workspace at `folder`. Other workspaces can use
-    /// the same `target` folder, if this one has [marked versions](mark_versions).
+    /// the same `target` folder, if this one has [marked versions](super::mark_versions).
     pub fn build_labs_in(&self, folder: &Path, target: &Path) -> Result<Built> {
         let mut command = cargo();
         command.current_dir(folder).env("CARGO_TARGET_DIR", target);
