@@ -79,7 +79,10 @@ pub fn find_members(
         let mut others =
             earlier.into_iter().flatten().filter(|old| for_servers(old) != for_servers(own));
         if let Some(old) = others.find(|old| !can_listen_at(own) && can_listen_at(old)) {
-            warn!(target: "server", "this server cannot listen at its address {own}, and uses {old}");
+            warn!(
+                target: "server",
+                "this server cannot listen at its address {own}, and uses {old}"
+            );
             *own = old;
         }
     }

@@ -13,6 +13,8 @@ use labrt::Mutex;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+type ShutDown = Arc<dyn Fn() + Send + Sync>;
+
 /// The process in which a command runs. Clones are handles to the same one.
 ///
 /// The default is a stand-in, for a simulation or for several servers in one program. It handles no
@@ -22,7 +24,7 @@ pub struct Process {
     is_real: bool,
     is_stopping: Arc<AtomicBool>,
     /// Ends the server. `None` before its start.
-    shut_down: Arc<Mutex<Option<Arc<dyn Fn() + Send + Sync>>>>,
+    shut_down: Arc<Mutex<Option<ShutDown>>>,
 }
 
 impl Process {

@@ -24,6 +24,7 @@ pub mod client;
 pub mod config;
 pub mod front;
 mod join;
+mod limit;
 pub mod local;
 pub mod members;
 #[cfg(test)]

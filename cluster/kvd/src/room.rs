@@ -6,45 +6,20 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use daemon::group::{Peer, Role};
-use labrpc::{CallError, Method};
-use labrt::{Instant, Mutex, Persister};
+use labrpc::CallError;
+use labrt::{Instant, Mutex};
 use log::warn;
 use raft::{Index, ServerId};
-use rsm::Rsm;
-use wire::tls::Tls;
 
-use crate::router::{Failure, Leader};
+use crate::limit::{AskRoom, Limit};
+use crate::router::Leader;
 use crate::service::Service;
-use crate::stats::Stats;
-use crate::store::{Bytes, Keys, MAX_STORE_BYTES, Op, Store, Txn};
-
-/// What a server needs to know about its machine.
-#[derive(Debug)]
-pub(crate) struct Machine {
-    pub(crate) disk: Persister,
-    pub(crate) tls: Option<Tls>,
-    pub(crate) data: Option<PathBuf>,
-    /// The size of the log at which a snapshot is taken.
-    pub(crate) log_bytes: usize,
-}
-
-impl Machine {
-    fn free(&self) -> u64 {
-        self.data.as_deref().map_or(u64::MAX, wal::free_bytes)
-    }
-
-    /// The log may grow by this number of bytes before the next snapshot.
-    fn log_to_come(&self) -> u64 {
-        let log = self.log_bytes.saturating_sub(self.disk.raft_state_size()) + self.log_bytes / 4;
-        log as u64
-    }
-}
+use crate::store::{Bytes, Keys, Op, Store, Txn};
 
 /// The bytes that a store may have on a disk with `free` bytes beside its last `snapshot`. At least
 /// 1.
@@ -68,29 +43,6 @@ const STUCK: Duration = Duration::from_secs(1);
 
 /// The shortest time between two attempts of a leader with a full disk to hand over.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(3);
-
-/// The RPC `Store.Room`. The reply is the size of the store, in bytes, from which the disk of the
-/// called server counts as full.
-#[derive(Debug)]
-pub(crate) struct AskRoom;
-
-impl Method for AskRoom {
-    const SERVICE: &'static str = "Store";
-    const METHOD: &'static str = "Room";
-    type Args = ();
-    type Reply = u64;
-}
-
-/// The writes for which this server, as the leader, has room.
-#[derive(Debug)]
-pub(crate) struct Limit {
-    /// The store may grow while it has fewer bytes.
-    bytes: u64,
-    /// The ids of the servers whose disks set the limit.
-    servers: BTreeSet<u32>,
-    /// An entry waits for room on most disks, and all later ones wait behind it.
-    is_stuck: bool,
-}
 
 /// Watches the disks. A server whose disk is full waits for room. The leader accepts only deletes
 /// before most servers wait. Afterwards, not even deletes could be committed.
@@ -222,30 +174,6 @@ fn successor(voters: &[u32], others: &BTreeMap<usize, u64>, bytes: u64) -> Optio
     let rooms = voters.iter().filter_map(answer).filter(|(room, _)| *room > bytes + bytes / 8 + 1);
     let rooms: Vec<(u64, u32)> = rooms.collect();
     rooms.iter().max().filter(|_| rooms.len() > voters.len() / 2).map(|(_, number)| *number)
-}
-
-impl Stats {
-    /// Rejects a transaction for which the disks have no room. Deleting is usually possible.
-    pub(crate) fn check_room(&self, txn: &Txn, rsm: &Rsm<Store>) -> Result<(), Failure> {
-        let limit = self.limit.lock();
-        let Some(limit) = limit.as_ref().filter(|limit| !limit.servers.is_empty()) else {
-            return Ok(());
-        };
-        let adds = |op: &Op| !matches!(op, Op::Delete(_) | Op::Range(_));
-        let has_room = || {
-            limit.bytes > MAX_STORE_BYTES
-                || !txn.then.iter().chain(&txn.otherwise).any(adds)
-                || rsm.with_machine(Store::bytes) < limit.bytes
-        };
-        let way_out = match limit.is_stuck {
-            true => "make room there, deletes do not fit either",
-            false if has_room() => return Ok(()),
-            false => "delete something first, or make room there",
-        };
-        let servers: Vec<String> = limit.servers.iter().map(u32::to_string).collect();
-        let servers = servers.join(", ");
-        Err(Failure::NotYet(format!("the disk is full on server {servers}: {way_out}")))
-    }
 }
 
 #[cfg(test)]

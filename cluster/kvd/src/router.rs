@@ -22,7 +22,8 @@ use labrt::Instant;
 use rsm::{ReadError, Rsm, SubmitError};
 use serde::{Deserialize, Serialize};
 
-use crate::stats::{AskRoom, Stats};
+use crate::limit::AskRoom;
+use crate::stats::Stats;
 use crate::store::{self, Compare, Op, Rejected, Reply, Store, Txn};
 pub(crate) use queries::{Queries, Seen, ThenSeen};
 
@@ -203,7 +204,7 @@ impl Router {
             return self.read_together(vec![Reads::one(txn, then)]);
         }
         let checked = store::check(&txn).map_err(Failure::from);
-        if let Err(problem) = checked.and_then(|()| self.stats.check_room(&txn, &self.rsm)) {
+        if let Err(problem) = checked.and_then(|()| self.check_room(&txn)) {
             return then(Err(problem));
         }
         let (began, stats) = (labrt::now(), Arc::clone(&self.stats));
@@ -212,6 +213,12 @@ impl Router {
             then(outcome);
         };
         self.submit(txn, Box::new(count));
+    }
+
+    /// Rejects a transaction for which the disks have no room.
+    fn check_room(&self, txn: &Txn) -> Result<(), Failure> {
+        let obstacle = self.stats.limit.lock().as_ref().and_then(|it| it.obstacle(txn, &self.rsm));
+        obstacle.map_or(Ok(()), |text| Err(Failure::NotYet(text)))
     }
 
     /// Executes read-only transactions without log entries. A majority confirms once, for all of

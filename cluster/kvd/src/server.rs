@@ -17,7 +17,8 @@ use rsm::Rsm;
 use crate::backup::{self, Backups};
 use crate::config::Config;
 use crate::front::{Front, Limits};
-use crate::room::{Disks, Machine};
+use crate::limit::Machine;
+use crate::room::Disks;
 use crate::router::Router;
 use crate::service::Service;
 use crate::stats::Stats;
@@ -84,8 +85,8 @@ pub fn start_with(
     start_on(config, limits, stats, Ground { endpoint, options, listener, group })
 }
 
-/// Runs a server without a front until it stops. Its clients call [`Forward`](crate::router::Forward)
-/// over [`wire`]. In this form, kvd runs in a simulation. `started` gets the running server.
+/// Runs a server without a front until it stops. In this form, kvd runs in a simulation. Clients
+/// call [`Forward`](crate::router::Forward) over [`wire`]. `started` gets the running server.
 ///
 /// # Errors
 /// Those of [`start`] and of [`daemon::finish`].

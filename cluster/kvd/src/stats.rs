@@ -9,8 +9,7 @@ use std::time::Duration;
 use daemon::{certs, identity};
 use labrt::{Instant, Mutex};
 
-pub(crate) use crate::room::AskRoom;
-use crate::room::{Limit, Machine};
+use crate::limit::{Limit, Machine};
 
 /// A number that only grows.
 #[derive(Debug, Default)]
@@ -78,7 +77,7 @@ pub struct Stats {
     pub http: Count,
     pub grpc: Count,
     pub(crate) machine: OnceLock<Machine>,
-    /// The answer to [`AskRoom`]. 0: not known yet.
+    /// The answer to [`AskRoom`](crate::limit::AskRoom). 0: not known yet.
     pub(crate) room: AtomicU64,
     /// `None`: not known yet.
     pub(crate) limit: Mutex<Option<Limit>>,

@@ -207,7 +207,7 @@ impl<'a> Situation<'a> {
             voters.contains(&peer.stored.id) && !is_related && !peer.is_second
         };
         let strangers = self.settled().filter(is_stranger).count();
-        // Servers that start together can take different offers. Those without a majority try again.
+        // Servers that start together can take different offers. A minority must try again.
         let is_unused = !me.is_new && me.is_unused(self.disk);
         let is_hopeless = voters.len() - strangers < majority(voters.len());
         let ends = strangers >= majority(voters.len()) || is_unused && is_hopeless;

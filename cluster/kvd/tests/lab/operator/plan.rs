@@ -71,7 +71,7 @@ pub enum Deed {
         edits_options: bool,
     },
     Remove,
-    /// A server gets another port, and one of three or more servers may get another machine address.
+    /// A server gets another port. One of three or more servers may also get another host.
     Move {
         to_other_host: bool,
     },
