@@ -2,13 +2,12 @@
 
 use serde::de::DeserializeOwned;
 
-use crate::LIMIT;
 use crate::bytes::{SINGLE_BYTE_END, Source};
 use crate::deserialize::Reading;
 use crate::encoder::LARGE;
 use crate::error::{Cause, Error, Stop};
-use crate::evolution::Older;
 use crate::fingerprint::{self, Fingerprint, Known};
+use crate::{LIMIT, NO_LIMIT};
 
 /// Decodes the values that [`encode_into`](crate::encode_into) has written, in the same order.
 ///
@@ -60,6 +59,7 @@ impl<'a> Decoder<'a> {
     /// # Errors
     /// * [`Error::WrongType`] if the next value has another type;
     /// * [`Error::NoDefault`] if the type has a new field without a default;
+    /// * [`Error::Ambiguous`] if a value of an early release can be read in several ways;
     /// * [`Error::Truncated`] if there is no further value;
     /// * [`Error::Truncated`], [`Error::OverLimit`], [`Error::Corrupt`] or [`Error::TooDeep`] if
     ///   the input is damaged.
@@ -104,16 +104,12 @@ impl<'a> Decoder<'a> {
     ) -> Result<T, Error> {
         let Error::WrongType { found, .. } = error else { return Err(error) };
         let Some(older) = known.older(found) else { return Err(error) };
-        let (body, end) = self.frame(self.at + Fingerprint::BYTES)?;
+        // A witness does not count against the limit, so `read` checks the value behind it.
+        let limit = if older.has_witness { NO_LIMIT } else { self.limit };
+        let (body, end) = Decoder { limit, ..*self }.frame(self.at + Fingerprint::BYTES)?;
         let body = Source::new(&self.input[..end], body);
-        let mut read = |older: &Older| {
-            let (value, offset) = older.read::<T>(known, body.clone(), self.limit);
-            self.finish(value, offset, end, known)
-        };
-        read(&older).or_else(|error| {
-            let mut alike = known.alike(found).into_iter();
-            alike.find_map(|older| read(&older).ok()).ok_or(error)
-        })
+        let (value, offset) = older.read::<T>(known, body, self.limit);
+        self.finish(value, offset, end, known)
     }
 
     /// Checks that the value ends with its frame, at `end`.
@@ -183,6 +179,7 @@ impl<'a> Decoder<'a> {
             Cause::New { of, variant } => {
                 Error::Corrupt { offset, what: format!("{of} had no `{variant}` then") }
             }
+            Cause::Ambiguous(name) => Error::Ambiguous { offset, name },
             Cause::Changed => {
                 let (expected, name) = (known.fingerprint, known.name.clone());
                 let found = Fingerprint::of_value(&self.input[self.at..]).unwrap_or(expected);

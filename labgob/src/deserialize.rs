@@ -16,7 +16,7 @@ use serde::de::{
 
 use crate::bytes::Source;
 use crate::error::{Cause, Name, Names, Result, Stop};
-use crate::evolution::{Definition, Past};
+use crate::evolution::{Definition, Past, Trail};
 use crate::trace::NOT_SELF_DESCRIBING;
 
 /// Memory is allocated for at most this many elements before the first of them is decoded. A larger
@@ -42,6 +42,18 @@ impl<'de> Reading<'de> {
 
     pub(crate) fn position(&self) -> usize {
         self.source.position()
+    }
+
+    fn trail(&mut self) -> Option<&mut Trail> {
+        self.past.as_mut()?.trail.as_mut()
+    }
+
+    /// Records that a visitor has requested more parts than the value has.
+    #[cold]
+    fn note_missing_part(&mut self) {
+        if let Some(trail) = self.trail() {
+            trail.is_short = true;
+        }
     }
 
     /// Runs `body` one level deeper.
@@ -93,7 +105,15 @@ impl<'de> Reading<'de> {
         visitor: V,
     ) -> Result<V::Value> {
         let (kept, new) = self.past.as_ref().map_or((0, 0), |past| past.parts(definition));
+        let start = self.position();
+        if let Some(trail) = self.trail() {
+            trail.begin_struct(definition);
+        }
         let value = visitor.visit_seq(Fixed { reading: self, left: kept + new, new });
+        let bytes = start..self.position();
+        if let Some(trail) = self.trail() {
+            trail.end_struct(definition, bytes, value.as_ref().err());
+        }
         value.map_err(|stop| stop.of_older(definition, kept))
     }
 }
@@ -256,6 +276,7 @@ impl<'de> SeqAccess<'de> for Fixed<'_, 'de> {
     #[inline]
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
         if self.left == 0 {
+            self.reading.note_missing_part();
             return Ok(None);
         }
         self.left -= 1;

@@ -91,7 +91,7 @@ fn write_frame<T: Serialize + DeserializeOwned + 'static>(
     let written = match known.peculiarity {
         None => value.serialize(&mut Writing::new(Sink::new(out, limit), limit, known.depth_max)),
         Some(Peculiarity::Unsupported(what)) => Err(Cause::Unsupported(what).into()),
-        Some(Peculiarity::HiddenParts) => write_with_witness(value, known, limit, out),
+        Some(Peculiarity::HiddenParts) => return write_with_witness(value, &frame, limit, out),
     };
     match written {
         Ok(()) if out.len() - frame.body_start <= limit => {
@@ -103,19 +103,25 @@ fn write_frame<T: Serialize + DeserializeOwned + 'static>(
     }
 }
 
-/// Writes the body of a value whose type has hidden parts.
+/// Writes the body of a value whose type has hidden parts, and ends the frame. The witness does not
+/// count against the limit.
 #[cold]
 #[inline(never)]
 fn write_with_witness<T: Serialize>(
     value: &T,
-    known: &Known,
+    frame: &Frame,
     limit: usize,
     out: &mut Vec<u8>,
-) -> Result<(), Stop> {
-    let start = out.len();
-    value.serialize(&mut Writing::new(Sink::new(out, limit), limit, known.depth_max))?;
-    let witness = witness::of(known.walk, &Older::default(), &out[start..], known.depth_max)?;
+) -> Result<(), Error> {
+    let Frame { known, body_start: start, .. } = *frame;
+    match value.serialize(&mut Writing::new(Sink::new(out, limit), limit, known.depth_max)) {
+        Ok(()) if out.len() - start <= limit => {}
+        Ok(()) => return Err(frame.undo(Cause::OverLimit.into(), limit, out)),
+        Err(stop) => return Err(frame.undo(stop, limit, out)),
+    }
+    let witness = witness::of(known.walk, &Older::default(), &out[start..], known.depth_max);
     out.splice(start..start, witness);
+    frame.end(out);
     Ok(())
 }
 
@@ -166,10 +172,8 @@ impl Frame {
             Cause::OverLimit => Error::TooLarge { limit },
             Cause::Unsupported(what) => Error::Unsupported { name: self.known.name.clone(), what },
             Cause::Corrupt(what) | Cause::Length(_, what) => Error::Refused { what },
-            // Only the walk for a witness reads.
-            Cause::EndOfValue | Cause::Changed | Cause::NoDefault { .. } | Cause::New { .. } => {
-                Error::Refused { what: "its Deserialize rejects it".to_owned() }
-            }
+            // Only reading has these causes.
+            cause => Error::Refused { what: Stop::from(cause).to_string() },
         }
     }
 }

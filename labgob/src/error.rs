@@ -48,6 +48,15 @@ pub enum Error {
          give the field `#[serde(default)]`"
     )]
     NoDefault { offset: usize, name: &'static str, field: &'static str },
+    /// An early release has written the value without the definition of the struct `name`
+    /// ([types that check their input](crate#types-that-check-their-input)). The bytes fit several
+    /// numbers of its fields, or there are too many to try. The data is sound.
+    #[error(
+        "byte {offset}: an early release has written this value, which does not show how many \
+         fields {name} had: read and write it once with a build in which {name} has exactly the \
+         fields of that time, without `#[serde(default)]`"
+    )]
+    Ambiguous { offset: usize, name: &'static str },
     /// The value cannot be encoded with an older definition of its type, because it uses a newer
     /// part ([`encode_as`](crate::encode_as)).
     #[error("{part} of {name} does not exist in the older definition")]
@@ -85,7 +94,7 @@ pub(crate) struct Stop(Box<Cause>);
 /// serde's `custom` errors are `Corrupt`, too. When encoding, such an error means that the value
 /// refuses to be encoded. `Length`: a visitor got this number of parts, and needs more. `NoDefault`,
 /// `New`: an older definition lacks a field that has no default, or a variant. `Changed`: the type
-/// does not fit the witness of the value.
+/// does not fit the witness of the value. `Ambiguous`: see [`Error::Ambiguous`].
 #[derive(Debug)]
 pub(crate) enum Cause {
     Corrupt(String),
@@ -93,6 +102,7 @@ pub(crate) enum Cause {
     NoDefault { of: &'static str, field: &'static str },
     New { of: &'static str, variant: &'static str },
     Changed,
+    Ambiguous(Name),
     EndOfValue,
     OverLimit,
     TooDeep,
@@ -143,6 +153,10 @@ impl Stop {
         }
     }
 
+    pub(crate) fn is_wrong_length(&self) -> bool {
+        matches!(*self.0, Cause::Length(..))
+    }
+
     pub(crate) fn lacks_default(&self) -> bool {
         matches!(*self.0, Cause::NoDefault { .. })
     }
@@ -159,6 +173,7 @@ impl fmt::Display for Stop {
             Cause::NoDefault { field, .. } => write!(f, "missing field `{field}`"),
             Cause::New { of, variant } => write!(f, "`{variant}` is new in {of}"),
             Cause::Changed => f.write_str("a part has another type"),
+            Cause::Ambiguous(name) => write!(f, "the fields of {name} are not known"),
             Cause::EndOfValue => f.write_str("runs past the end of the value"),
             Cause::OverLimit => f.write_str("over the limit"),
             Cause::TooDeep => f.write_str("nested too deep"),

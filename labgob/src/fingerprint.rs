@@ -55,12 +55,12 @@ impl Fingerprint {
         known::<T>().reads(self)
     }
 
-    /// Whether early releases of this crate gave `T` this fingerprint, which does not cover all its
-    /// parts ([types that check their input](crate#types-that-check-their-input)). A program should
-    /// stop writing such values as soon as it can.
-    pub fn is_shallow_for<T: DeserializeOwned + 'static>(self) -> bool {
+    /// The fingerprint that early releases of this crate gave `T`, if it is another than today's.
+    /// It does not cover all parts ([types that check their
+    /// input](crate#types-that-check-their-input)), so write it only for builds of those releases.
+    pub fn shallow_of<T: DeserializeOwned + 'static>() -> Option<Fingerprint> {
         let known = known::<T>();
-        self == known.shallow && self != known.fingerprint
+        (known.shallow != known.fingerprint).then_some(known.shallow)
     }
 
     pub(crate) fn to_bytes(self) -> [u8; Fingerprint::BYTES] {
@@ -97,7 +97,7 @@ impl fmt::Debug for Fingerprint {
 /// The cached facts about a type.
 pub(crate) struct Known {
     pub(crate) fingerprint: Fingerprint,
-    /// See [`Fingerprint::is_shallow_for`].
+    /// See [`Fingerprint::shallow_of`].
     shallow: Fingerprint,
     /// The fingerprint of values that are read without any further check. It is too large for a
     /// fingerprint if values have a witness. So the decoder needs one comparison.

@@ -117,8 +117,14 @@
 //! [`encode_as`] cannot undo growth of `T`. Named fields hide nothing, so prefer them.
 //!
 //! Early releases of this crate left out of the fingerprint whatever followed a rejected value,
-//! such as `T` in `BTreeMap<Uuid, T>`. Their values are read, also if `T` has grown. But other
-//! changes of `T` cannot be noticed in them, and builds of those releases do not read a grown `T`.
+//! such as `T` in `BTreeMap<Uuid, T>`. Builds of those releases read only such *shallow*
+//! fingerprints: write for them with [`Fingerprint::shallow_of`] and [`encode_as`]. They do not read
+//! a grown `T`.
+//!
+//! A value with a shallow fingerprint is read with each number of fields that the structs in `T` may
+//! have had. It is [`Error::Ambiguous`] if two of these readings fit and differ, or if they would
+//! take more than 100 passes and 1 MiB. That needs a last field with `#[serde(default)]`. Changes of
+//! `T` other than growth cannot be noticed in such a value.
 //!
 //! # Guarantees of the decoder
 //!
@@ -132,8 +138,10 @@
 //!
 //! Types that need a self-describing format (`untagged`, internally tagged, `flatten`,
 //! `skip_serializing_if`) return [`Error::Unsupported`] when they are encoded. Use an enum for a
-//! set of commands. Maps without a fixed order (`HashMap`) work, but equal maps may have different
-//! bytes. Use a `BTreeMap` if the bytes must be the same in every run.
+//! set of commands. Behind a type that checks its input, in a map or a tuple, only decoding fails.
+//!
+//! Maps without a fixed order (`HashMap`) work, but equal maps may have different bytes. Use a
+//! `BTreeMap` if the bytes must be the same in every run.
 
 #![forbid(unsafe_code)]
 
@@ -153,8 +161,8 @@ pub use error::Error;
 pub use evolution::{Change, Description, NewFields, encode_as};
 pub use fingerprint::Fingerprint;
 
-/// The largest encoded value, in bytes, without its fingerprint and length: 64 MiB. It is also the
-/// limit for the number of elements that take no bytes.
+/// The largest encoded value, in bytes, without its fingerprint, its length and any hash of its
+/// structure: 64 MiB. It is also the limit for the number of elements that take no bytes.
 pub const LIMIT: usize = 64 << 20;
 
 #[deprecated(note = "use `LIMIT`")]
@@ -166,5 +174,7 @@ pub const NO_LIMIT: usize = usize::MAX;
 /// The largest depth of nested values. Every struct, tuple, sequence, map, enum and `Some` around a
 /// value counts as one level. Decoding a recursive type must fit the stack of a simulated task, so
 /// the limit is lower for recursive types whose values have more than 100 bytes. For values above
-/// 4 KiB, a build without optimisation may need more than this stack.
+/// 4 KiB, a build without optimisation may need more than this stack. So it may for smaller values
+/// that follow a [type that checks its input](crate#types-that-check-their-input) in a map or a
+/// tuple, because their size does not lower the limit.
 pub const MAX_DEPTH: usize = 128;

@@ -102,6 +102,14 @@ impl Description {
         }
     }
 
+    /// The full fingerprint for `then`, if that is a [shallow](Fingerprint::shallow_of) one of this
+    /// type or of an older definition. Otherwise `then` itself. [`encode_as`](crate::encode_as)
+    /// writes the same parts for both, but only values with the full one are never
+    /// [ambiguous](crate::Error::Ambiguous). The type must have been described by this process.
+    pub fn in_full(&self, then: Fingerprint) -> Fingerprint {
+        self.known.map_or(then, |known| known.in_full(then))
+    }
+
     /// The older definitions of the type `now` that this description may stand for.
     fn guesses(&self, now: &Known) -> Vec<Older> {
         let (mut guesses, mut absent) = (vec![Older::default()], Vec::new());

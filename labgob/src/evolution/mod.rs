@@ -11,8 +11,10 @@ mod description;
 #[cfg(test)]
 mod random_types;
 mod search;
+mod shallow;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -26,6 +28,8 @@ use crate::trace::witness;
 use crate::{Error, NO_LIMIT, decode_with_limit, encode_with_limit};
 pub use description::{Change, Description};
 pub(crate) use search::Search;
+use shallow::Shallow;
+pub(crate) use shallow::Trail;
 
 /// A struct, an enum, or a variant with named fields, as serde describes it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -49,7 +53,9 @@ pub(crate) struct Older {
     /// field.
     lacks_default: bool,
     /// Whether values begin with a witness.
-    has_witness: bool,
+    pub(crate) has_witness: bool,
+    /// Set if values have the shallow fingerprint of this definition.
+    shallow: Option<Arc<Shallow>>,
 }
 
 impl Older {
@@ -84,28 +90,28 @@ impl Older {
         mut body: Source<'_>,
         limit: usize,
     ) -> (Result<T, Stop>, usize) {
+        if let Some(shallow) = &self.shallow {
+            return self.read_shallow(shallow, known, &body, limit);
+        }
         let older = match self.has_witness {
-            true => witness::check(known.walk, self, &mut body, known.depth_max),
+            true => witness::check(known.walk, self, &mut body, limit, known.depth_max),
             false => Ok(self.clone()),
         };
-        let mut past = match older {
-            Ok(older) => Past { older, cuts: None, new_variants: Vec::new() },
-            Err(stop) => return (Err(stop), body.position()),
-        };
-        let mut reading = Reading::new(body, limit, known.depth_max);
-        reading.past = Some(&mut past);
-        (T::deserialize(&mut reading), reading.position())
+        match older {
+            Ok(older) => Past::new(older).read(known, body, limit),
+            Err(stop) => (Err(stop), body.position()),
+        }
     }
 
-    /// Removes from a body of today's definition the parts that the older definition lacks.
-    fn shorten(&self, known: &Known, read: Read, body: &[u8]) -> Result<Vec<u8>, Stop> {
+    /// Removes from a body of today's definition the parts that the older definition lacks. Also
+    /// returns whether there were any.
+    fn shorten(&self, known: &Known, read: Read, body: &[u8]) -> Result<(Vec<u8>, bool), Stop> {
         let mut source = Source::new(body, 0);
         if known.peculiarity == Some(Peculiarity::HiddenParts) {
             witness::take(&mut source)?;
         }
         let body = &body[source.position()..];
-        let (cuts, new_variants) = (Some(Vec::new()), Vec::new());
-        let mut past = Past { older: self.clone(), cuts, new_variants };
+        let mut past = Past { cuts: Some(Vec::new()), ..Past::new(self.clone()) };
         let mut reading = Reading::new(Source::new(body, 0), NO_LIMIT, known.depth_max);
         reading.past = Some(&mut past);
         read(&mut reading)?;
@@ -118,11 +124,12 @@ impl Older {
             from = cut.end;
         }
         shorter.extend_from_slice(&body[from..]);
+        let is_cut = shorter.len() < body.len();
         if self.has_witness {
-            let witness = witness::of(known.walk, self, &shorter, known.depth_max)?;
+            let witness = witness::of(known.walk, self, &shorter, known.depth_max);
             shorter.splice(0..0, witness);
         }
-        Ok(shorter)
+        Ok((shorter, is_cut))
     }
 }
 
@@ -138,9 +145,27 @@ pub(crate) struct Past {
     /// With `cuts`: the variants outside of them that the older definition lacks, each with the
     /// position after its index.
     new_variants: Vec<(usize, Cause)>,
+    /// Set if the value has a shallow fingerprint.
+    pub(crate) trail: Option<Trail>,
 }
 
 impl Past {
+    fn new(older: Older) -> Past {
+        Past { older, cuts: None, new_variants: Vec::new(), trail: None }
+    }
+
+    /// Reads a value. Also returns the position at which it ends, or at which the error was found.
+    fn read<T: DeserializeOwned>(
+        &mut self,
+        known: &Known,
+        value: Source<'_>,
+        limit: usize,
+    ) -> (Result<T, Stop>, usize) {
+        let mut reading = Reading::new(value, limit, known.depth_max);
+        reading.past = Some(self);
+        (T::deserialize(&mut reading), reading.position())
+    }
+
     /// The number of parts that the definition had, and of newer parts that the value has.
     pub(crate) fn parts(&self, definition: Definition) -> (usize, usize) {
         let kept = self.older.kept(definition);
@@ -222,9 +247,11 @@ pub fn encode_as<T: Serialize + DeserializeOwned + 'static>(
         return Ok(bytes);
     }
     let read: Read = |reading| T::deserialize(reading).map(drop);
-    let older = known.shorten(read, &bytes, definition, limit)?;
-    if new_fields == NewFields::Refuse {
-        let read: T = decode_with_limit(&older, limit)?;
+    let (older, is_cut) = known.shorten(read, &bytes, definition)?;
+    if is_cut && new_fields == NewFields::Refuse {
+        // A value with a shallow fingerprint may be ambiguous.
+        let (in_full, _) = known.shorten(read, &bytes, known.in_full(definition))?;
+        let read: T = decode_with_limit(&in_full, limit)?;
         if encode_with_limit(&read, limit)? != bytes {
             let name = known.name.clone();
             return Err(Error::New { name, part: "the value of a field".to_owned() });
@@ -234,30 +261,31 @@ pub fn encode_as<T: Serialize + DeserializeOwned + 'static>(
 }
 
 impl Known {
-    /// Encodes a value of this type, given in today's definition, with an older one.
-    fn shorten(
-        &self,
-        read: Read,
-        value: &[u8],
-        to: Fingerprint,
-        limit: usize,
-    ) -> Result<Vec<u8>, Error> {
+    /// See [`Description::in_full`].
+    fn in_full(&self, definition: Fingerprint) -> Fingerprint {
+        let full = self.older(definition).and_then(|older| Some(older.shallow.as_ref()?.full));
+        full.unwrap_or(definition)
+    }
+
+    /// Encodes a value of this type, given in today's definition, with an older one. Also returns
+    /// whether parts were left out.
+    fn shorten(&self, read: Read, value: &[u8], to: Fingerprint) -> Result<(Vec<u8>, bool), Error> {
         let Some(older) = self.older(to) else {
             let (expected, name) = (self.fingerprint, self.name.clone());
             return Err(Error::WrongType { offset: 0, expected, found: to, name });
         };
-        let body = Decoder::with_limit(value, limit).frame(Fingerprint::BYTES)?.0;
+        let body = Decoder::with_limit(value, NO_LIMIT).frame(Fingerprint::BYTES)?.0;
         let error = |stop: Stop| match stop.into_cause() {
             Cause::New { of, variant } => {
                 Error::New { name: of.to_owned(), part: format!("`{variant}`") }
             }
             _ => Error::Refused { what: "its Deserialize rejects it".to_owned() },
         };
-        let body = older.shorten(self, read, &value[body..]).map_err(error)?;
+        let (body, is_cut) = older.shorten(self, read, &value[body..]).map_err(error)?;
         let mut shorter = to.to_bytes().to_vec();
         let (length, width) = length_prefix(body.len());
         shorter.extend_from_slice(&length[..width]);
         shorter.extend_from_slice(&body);
-        Ok(shorter)
+        Ok((shorter, is_cut))
     }
 }

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, MutexGuard, PoisonError};
 
-use super::{Definition, Older};
+use super::{Definition, Older, Shallow};
 use crate::fingerprint::{Fingerprint, Known};
 use crate::trace::{Walk, trace, trace_older};
 
@@ -17,9 +17,6 @@ const COMBINATIONS_MAX: usize = 10_000;
 
 /// So many of them are those with the fewest grown definitions, however much each has grown.
 const COMBINATIONS_OF_FEW: usize = 500;
-
-/// The largest number of definitions that are kept for one shallow fingerprint.
-const ALIKE_MAX: usize = 64;
 
 /// The largest length of [`SHOWN`]. Each release adds one element for each type that has grown.
 const SHOWN_MAX: usize = 256;
@@ -47,10 +44,8 @@ pub(crate) struct Search(Mutex<Progress>);
 
 #[derive(Default)]
 struct Progress {
-    /// The definitions by fingerprint. A shallow fingerprint may have several, which differ in the
-    /// structs that it does not cover.
-    found: BTreeMap<Fingerprint, Vec<Arc<Older>>>,
-    shallow: BTreeSet<Fingerprint>,
+    /// The definitions by fingerprint, full or shallow.
+    found: BTreeMap<Fingerprint, Arc<Older>>,
     /// Those of today's definition.
     aliases: Vec<(Definition, usize)>,
     /// The number of elements of [`SHOWN`] that were tried.
@@ -68,18 +63,7 @@ impl Known {
     pub(crate) fn older(&self, fingerprint: Fingerprint) -> Option<Arc<Older>> {
         let mut progress = lock(&self.search.0);
         while !progress.found.contains_key(&fingerprint) && progress.advance(self.walk) {}
-        progress.found.get(&fingerprint).map(|alike| Arc::clone(&alike[0]))
-    }
-
-    /// The further definitions with this fingerprint. Only a shallow one has any.
-    #[cold]
-    pub(crate) fn alike(&self, fingerprint: Fingerprint) -> Vec<Arc<Older>> {
-        let mut progress = lock(&self.search.0);
-        if !progress.shallow.contains(&fingerprint) {
-            return Vec::new();
-        }
-        while progress.advance(self.walk) {}
-        progress.found[&fingerprint][1..].to_vec()
+        progress.found.get(&fingerprint).cloned()
     }
 
     /// Whether values with this fingerprint can be decoded as this type.
@@ -97,7 +81,7 @@ impl Known {
             let Some(guess) = guesses.next() else { return false };
             progress.try_out(self.walk, guess);
         }
-        let (older, mut shown) = (&*progress.found[&fingerprint][0], lock(&SHOWN));
+        let (older, mut shown) = (&*progress.found[&fingerprint], lock(&SHOWN));
         if shown.len() < SHOWN_MAX && !shown.contains(older) {
             shown.push(older.clone());
         }
@@ -151,26 +135,28 @@ impl Progress {
 
     /// Records the fingerprints of a guess. Returns whether all new fields have defaults.
     fn try_out(&mut self, walk: Walk, guess: Older) -> bool {
-        let guess = Older { aliases: self.aliases.clone(), ..guess };
+        let guess = Older { aliases: self.aliases.clone(), shallow: None, ..guess };
         let traced = trace_older(walk, guess.clone());
         let (lacks_default, has_witness) = (traced.lacks_default, traced.has_hidden_parts);
         let older = Older { lacks_default, has_witness, ..guess };
-        if traced.shallow != traced.fingerprint {
-            self.add_shallow(traced.shallow, Older { has_witness: false, ..older.clone() });
+        if traced.shallow != traced.fingerprint && !self.found.contains_key(&traced.shallow) {
+            let shallow = Shallow { covered: traced.covered, full: traced.fingerprint };
+            self.add_shallow(walk, traced.shallow, shallow, older.clone());
         }
-        self.found.entry(traced.fingerprint).or_insert_with(|| vec![Arc::new(older)]);
+        self.found.entry(traced.fingerprint).or_insert_with(|| Arc::new(older));
         !lacks_default
     }
 
-    fn add_shallow(&mut self, fingerprint: Fingerprint, older: Older) {
-        let structs = |older: &Older| -> BTreeSet<Growth> {
-            older.grown.iter().copied().filter(|(definition, _)| !definition.is_enum).collect()
-        };
-        self.shallow.insert(fingerprint);
-        let alike = self.found.entry(fingerprint).or_default();
-        if alike.len() < ALIKE_MAX && alike.iter().all(|other| structs(other) != structs(&older)) {
-            alike.push(Arc::new(older));
+    /// Records a shallow fingerprint. It stands for no growth of the definitions that it does not
+    /// cover: each value is searched for that.
+    fn add_shallow(&mut self, walk: Walk, of: Fingerprint, shallow: Shallow, older: Older) {
+        let mut covered = older.clone();
+        covered.grown.retain(|(definition, _)| shallow.covered.contains(definition));
+        if covered != older {
+            self.try_out(walk, covered);
         }
+        let older = Older { has_witness: false, shallow: Some(Arc::new(shallow)), ..older };
+        self.found.entry(of).or_insert_with(|| Arc::new(older));
     }
 }
 

@@ -3,10 +3,10 @@
 /// FNV-1a, with a last round that spreads every bit over the word. It must never change, because
 /// fingerprints are part of messages and files.
 #[derive(Clone, Copy)]
-pub(super) struct Hash(u64);
+pub(crate) struct Hash(u64);
 
 impl Hash {
-    pub(super) fn new() -> Hash {
+    pub(crate) fn new() -> Hash {
         Hash(0xcbf2_9ce4_8422_2325)
     }
 
@@ -14,7 +14,7 @@ impl Hash {
         Hash((self.0 ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3))
     }
 
-    pub(super) fn number(self, number: u64) -> Hash {
+    pub(crate) fn number(self, number: u64) -> Hash {
         number.to_le_bytes().into_iter().fold(self, Hash::byte)
     }
 
@@ -27,7 +27,7 @@ impl Hash {
         names.iter().copied().fold(self.number(names.len() as u64), Hash::text)
     }
 
-    pub(super) fn finish(self) -> u64 {
+    pub(crate) fn finish(self) -> u64 {
         let mut hash = self.0;
         hash = (hash ^ (hash >> 32)).wrapping_mul(0xd6e8_feb8_6659_fd93);
         hash = (hash ^ (hash >> 32)).wrapping_mul(0xd6e8_feb8_6659_fd93);

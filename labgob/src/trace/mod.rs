@@ -40,14 +40,14 @@ mod notes;
 mod walker;
 pub(crate) mod witness;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::DeserializeOwned;
 
 use crate::error::Result;
 use crate::evolution::{Definition, Older};
 use crate::{Fingerprint, MAX_DEPTH};
-use hash::Hash;
+pub(crate) use hash::Hash;
 use notes::{Notes, Step};
 use walker::Walker;
 
@@ -77,6 +77,8 @@ pub(crate) struct Traced {
     /// The fingerprint without the thorough round, which early releases wrote. It differs only if a
     /// rejection hides parts from the first round.
     pub(crate) shallow: Fingerprint,
+    /// The definitions that `shallow` covers.
+    pub(crate) covered: BTreeSet<Definition>,
     /// Whether parts stay hidden, so that values need a witness.
     pub(crate) has_hidden_parts: bool,
     /// serde's name of the type, or the name of its kind if it has none.
@@ -111,12 +113,15 @@ pub(crate) fn trace_older(walk: Walk, older: Older) -> Traced {
     let mut notes = Notes::new(older);
     let mut hash = explore(walk, &mut notes);
     let shallow = fingerprint(hash);
+    let covered = notes.definitions.keys().copied().collect();
+    // The thorough round must not narrow what can be encoded, because early releases lacked it.
+    let (unsupported, first_depth_max) = (notes.unsupported, depth_max(&notes));
     if notes.has_hidden_parts() {
         notes.start_thorough_round();
         hash = explore(walk, &mut notes);
     }
     // No value of an unsupported type is encoded.
-    let has_hidden_parts = notes.has_hidden_parts() && notes.unsupported.is_none();
+    let has_hidden_parts = notes.has_hidden_parts() && unsupported.is_none();
     if has_hidden_parts {
         hash = hash.text("with a witness");
     }
@@ -132,24 +137,27 @@ pub(crate) fn trace_older(walk: Walk, older: Older) -> Traced {
             aliases.push((*definition, surplus));
         }
     }
-    let depth_max = match notes.recursive {
-        true => {
-            let levels = STACK_MAX / (FRAME + COPIES * notes.largest);
-            (notes.depth + levels.max(RECURSION_MIN)).min(MAX_DEPTH)
-        }
-        false => MAX_DEPTH,
-    };
     Traced {
-        depth_max,
+        depth_max: first_depth_max.max(depth_max(&notes)),
         fingerprint: fingerprint(hash),
         shallow,
+        covered,
         has_hidden_parts,
         name: notes.name.unwrap_or_else(|| "unknown".into()),
-        unsupported: notes.unsupported,
+        unsupported,
         definitions,
         aliases,
         lacks_default: notes.lacks_default,
     }
+}
+
+/// The largest depth of values that fits the stack, by the facts so far.
+fn depth_max(notes: &Notes<'_>) -> usize {
+    if !notes.recursive {
+        return MAX_DEPTH;
+    }
+    let levels = STACK_MAX / (FRAME + COPIES * notes.largest);
+    (notes.depth + levels.max(RECURSION_MIN)).min(MAX_DEPTH)
 }
 
 /// One round of walks. Returns the hash of all facts so far.

@@ -24,6 +24,7 @@ pub(crate) struct Walker<'n, 'de> {
     path: Path,
     /// False while filling: nothing is recorded, and the shortest value is made up.
     exploring: bool,
+    /// With an input, the levels as the decoder counts them. Otherwise, the steps of the walk.
     depth: usize,
 }
 
@@ -47,7 +48,18 @@ impl<'n, 'de> Walker<'n, 'de> {
         if self.exploring {
             self.notes.visited.insert(path);
         }
-        Walker { notes: self.notes, path, exploring: self.exploring, depth: self.depth + 1 }
+        let depth = self.depth_after_step();
+        Walker { notes: self.notes, path, exploring: self.exploring, depth }
+    }
+
+    /// [`at`](Walker::at) for a value that the decoder reads one level deeper.
+    fn below(&mut self, path: Path) -> Walker<'_, 'de> {
+        let depth = self.depth + 1;
+        Walker { depth, ..self.at(path) }
+    }
+
+    fn depth_after_step(&self) -> usize {
+        self.depth + usize::from(self.notes.input.is_none())
     }
 
     /// Records that the value at this path has `count` parts.
@@ -108,7 +120,7 @@ impl<'n, 'de> Walker<'n, 'de> {
     /// Makes up the part at `path`.
     #[inline(never)]
     fn part<S: DeserializeSeed<'de>>(&mut self, path: Path, seed: S) -> Result<S::Value> {
-        let value = seed.deserialize(self.at(path));
+        let value = seed.deserialize(self.below(path));
         if value.is_ok() {
             self.notes.offered = None;
         }
@@ -159,8 +171,8 @@ impl<'n, 'de> Walker<'n, 'de> {
         let size = size_of::<V::Value>();
         let definition = Definition { name, parts, variant: None, is_enum: kind == "enum" };
         let (number, exploring) = self.open(kind, definition, type_name::<V>(), size)?;
-        let path = Path::inside(number);
-        let inside = Walker { notes: self.notes, path, exploring, depth: self.depth + 1 };
+        let (path, depth) = (Path::inside(number), self.depth_after_step());
+        let inside = Walker { notes: self.notes, path, exploring, depth };
         let value = body(inside, visitor);
         self.close(number);
         value
@@ -415,7 +427,7 @@ impl<'de> Deserializer<'de> for Walker<'_, 'de> {
     fn deserialize_option<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
         let path = self.path.step(Step::Some, 0);
         if self.is_some(path)? {
-            self.dispensable(path, |walker| visitor.visit_some(walker.at(path)))
+            self.dispensable(path, |walker| visitor.visit_some(walker.below(path)))
         } else {
             visitor.visit_none()
         }

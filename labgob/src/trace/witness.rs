@@ -16,10 +16,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::Walk;
 use super::hash::Hash;
 use super::notes::Notes;
 use super::walker::Walker;
-use super::{DEPTH_MAX, Walk};
 use crate::LIMIT;
 use crate::bytes::{Source, length_prefix};
 use crate::error::{Cause, Name, Result, Stop};
@@ -40,9 +40,9 @@ pub(super) struct Input<'de> {
 }
 
 impl Input<'_> {
-    /// Records a request at this depth of the walk.
+    /// Records a request for a value with `depth` values around it.
     pub(super) fn note(&mut self, kind: Name, detail: u64, depth: usize) -> Result<()> {
-        if depth > self.depth_max + DEPTH_MAX {
+        if depth > self.depth_max {
             return Err(Cause::TooDeep.into());
         }
         self.hash = self.hash.text(kind).number(detail);
@@ -96,15 +96,15 @@ fn follow<'de>(
     (notes.input.expect("a walk keeps its input"), accepted)
 }
 
-/// The witness of `value`, which is encoded with the definition `older` of the type.
-pub(crate) fn of(walk: Walk, older: &Older, value: &[u8], depth_max: usize) -> Result<Vec<u8>> {
-    let (input, accepted) = follow(walk, older, Source::new(value, 0), None, depth_max);
-    accepted?;
+/// The witness of `value`, which is encoded with the definition `older` of the type. If the type
+/// rejects the value, the witness ends there, and the decoder will report the error.
+pub(crate) fn of(walk: Walk, older: &Older, value: &[u8], depth_max: usize) -> Vec<u8> {
+    let (input, _) = follow(walk, older, Source::new(value, 0), None, depth_max);
     let (count, width) = length_prefix(input.structs.len());
     let mut witness = count[..width].to_vec();
     witness.extend(input.structs.values().flat_map(|(_, hash)| hash.to_le_bytes()));
     witness.extend(input.hash.finish().to_le_bytes());
-    Ok(witness)
+    witness
 }
 
 /// Takes a witness from `body`. Returns the hashes of its structs, and that of its requests.
@@ -115,22 +115,25 @@ pub(crate) fn take(body: &mut Source<'_>) -> Result<(BTreeSet<u32>, u64)> {
     Ok((structs.iter().copied().map(u32::from_le_bytes).collect(), u64::from_le_bytes(requests)))
 }
 
-/// Takes the witness from `body`, and checks the value behind it. Returns `older` with the number
-/// of fields of each struct in the value.
+/// Takes the witness from `body`, and checks the value behind it, which may have `limit` bytes.
+/// Returns `older` with the number of fields of each struct in the value.
 pub(crate) fn check(
     walk: Walk,
     older: &Older,
     body: &mut Source<'_>,
+    limit: usize,
     depth_max: usize,
 ) -> Result<Older> {
     let (structs, requests) = take(body)?;
+    if body.left() > limit {
+        return Err(Cause::OverLimit.into());
+    }
     let (input, accepted) = follow(walk, older, body.clone(), Some(structs), depth_max);
-    accepted.map_err(|stop| match stop.into_cause() {
-        cause @ (Cause::NoDefault { .. } | Cause::TooDeep) => Stop::from(cause),
-        _ => Cause::Changed.into(),
-    })?;
     if input.hash.finish() != requests {
-        return Err(Cause::Changed.into());
+        return Err(match accepted.map_err(Stop::into_cause) {
+            Err(cause @ (Cause::NoDefault { .. } | Cause::TooDeep)) => cause.into(),
+            _ => Cause::Changed.into(),
+        });
     }
     let structs = input.structs.into_iter();
     Ok(structs.fold(older.clone(), |older, (definition, (count, _))| older.with(definition, count)))

@@ -7,7 +7,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU32;
 use std::time::{Duration, SystemTime};
 
-use labgob::{Description, Error, Fingerprint, LIMIT, NewFields, decode, encode, encode_as};
+use labgob::{Description, Error, Fingerprint, LIMIT, MAX_DEPTH, NewFields};
+use labgob::{decode, decode_with_limit, encode, encode_as, encode_with_limit};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -143,8 +144,192 @@ fn values_with_shallow_fingerprints_are_read_and_written() {
     assert_eq!(decode(&in_tuple), Ok(Request::Put(anna(), FIRST)));
 
     let shallow = Fingerprint::of_value(&in_tuple).unwrap();
-    assert!(shallow.is_shallow_for::<Request<Name, first::Account>>());
-    assert!(!Fingerprint::of::<u8>().is_shallow_for::<u8>());
+    assert_eq!(Fingerprint::shallow_of::<Request<Name, first::Account>>(), Some(shallow));
+    assert_eq!(Fingerprint::shallow_of::<u8>(), None);
+    let today = Description::of::<Request<Name, first::Account>>();
+    assert_eq!(today.in_full(shallow), today.fingerprint);
     let written = encode_as(&Request::Put(anna(), FIRST), shallow, NewFields::Refuse, LIMIT);
     assert_eq!(written.unwrap(), in_tuple);
+}
+
+/// The fingerprints that early releases gave `BTreeMap<Name, T>` and `Request<Name, T>`, for any
+/// `T`.
+const SHALLOW_MAP: [u8; 4] = [110, 164, 225, 243];
+const SHALLOW_REQUEST: [u8; 4] = [206, 71, 11, 26];
+
+/// What an early release wrote for a map with one entry, and for a `Put`, whose `T` has these bytes.
+fn early(value: &[u8]) -> [Vec<u8>; 2] {
+    let head = [6 + value.len() as u8, 1, 4, b'a', b'n', b'n', b'a'];
+    [SHALLOW_MAP, SHALLOW_REQUEST].map(|fingerprint| [&fingerprint[..], &head, value].concat())
+}
+
+/// Reads both values of [`early`].
+fn read_early<T: serde::de::DeserializeOwned + 'static>(value: &[u8]) -> [Result<T, Error>; 2] {
+    let [in_map, in_tuple] = early(value);
+    let put = |request| match request {
+        Request::<Name, T>::Put(_, value) => value,
+        Request::Clear => panic!("another variant"),
+    };
+    let entry = |mut map: BTreeMap<Name, T>| map.remove(&anna()).unwrap();
+    [decode(&in_map).map(entry), decode(&in_tuple).map(put)]
+}
+
+#[test]
+fn a_shallow_value_that_fits_two_definitions_is_refused() {
+    type Ledger<A> = (Vec<A>, Vec<u8>);
+    // One account, and the list [0]. With a third field, it is an account and an empty list.
+    let bytes = [1, 101, 7, 1, 0];
+    for read in read_early::<Ledger<grown::Account>>(&bytes) {
+        let error = read.expect_err("the value is misread").to_string();
+        assert!(error.contains("Account") && error.contains("serde(default)"), "{error}");
+    }
+    for read in read_early::<Ledger<first::Account>>(&bytes) {
+        assert_eq!(read, Ok((vec![FIRST], vec![0])));
+    }
+    for read in read_early::<Ledger<grown::Account>>(&[1, 101, 7, 1, 9]) {
+        assert_eq!(read, Ok((vec![GROWN], vec![9])), "only one definition fits");
+    }
+}
+
+#[test]
+fn definitions_that_read_a_shallow_value_alike_are_no_conflict() {
+    #[derive(PartialEq, Debug, Deserialize)]
+    struct Marked {
+        #[serde(alias = "count")]
+        number: u8,
+        #[serde(default)]
+        mark: (),
+    }
+    for read in read_early(&[3]) {
+        assert_eq!(read, Ok(Marked { number: 3, mark: () }));
+    }
+}
+
+#[test]
+fn many_structs_behind_a_shallow_fingerprint_grow_at_once() {
+    macro_rules! structs {
+        ($($name:ident)*) => {$(
+            #[derive(PartialEq, Debug, Default, Deserialize)]
+            struct $name {
+                old: u8,
+                #[serde(default)]
+                new: u8,
+            }
+        )*};
+    }
+    structs!(A B C D E F G H I J K L M N O);
+    for read in read_early::<(A, B, C, D, E, F, G, H)>(&[0; 8]) {
+        assert_eq!(read, Ok(Default::default()));
+    }
+    for read in read_early::<(A, B, C, D, E, F, G, H, I, J, K, L, M, N, O)>(&[0; 30]) {
+        let error = read.map(drop).expect_err("32,768 definitions are too many").to_string();
+        assert!(error.contains("serde(default)"), "{error}");
+    }
+}
+
+#[test]
+fn a_wrong_reading_makes_up_no_endless_list() {
+    #[derive(PartialEq, Debug, Default, Deserialize)]
+    #[serde(default)]
+    struct Optional {
+        number: u8,
+    }
+    // If the struct had no fields, the first nine bytes would be the length of the list.
+    let read = decode_with_limit::<BTreeMap<Name, (Optional, Vec<Optional>, [u8; 8])>>;
+    let value = [&[253, 0][..], &[0x7f; 8]].concat();
+    assert!(read(&early(&value)[0], labgob::NO_LIMIT).is_ok());
+}
+
+/// As a `HashMap` does, this list has another order each time that it is read.
+#[test]
+fn a_value_without_a_fixed_order_can_be_written_for_early_releases() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(from = "Vec<u8>")]
+    struct Unordered(Vec<u8>);
+
+    impl From<Vec<u8>> for Unordered {
+        fn from(list: Vec<u8>) -> Unordered {
+            Unordered(list.into_iter().rev().collect())
+        }
+    }
+    let (value, shallow) =
+        (map(anna(), Unordered(vec![1, 2])), Fingerprint::of_value(&SHALLOW_MAP));
+    let written = encode_as(&value, shallow.unwrap(), NewFields::Refuse, LIMIT);
+    assert_eq!(written.as_ref(), Ok(&early(&[2, 1, 2])[0]));
+}
+
+/// Wraps `leaf` until the value behind the key has `MAX_DEPTH` levels. It must pass the codec on the
+/// stack of a simulated task, in a map and in a tuple, and one more level must not.
+fn check_deepest<T>(levels: usize, leaf: fn() -> T, wrap: fn(T) -> T)
+where
+    T: PartialEq + Serialize + serde::de::DeserializeOwned + 'static,
+{
+    let check = move || {
+        let of = |wraps| (0..wraps).fold(leaf(), |inner, _| wrap(inner));
+        let wraps = (MAX_DEPTH - 1) / levels - 1;
+        assert!(decode(&encode(&(anna(), of(wraps))).unwrap()) == Ok((anna(), of(wraps))));
+        assert!(decode(&encode(&map(anna(), of(wraps))).unwrap()) == Ok(map(anna(), of(wraps))));
+        assert_eq!(encode(&(anna(), of(wraps + 2))), Err(Error::TooDeep { limit: MAX_DEPTH }));
+    };
+    std::thread::Builder::new().stack_size(256 << 10).spawn(check).unwrap().join().unwrap();
+}
+
+#[test]
+fn values_behind_a_checked_key_nest_as_deep_as_others() {
+    #[derive(PartialEq, Serialize, Deserialize)]
+    struct Tree {
+        children: Vec<Tree>,
+    }
+    check_deepest(2, || Tree { children: Vec::new() }, |tree| Tree { children: vec![tree] });
+
+    #[derive(PartialEq, Serialize, Deserialize)]
+    enum Chain {
+        End,
+        Link { next: Box<Chain> },
+    }
+    check_deepest(1, || Chain::End, |next| Chain::Link { next: Box::new(next) });
+
+    #[derive(PartialEq, Serialize, Deserialize)]
+    struct Wrapped(Option<Box<Wrapped>>);
+    check_deepest(1, || Wrapped(None), |inner| Wrapped(Some(Box::new(inner))));
+}
+
+#[test]
+fn the_size_of_a_value_behind_a_checked_key_does_not_lower_its_depth() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Large {
+        padding: [u64; 32],
+        next: Option<Box<Large>>,
+    }
+    let wrap = |next, _| Large { next: Some(Box::new(next)), ..Large::default() };
+    let bytes = encode(&map(uuid(), (0..60).fold(Large::default(), wrap))).unwrap();
+    assert!(decode::<BTreeMap<Uuid, Large>>(&bytes).is_ok());
+}
+
+#[test]
+fn a_witness_does_not_count_against_the_limit() {
+    let (value, size) = ((anna(), FIRST), 5 + 2);
+    let bytes = encode_with_limit(&value, size).unwrap();
+    assert_eq!(encode_with_limit(&value, size - 1), Err(Error::TooLarge { limit: size - 1 }));
+    assert_eq!(decode_with_limit(&bytes, size), Ok(value));
+    let refused = decode_with_limit::<(Name, first::Account)>(&bytes, size - 1);
+    assert!(matches!(refused, Err(Error::OverLimit { .. })), "{refused:?}");
+}
+
+#[test]
+fn a_hidden_part_that_cannot_be_read_is_an_error_of_the_decoder() {
+    #[derive(PartialEq, Debug, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Any {
+        Number(u8),
+    }
+    let unused = map(uuid(), None::<Any>);
+    assert_eq!(decode(&encode(&unused).unwrap()), Ok(unused));
+    let used = encode(&map(uuid(), Some(Any::Number(1)))).unwrap();
+    let read = decode::<BTreeMap<Uuid, Option<Any>>>(&used);
+    assert!(matches!(read, Err(Error::Unsupported { .. })), "{read:?}");
+
+    let invalid = encode(&(Name("bob".into()), FIRST)).unwrap();
+    let read = decode::<(Name, first::Account)>(&invalid);
+    assert!(matches!(read, Err(Error::Corrupt { .. })), "{read:?}");
 }

@@ -128,7 +128,7 @@ impl<M: StateMachine> Rsm<M> {
         };
         if definition == releases.own.requests.fingerprint {
             self.upgrade_later();
-        } else if definition.is_shallow_for::<Operation<M::Request>>() {
+        } else if Some(definition) == Fingerprint::shallow_of::<Operation<M::Request>>() {
             self.attempt(Rsm::upgrade); // no new request would start it
         }
         match labgob::encode_as(operation, definition, NewFields::Refuse, NO_LIMIT) {

@@ -1,0 +1,175 @@
+//! Reads values whose fingerprint does not cover all their structs.
+//!
+//! Early releases gave `BTreeMap<Uuid, T>` the same fingerprint for every `T`. So such a value does
+//! not show how many fields `T` had. It is read once for each number that the rules of growth allow,
+//! for all uncovered structs that it contains:
+//!
+//! | readings that end with the frame | result |
+//! |---|---|
+//! | none | the error of today's definition |
+//! | one, or several that divide the bytes in the same way | the value |
+//! | several that differ | [`Error::Ambiguous`](crate::Error::Ambiguous) |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use serde::de::DeserializeOwned;
+
+use super::{Definition, Older, Past};
+use crate::bytes::Source;
+use crate::error::{Cause, Stop};
+use crate::fingerprint::{Fingerprint, Known};
+use crate::trace::Hash;
+
+/// All readings together may take the bytes of the value this many times, …
+const PASSES_MAX: usize = 100;
+/// … and this many further bytes. That is enough for 10,000 readings of 32 bytes.
+const SPARE_BYTES: usize = 1 << 20;
+/// The effort of starting a reading, in bytes.
+const READING_BYTES: usize = 64;
+
+/// The limit for elements without bytes in any reading but the first. A wrong reading may take any
+/// number for a length.
+const EMPTY_ELEMENTS_MAX: usize = 1 << 16;
+
+/// What a shallow fingerprint stands for.
+#[derive(PartialEq, Eq, Debug)]
+pub(crate) struct Shallow {
+    /// The definitions whose parts have entered the fingerprint.
+    pub(super) covered: BTreeSet<Definition>,
+    /// The full fingerprint, if the other definitions are those of today.
+    pub(super) full: Fingerprint,
+}
+
+/// What one reading has found about the uncovered structs.
+pub(crate) struct Trail {
+    shallow: Arc<Shallow>,
+    /// In the order of their first occurrence.
+    structs: Vec<Definition>,
+    /// Of the positions of all their values.
+    positions: Hash,
+    /// Whether the current struct has requested a field that the value lacks.
+    pub(crate) is_short: bool,
+    /// The struct that has ended the reading, because such a field has no default.
+    lacks_default: Option<Definition>,
+}
+
+impl Trail {
+    pub(crate) fn begin_struct(&mut self, definition: Definition) {
+        if !self.shallow.covered.contains(&definition) && !self.structs.contains(&definition) {
+            self.structs.push(definition);
+        }
+    }
+
+    /// Records that the struct has taken these bytes, and its error.
+    pub(crate) fn end_struct(&mut self, of: Definition, bytes: Range<usize>, error: Option<&Stop>) {
+        if std::mem::take(&mut self.is_short) && error.is_some_and(Stop::is_wrong_length) {
+            self.lacks_default = Some(of);
+        }
+        if !bytes.is_empty() {
+            self.positions = self.positions.number(bytes.start as u64).number(bytes.end as u64);
+        }
+    }
+}
+
+/// A number of fields for each uncovered struct that a reading has met, in the order of the trail.
+type Counts = Vec<(Definition, usize)>;
+
+/// The depth-first search over the numbers of fields. It begins with those of today.
+#[derive(Default)]
+struct Guess {
+    counts: Counts,
+    /// The least number of fields of the structs that have one without a default.
+    least: BTreeMap<Definition, usize>,
+}
+
+impl Guess {
+    /// Adds the structs that the reading with these counts has met beyond them.
+    fn learn(&mut self, trail: &Trail) {
+        let new = trail.structs.iter().skip(self.counts.len());
+        self.counts.extend(new.map(|definition| (*definition, definition.parts.len())));
+        let lacking = self.counts.iter().find(|(of, _)| Some(*of) == trail.lacks_default);
+        self.least.extend(lacking.map(|(of, count)| (*of, count + 1)));
+    }
+
+    /// Goes on to the next counts. Returns `false` if none are left.
+    fn advance(&mut self) -> bool {
+        while let Some((of, count)) = self.counts.pop() {
+            if count > self.least.get(&of).copied().unwrap_or(0) {
+                self.counts.push((of, count - 1));
+                return true;
+            }
+        }
+        false
+    }
+}
+
+impl Older {
+    /// [`read`](Older::read) for a shallow fingerprint.
+    pub(super) fn read_shallow<T: DeserializeOwned>(
+        &self,
+        shallow: &Arc<Shallow>,
+        known: &Known,
+        body: &Source<'_>,
+        limit: usize,
+    ) -> (Result<T, Stop>, usize) {
+        let (start, end) = (body.position(), body.position() + body.left());
+        let mut outcome = None;
+        let ambiguous = self.try_readings(shallow, start..end, &mut |past| {
+            let limit = if outcome.is_none() { limit } else { limit.min(EMPTY_ELEMENTS_MAX) };
+            let (value, offset) = past.read::<T>(known, body.clone(), limit);
+            let fits = value.is_ok() && offset == end;
+            if fits || outcome.is_none() {
+                outcome = Some((value, offset));
+            }
+            (fits, offset)
+        });
+        match ambiguous {
+            Some(definition) => (Err(Cause::Ambiguous(definition.name).into()), start),
+            None => outcome.expect("there is a first reading"),
+        }
+    }
+
+    /// Calls `read` for each guess. It returns whether the value fits, and where it has stopped.
+    /// Returns a struct whose number of fields stays open, if there is one.
+    fn try_readings(
+        &self,
+        shallow: &Arc<Shallow>,
+        body: Range<usize>,
+        read: &mut dyn FnMut(&mut Past) -> (bool, usize),
+    ) -> Option<Definition> {
+        let mut bytes_left = body.len().saturating_mul(PASSES_MAX).saturating_add(SPARE_BYTES);
+        let mut guess = Guess::default();
+        let mut fitting: Option<(u64, Counts)> = None;
+        loop {
+            let older = guess.counts.iter().fold(self.clone(), |it, (of, n)| it.with(*of, *n));
+            let mut past = Past::new(older);
+            past.trail = Some(Trail {
+                shallow: Arc::clone(shallow),
+                structs: Vec::new(),
+                positions: Hash::new(),
+                is_short: false,
+                lacks_default: None,
+            });
+            let (fits, offset) = read(&mut past);
+            let trail = past.trail.expect("a reading keeps its trail");
+            guess.learn(&trail);
+            if fits {
+                let positions = trail.positions.finish();
+                let (first, counts) = fitting.get_or_insert((positions, guess.counts.clone()));
+                if *first != positions {
+                    let differing = counts.iter().zip(&guess.counts).find(|(a, b)| a != b);
+                    return differing.map(|((definition, _), _)| *definition);
+                }
+            }
+            if !guess.advance() {
+                return None;
+            }
+            bytes_left = bytes_left.saturating_sub(offset - body.start + READING_BYTES);
+            if bytes_left == 0 {
+                return guess.counts.last().map(|(definition, _)| *definition);
+            }
+        }
+    }
+}
