@@ -84,7 +84,8 @@ pub struct RequestId {
     /// The session was opened or renewed at this time or later. No copy of this request was sent
     /// before it.
     pub opened: Stamp,
-    /// Counts the requests of the session from 1. The client no longer waits for earlier requests.
+    /// Counts the requests of the session, from 1 or a larger number. The client no longer waits for
+    /// earlier requests.
     pub number: u64,
 }
 
@@ -284,6 +285,12 @@ impl Client {
 
     pub(crate) fn session(&self) -> SessionId {
         self.last.session
+    }
+
+    /// A client whose requests have the numbers after this one.
+    pub(crate) fn counting_after(number: u64) -> Client {
+        let client = Client::new();
+        Client { last: RequestId { number, ..client.last }, ..client }
     }
 
     /// Whether the session must be opened or renewed before the next request.

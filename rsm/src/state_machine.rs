@@ -132,7 +132,13 @@ impl<S: Serialize + DeserializeOwned + 'static> Snapshot for S {
     fn snapshot_as(&self, definitions: &[labgob::Fingerprint]) -> Vec<u8> {
         let [definition] = definitions else { return self.snapshot() };
         let older = labgob::encode_as(self, *definition, labgob::NewFields::Drop, labgob::NO_LIMIT);
-        // An old field holds a new variant before the upgrade, which the machine must avoid.
+        let is_shallow = labgob::Description::of::<S>().in_full(*definition) != *definition;
+        let older = older.and_then(|bytes| match is_shallow {
+            true => labgob::decode_with_limit::<S>(&bytes, labgob::NO_LIMIT).map(|_| bytes),
+            false => Ok(bytes),
+        });
+        // An old field holds a new variant before the upgrade, which the machine must avoid. Or the
+        // bytes are ambiguous, so that this server could not start from them.
         older.unwrap_or_else(|error| {
             log::error!(target: "rsm", "older builds cannot read the state: {error}");
             self.snapshot()

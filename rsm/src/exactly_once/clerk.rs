@@ -33,14 +33,27 @@ pub enum CallError {
 
 impl From<Unanswered> for CallError {
     fn from(unanswered: Unanswered) -> CallError {
-        use labrpc::CallError::{Decode, Encode};
         match unanswered {
-            Unanswered::Rejected(
-                error @ (Encode { what: "reply", .. } | Decode { what: "reply", .. }),
-            ) => CallError::Unreadable(error.to_string()),
             Unanswered::TimedOut => CallError::TimedOut,
-            Unanswered::Rejected(error) => CallError::Rejected(error.to_string()),
+            Unanswered::Rejected(error) if precedes_handler(&error) => {
+                CallError::Rejected(error.to_string())
+            }
+            Unanswered::Rejected(error) => CallError::Unreadable(error.to_string()),
         }
+    }
+}
+
+/// Whether this error proves that no handler ran.
+fn precedes_handler(error: &labrpc::CallError) -> bool {
+    use labrpc::CallError::{Decode, Encode, OlderServer, Remote, UnknownMethod, UnknownService};
+    match error {
+        Encode { what, .. } | Decode { what, .. } => *what == "arguments",
+        OlderServer { .. } | UnknownService { .. } | UnknownMethod { .. } => true,
+        // The texts of the first two, from a server in another process.
+        Remote(text) => ["cannot encode the arguments", "cannot decode the arguments"]
+            .iter()
+            .any(|start| text.starts_with(start)),
+        _ => false,
     }
 }
 
@@ -62,7 +75,7 @@ impl<M: Service> Clerk<M> {
     /// # Errors
     /// [`NoServers`] when the list is empty.
     pub fn new(servers: Vec<ClientEnd>) -> Result<Clerk<M>, NoServers> {
-        let client = Client::new();
+        let client = super::replies::client::<M>();
         let (session, client) = (client.session(), labrt::Mutex::new(client));
         let (servers, turns) = (Servers::new(servers)?, Turns::default());
         Ok(Clerk { servers, session, turns, client, machine: PhantomData })

@@ -1,8 +1,8 @@
 //! The RPC handlers of a service with sessions.
 
-use labrpc::Responder;
 use raft::{Index, Term};
 
+use super::replies::Caller;
 use super::{Answer, Call, ExactlyOnce, Numbered, Open, Service, SessionEnded};
 use crate::marks::Mark;
 use crate::{Rsm, StateMachine, SubmitError};
@@ -53,7 +53,7 @@ impl Backlog {
 /// The service with the methods [`Open`] and [`Call`]. `submit` answers a call.
 pub(crate) fn service<H: Hosts<Service = M>, M: Service>(
     rsm: &Rsm<H>,
-    submit: impl Fn(Numbered<M::Request>, Responder<Call<M>>) + Send + Sync + 'static,
+    submit: impl Fn(Numbered<M::Request>, Caller<M>) + Send + Sync + 'static,
 ) -> labrpc::Service {
     let (opening, calling, backlog) = (rsm.clone(), rsm.clone(), Backlog::default());
     // A session that is opened at a time long past has ended before its first request.
@@ -66,11 +66,14 @@ pub(crate) fn service<H: Hosts<Service = M>, M: Service>(
             if calling.leads().is_ok() {
                 return Err((request, caller));
             }
-            caller.respond(&Answer::NotLeader);
+            Caller::new(request.id, caller).respond(&Answer::NotLeader);
             Ok(())
         },
         move |request, caller| match caller.is_awaited() {
-            true => submit(request, caller),
+            true => {
+                let caller = Caller::new(request.id, caller);
+                submit(request, caller);
+            }
             // The request took so long that its clerk has given up and asked another server.
             false => Mark::CallerGone.reach(),
         },

@@ -28,6 +28,7 @@
 
 mod clerk;
 pub(crate) mod handlers;
+mod replies;
 mod server;
 mod turns;
 

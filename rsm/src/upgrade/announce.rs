@@ -56,6 +56,14 @@ impl Releases {
         }
     }
 
+    /// Whether the command has a shallow fingerprint, and can be read in several ways.
+    fn is_ambiguous<M: StateMachine>(&self, definition: Fingerprint, command: &[u8]) -> bool {
+        let read = || labgob::decode_with_limit::<Operation<M::Request>>(command, NO_LIMIT);
+        definition != self.own.requests.fingerprint
+            && self.own.requests.in_full(definition) != definition
+            && matches!(read(), Err(labgob::Error::Ambiguous { .. }))
+    }
+
     /// Asks a member whether it can execute this server's release, again if a message is lost.
     fn ask(&self, member: &ClientEnd, patience: Duration) -> Readiness {
         let until = labrt::now() + patience;
@@ -72,14 +80,18 @@ impl Releases {
         }
     }
 
-    /// The announcement of this server's release, if all members can execute it.
-    fn prepare(&self, raft: &Raft, patience: Duration) -> Result<Announcement, SubmitError> {
-        // Servers that have just started may not have executed the last announcement yet.
-        let announced = last_announced(raft);
-        if announced.as_ref().is_some_and(|release| release.is(&self.own)) {
-            return Ok(Announcement { release: self.own.clone(), before: Vec::new() });
+    /// The definitions of the state before this server's release, if all members can execute it.
+    /// `announced` is the newest release so far.
+    fn prepare(
+        &self,
+        raft: &Raft,
+        announced: Option<&Release>,
+        patience: Duration,
+    ) -> Result<Vec<Fingerprint>, SubmitError> {
+        if announced.is_some_and(|release| release.is(&self.own)) {
+            return Ok(Vec::new());
         }
-        let mut before = match &announced {
+        let mut before = match announced {
             Some(release) => release.state(),
             None => self.group.lock().state(),
         };
@@ -98,7 +110,7 @@ impl Releases {
             let server = member.server_id().map_or(id.get() + 1, |id| id as usize);
             return Err(SubmitError::NotYet { server, why });
         }
-        Ok(Announcement { release: self.own.clone(), before })
+        Ok(before)
     }
 }
 
@@ -114,6 +126,40 @@ fn propose(raft: &Raft, term: Term, announcement: &Announcement) -> Result<Index
 impl<M: StateMachine> Rsm<M> {
     fn releases(&self) -> &Arc<Releases> {
         self.shared.format.releases().expect("only a machine that announces releases is upgraded")
+    }
+
+    /// The newest release in the log or the snapshot, whether this server has executed it or not.
+    fn newest_release(&self) -> Result<Option<Release>, SubmitError> {
+        if let Some(release) = last_announced(self.raft()) {
+            return Ok(Some(release));
+        }
+        // The release in a snapshot is known only when the machine has restored it.
+        let base = self.raft().inspect(|node| node.base().index);
+        if !self.shared.pending.lock().has_executed(base) {
+            return Err(SubmitError::WrongLeader); // clients ask again
+        }
+        Ok(self.releases().group.lock().release.clone())
+    }
+
+    /// Writes the announcement of this server's release to the log. Returns its index. `before` was
+    /// found in `term`, when the newest release was `announced`.
+    fn propose_release(
+        &self,
+        term: Term,
+        announced: Option<&Release>,
+        before: Vec<Fingerprint>,
+    ) -> Result<Index, SubmitError> {
+        let own = &self.releases().own;
+        let _proposing = self.releases().proposing.lock();
+        let before = match (self.newest_release()?, announced) {
+            // Another task was faster. New fields must not be reset again.
+            (Some(newest), _) if newest.is(own) => Vec::new(),
+            (None, None) => before,
+            // If the check fails, this server will stop at that entry.
+            (Some(newest), Some(then)) if newest.is(then) && own.check(then).is_ok() => before,
+            _ => return Err(SubmitError::WrongLeader),
+        };
+        propose(self.raft(), term, &Announcement { release: own.clone(), before })
     }
 
     /// Encodes an operation so that all members can read it. `None`: some member may not know such
@@ -132,6 +178,8 @@ impl<M: StateMachine> Rsm<M> {
             self.attempt(Rsm::upgrade); // no new request would start it
         }
         match labgob::encode_as(operation, definition, NewFields::Refuse, NO_LIMIT) {
+            // No server of this build could execute it.
+            Ok(command) if releases.is_ambiguous::<M>(definition, &command) => Ok(None),
             Ok(command) => Ok(Some(command)),
             Err(labgob::Error::New { .. }) => Ok(None),
             Err(error) => Err(error.into()),
@@ -227,16 +275,18 @@ impl<M: StateMachine> Rsm<M> {
                 return Err(SubmitError::WrongLeader);
             }
         }
-        let before = releases.group.lock().state();
-        if releases.own.version == 0 && !before.is_empty() && before == releases.own.state() {
+        let group = releases.group.lock();
+        let before = group.state();
+        let is_unchanged = !before.is_empty() && before == releases.own.state();
+        if group.release.is_none() && releases.own.version == 0 && is_unchanged {
             // An old group, just after a snapshot, whose state has the definitions of this build.
             // Its requests are assumed to have them, too. Without an announcement, the servers can
             // return to the old build.
-            releases.assume_current();
+            releases.assume_current(&group);
             return Ok(());
         }
-        let _proposing = releases.proposing.lock();
-        propose(self.raft(), term, &Announcement { release: releases.own.clone(), before })?;
+        drop(group);
+        self.propose_release(term, None, before)?;
         Ok(())
     }
 
@@ -261,10 +311,9 @@ impl<M: StateMachine> Rsm<M> {
     fn announce(&self) -> Result<(), SubmitError> {
         let (raft, patience) = (self.raft(), self.shared.patience);
         let term = raft.state().term;
-        let announcement = self.releases().prepare(raft, patience)?;
-        let proposing = self.releases().proposing.lock();
-        let index = propose(raft, term, &announcement)?;
-        drop(proposing);
+        let announced = self.newest_release()?;
+        let before = self.releases().prepare(raft, announced.as_ref(), patience)?;
+        let index = self.propose_release(term, announced.as_ref(), before)?;
         let (to, executed) = oneshot::channel();
         self.shared.when_executed(index, move |outcome| {
             let _ = to.send(outcome); // the wait may be over
@@ -284,8 +333,7 @@ impl<M: StateMachine> Rsm<M> {
         let (version, state) = (group.version(), group.state());
         let is_unchanged = version == own.version && (state.is_empty() || state == own.state());
         if is_unchanged {
-            // Under the lock: the reader may be about to adopt another release.
-            return releases.assume_current();
+            return releases.assume_current(&group);
         }
         drop(group);
         self.attempt(Rsm::upgrade);
@@ -317,13 +365,12 @@ impl<M: StateMachine> Rsm<M> {
         let raft = self.raft();
         // The holder of the lock writes an entry, and may be this task: a proposal can end reads.
         let Some(_proposing) = self.releases().proposing.try_lock() else { return };
-        let (term, last, base) = raft.inspect(|node| (node.term(), node.last(), node.base()));
-        // The release in a snapshot is known only when the machine has restored it.
-        if last.term == term || !self.shared.pending.lock().has_executed(base.index) {
+        let (term, last) = raft.inspect(|node| (node.term(), node.last()));
+        if last.term == term {
             return;
         }
-        let release = last_announced(raft).or_else(|| self.releases().group.lock().release.clone());
         // After an error, the caller's client asks again.
+        let Ok(release) = self.newest_release() else { return };
         if let Some(release) = release {
             let _ = propose(raft, term, &Announcement { release, before: Vec::new() });
         } else if let Some(command) = newest_command(raft) {

@@ -23,8 +23,8 @@ pub(crate) struct Releases {
     is_current: AtomicBool,
     pub(super) group: labrt::Mutex<Group>,
     pub(super) waiting: Waiting,
-    /// Held while an announcement is proposed. Otherwise a copy of the last one could follow a new
-    /// one in the log, and take it back.
+    /// Held from the look at the last announcement until the next one is proposed. Otherwise a
+    /// release could begin twice, or a copy of the last one could follow a new one and take it back.
     pub(super) proposing: labrt::Mutex<()>,
     /// The earliest time of the next attempt to announce a release without a waiting request. It is
     /// never reached during an attempt.
@@ -92,8 +92,10 @@ impl Releases {
         self.is_current.load(Ordering::Relaxed)
     }
 
-    /// For a group without announcements whose definitions are those of this build.
-    pub(super) fn assume_current(&self) {
+    /// For a group without announcements whose definitions are those of this build. The caller has
+    /// checked that in `group`, and still holds its lock: the reader may be about to adopt another
+    /// release.
+    pub(super) fn assume_current(&self, _group: &Group) {
         self.is_current.store(true, Ordering::Relaxed);
     }
 
@@ -154,21 +156,20 @@ impl Releases {
         }
     }
 
-    /// Executes an announcement.
+    /// Executes an announcement, also one that repeats or takes back a release. Earlier builds have
+    /// written such entries, and servers of all builds must reach the same state.
     pub(super) fn execute<M: StateMachine>(
         &self,
         machine: &mut M,
         Announcement { release, before }: Announcement,
     ) -> Result<(), String> {
         self.own.check(&release).map_err(|problem| problem.to_string())?;
-        let group = self.group.lock();
-        let version = group.version();
-        let before = match &group.release {
-            Some(known) if known.is(&release) || release.version < version => return Ok(()),
-            Some(known) => known.state(),
-            None => before,
+        let version = self.group.lock().version();
+        let in_full = |(at, then): (usize, Fingerprint)| {
+            self.own.state.get(at).map_or(then, |now| now.in_full(then))
         };
-        drop(group);
+        // A state with shallow fingerprints may not be readable.
+        let before: Vec<Fingerprint> = before.into_iter().enumerate().map(in_full).collect();
         if !before.is_empty() && before != self.own.state() {
             // Servers have executed old requests with different builds, so the values of new fields
             // may differ.

@@ -1,7 +1,9 @@
 //! Tests that belong to no part of the course: `make test-4c` need not compile them.
 
+mod announcements;
 #[path = "../lab/counter.rs"]
 mod counter;
+mod early_builds;
 mod exactly_once;
 mod fail_stop;
 mod freed;
@@ -15,6 +17,7 @@ mod queries;
 mod reads;
 mod releases;
 mod seeds;
+mod single;
 mod upgrade;
 
 /// See `tests/lab`.

@@ -130,6 +130,22 @@ fn a_request_whose_reply_is_unreadable_does_not_count_as_rejected() {
     });
 }
 
+/// A server in another process reports its errors as text.
+#[test]
+fn only_a_refusal_of_the_arguments_counts_as_rejected() {
+    use labrpc::CallError::{Decode, Encode, Remote};
+    let source = || labgob::Error::TooLarge { limit: 1 };
+    for what in ["arguments", "reply"] {
+        for error in [Encode { what, source: source() }, Decode { what, source: source() }] {
+            for error in [Remote(error.to_string()), error] {
+                let outcome = CallError::from(labrpc::Unanswered::Rejected(error));
+                let is_rejected = matches!(outcome, CallError::Rejected(_));
+                assert_eq!(is_rejected, what == "arguments", "{outcome:?}");
+            }
+        }
+    }
+}
+
 #[test]
 fn tasks_that_share_a_clerk_keep_their_deadlines_and_their_order() {
     lab_test!(|| {

@@ -126,6 +126,7 @@ impl Group {
         let options =
             ClusterOptions::new(3).reliable(reliable).time_limit(Duration::from_secs(1000));
         let cluster = Cluster::new(options, move |setup: ServerSetup| {
+            labrt::Node::current().restart_clock(); // as in a new process
             let me = setup.me;
             let build = started.lock()[me].0;
             let (running, hosted) = match build {

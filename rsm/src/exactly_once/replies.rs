@@ -1,0 +1,51 @@
+//! The fingerprint of replies, for clerks of all builds.
+//!
+//! Early builds give a reply such as `BTreeMap<Uuid, T>` a *shallow* fingerprint, which does not
+//! cover `T`. Their clerks read no other one, and would report an executed request as rejected. So a
+//! server writes the full fingerprint only for a clerk that is known to read it.
+//!
+//! Early servers refuse a further field in a request, but accept any first number. So the number
+//! marks the clerk:
+//!
+//! | clerk | numbers of its requests | reply of today's server | of an early server |
+//! |---|---|---|---|
+//! | early | from 1 | shallow | shallow |
+//! | today's | from 2⁶³ + 1 | full | shallow |
+//!
+//! Most replies have only one fingerprint. Their clerks count from 1.
+
+use labgob::Fingerprint;
+use labrpc::Responder;
+
+use super::{Answer, Call, Service};
+use crate::sessions::{Client, RequestId};
+
+/// Requests with larger numbers get replies with the full fingerprint. At a request in each
+/// nanosecond, a clerk that counts from 1 would need 292 years to get here.
+const FULL_AFTER: u64 = 1 << 63;
+
+/// The session of a new clerk.
+pub(super) fn client<M: Service>() -> Client {
+    Client::counting_after(Fingerprint::shallow_of::<Answer<M::Reply>>().map_or(0, |_| FULL_AFTER))
+}
+
+/// The right to answer one request.
+pub(crate) struct Caller<M: Service> {
+    responder: Responder<Call<M>>,
+    /// Set if the clerk may not read the full fingerprint.
+    shallow: Option<Fingerprint>,
+}
+
+impl<M: Service> Caller<M> {
+    pub(super) fn new(id: RequestId, responder: Responder<Call<M>>) -> Caller<M> {
+        let shallow = Fingerprint::shallow_of::<Answer<M::Reply>>();
+        Caller { responder, shallow: shallow.filter(|_| id.number <= FULL_AFTER) }
+    }
+
+    pub(crate) fn respond(self, answer: &Answer<M::Reply>) {
+        match self.shallow {
+            Some(definition) => self.responder.respond_as(answer, definition),
+            None => self.responder.respond(answer),
+        }
+    }
+}

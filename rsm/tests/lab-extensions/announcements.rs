@@ -1,0 +1,143 @@
+//! Every announcement in a log counts, as it does in earlier builds. So a leader must write each
+//! release once, whatever its tasks do at the same time.
+
+use std::time::Duration;
+
+use labrt::sim::{self, Pauses};
+use rsm::StateMachine;
+use rsm::exactly_once::{Clerk, Numbered, Server, Service};
+use rsm::sessions::Client;
+use serde::{Deserialize, Serialize};
+
+use crate::seeds::for_seeds;
+use crate::single::{Announcement, Single};
+
+/// A build whose fields count the requests.
+macro_rules! build {
+    ($build:ident, $version:expr, [$($field:ident)*]) => {
+        #[derive(Clone, Default, Serialize, Deserialize)]
+        #[serde(rename = "Counter")]
+        struct $build {
+            upgrades: u64,
+            $(#[serde(default)] $field: u64,)*
+        }
+
+        impl StateMachine for $build {
+            type Request = ();
+            /// The calls of `upgraded`, then the fields.
+            type Reply = Vec<u64>;
+            const VERSION: u32 = $version;
+
+            fn do_op(&mut self, (): ()) -> Vec<u64> {
+                $(self.$field += 1;)*
+                vec![self.upgrades, $(self.$field),*]
+            }
+
+            fn upgraded(&mut self, _: u32) {
+                self.upgrades += 1;
+            }
+        }
+
+        impl Service for $build {
+            const NAME: &'static str = "Counter";
+        }
+    };
+}
+
+build!(First, 0, [old]);
+build!(Second, 1, [old new]);
+build!(SameVersion, 0, [old new]);
+
+fn count(single: &Single) -> Vec<u64> {
+    let clerk = Clerk::<First>::new(single.ends()).unwrap();
+    clerk.call_until(labrt::now() + Duration::from_secs(20), ()).unwrap()
+}
+
+/// A group that has executed one request, and whose server has just begun to lead with build `M`.
+fn about_to_upgrade<M: Service + Default>() -> (Single, Server<M>) {
+    let single = Single::new();
+    single.restart::<First>();
+    assert_eq!(count(&single), [0, 1]);
+    let server = single.restart();
+    (single, server)
+}
+
+/// Runs the tasks at the same time, with frequent pauses.
+fn race<M: Service>(server: &Server<M>, tasks: &[fn(&Server<M>)]) {
+    sim::set_pauses(Some(Pauses { one_in: 2, longest: Duration::from_millis(30) }));
+    let spawn = |&task: &fn(&Server<M>)| {
+        let server = server.clone();
+        labrt::spawn(move || task(&server))
+    };
+    let running: Vec<_> = tasks.iter().map(spawn).collect();
+    running.into_iter().for_each(|task| task.join().unwrap());
+    sim::set_pauses(Some(Pauses::NONE));
+    labrt::sleep(Duration::from_secs(2));
+}
+
+fn upgrade<M: Service>(server: &Server<M>) {
+    let _ = server.rsm().upgrade(); // the pauses may exceed its patience
+}
+
+/// The figures are those of release 0.1.4, whose leaders could write such logs.
+#[test]
+fn a_log_that_announces_a_release_twice_keeps_its_meaning() {
+    for_seeds(1, |_| {
+        let (single, server) = about_to_upgrade::<Second>();
+        server.rsm().upgrade().unwrap();
+        assert_eq!(count(&single), [1, 2, 1]);
+        let raft = server.rsm().raft();
+        let [first, second] = &Announcement::all_in(raft)[..] else { panic!("other entries") };
+        second.write_to(raft);
+        assert_eq!(count(&single), [1, 3, 1], "the new field is reset again");
+        first.write_to(raft);
+        second.write_to(raft);
+        assert_eq!(count(&single), [2, 4, 1], "the release ends, and begins again");
+        single.restart::<Second>();
+        assert_eq!(count(&single), [2, 5, 2], "after a replay");
+        single.end();
+    });
+}
+
+#[test]
+fn attempts_that_overlap_begin_a_release_once() {
+    for_seeds(20, |_| {
+        let (single, server) = about_to_upgrade::<Second>();
+        race(&server, &[upgrade, upgrade, upgrade]);
+        let announced = Announcement::all_in(server.rsm().raft());
+        let resets = announced.iter().filter(|it| !it.before.is_empty()).count();
+        assert_eq!(resets, 1, "the entries that reset new fields");
+        single.end();
+    });
+}
+
+#[test]
+fn the_first_entry_of_a_term_takes_no_release_back() {
+    for_seeds(100, |_| {
+        let (single, server) = about_to_upgrade::<Second>();
+        let first_entry = |server: &Server<Second>| server.rsm().write_first_entry_of_term();
+        race(&server, &[upgrade, first_entry, first_entry]);
+        let announced = Announcement::all_in(server.rsm().raft());
+        let versions: Vec<u32> = announced.iter().map(|it| it.release.version).collect();
+        assert!(versions.is_sorted() && versions.ends_with(&[1]), "versions: {versions:?}");
+        single.end();
+    });
+}
+
+/// Until it has executed the first entry, the leader knows of no release but its own.
+#[test]
+fn a_leader_that_replays_its_log_does_not_take_its_release_for_that_of_the_group() {
+    for_seeds(100, |_| {
+        let (single, server) = about_to_upgrade::<SameVersion>();
+        let submit: fn(&Server<SameVersion>) = |server| {
+            labrt::sleep(Duration::from_millis(labrt::random_range(0..100)));
+            let request = Numbered { id: Client::new().next_request(), request: () };
+            server.rsm().submit_then(None, request, drop);
+        };
+        race(&server, &[submit; 8]);
+        server.rsm().upgrade().unwrap();
+        let announced = Announcement::all_in(server.rsm().raft());
+        assert!(announced.iter().any(|it| !it.before.is_empty()), "the release never begins");
+        single.end();
+    });
+}

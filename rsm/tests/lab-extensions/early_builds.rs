@@ -1,0 +1,190 @@
+//! Clerks, servers and data of builds whose fingerprints end at a key such as `Uuid`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use labgob::{Fingerprint, NO_LIMIT, NewFields};
+use labrpc::Responder;
+use rsm::exactly_once::{Answer, Call, CallError, Clerk, Numbered, Open, Server, Service};
+use rsm::sessions::{Client, Sessions, Stamp};
+use rsm::{Snapshot, StateMachine};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tester::{Cluster, ClusterOptions, hosted};
+
+use crate::seeds::for_seeds;
+use crate::single::{Announcement, Single};
+
+/// A key that rejects the first made-up value, as a `Uuid` does.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+#[serde(into = "String")]
+struct Name(String);
+
+impl TryFrom<String> for Name {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Name, &'static str> {
+        if text == "anna" { Ok(Name(text)) } else { Err("unknown") }
+    }
+}
+
+impl From<Name> for String {
+    fn from(name: Name) -> String {
+        name.0
+    }
+}
+
+/// A machine that stores its request, and returns it.
+#[derive(Default, PartialEq, Debug, Serialize, Deserialize)]
+struct Store<T>(BTreeMap<Name, T>);
+
+trait Value: Clone + Default + PartialEq + Serialize + DeserializeOwned + Send + 'static {}
+impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned + Send + 'static> Value for T {}
+
+impl<T: Value> StateMachine for Store<T> {
+    type Request = BTreeMap<Name, T>;
+    type Reply = BTreeMap<Name, T>;
+
+    fn do_op(&mut self, request: BTreeMap<Name, T>) -> BTreeMap<Name, T> {
+        self.0.extend(request);
+        self.0.clone()
+    }
+}
+
+impl<T: Value> Service for Store<T> {
+    const NAME: &'static str = "Store";
+}
+
+fn map<T>(value: T) -> BTreeMap<Name, T> {
+    BTreeMap::from([(Name("anna".into()), value)])
+}
+
+fn call<M: Service>(ends: Vec<labrpc::ClientEnd>, of: M::Request) -> Result<M::Reply, CallError> {
+    Clerk::<M>::new(ends).unwrap().call_until(labrt::now() + Duration::from_secs(20), of)
+}
+
+/// The clerk's side of `Store<u8>`, with another `T` in the replies. It has the same bytes and the
+/// same shallow fingerprint, and another full one. So it reads only shallow replies, as an early
+/// build does.
+#[derive(Serialize, Deserialize)]
+struct Renamed;
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+struct Byte(u8);
+
+impl StateMachine for Renamed {
+    type Request = BTreeMap<Name, u8>;
+    type Reply = BTreeMap<Name, Byte>;
+
+    fn do_op(&mut self, _: Self::Request) -> Self::Reply {
+        unreachable!("it has no server")
+    }
+}
+
+impl Service for Renamed {
+    const NAME: &'static str = "Store";
+}
+
+#[test]
+fn only_an_early_clerk_gets_shallow_replies() {
+    for_seeds(1, |_| {
+        let single = Single::new();
+        let server = single.restart::<Store<u8>>();
+        let (end, mut early) = (single.ends().remove(0), Client::new());
+        let mut call_early = || {
+            let args = Numbered { id: early.next_request(), request: map(7) };
+            end.call::<Call<Renamed>>(&args)
+        };
+        assert_eq!(call_early(), Ok(Answer::Done(map(Byte(7)))));
+
+        let outcome = call::<Renamed>(single.ends(), map(8));
+        assert!(matches!(outcome, Err(CallError::Unreadable(_))), "{outcome:?}");
+        assert_eq!(call::<Store<u8>>(single.ends(), BTreeMap::new()), Ok(map(8)));
+
+        server.kill();
+        assert_eq!(call_early(), Ok(Answer::NotLeader));
+        single.end();
+    });
+}
+
+#[test]
+fn a_clerk_reads_the_replies_of_an_early_server() {
+    for_seeds(1, |_| {
+        let cluster = Cluster::new(ClusterOptions::new(1), |_| {
+            let answer = |args: Numbered<_>, caller: Responder<Call<Store<u8>>>| {
+                let shallow = Fingerprint::shallow_of::<Answer<BTreeMap<Name, u8>>>().unwrap();
+                caller.respond_as(&Answer::Done(args.request), shallow);
+            };
+            let service = labrpc::Service::new("Store")
+                .method::<Open<Store<u8>>>(|()| Answer::Done(Stamp::ZERO))
+                .deferred_method(answer);
+            vec![hosted([service], || {})]
+        });
+        let ends = cluster.make_client().ends_to(&cluster.group(0).server_names());
+        assert_eq!(call::<Store<u8>>(ends, map(7)), Ok(map(7)));
+        cluster.cleanup();
+    });
+}
+
+#[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
+struct Payment {
+    amount: u8,
+    #[serde(default)]
+    fee: u8,
+}
+
+type Ledger = (Vec<Payment>, Vec<u8>);
+
+/// With a shallow fingerprint, this could be a payment without a fee, and the list `[0]`.
+fn ambiguous() -> BTreeMap<Name, Ledger> {
+    map((vec![Payment { amount: 5, fee: 1 }], Vec::new()))
+}
+
+#[test]
+fn a_server_writes_no_snapshot_that_it_cannot_read() {
+    let shallow = Fingerprint::shallow_of::<Store<Ledger>>().unwrap();
+    let snapshot = Store(map(Ledger::default())).snapshot_as(&[shallow]);
+    assert_eq!(Fingerprint::of_value(&snapshot), Some(shallow));
+
+    let (state, mut restored) = (Store(ambiguous()), Store::<Ledger>::default());
+    let early = labgob::encode_as(&state, shallow, NewFields::Drop, NO_LIMIT).unwrap();
+    assert!(restored.restore(&early).is_err(), "the state is not ambiguous");
+    assert_eq!(restored.restore(&state.snapshot_as(&[shallow])), Ok(()));
+    assert_eq!(restored, state);
+}
+
+/// Lets the group have the release that an early build would have announced.
+fn make_early(server: &Server<Store<Ledger>>) {
+    #[derive(Deserialize)]
+    struct OperationId(#[expect(dead_code, reason = "only described")] u64);
+    #[derive(Deserialize)]
+    #[expect(dead_code, reason = "only described")]
+    struct Operation {
+        id: OperationId,
+        request: Numbered<BTreeMap<Name, Ledger>>,
+    }
+    let raft = server.rsm().raft();
+    let mut early = Announcement::all_in(raft).remove(0);
+    let release = &mut early.release;
+    release.requests.fingerprint = Fingerprint::shallow_of::<Operation>().unwrap();
+    let sessions = Fingerprint::shallow_of::<Sessions<BTreeMap<Name, Ledger>>>();
+    release.state[0].fingerprint = sessions.unwrap();
+    release.state[1].fingerprint = Fingerprint::shallow_of::<Store<Ledger>>().unwrap();
+    early.write_to(raft);
+    labrt::sleep(Duration::from_secs(1));
+}
+
+#[test]
+fn a_group_leaves_shallow_fingerprints_with_an_ambiguous_request_and_state() {
+    for_seeds(1, |_| {
+        let single = Single::new();
+        let server = single.restart::<Store<Ledger>>();
+        assert_eq!(call::<Store<Ledger>>(single.ends(), ambiguous()), Ok(ambiguous()));
+        make_early(&server);
+        assert_eq!(call::<Store<Ledger>>(single.ends(), ambiguous()), Ok(ambiguous()));
+        single.restart::<Store<Ledger>>();
+        assert_eq!(call::<Store<Ledger>>(single.ends(), BTreeMap::new()), Ok(ambiguous()));
+        single.end();
+    });
+}
