@@ -133,8 +133,10 @@ fn change_builds(stays: bool) {
     let leads: Leads = Arc::default();
     leads.lock().resize_with(schedule.servers, || Box::new(|| false));
     let (builds, leaders) = (Arc::clone(&times), Arc::clone(&leads));
+    let test = labrt::Node::current(); // the times are those of its clock
     let cluster = Cluster::new(ClusterOptions::new(schedule.servers), move |setup| {
-        let now = labrt::now();
+        labrt::Node::current().restart_clock(); // as in a new process
+        let now = test.enter(labrt::now);
         let time = &mut builds.lock()[setup.me];
         if now < *time {
             return start(setup, before::Machine::default(), &leaders);
