@@ -118,13 +118,13 @@
 //!
 //! Early releases of this crate left out of the fingerprint whatever followed a rejected value,
 //! such as `T` in `BTreeMap<Uuid, T>`. Builds of those releases read only such *shallow*
-//! fingerprints: write for them with [`Fingerprint::shallow_of`] and [`encode_as`]. They do not read
-//! a grown `T`.
+//! fingerprints: write for them with [`Fingerprint::shallow_of`] and [`encode_as`]. They do not
+//! read a grown `T`.
 //!
-//! A value with a shallow fingerprint is read with each number of fields that the structs in `T` may
-//! have had. It is [`Error::Ambiguous`] if two of these readings fit and differ, or if they would
-//! take more than 100 passes and 1 MiB. That needs a last field with `#[serde(default)]`. Changes of
-//! `T` other than growth cannot be noticed in such a value.
+//! A value with a shallow fingerprint is read with each number of fields that the structs in `T`
+//! may have had. It is [`Error::Ambiguous`] if two of these readings fit and differ, or if they
+//! would take more than 100 passes and 1 MiB. That needs a last field with `#[serde(default)]`.
+//! Changes of `T` other than growth cannot be noticed in such a value.
 //!
 //! # Guarantees of the decoder
 //!

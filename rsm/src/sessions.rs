@@ -84,8 +84,8 @@ pub struct RequestId {
     /// The session was opened or renewed at this time or later. No copy of this request was sent
     /// before it.
     pub opened: Stamp,
-    /// Counts the requests of the session, from 1 or a larger number. The client no longer waits for
-    /// earlier requests.
+    /// Counts the requests of the session, from 1 or a larger number. The client no longer waits
+    /// for earlier requests.
     pub number: u64,
 }
 

@@ -1,8 +1,8 @@
 //! Reads values whose fingerprint does not cover all their structs.
 //!
 //! Early releases gave `BTreeMap<Uuid, T>` the same fingerprint for every `T`. So such a value does
-//! not show how many fields `T` had. It is read once for each number that the rules of growth allow,
-//! for all uncovered structs that it contains:
+//! not show how many fields `T` had. It is read once for each number that the rules of growth
+//! allow, for all uncovered structs that it contains:
 //!
 //! | readings that end with the frame | result |
 //! |---|---|

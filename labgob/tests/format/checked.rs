@@ -157,7 +157,8 @@ fn values_with_shallow_fingerprints_are_read_and_written() {
 const SHALLOW_MAP: [u8; 4] = [110, 164, 225, 243];
 const SHALLOW_REQUEST: [u8; 4] = [206, 71, 11, 26];
 
-/// What an early release wrote for a map with one entry, and for a `Put`, whose `T` has these bytes.
+/// What an early release wrote for a map with one entry, and for a `Put`, whose `T` has these
+/// bytes.
 fn early(value: &[u8]) -> [Vec<u8>; 2] {
     let head = [6 + value.len() as u8, 1, 4, b'a', b'n', b'n', b'a'];
     [SHALLOW_MAP, SHALLOW_REQUEST].map(|fingerprint| [&fingerprint[..], &head, value].concat())
@@ -258,8 +259,8 @@ fn a_value_without_a_fixed_order_can_be_written_for_early_releases() {
     assert_eq!(written.as_ref(), Ok(&early(&[2, 1, 2])[0]));
 }
 
-/// Wraps `leaf` until the value behind the key has `MAX_DEPTH` levels. It must pass the codec on the
-/// stack of a simulated task, in a map and in a tuple, and one more level must not.
+/// Wraps `leaf` until the value behind the key has `MAX_DEPTH` levels. It must pass the codec on
+/// the stack of a simulated task, in a map and in a tuple, and one more level must not.
 fn check_deepest<T>(levels: usize, leaf: fn() -> T, wrap: fn(T) -> T)
 where
     T: PartialEq + Serialize + serde::de::DeserializeOwned + 'static,

@@ -1,8 +1,8 @@
 //! The fingerprint of replies, for clerks of all builds.
 //!
 //! Early builds give a reply such as `BTreeMap<Uuid, T>` a *shallow* fingerprint, which does not
-//! cover `T`. Their clerks read no other one, and would report an executed request as rejected. So a
-//! server writes the full fingerprint only for a clerk that is known to read it.
+//! cover `T`. Their clerks read no other one, and would report an executed request as rejected. So
+//! a server writes the full fingerprint only for a clerk that is known to read it.
 //!
 //! Early servers refuse a further field in a request, but accept any first number. So the number
 //! marks the clerk:

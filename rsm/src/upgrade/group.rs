@@ -24,7 +24,8 @@ pub(crate) struct Releases {
     pub(super) group: labrt::Mutex<Group>,
     pub(super) waiting: Waiting,
     /// Held from the look at the last announcement until the next one is proposed. Otherwise a
-    /// release could begin twice, or a copy of the last one could follow a new one and take it back.
+    /// release could begin twice, or a copy of the last one could follow a new one and take it
+    /// back.
     pub(super) proposing: labrt::Mutex<()>,
     /// The earliest time of the next attempt to announce a release without a waiting request. It is
     /// never reached during an attempt.

@@ -17,9 +17,9 @@
 //! releases existed have no announcement. There, the newest entry shows the definition of requests,
 //! and the snapshot on the disk that of the state.
 //!
-//! Servers execute every announcement in the log in the same way as earlier builds do. So the leader
-//! sees to it that a release begins once: if the log or the snapshot has it already, the entry has
-//! no `before`. Such a copy changes nothing, and also serves as an empty entry.
+//! Servers execute every announcement in the log in the same way as earlier builds do. So the
+//! leader sees to it that a release begins once: if the log or the snapshot has it already, the
+//! entry has no `before`. Such a copy changes nothing, and also serves as an empty entry.
 //!
 //! | file | content |
 //! |---|---|
