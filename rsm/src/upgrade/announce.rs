@@ -282,7 +282,7 @@ impl<M: StateMachine> Rsm<M> {
             // An old group, just after a snapshot, whose state has the definitions of this build.
             // Its requests are assumed to have them, too. Without an announcement, the servers can
             // return to the old build.
-            releases.assume_current(&group);
+            releases.assume_current();
             return Ok(());
         }
         drop(group);
@@ -333,7 +333,7 @@ impl<M: StateMachine> Rsm<M> {
         let (version, state) = (group.version(), group.state());
         let is_unchanged = version == own.version && (state.is_empty() || state == own.state());
         if is_unchanged {
-            return releases.assume_current(&group);
+            return releases.assume_current();
         }
         drop(group);
         self.attempt(Rsm::upgrade);

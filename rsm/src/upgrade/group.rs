@@ -96,7 +96,9 @@ impl Releases {
     /// For a group without announcements whose definitions are those of this build. The caller has
     /// checked that in `group`, and still holds its lock: the reader may be about to adopt another
     /// release.
-    pub(super) fn assume_current(&self, _group: &Group) {
+    pub(super) fn assume_current(&self) {
+        // A simulation cannot show that race, because unlocking is no switch point.
+        assert!(self.group.try_lock().is_none(), "the group was unlocked after the check");
         self.is_current.store(true, Ordering::Relaxed);
     }
 

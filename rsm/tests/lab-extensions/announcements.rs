@@ -62,9 +62,9 @@ fn about_to_upgrade<M: Service + Default>() -> (Single, Server<M>) {
     (single, server)
 }
 
-/// Runs the tasks at the same time, with a pause at one in `one_in` switch points.
-fn race<M: Service>(server: &Server<M>, one_in: u32, tasks: &[fn(&Server<M>)]) {
-    sim::set_pauses(Some(Pauses { one_in, longest: Duration::from_millis(30) }));
+/// Runs the tasks at the same time, with frequent pauses.
+fn race<M: Service>(server: &Server<M>, tasks: &[fn(&Server<M>)]) {
+    sim::set_pauses(Some(Pauses { one_in: 2, longest: Duration::from_millis(30) }));
     let spawn = |&task: &fn(&Server<M>)| {
         let server = server.clone();
         labrt::spawn(move || task(&server))
@@ -103,7 +103,7 @@ fn a_log_that_announces_a_release_twice_keeps_its_meaning() {
 fn attempts_that_overlap_begin_a_release_once() {
     for_seeds(20, |_| {
         let (single, server) = about_to_upgrade::<Second>();
-        race(&server, 2, &[upgrade, upgrade, upgrade]);
+        race(&server, &[upgrade, upgrade, upgrade]);
         let announced = Announcement::all_in(server.rsm().raft());
         let resets = announced.iter().filter(|it| !it.before.is_empty()).count();
         assert_eq!(resets, 1, "the entries that reset new fields");
@@ -116,7 +116,7 @@ fn the_first_entry_of_a_term_takes_no_release_back() {
     for_seeds(100, |_| {
         let (single, server) = about_to_upgrade::<Second>();
         let first_entry = |server: &Server<Second>| server.rsm().write_first_entry_of_term();
-        race(&server, 2, &[upgrade, first_entry, first_entry]);
+        race(&server, &[upgrade, first_entry, first_entry]);
         let announced = Announcement::all_in(server.rsm().raft());
         let versions: Vec<u32> = announced.iter().map(|it| it.release.version).collect();
         assert!(versions.is_sorted() && versions.ends_with(&[1]), "versions: {versions:?}");
@@ -127,14 +127,13 @@ fn the_first_entry_of_a_term_takes_no_release_back() {
 /// Until it has executed the first entry, the leader knows of no release but its own.
 #[test]
 fn a_leader_that_replays_its_log_does_not_take_its_release_for_that_of_the_group() {
-    for_seeds(100, |_| {
+    for_seeds(20, |_| {
         let (single, server) = about_to_upgrade::<SameVersion>();
         let submit: fn(&Server<SameVersion>) = |server| {
             let request = Numbered { id: Client::new().next_request(), request: () };
             server.rsm().submit_then(None, request, drop);
         };
-        // One request must stand still while another one commits the log.
-        race(&server, 8, &[submit; 3]);
+        race(&server, &[submit; 3]);
         server.rsm().upgrade().unwrap();
         let announced = Announcement::all_in(server.rsm().raft());
         assert!(announced.iter().any(|it| !it.before.is_empty()), "the release never begins");

@@ -43,16 +43,18 @@ impl Announcement {
 type Started = Box<dyn Any + Send>;
 type Start = fn(Options) -> (Started, Box<dyn Hosted>);
 
+/// The build of the next start, and the server of the last one.
+type Slot = Arc<Mutex<(Option<Start>, Option<Started>)>>;
+
 /// A group of one server that takes no snapshots.
 pub struct Single {
     cluster: Cluster,
-    /// The build of the next start, and the server of the last one.
-    slot: Arc<Mutex<(Option<Start>, Option<Started>)>>,
+    slot: Slot,
 }
 
 impl Single {
     pub fn new() -> Single {
-        let slot: Arc<Mutex<(Option<Start>, Option<Started>)>> = Arc::default();
+        let slot = Slot::default();
         let shared = Arc::clone(&slot);
         let cluster = Cluster::new(ClusterOptions::new(1), move |setup: ServerSetup| {
             let ServerSetup { peers, me, persister, tuning, .. } = setup;
