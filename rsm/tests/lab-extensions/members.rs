@@ -17,7 +17,7 @@ use crate::counter::{Counter, Reply, Request};
 const SERVERS: usize = 5;
 
 /// A leader commits a request in this time, or steps down.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Servers = Arc<Mutex<Vec<Option<Rsm<Counter>>>>>;
 
@@ -98,12 +98,12 @@ impl Fixture {
     /// Adds one on any server. Returns the sum.
     fn add(&self) -> u64 {
         for server in (0..SERVERS).cycle().take(300 * SERVERS) {
-            match self.rsm(server).submit_within(PATIENCE, Request::Inc) {
+            match self.rsm(server).submit_within(REQUEST_TIMEOUT, Request::Inc) {
                 Ok(Reply::Inc(sum)) => return sum,
                 Err(SubmitError::TimedOut) => {
                     let voters = self.voters(server);
                     panic!(
-                        "S{server} leads, but commits nothing in {PATIENCE:?}; voters: {voters:?}"
+                        "S{server} leads, but commits nothing in {REQUEST_TIMEOUT:?}; voters: {voters:?}"
                     )
                 }
                 _ => {}
@@ -222,7 +222,7 @@ fn a_read_is_answered_after_a_restart_and_a_change() {
         labrt::sleep(Duration::from_secs(1));
         (0..3).for_each(|server| f.restart(server));
         f.change(&Change::Add { id: id(3), address: "3".to_owned() });
-        assert_eq!(f.rsm(f.leader()).read(PATIENCE, |_| ()), Ok(()));
+        assert_eq!(f.rsm(f.leader()).read(REQUEST_TIMEOUT, |_| ()), Ok(()));
         f.cluster.end();
     });
 }
