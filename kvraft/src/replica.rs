@@ -1,4 +1,4 @@
-//! One server of a replicated store, for both services.
+//! One server of a replicated store.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Clusters of key/value servers for both services, each with a test harness.
+//! Clusters of key/value servers, each with a test harness.
 #![allow(dead_code, reason = "tests/lab-extensions uses this file, too")]
 
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! Both services under faults generated from the seed, then healed: every history is judged, and
-//! the cluster must agree and serve again.
+//! Key/value servers under faults generated from the seed, then healed: every history is judged,
+//! and the cluster must agree and serve again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -64,7 +64,8 @@ impl ShardController {
     }
 
     /// Makes `new` the current configuration, and moves the shards whose group changes. `new` is
-    /// computed from a [`query`](ShardController::query), and has the next number.
+    /// computed from a [`query`](ShardController::query), and has the next number. If it is
+    /// current already, no shard moves, and either result is right.
     ///
     /// # Errors
     /// [`ControllerError`].
