@@ -7,181 +7,98 @@
 //! dependency: tikv.features = ["protobuf-codec"]
 
 use std::any::Any;
-use std::cmp::Ordering;
 
-use tikv::eraftpb::{ConfState, Entry, HardState, Message, MessageType, Snapshot};
-use tikv::{GetEntriesContext, RaftState, RawNode, SnapshotStatus, StateRole, StorageError};
+use tikv::eraftpb::{Entry, Message, MessageType, Snapshot};
+use tikv::storage::MemStorage;
+use tikv::{GetEntriesContext, RawNode, SnapshotStatus, StateRole, Storage};
 
-use crate::raft::library::{
-    ELECTION_TICKS, HEARTBEAT_TICKS, Library, Outbox, Position, Role, Start, View,
-};
-
-struct Store {
-    hard: HardState,
-    voters: ConfState,
-    base: Position,
-    entries: Vec<Entry>,
-    snapshot: Vec<u8>,
-}
-
-impl Store {
-    /// The place of an index in `entries`.
-    fn slot(&self, index: u64) -> usize {
-        (index - self.base.index - 1) as usize
-    }
-}
-
-impl tikv::Storage for Store {
-    fn initial_state(&self) -> tikv::Result<RaftState> {
-        Ok(RaftState::new(self.hard.clone(), self.voters.clone()))
-    }
-
-    fn entries(
-        &self,
-        low: u64,
-        high: u64,
-        max_bytes: impl Into<Option<u64>>,
-        _: GetEntriesContext,
-    ) -> tikv::Result<Vec<Entry>> {
-        if low <= self.base.index {
-            return Err(StorageError::Compacted.into());
-        }
-        let mut entries = self.entries[self.slot(low)..self.slot(high)].to_vec();
-        tikv::util::limit_size(&mut entries, max_bytes.into());
-        Ok(entries)
-    }
-
-    fn term(&self, index: u64) -> tikv::Result<u64> {
-        match index.cmp(&self.base.index) {
-            Ordering::Less => Err(StorageError::Compacted.into()),
-            Ordering::Equal => Ok(self.base.term),
-            _ => Ok(self.entries.get(self.slot(index)).ok_or(StorageError::Unavailable)?.term),
-        }
-    }
-
-    fn first_index(&self) -> tikv::Result<u64> {
-        Ok(self.base.index + 1)
-    }
-
-    fn last_index(&self) -> tikv::Result<u64> {
-        Ok(self.base.index + self.entries.len() as u64)
-    }
-
-    fn snapshot(&self, _: u64, _: u64) -> tikv::Result<Snapshot> {
-        let mut snapshot = Snapshot { data: self.snapshot.clone().into(), ..Snapshot::default() };
-        let about = snapshot.mut_metadata();
-        (about.index, about.term) = (self.base.index, self.base.term);
-        about.set_conf_state(self.voters.clone());
-        Ok(snapshot)
-    }
-}
-
-struct Server {
-    node: RawNode<Store>,
-    /// The library draws its timeouts from the system. This one replaces them.
-    timeout: usize,
-    /// The term and the role for which `timeout` was drawn.
-    drawn_for: Option<(u64, StateRole)>,
-}
+use crate::raft::library::*;
 
 pub fn start(start: Start) -> Box<dyn Library> {
-    let Start { me, servers, term, vote, base, snapshot, entries } = start;
-    let entry = |((term, data), index): ((u64, Vec<u8>), u64)| Entry {
+    let store = MemStorage::new_with_conf_state((1..=start.servers as u64, []));
+    let entries = start.entries.into_iter().map(|(Position { index, term }, data)| Entry {
         term,
         index,
         data: data.into(),
         ..Entry::default()
-    };
-    let vote = vote.map_or(0, |to| to as u64 + 1);
-    let store = Store {
-        hard: HardState { term, vote, commit: base.index, ..HardState::default() },
-        voters: ConfState { voters: (1..=servers as u64).collect(), ..ConfState::default() },
-        base,
-        entries: entries.into_iter().zip(base.index + 1..).map(entry).collect(),
-        snapshot,
-    };
+    });
+    save(&store, start.base, &entries.collect::<Vec<_>>());
+    store.wl().mut_hard_state().term = start.term;
+    store.wl().mut_hard_state().vote = start.vote.map_or(0, |to| to as u64 + 1);
     let config = tikv::Config {
-        id: me as u64 + 1,
         election_tick: ELECTION_TICKS.start as usize,
         heartbeat_tick: HEARTBEAT_TICKS as usize,
-        applied: base.index,
+        applied: start.base.index,
         max_size_per_msg: 1 << 20,
         pre_vote: true,
         check_quorum: true,
-        ..tikv::Config::default()
+        ..tikv::Config::new(start.me as u64 + 1)
     };
     let logger = slog::Logger::root(slog::Discard, slog::o!());
-    let node = RawNode::new(&config, store, &logger).expect("a valid configuration");
-    Box::new(Server { node, timeout: 0, drawn_for: None })
+    Box::new(RawNode::new(&config, store, &logger).expect("a valid configuration"))
 }
 
-impl Server {
-    fn act(&mut self, out: &mut Outbox) {
-        while self.node.has_ready() {
-            let mut ready = self.node.ready();
-            let mut messages = ready.take_messages();
-            let store = self.node.mut_store();
-            if !ready.snapshot().is_empty() {
-                let about = ready.snapshot().get_metadata();
-                store.base = Position { index: about.index, term: about.term };
-                store.entries.clear();
-                store.snapshot = ready.snapshot().data.to_vec();
-            }
-            if let Some(first) = ready.entries().first() {
-                store.entries.truncate(store.slot(first.index));
-                store.entries.extend_from_slice(ready.entries());
-            }
-            if let Some(hard) = ready.hs() {
-                store.hard = hard.clone();
-            }
-            messages.extend(ready.take_persisted_messages());
-            messages.extend(self.node.advance(ready).take_messages());
-            self.node.advance_apply();
-            for message in messages {
-                if message.get_msg_type() == MessageType::MsgSnapshot {
-                    self.node.report_snapshot(message.to, SnapshotStatus::Finish);
-                }
-                let entries: usize = message.entries.iter().map(|entry| entry.data.len()).sum();
-                let bytes = entries + message.get_snapshot().data.len();
-                out.send(message.to as usize - 1, bytes, message);
-            }
-        }
+/// Installs a snapshot up to `base`, unless its index is 0, and appends entries. The store offers
+/// snapshots at its commit index, so nothing else may set that index.
+fn save(store: &MemStorage, base: Position, entries: &[Entry]) {
+    if base.index > 0 {
+        let mut snapshot = Snapshot::default();
+        let about = snapshot.mut_metadata();
+        (about.index, about.term) = (base.index, base.term);
+        about.set_conf_state(store.initial_state().expect("it is in memory").conf_state);
+        store.wl().apply_snapshot(snapshot).expect("a newer snapshot");
     }
+    store.wl().append(entries).expect("entries without a gap");
 }
 
-impl Library for Server {
-    fn tick(&mut self, out: &mut Outbox) {
-        let raft = &mut self.node.raft;
-        let now = Some((raft.term, raft.state));
-        if self.drawn_for != now || raft.election_elapsed == 0 {
-            (self.drawn_for, self.timeout) = (now, labrt::random_range(ELECTION_TICKS) as usize);
+impl Library for RawNode<MemStorage> {
+    fn tick(&mut self) {
+        // The library has drawn its next timeout from the system. This one replaces it.
+        if self.raft.election_elapsed == 0 {
+            self.raft.set_randomized_election_timeout(labrt::random_range(ELECTION_TICKS) as usize);
         }
-        raft.set_randomized_election_timeout(self.timeout);
-        self.node.tick();
-        self.act(out);
+        RawNode::tick(self);
     }
 
-    fn receive(&mut self, message: &dyn Any, out: &mut Outbox) {
+    fn receive(&mut self, message: &dyn Any) {
         let message: &Message = message.downcast_ref().expect("a message of this adapter");
-        let _ = self.node.step(message.clone());
-        self.act(out);
+        let _ = self.step(message.clone());
     }
 
-    fn propose(&mut self, data: Vec<u8>, out: &mut Outbox) -> bool {
-        let is_accepted = self.node.propose(Vec::new(), data).is_ok();
-        self.act(out);
-        is_accepted
+    fn propose(&mut self, data: Vec<u8>) -> bool {
+        RawNode::propose(self, Vec::new(), data).is_ok()
     }
 
-    fn compact(&mut self, index: u64, data: Vec<u8>) {
-        let store = self.node.mut_store();
-        let term = store.entries[store.slot(index)].term;
-        store.entries.drain(..=store.slot(index));
-        (store.base, store.snapshot) = (Position { index, term }, data);
+    fn compact(&mut self, last: Position, _data: Vec<u8>) {
+        let rest =
+            self.raft.raft_log.entries(last.index + 1, None, GetEntriesContext::empty(false));
+        save(self.store(), last, &rest.expect("entries of the log"));
+    }
+
+    fn flush(&mut self, out: &mut Outbox) {
+        while self.has_ready() {
+            let mut ready = self.ready();
+            let about = ready.snapshot().get_metadata(); // index 0 if no snapshot has arrived
+            let base = Position { index: about.index, term: about.term };
+            save(self.store(), base, ready.entries());
+            let mut messages = ready.take_messages();
+            messages.extend(ready.take_persisted_messages());
+            messages.extend(self.advance(ready).take_messages());
+            self.advance_apply();
+            for message in messages {
+                let (to, first) = (message.to as usize - 1, message.index + 1);
+                if message.get_msg_type() == MessageType::MsgSnapshot {
+                    self.report_snapshot(message.to, SnapshotStatus::Finish);
+                    out.send_snapshot(to, message);
+                } else {
+                    out.send(to, first..first + message.entries.len() as u64, message);
+                }
+            }
+        }
     }
 
     fn view(&self) -> View {
-        let (raft, store) = (&self.node.raft, self.node.store());
+        let (raft, index) = (&self.raft, self.raft.raft_log.first_index() - 1);
         View {
             term: raft.term,
             vote: (raft.vote as usize).checked_sub(1),
@@ -190,19 +107,18 @@ impl Library for Server {
                 StateRole::Candidate => Role::Candidate,
                 StateRole::Follower | StateRole::PreCandidate => Role::Follower,
             },
-            base: store.base,
-            last: store.base.index + store.entries.len() as u64,
+            base: Position { index, term: self.term_at(index) },
+            last: raft.raft_log.last_index(),
             commit: raft.raft_log.committed,
         }
     }
 
-    fn entry(&self, index: u64) -> (u64, &[u8]) {
-        let store = self.node.store();
-        let entry = &store.entries[store.slot(index)];
-        (entry.term, &entry.data)
+    fn term_at(&self, index: u64) -> u64 {
+        self.raft.raft_log.term(index).expect("an index of the log")
     }
 
-    fn snapshot(&self) -> &[u8] {
-        &self.node.store().snapshot
+    fn data_at(&self, index: u64) -> Option<Vec<u8>> {
+        let found = self.store().entries(index, index + 1, None, GetEntriesContext::empty(false));
+        Some(found.expect("an index of the log")[0].data.to_vec())
     }
 }

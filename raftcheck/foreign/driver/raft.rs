@@ -10,6 +10,7 @@
 //! The variable `LAB_FOREIGN` selects the adapter. The driver works only in the simulation.
 
 mod adapters;
+mod contents;
 pub mod library;
 mod parcel;
 mod state;
@@ -25,8 +26,9 @@ use labrt::events::{self, raft::Message, raft::Reply, raft::What};
 use labrt::{Mutex, Persister};
 use raftcheck::{Checker, GroupId};
 
-use self::library::{Outbox, Outgoing, TICK};
-use self::parcel::{Messages, Parcel, Step};
+use self::contents::Contents;
+use self::library::TICK;
+use self::parcel::{Messages, Outgoing, Parcel, Step};
 use self::state::State;
 use crate::apply_msg::ApplyMsg;
 use crate::inside::Inside;
@@ -40,7 +42,7 @@ struct Run {
     messages: Messages,
     /// For each group of the test, a second one in the checker: the test counts indexes without
     /// no-ops.
-    groups: parking_lot::Mutex<BTreeMap<Option<GroupId>, GroupId>>,
+    groups: parking_lot::Mutex<BTreeMap<Option<GroupId>, (GroupId, Arc<Contents>)>>,
 }
 
 struct Server {
@@ -74,16 +76,17 @@ impl Raft {
         };
         let library = start(state::read(&disk, me, peers.len())?);
         let of_test = checker.group_at(&labrt::Node::current());
-        let add_group = || checker.add_group(name, peers.len());
-        let group = *run.groups.lock().entry(of_test).or_insert_with(add_group);
+        let add_group = || (checker.add_group(name, peers.len()), Arc::default());
+        let (group, contents) = run.groups.lock().entry(of_test).or_insert_with(add_group).clone();
         let (apply, applied) = channel::unbounded();
-        let state = Mutex::new(State::new(library, apply, checker.life(group, me)));
+        let state = Mutex::new(State::new(library, contents, apply, checker.life(group, me)));
         let server = Arc::new(Server { me, peers, disk, run, state });
+        server.step(None, |_| ()); // the start may have effects, too
         let ticking = Arc::clone(&server);
         labrt::spawn_named("ticker", move || {
             // The servers must not tick at the same moments.
             labrt::sleep(labrt::random_range(Duration::ZERO..TICK));
-            while ticking.step(None, |state, out| state.library.tick(out)).is_some() {
+            while ticking.step(None, |state| state.library.tick()).is_some() {
                 labrt::sleep(TICK);
             }
         });
@@ -96,13 +99,13 @@ impl Raft {
     /// If the server does not lead, rejects the command, or has stopped.
     pub fn propose(&self, command: impl Into<Command>) -> Result<Proposed, ProposeError> {
         let command = command.into();
-        let stepped = self.0.step(None, |state, out| {
+        let stepped = self.0.step(None, |state| {
             let view = state.library.view();
             if view.role != Role::Leader {
                 return Err(ProposeError::NotLeader);
             }
             let number = state.last_number() + 1;
-            match state.library.propose(state::numbered(number, &command), out) {
+            match state.propose(state::numbered(number, &command)) {
                 true => Ok(Proposed { index: Index::new(number), term: Term::new(view.term) }),
                 false => Err(ProposeError::Overloaded),
             }
@@ -125,7 +128,7 @@ impl Raft {
 
     /// Replaces the log up to the command `index` by a snapshot.
     pub fn snapshot(&self, index: Index, data: impl Into<Arc<Vec<u8>>>) {
-        self.0.step(None, |state, _| state.compact(index.get(), &data.into()));
+        self.0.step(None, |state| state.compact(index.get(), &data.into()));
     }
 
     /// The size of the saved state in bytes, without the snapshot.
@@ -159,7 +162,7 @@ impl Server {
     fn receive(self: &Arc<Server>, parcel: &Parcel, caller: Option<usize>) -> Vec<Outgoing> {
         let mut answers = Vec::new();
         for message in self.run.messages.unpack(parcel) {
-            let stepped = self.step(caller, |state, out| state.library.receive(&*message, out));
+            let stepped = self.step(caller, |state| state.library.receive(&*message));
             answers.extend(stepped.into_iter().flat_map(|((), for_caller)| for_caller));
         }
         answers
@@ -170,19 +173,18 @@ impl Server {
     fn step<R>(
         self: &Arc<Server>,
         caller: Option<usize>,
-        body: impl FnOnce(&mut State, &mut Outbox) -> R,
+        body: impl FnOnce(&mut State) -> R,
     ) -> Option<(R, Vec<Outgoing>)> {
         let mut state = self.state.lock();
         state.apply.as_ref()?;
-        let mut out = Outbox::default();
-        let result = body(&mut state, &mut out);
-        if state.finish_step(&self.disk).is_err() {
+        let result = body(&mut state);
+        let Ok(messages) = state.finish_step(&self.disk) else {
             state.apply = None;
             return None;
-        }
+        };
         drop(state);
         let (for_caller, others): (Vec<_>, Vec<_>) =
-            out.0.into_iter().partition(|message| Some(message.to) == caller);
+            messages.into_iter().partition(|message| Some(message.to) == caller);
         for message in others {
             let server = Arc::clone(self);
             labrt::spawn_named("send", move || server.send(message));

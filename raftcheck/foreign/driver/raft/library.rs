@@ -8,6 +8,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 pub use crate::status::Role;
 
 /// The time between two calls of [`Library::tick`].
@@ -22,32 +24,43 @@ pub const ELECTION_TICKS: Range<u32> = 30..60;
 
 /// One server of a Raft library that does no I/O.
 ///
-/// After each call that takes `&mut self`, the driver saves the whole state, checks it, delivers
-/// the committed entries, and only then sends the messages in `out`.
+/// After the start and after each step, the driver calls [`flush`](Library::flush). It then saves
+/// the whole state, checks it, delivers the committed entries, and only then sends the messages.
 pub trait Library: Send {
-    /// One [`TICK`] has passed.
-    fn tick(&mut self, out: &mut Outbox);
+    /// A step: one [`TICK`] has passed.
+    fn tick(&mut self);
 
-    /// A message has arrived. It has the type that the sender gave to [`Outbox::send`], and may
-    /// arrive late or twice.
-    fn receive(&mut self, message: &dyn Any, out: &mut Outbox);
+    /// A step: a message has arrived. It has the type that the sender gave to its [`Outbox`], and
+    /// may arrive late or twice.
+    fn receive(&mut self, message: &dyn Any);
 
-    /// Appends an entry with this data, which is never empty. Called only on a leader. Returns
-    /// whether the library has accepted it.
-    fn propose(&mut self, data: Vec<u8>, out: &mut Outbox) -> bool;
+    /// A step: appends an entry with this data, which is never empty. Called only on a leader.
+    /// Returns whether the library has accepted it.
+    fn propose(&mut self, data: Vec<u8>) -> bool;
 
-    /// Replaces the log up to the committed entry `index` by a snapshot with this data.
-    fn compact(&mut self, index: u64, data: Vec<u8>);
+    /// A step: replaces the log up to the committed entry `last` by a snapshot with this data.
+    fn compact(&mut self, last: Position, data: Vec<u8>);
+
+    /// Executes the effects of a step, and puts its messages into `out`.
+    fn flush(&mut self, out: &mut Outbox);
 
     /// The state, in numbers.
     fn view(&self) -> View;
 
-    /// The term and the data of an entry between the snapshot and the end of the log. The data of
-    /// an entry that the library has added itself is empty.
-    fn entry(&self, index: u64) -> (u64, &[u8]);
+    /// The term of an entry between the snapshot and the end of the log.
+    fn term_at(&self, index: u64) -> u64;
 
-    /// The data of the snapshot. Called only if there is one.
-    fn snapshot(&self) -> &[u8];
+    /// The data of such an entry; empty if the library has added the entry itself. `None` if the
+    /// library keeps no data: the driver then takes the data that was proposed for this position.
+    fn data_at(&self, _index: u64) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// The data of the snapshot. Called only if there is one. `None` if the library keeps no data:
+    /// the driver then takes the data that a service has made for this index.
+    fn snapshot(&self) -> Option<Vec<u8>> {
+        None
+    }
 }
 
 /// The saved state from which a server starts. All numbers are 0 for a new one.
@@ -60,8 +73,8 @@ pub struct Start {
     /// The last entry that the snapshot includes. It is committed.
     pub base: Position,
     pub snapshot: Vec<u8>,
-    /// The term and the data of each entry after `base`.
-    pub entries: Vec<(u64, Vec<u8>)>,
+    /// The position and the data of each entry after `base`.
+    pub entries: Vec<(Position, Vec<u8>)>,
 }
 
 /// The state of a server, with the names of Figure 2.
@@ -79,31 +92,36 @@ pub struct View {
 }
 
 /// The place of an entry in the log.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct Position {
     pub index: u64,
     pub term: u64,
 }
 
-/// The messages of one step.
+/// The messages of one step. The page of a run shows their `Debug` texts. The driver adds the size
+/// of their data, for the tests that count bytes.
 #[derive(Default)]
-pub struct Outbox(pub(super) Vec<Outgoing>);
+pub struct Outbox(pub(super) Vec<(usize, Load, Arc<dyn Message>)>);
 
 impl Outbox {
-    /// Sends a message. `bytes` is the size of its entries or its snapshot, for the tests that
-    /// count bytes. The page of a run shows its `Debug` text.
-    pub fn send(&mut self, to: usize, bytes: usize, message: impl Any + Debug + Send + Sync) {
-        self.0.push(Outgoing { to, bytes, message: Arc::new(message) });
+    /// Sends a message that carries the entries with these indexes; `0..0` for none.
+    pub fn send(&mut self, to: usize, entries: Range<u64>, message: impl Message) {
+        self.0.push((to, Load::Entries(entries), Arc::new(message)));
+    }
+
+    /// Sends a message that carries the snapshot.
+    pub fn send_snapshot(&mut self, to: usize, message: impl Message) {
+        self.0.push((to, Load::Snapshot, Arc::new(message)));
     }
 }
 
-pub(super) struct Outgoing {
-    pub(super) to: usize,
-    pub(super) bytes: usize,
-    pub(super) message: Arc<dyn Message>,
+/// The part of its sender's log that a message carries.
+pub(super) enum Load {
+    Entries(Range<u64>),
+    Snapshot,
 }
 
 /// Any value that can be sent.
-pub(super) trait Message: Any + Debug + Send + Sync {}
+pub trait Message: Any + Debug + Send + Sync {}
 
 impl<T: Any + Debug + Send + Sync> Message for T {}

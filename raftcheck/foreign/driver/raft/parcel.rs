@@ -9,7 +9,7 @@ use labrpc::Method;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::library::{Message, Outgoing};
+use super::library::Message;
 use crate::types::Command;
 
 /// The only RPC. The messages that the receiver has for the caller travel in the reply, so the
@@ -21,6 +21,13 @@ impl Method for Step {
     const METHOD: &'static str = "Step";
     type Args = Parcel;
     type Reply = Parcel;
+}
+
+/// A message of a library, with its receiver and the size of its data.
+pub(super) struct Outgoing {
+    pub(super) to: usize,
+    pub(super) bytes: usize,
+    pub(super) message: Arc<dyn Message>,
 }
 
 /// Messages from one server to another one.

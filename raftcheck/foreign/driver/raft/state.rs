@@ -12,7 +12,9 @@ use labrt::{Persister, WriteError};
 use raftcheck::{Changes, Log, RaftState};
 use serde::{Deserialize, Serialize};
 
-use super::library::{Library, Position, Role, Start, View};
+use super::contents::Contents;
+use super::library::{Library, Load, Outbox, Position, Role, Start, View};
+use super::parcel::Outgoing;
 use crate::apply_msg::ApplyMsg;
 use crate::inside::Inside;
 use crate::options::Error;
@@ -48,8 +50,9 @@ pub(super) fn read(disk: &Persister, me: usize, servers: usize) -> Result<Start,
             .map_err(|error| Error::Corrupt(error.to_string()))?,
     };
     let snapshot = numbered(number, &disk.read_snapshot());
-    let entries = entries.into_iter().map(|(term, data)| (term, data.to_vec())).collect();
-    Ok(Start { me, servers, term, vote, base, snapshot, entries })
+    let entries = (base.index + 1..).zip(entries);
+    let entries = entries.map(|(index, (term, data))| (Position { index, term }, data.to_vec()));
+    Ok(Start { me, servers, term, vote, base, snapshot, entries: entries.collect() })
 }
 
 /// Term, vote, the end of the snapshot and the end of the log. By Log Matching (§5.3), they change
@@ -58,6 +61,9 @@ type Summary = (u64, Option<usize>, Position, Position);
 
 pub(super) struct State {
     pub(super) library: Box<dyn Library>,
+    contents: Arc<Contents>,
+    /// The data of the entry that this step has proposed.
+    proposed: Option<Command>,
     /// `None` once the server has stopped.
     pub(super) apply: Option<Sender<ApplyMsg>>,
     check: raftcheck::Server,
@@ -72,12 +78,22 @@ pub(super) struct State {
 impl State {
     pub(super) fn new(
         library: Box<dyn Library>,
+        contents: Arc<Contents>,
         apply: Sender<ApplyMsg>,
         check: raftcheck::Server,
     ) -> State {
         let (saved, base) = (summary(&*library), library.view().base.index);
-        let (apply, indexes) = (Some(apply), BTreeMap::new());
-        let state = State { library, apply, check, saved, commit: base, applied: base, indexes };
+        let state = State {
+            library,
+            contents,
+            proposed: None,
+            apply: Some(apply),
+            check,
+            saved,
+            commit: base,
+            applied: base,
+            indexes: BTreeMap::new(),
+        };
         state.check.observe(&Checked { state: &state, view: state.library.view() });
         state
     }
@@ -85,12 +101,26 @@ impl State {
     /// The number of the last command in the log or the snapshot.
     pub(super) fn last_number(&self) -> u64 {
         let View { base, last, .. } = self.library.view();
-        let mut entries = (base.index + 1..=last).rev().map(|index| self.library.entry(index).1);
-        entries.find_map(split).or_else(|| self.snapshot()).map_or(0, |(number, _)| number)
+        let entries = (base.index + 1..=last).rev().map(|index| self.data_at(index));
+        entries.chain(self.snapshot()).find_map(|data| Some(split(&data)?.0)).unwrap_or(0)
     }
 
-    fn snapshot(&self) -> Option<(u64, &[u8])> {
-        (self.library.view().base.index > 0).then(|| split(self.library.snapshot()))?
+    fn data_at(&self, index: u64) -> Command {
+        let proposed = || self.contents.command(position(&*self.library, index));
+        self.library.data_at(index).map_or_else(proposed, Command::from)
+    }
+
+    /// The data of the snapshot, if there is one.
+    fn snapshot(&self) -> Option<Command> {
+        let index = Some(self.library.view().base.index).filter(|&index| index > 0)?;
+        Some(self.library.snapshot().map_or_else(|| self.contents.snapshot(index), Command::from))
+    }
+
+    /// Returns whether the library has accepted the entry.
+    pub(super) fn propose(&mut self, data: Vec<u8>) -> bool {
+        let copy = Command::from(&data[..]);
+        self.proposed = self.library.propose(data).then_some(copy);
+        self.proposed.is_some()
     }
 
     /// Passes the service's snapshot up to `number` to the library, unless it has a newer one.
@@ -98,13 +128,20 @@ impl State {
         let Some(&index) = self.indexes.get(&number) else { return };
         self.indexes = self.indexes.split_off(&number);
         if index > self.library.view().base.index {
-            self.library.compact(index, numbered(number, data));
+            let (last, data) = (position(&*self.library, index), numbered(number, data));
+            self.contents.add_snapshot(index, Command::from(&data[..]));
+            self.library.compact(last, data);
         }
     }
 
-    /// Completes a step of the library: saves, checks and delivers.
-    pub(super) fn finish_step(&mut self, disk: &Persister) -> Result<(), WriteError> {
+    /// Completes a step of the library: saves, checks and delivers. Returns the messages to send.
+    pub(super) fn finish_step(&mut self, disk: &Persister) -> Result<Vec<Outgoing>, WriteError> {
+        let mut out = Outbox::default();
+        self.library.flush(&mut out);
         let (view, now) = (self.library.view(), summary(&*self.library));
+        if let Some(data) = self.proposed.take() {
+            self.contents.add_command(position(&*self.library, view.last), data);
+        }
         let has_changed = now != self.saved;
         if has_changed {
             self.save(view, disk)?;
@@ -115,16 +152,29 @@ impl State {
         let changes = Changes { log, ..Changes::default() };
         self.check.observe_changes(&Checked { state: self, view }, changes);
         self.deliver(view);
-        Ok(())
+        let outgoing =
+            |(to, load, message)| Outgoing { to, bytes: self.bytes(load, view), message };
+        Ok(out.0.into_iter().map(outgoing).collect())
+    }
+
+    fn bytes(&self, load: Load, view: View) -> usize {
+        match load {
+            Load::Entries(indexes) => {
+                let in_log = indexes.start.max(view.base.index + 1)..indexes.end.min(view.last + 1);
+                in_log.map(|index| self.data_at(index).len()).sum()
+            }
+            Load::Snapshot => self.snapshot().map_or(0, |data| data.len()),
+        }
     }
 
     fn entries(&self, view: View) -> Vec<(u64, Command)> {
-        let entries = (view.base.index + 1..=view.last).map(|index| self.library.entry(index));
-        entries.map(|(term, data)| (term, Command::from(data))).collect()
+        let indexes = view.base.index + 1..=view.last;
+        indexes.map(|index| (self.library.term_at(index), self.data_at(index))).collect()
     }
 
     fn save(&self, view: View, disk: &Persister) -> Result<(), WriteError> {
-        let (View { term, vote, base, .. }, snapshot) = (view, self.snapshot());
+        let (View { term, vote, base, .. }, data) = (view, self.snapshot());
+        let snapshot = data.as_deref().and_then(split);
         let number = snapshot.map_or(0, |(number, _)| number);
         let saved = Saved { term, vote, base, number, entries: self.entries(view) };
         let bytes = labgob::encode_with_limit(&saved, labgob::NO_LIMIT).expect("plain values");
@@ -135,15 +185,17 @@ impl State {
     fn deliver(&mut self, view: View) {
         let Some(apply) = self.apply.clone() else { return };
         if self.applied < view.base.index {
-            let (number, bytes) = self.snapshot().expect("a snapshot has the data that it got");
+            let data = self.snapshot();
+            let (number, bytes) =
+                data.as_deref().and_then(split).expect("a snapshot has the data that it got");
             let (index, term) = (Index::new(number), Term::new(view.base.term));
             let _ = apply.send(ApplyMsg::Snapshot { index, term, data: Arc::new(bytes.to_vec()) });
             self.applied = view.base.index;
         }
         while self.applied < self.commit {
             self.applied += 1;
-            let (term, data) = self.library.entry(self.applied);
-            let Some((number, bytes)) = split(data) else { continue };
+            let (term, data) = (self.library.term_at(self.applied), self.data_at(self.applied));
+            let Some((number, bytes)) = split(&data) else { continue };
             self.indexes.insert(number, self.applied);
             let (index, term) = (Index::new(number), Term::new(term));
             let _ = apply.send(ApplyMsg::Command { index, term, command: bytes.into() });
@@ -163,9 +215,13 @@ impl State {
     }
 }
 
+fn position(library: &dyn Library, index: u64) -> Position {
+    Position { index, term: library.term_at(index) }
+}
+
 fn summary(library: &dyn Library) -> Summary {
     let View { term, vote, base, last: index, .. } = library.view();
-    let last = (index > base.index).then(|| Position { index, term: library.entry(index).0 });
+    let last = (index > base.index).then(|| position(library, index));
     (term, vote, base, last.unwrap_or(base))
 }
 
@@ -176,9 +232,8 @@ struct Checked<'a> {
 }
 
 impl Checked<'_> {
-    fn entry(&self, index: u64) -> Option<(u64, &[u8])> {
-        let is_in_log = self.view.base.index < index && index <= self.view.last;
-        is_in_log.then(|| self.state.library.entry(index))
+    fn is_in_log(&self, index: u64) -> bool {
+        self.view.base.index < index && index <= self.view.last
     }
 }
 
@@ -217,10 +272,10 @@ impl RaftState for Checked<'_> {
 
     fn term_at(&self, index: u64) -> Option<u64> {
         let of_base = (index == self.view.base.index).then_some(self.view.base.term);
-        of_base.or_else(|| Some(self.entry(index)?.0))
+        of_base.or_else(|| self.is_in_log(index).then(|| self.state.library.term_at(index)))
     }
 
     fn command_at(&self, index: u64) -> Option<u64> {
-        Some(raftcheck::hash(self.entry(index)?.1))
+        self.is_in_log(index).then(|| raftcheck::hash(&self.state.data_at(index)))
     }
 }
