@@ -20,6 +20,9 @@ pub enum Service {
     SavedSnapshot { bytes: u64 },
     /// The service has received a snapshot that ends at `index`.
     ReceivedSnapshot { index: u64 },
+    /// The service has taken so many messages from the apply channel since the server's start. For
+    /// a Raft whose applied index is not known.
+    Took { messages: u64 },
 }
 
 impl Service {
@@ -27,6 +30,7 @@ impl Service {
         match self {
             Service::Configuration { .. } | Service::Finding { .. } => Topic::Service,
             Service::SavedSnapshot { .. } | Service::ReceivedSnapshot { .. } => Topic::Snapshot,
+            Service::Took { .. } => Topic::Append,
         }
     }
 
@@ -35,6 +39,7 @@ impl Service {
             Service::Configuration { .. } | Service::ReceivedSnapshot { .. } => Level::Info,
             Service::SavedSnapshot { .. } => Level::Debug,
             Service::Finding { .. } => Level::Error,
+            Service::Took { .. } => Level::Trace,
         }
     }
 }
@@ -53,6 +58,9 @@ impl fmt::Display for Service {
             Service::SavedSnapshot { bytes } => write!(f, "saves a snapshot ({bytes} bytes)"),
             Service::ReceivedSnapshot { index } => {
                 write!(f, "gives its service a snapshot up to {index}")
+            }
+            Service::Took { messages } => {
+                write!(f, "messages taken from the apply channel since the start: {messages}")
             }
         }
     }

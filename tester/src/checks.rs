@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use labrt::Persister;
 use labrt::events::{self, Service, raft::What};
+use labrt::sim::Received;
 use parking_lot::Mutex;
 use raft::{Raft, Role};
 
@@ -121,15 +122,17 @@ impl ServiceChecks {
     /// Emits the applied index, unless the Raft shows it.
     fn emit_applied(&self, index: u64) {
         let Some(viewing) = &self.viewing else { return };
-        let sees_inside = viewing.shown.lock().as_ref().is_some_and(|it| it.1.sees_inside());
-        if !sees_inside && !self.server.shows_state() {
+        if let Some((_, viewer)) = &mut *viewing.shown.lock() {
+            viewer.show_received(Received::Number(index));
+        } else if !self.server.shows_state() {
             events::emit(|| events::Raft { server: self.me as u32, what: What::Applied { index } });
         }
     }
 
     /// Shows the server in the log and on the page of a failed run, whatever its Raft emits: term,
-    /// role and snapshots, and the log and the indexes if the Raft has `inside`. A log that breaks
-    /// a rule of Figure 3 becomes a finding. Call it on the server's node, after its start.
+    /// role, snapshots and the progress in the apply channel, and the log and the indexes if the
+    /// Raft has `inside`. A log that breaks a rule of Figure 3 becomes a finding. Call it on the
+    /// server's node, after its start.
     ///
     /// This happens only when a run is repeated for its report, so it costs other runs nothing.
     /// It does nothing if the Raft shows its state to the checker.

@@ -3,7 +3,8 @@
 //! After a failure, the runner repeats the run with [looks](labrt::sim::look_between_steps). Each
 //! look calls `Raft::state` and, in a handout, `Raft::inside`. Their results go to the log and the
 //! page, and to an invariant checker of their own, whose first violation becomes a finding. Only
-//! the report of a failed run depends on them, and no verdict.
+//! the report of a failed run depends on them, and no verdict. Without `inside`, the applied index
+//! comes from the apply channel.
 //!
 //! Looks see some of the states of a server, not each step. And a Raft may keep its numbers in
 //! harmless other ways than ours: its commit index may fall (AppendEntries, 5), or begin at 0
@@ -15,8 +16,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use labrt::Persister;
 use labrt::events::raft::{Position, Reporter, State, What};
 use labrt::events::{self, Service};
-use labrt::sim::Moment;
-use raft::{Command, Role, Status};
+use labrt::sim::{Moment, Received};
+use raft::{ApplyMsg, Command, Role, Status};
 use raftcheck::{Changes, Checker, GroupId, Log, RaftState};
 use runner::Finding;
 
@@ -70,6 +71,7 @@ impl Judge {
     /// A judge for the servers with these names; `None` unless the run takes looks.
     pub(crate) fn of(gid: u64, names: &[String]) -> Option<Arc<Judge>> {
         labrt::sim::takes_looks().then(|| {
+            labrt::sim::watch_channels::<ApplyMsg>();
             let checker = Checker::default();
             let group = checker.add_group(format!("group {gid}"), names.len());
             Arc::new(Judge { checker, group, names: names.to_vec(), is_judging: true.into() })
@@ -88,6 +90,8 @@ pub(crate) struct Viewer {
     status: Option<Status>,
     inside: Option<Inside>,
     snapshot: Option<Arc<Vec<u8>>>,
+    /// The progress in the apply channel that was emitted last.
+    received: Option<Received>,
     /// The highest commit index so far.
     commit: u64,
     looks_to_skip: usize,
@@ -107,6 +111,7 @@ impl Viewer {
             status,
             inside,
             snapshot,
+            received: None,
             commit,
             looks_to_skip,
         }
@@ -117,9 +122,20 @@ impl Viewer {
         self.status.is_some()
     }
 
-    /// Whether the Raft shows its log and its indexes.
-    pub(crate) fn sees_inside(&self) -> bool {
-        self.inside.is_some()
+    /// Emits the progress of the service in the apply channel, if it is new, and unless the Raft
+    /// shows its own applied index.
+    pub(crate) fn show_received(&mut self, received: Received) {
+        // A count tells less than the index of a message.
+        let is_numbered = |it: Received| matches!(it, Received::Number(_));
+        let is_known = |before| before == received || is_numbered(before) && !is_numbered(received);
+        if self.inside.is_some() || self.received.is_some_and(is_known) {
+            return;
+        }
+        self.received = Some(received);
+        match received {
+            Received::Number(index) => self.emit(What::Applied { index }),
+            Received::Count(messages) => events::emit(|| Service::Took { messages }),
+        }
     }
 
     /// Takes one look at a server with this status.
@@ -148,6 +164,9 @@ impl Viewer {
             None => self.emit(What::Reported { term: status.term.get(), role: role(status.role) }),
         }
         self.status = Some(status);
+        if let Some(received) = labrt::sim::received() {
+            self.show_received(received);
+        }
     }
 
     fn look_at_disk(&mut self) {

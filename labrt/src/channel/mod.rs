@@ -5,6 +5,7 @@
 
 mod error;
 mod simulated;
+pub(crate) mod watch;
 
 pub use error::{RecvError, RecvTimeoutError, SendError, TryRecvError, TrySendError};
 
@@ -206,6 +207,15 @@ impl<T> Receiver<T> {
     /// Whether no value is waiting to be received.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Gives each value a number, so that the report of a failed test can show which one was
+    /// received last. `number` is called only if a test [watches](sim::watch_channels) this
+    /// channel, and must only read the value.
+    pub fn number_by(&self, number: fn(&T) -> u64) {
+        if let ReceiverKind::Simulated(channel) = &self.0 {
+            channel.number_by(number);
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use parking_lot::Mutex;
 
 use super::error::{RecvTimeoutError, SendError, TryRecvError, TrySendError};
+use super::watch::Watch;
 use crate::line::Line;
 use crate::sim::{self, Waiter};
 use crate::wait::Wait;
@@ -31,6 +32,7 @@ struct State<T> {
     receiving: Vec<Waiter>,
     /// Senders that wait for room, or for their value to be received.
     sending: Vec<Waiter>,
+    watch: Option<Watch<T>>,
 }
 
 impl<T> State<T> {
@@ -68,6 +70,7 @@ impl<T> Channel<T> {
                 receivers: 1,
                 receiving: Vec::new(),
                 sending: Vec::new(),
+                watch: Watch::new(),
             }),
         }
     }
@@ -231,6 +234,9 @@ impl<T> Channel<T> {
                 if number == 0 {
                     self.first_received();
                 }
+                if let Some(watch) = &state.watch {
+                    watch.record(&value);
+                }
                 self.wake_sender(&mut state);
                 Ok(value)
             }
@@ -263,6 +269,12 @@ impl<T> Channel<T> {
 
     pub(super) fn len(&self) -> usize {
         if self.capacity == Some(0) { 0 } else { self.state.lock().queue.len() }
+    }
+
+    pub(super) fn number_by(&self, number: fn(&T) -> u64) {
+        if let Some(watch) = &mut self.state.lock().watch {
+            watch.number = Some(number);
+        }
     }
 
     pub(super) fn sender_added(&self) {

@@ -38,6 +38,7 @@ use std::any::TypeId;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use crate::channel::watch::{Received, received, watch_channels};
 pub use config::{Config, Pauses, Stalls};
 pub(crate) use context::{Context, context, current_run};
 pub(crate) use executor::{

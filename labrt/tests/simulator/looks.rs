@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use labrt::sim::{self, Config, Pauses};
+use labrt::sim::{self, Config, Pauses, Received};
 use labrt::{Mutex, Node, channel};
 
 use crate::ms;
@@ -67,4 +67,47 @@ fn a_look_that_sends_waits_or_panics_changes_nothing() {
     assert_eq!(has_sent.load(Ordering::SeqCst), 0);
     assert_eq!(counting(1, true, |_| labrt::sleep(ms(1))), plain);
     assert_eq!(counting(1, true, |_| panic!("not written yet")), plain);
+}
+
+/// A node makes channels for `u32`, and receives 10, 20 and 30 from the first. Returns the different
+/// results of its looks, and the hash of the run.
+fn receiving(looks: bool, channels: usize, is_numbered: bool) -> (Vec<Received>, u64) {
+    let mut config = Config::new(1).pauses(Pauses::LABS);
+    config.looks = looks;
+    let (seen, results) = std::sync::mpsc::channel();
+    let run = sim::run(config, move || {
+        sim::watch_channels::<u32>();
+        let _of_another_node = channel::unbounded::<u32>();
+        let task = Node::new("server").spawn("reader", move || {
+            let (other, of_another_type) = channel::unbounded::<u8>();
+            let ends: Vec<_> = (0..channels).map(|_| channel::unbounded::<u32>()).collect();
+            let (sender, receiver) = &ends[0];
+            if is_numbered {
+                receiver.number_by(|value| u64::from(*value));
+            }
+            sim::look_between_steps(move |_| seen.send(sim::received()).is_ok());
+            for value in [10, 20, 30] {
+                sender.send(value).unwrap();
+                other.send(1).unwrap();
+                labrt::sleep(ms(1));
+                assert_eq!((receiver.recv(), of_another_type.recv()), (Ok(value), Ok(1)));
+            }
+        });
+        task.join().expect("it ends");
+    });
+    run.result.expect("the run passes");
+    let mut results: Vec<Received> = results.try_iter().flatten().collect();
+    results.dedup();
+    (results, run.report.trace_hash)
+}
+
+#[test]
+fn looks_see_what_a_node_has_received_from_a_watched_channel() {
+    use Received::{Count, Number};
+    let (_, plain) = receiving(false, 1, false);
+    assert_eq!(receiving(true, 1, false), ([0, 1, 2, 3].map(Count).to_vec(), plain));
+    let numbers = [Count(0), Number(10), Number(20), Number(30)];
+    assert_eq!(receiving(true, 1, true), (numbers.to_vec(), plain));
+    assert_eq!(receiving(true, 2, true).0, numbers[1..]);
+    assert_eq!(receiving(true, 2, false).0, [], "nobody knows which of the two matters");
 }

@@ -50,6 +50,9 @@ struct Data<'a> {
     /// Lane, time, bytes: the snapshots of servers that do not report their saves.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     snapshots: Vec<(usize, u64, u64)>,
+    /// Lane, time, messages taken from the apply channel: for servers without an applied index.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    taken: Vec<(usize, u64, u64)>,
     /// The lanes that are not folded at first, unless all are.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     open: Vec<usize>,
@@ -176,6 +179,7 @@ struct Content {
     lines: Vec<(i64, u64, usize, usize)>,
     configurations: Vec<Configuration>,
     snapshots: Vec<(usize, u64, u64)>,
+    taken: Vec<(usize, u64, u64)>,
     /// Time and text.
     findings: Vec<(u64, String)>,
     /// The lanes of servers that emit their whole state.
@@ -289,6 +293,10 @@ impl Content {
                 return;
             }
             Service::Finding { .. } => return self.findings.push((record.t, service.to_string())),
+            Service::Took { messages } => {
+                let lane = self.lane(record.about());
+                return self.taken.extend(lane.map(|lane| (lane, record.t, *messages)));
+            }
             Service::SavedSnapshot { .. } => Mark::Snapshot,
             Service::ReceivedSnapshot { .. } => Mark::Install,
             _ => return self.line(record),
@@ -559,7 +567,7 @@ fn json_in(
         |call: &Call| (50 + bytes(call.request_text) + bytes(call.reply_text)).max(110);
     items.extend(content.calls.iter().map(|call| (call.sent, with_texts(call))));
     items.extend(content.states.iter().map(|state| (state.t, 45)));
-    items.extend(content.applied.iter().map(|it| (it.1, 20)));
+    items.extend(content.applied.iter().chain(&content.taken).map(|it| (it.1, 20)));
     items.extend(content.marks.iter().map(|it| (it.1, 45)));
     items.extend(content.lines.iter().map(|it| (it.1, 110)));
     items.extend(ops.iter().map(|op| (op.call, 80)));
@@ -634,12 +642,11 @@ impl Content {
         let last = latest(self.states.iter().map(|it| (it.lane, it.t)), from);
         let mut at = 0..;
         self.states.retain(|it| last.contains(&at.next()) || inside(it.t) || it.text >= 0);
-        let last = latest(self.applied.iter().map(|it| (it.0, it.1)), from);
-        let mut at = 0..;
-        self.applied.retain(|it| last.contains(&at.next()) || inside(it.1));
-        let last = latest(self.snapshots.iter().map(|it| (it.0, it.1)), from);
-        let mut at = 0..;
-        self.snapshots.retain(|it| last.contains(&at.next()) || inside(it.1));
+        for samples in [&mut self.applied, &mut self.snapshots, &mut self.taken] {
+            let last = latest(samples.iter().map(|it| (it.0, it.1)), from);
+            let mut at = 0..;
+            samples.retain(|it| last.contains(&at.next()) || inside(it.1));
+        }
     }
 
     /// The short name of a lane; `?` for no lane.
@@ -713,6 +720,7 @@ impl Content {
             lines,
             configurations: self.configurations,
             snapshots: self.snapshots.iter().map(|it| (lane(it.0), it.1, it.2)).collect(),
+            taken: self.taken.iter().map(|it| (lane(it.0), it.1, it.2)).collect(),
             open: opening.lanes.into_iter().map(lane).collect(),
             since: opening.since,
             end,

@@ -216,6 +216,9 @@ fn a_sharded_run_opens_on_its_finding_and_invents_no_number() {
     }
     events.raft(2000, 0, 1, What::Applied { index: 67 });
     events.add(3000, &names[0], 1, Service::SavedSnapshot { bytes: 512 });
+    for name in &names[..2] {
+        events.add(4000, name, 1, Service::Took { messages: 5 });
+    }
     for (number, owner) in [(1, 1), (2, 2)] {
         let owners = vec![Some(1), Some(owner), None];
         events.add(number * 3 * SECOND, "test", 0, Service::Configuration { number, owners });
@@ -232,7 +235,11 @@ fn a_sharded_run_opens_on_its_finding_and_invents_no_number() {
     let [from, to] = ["from", "to"].map(|name| data(&dom, name).parse::<u64>().unwrap());
     assert!((3 * SECOND..4 * SECOND).contains(&from) && (7 * SECOND..8 * SECOND).contains(&to));
     let table = part(&dom, "table").replace("</td><td>", " ");
-    assert!(table.contains("T7 – – 67 512 B") && table.contains("T7 – – – –"), "{table}");
+    assert!(
+        table.contains("T7 – – 67 512 B") && table.contains("T7 – – 5\u{202f}msg –"),
+        "{table}"
+    );
+    assert!(!part(&dom, "counted").contains("hidden"), "the unit is explained");
     assert!(part(&dom, "near").contains("configuration 2: shard 1 from G1 to G2"));
     assert!(part(&dom, "details").contains("a shard arrives whole: k is gone"));
 }

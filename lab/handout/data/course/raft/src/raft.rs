@@ -232,6 +232,7 @@ impl Raft {
         // handout 3A: task
         let Options { peers, me, persister, .. } = options;
         let (apply, applied) = channel::unbounded();
+        applied.number_by(|message: &ApplyMsg| message.index().get());
         let mut state = State {
             term: 0,
             voted_for: None,
@@ -266,6 +267,8 @@ impl Raft {
         // let Options { peers, me, persister, .. } = options;
         // // 3B: move `apply` into the task that sends committed commands, and nowhere else.
         // let (apply, applied) = channel::unbounded();
+        // // With this line, the page of a failed test shows the applied index in labs 4 and 5.
+        // applied.number_by(|message: &ApplyMsg| message.index().get());
         // let state = Mutex::new(State { term: 0, role: Role::Follower });
         // let server = Arc::new(Server { me, peers, persister, state });
         // let own = Arc::clone(&server);

@@ -1,0 +1,91 @@
+//! The values that a node has received from its channels of one type, for
+//! [looks](crate::sim::look_between_steps). A test thus sees a channel of which it has no end.
+//!
+//! The type is recognised by its name, because the values of a channel need not be `'static`. So
+//! the values can only be counted, unless an owner of the channel gives them
+//! [numbers](super::Receiver::number_by).
+
+use std::any::type_name;
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+
+use crate::{Node, sim};
+
+/// The progress of a node in its watched channel.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Received {
+    /// So many values were received. They have no numbers, or there was none yet.
+    Count(u64),
+    /// The number of the last value that was received.
+    Number(u64),
+}
+
+/// The watched type of a run, and one tally for each node that has made a channel of it.
+#[derive(Default)]
+struct Watched(Mutex<(&'static str, BTreeMap<u64, Tally>)>);
+
+#[derive(Default)]
+struct Tally {
+    channels: u64,
+    values: u64,
+    last_number: Option<u64>,
+}
+
+/// Watches the channels for `T` that are made from now on, in place of those of any other type. Has
+/// no effect unless the run [takes looks](sim::takes_looks), and never changes the run.
+pub fn watch_channels<T>() {
+    with(|name, _| *name = type_name::<T>());
+}
+
+/// The progress in the [watched](watch_channels) channel that the current node has made. `None` if
+/// it has made none, or several whose values have no numbers.
+pub fn received() -> Option<Received> {
+    let node = Node::current().id();
+    with(|_, tallies| {
+        let tally = tallies.get(&node)?;
+        let count = (tally.channels == 1).then_some(Received::Count(tally.values));
+        tally.last_number.map(Received::Number).or(count)
+    })?
+}
+
+fn with<R>(body: impl FnOnce(&mut &'static str, &mut BTreeMap<u64, Tally>) -> R) -> Option<R> {
+    let watched = sim::takes_looks().then(sim::local::<Watched>)??;
+    let (name, tallies) = &mut *watched.0.lock();
+    Some(body(name, tallies))
+}
+
+/// The part of a watched channel that records its values.
+pub(super) struct Watch<T> {
+    node: u64,
+    pub(super) number: Option<fn(&T) -> u64>,
+}
+
+impl<T> Watch<T> {
+    /// The watch for a new channel; `None` unless `T` is watched.
+    pub(super) fn new() -> Option<Watch<T>> {
+        add_channel(type_name::<T>()).map(|node| Watch { node, number: None })
+    }
+
+    #[cold]
+    pub(super) fn record(&self, value: &T) {
+        add_value(self.node, self.number.map(|number| number(value)));
+    }
+}
+
+/// Counts a channel of this type, if it is the watched one. Returns the id of the current node.
+fn add_channel(of_type: &str) -> Option<u64> {
+    with(|name, tallies| {
+        let node = (*name == of_type).then(|| Node::current().id())?;
+        tallies.entry(node).or_default().channels += 1;
+        Some(node)
+    })?
+}
+
+fn add_value(node: u64, number: Option<u64>) {
+    with(|_, tallies| {
+        let tally = tallies.entry(node).or_default();
+        tally.values += 1;
+        tally.last_number = number.or(tally.last_number);
+    });
+}
