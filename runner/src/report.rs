@@ -72,8 +72,8 @@ pub(crate) fn describe(case: Case<'_>, outcome: &Outcome) -> (String, Failed) {
         actions.clear();
     }
     let mut notes: Vec<String> = suspect(&folder, test, described).into_iter().collect();
-    notes.extend(actions.into_iter().flat_map(|action| action(&failed)));
     notes.extend(divergence.map(|divergence| format!("NOT REPEATABLE: {divergence}")));
+    notes.extend(actions.into_iter().flat_map(|action| action(&failed)));
     let clue = waiting(&folder, outcome);
     // Writing to a string cannot fail.
     for line in clue.iter().chain(&files).chain(&notes) {

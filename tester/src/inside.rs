@@ -369,6 +369,35 @@ mod tests {
         assert!(report[0].contains("(seed 1): no agreement"), "{report:?}");
     }
 
+    /// The life of a server whose Raft has no `inside`, and whose service takes two commands.
+    #[test]
+    fn the_apply_channel_gives_the_applied_index_or_a_count() {
+        let seen = |is_numbered: bool| {
+            let mut config = labrt::sim::Config::new(1);
+            config.looks = true;
+            let run = labrt::sim::run(config, move || {
+                let judge = Judge::of(0, &["a".to_owned()]).expect("the run takes looks");
+                let mut viewer = Viewer::new(judge, 0, Persister::new());
+                let (apply, applied) = labrt::channel::unbounded::<ApplyMsg>();
+                if is_numbered {
+                    applied.number_by(|message| message.index().get());
+                }
+                let (term, command) = (Term::new(1), Command::new([]));
+                for index in [41, 42, 43].map(raft::Index::new) {
+                    apply
+                        .send(ApplyMsg::Command { index, term, command: command.clone() })
+                        .unwrap();
+                }
+                assert_eq!(applied.iter().take(2).count(), 2);
+                viewer.look(Moment::AfterStep, Status { term, role: Follower }, || None);
+                viewer.received
+            });
+            run.result.expect("the run passes")
+        };
+        assert_eq!(seen(true), Some(Received::Number(42)));
+        assert_eq!(seen(false), Some(Received::Count(2)));
+    }
+
     #[test]
     fn a_placeholder_in_the_log_gets_a_hint() {
         let states: &[Shown] = &[(0, 1, Leader, 0, &[0, 1], 0), (0, 1, Leader, 0, &[0, 1], 1)];

@@ -16,12 +16,14 @@ const TIME_LIMIT: Duration = Duration::from_secs(20);
 /// another path.
 const SEEDS: u64 = 6;
 
-/// The lines of the report about the schedule of a failed run.
+/// The lines of the report about the schedule of a failed run. The whole schedule comes last,
+/// because `lab test` prints only the first lines, and the page of the run shows its faults.
 pub(super) fn report(schedule: Schedule, failed: &FailedRun<'_>) -> Vec<String> {
-    let mut lines: Vec<String> = schedule.to_string().lines().map(str::to_owned).collect();
+    let whole: Vec<String> = schedule.to_string().lines().map(str::to_owned).collect();
     if failed.input_given {
-        return lines; // the schedule is in a file already
+        return whole; // the schedule is in a file already
     }
+    let mut shrunk = Vec::new();
     let outcome = failed.outcome;
     let mut schedule = Schedule {
         package: failed.test.package().to_owned(),
@@ -35,17 +37,17 @@ pub(super) fn report(schedule: Schedule, failed: &FailedRun<'_>) -> Vec<String> 
     {
         let before = schedule.faults.len();
         let (small, runs) = smaller(schedule, limit, failed);
-        lines
+        shrunk
             .push(format!("shrunk from {before} faults to {} in {runs} runs:", small.faults.len()));
-        lines.extend(small.to_string().lines().map(|line| format!("  {line}")));
+        shrunk.extend(small.to_string().lines().map(|line| format!("  {line}")));
         schedule = small;
     }
     let path = failed.folder.join("schedule.json");
-    lines.push(match std::fs::write(&path, schedule.to_json()) {
+    let file = match std::fs::write(&path, schedule.to_json()) {
         Ok(()) => format!("schedule: {} ({})", path.display(), replay_command(&path)),
         Err(error) => format!("schedule: not written: {error}"),
-    });
-    lines
+    };
+    [vec![file], shrunk, whole].concat()
 }
 
 /// A smaller schedule that fails in the same way, and the number of runs that were needed to find

@@ -21,15 +21,27 @@ pub(crate) fn shrink(
         fewer_faults(&mut best, &mut fails);
         smaller(&mut best, &mut fails);
         if best.size() == before.size() {
-            return best;
+            break;
         }
     }
+    let exact = best.with_actual_times();
+    if exact == best { best } else { fails(&exact).unwrap_or(best) }
 }
 
 impl Schedule {
     fn size(&self) -> (usize, usize, [u64; 4]) {
         let Schedule { clients, operations, duration_ms, latency_ms, value_bytes, .. } = *self;
         (self.faults.len(), clients, [operations, duration_ms, latency_ms, value_bytes])
+    }
+
+    /// The same schedule with the times at which its faults happen: none outlasts the duration.
+    fn with_actual_times(&self) -> Schedule {
+        let mut exact = self.clone();
+        for fault in &mut exact.faults {
+            fault.at_ms = fault.at_ms.min(self.duration_ms);
+            fault.lasts_ms = fault.lasts_ms.min(self.duration_ms - fault.at_ms);
+        }
+        exact
     }
 
     /// The end of its last fault.
@@ -126,5 +138,18 @@ mod tests {
         };
         let small = shrink(schedule.clone(), patient);
         assert!(small.faults.len() < schedule.faults.len());
+    }
+
+    /// A fault that is planned after the end of the duration happens at this end.
+    #[test]
+    fn the_small_schedule_has_the_times_of_its_run() {
+        let kind = FaultKind::Crash { who: Target::Server(0) };
+        let faults = vec![Fault { at_ms: 1500, lasts_ms: 500, kind }];
+        let schedule = Schedule::generate(3, &Limits::default());
+        let small = shrink(Schedule { faults, duration_ms: 2000, ..schedule }, |tried| {
+            (!tried.faults.is_empty() && tried.duration_ms >= 1000).then(|| tried.clone())
+        });
+        let Fault { at_ms, lasts_ms, .. } = small.faults[0];
+        assert_eq!((small.duration_ms, at_ms, lasts_ms), (1000, 1000, 0));
     }
 }
