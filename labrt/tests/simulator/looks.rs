@@ -69,12 +69,13 @@ fn a_look_that_sends_waits_or_panics_changes_nothing() {
     assert_eq!(counting(1, true, |_| panic!("not written yet")), plain);
 }
 
-/// A node makes channels for `u32`, and receives 10, 20 and 30 from the first. Returns the different
-/// results of its looks, and the hash of the run.
+/// A node makes channels for `u32`, and receives 10, 20 and 30 from the first. Returns the
+/// different results of its looks, and the hash of the run.
 fn receiving(looks: bool, channels: usize, is_numbered: bool) -> (Vec<Received>, u64) {
     let mut config = Config::new(1).pauses(Pauses::LABS);
     config.looks = looks;
-    let (seen, results) = std::sync::mpsc::channel();
+    let results = Arc::new(parking_lot::Mutex::new(Vec::new()));
+    let seen = Arc::clone(&results);
     let run = sim::run(config, move || {
         sim::watch_channels::<u32>();
         let _of_another_node = channel::unbounded::<u32>();
@@ -85,7 +86,10 @@ fn receiving(looks: bool, channels: usize, is_numbered: bool) -> (Vec<Received>,
             if is_numbered {
                 receiver.number_by(|value| u64::from(*value));
             }
-            sim::look_between_steps(move |_| seen.send(sim::received()).is_ok());
+            sim::look_between_steps(move |_| {
+                seen.lock().extend(sim::received());
+                true
+            });
             for value in [10, 20, 30] {
                 sender.send(value).unwrap();
                 other.send(1).unwrap();
@@ -96,7 +100,7 @@ fn receiving(looks: bool, channels: usize, is_numbered: bool) -> (Vec<Received>,
         task.join().expect("it ends");
     });
     run.result.expect("the run passes");
-    let mut results: Vec<Received> = results.try_iter().flatten().collect();
+    let mut results = results.lock().clone();
     results.dedup();
     (results, run.report.trace_hash)
 }
