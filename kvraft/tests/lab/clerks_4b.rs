@@ -3,9 +3,26 @@
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
+use labrt::Instant;
+use tester::kv::TestClerk;
 use tester::{TestOptions, assert_eq, lab_test};
 
 use crate::harness::Servers;
+
+/// Makes a call with a deadline while no majority runs.
+#[track_caller]
+fn times_out(
+    clerk: &TestClerk,
+    name: &str,
+    call: impl FnOnce(&TestClerk, Instant) -> Result<(), Error> + Send + 'static,
+) {
+    let (clerk, (to, outcome)) = (clerk.clone(), labrt::oneshot::channel());
+    tester::spawn(move || _ = to.send(call(&clerk, labrt::now() + Duration::from_millis(700))));
+    let Ok(outcome) = outcome.recv_timeout(Duration::from_secs(60)) else {
+        tester::fatal!("a call ends at its deadline: `{name}` has 700 ms, and waits for a minute");
+    };
+    assert_eq!(outcome, Err(Error::TimedOut), "no majority runs");
+}
 
 /// A Get and a Put end at their deadlines, because no majority runs. When the servers are back, the
 /// same clerk must serve all further calls, and their answers must be certain: nobody else writes.
@@ -20,10 +37,10 @@ fn a_clerk_goes_on_after_a_deadline_4b() {
         for down in [[0, 1], [1, 2], [2, 0]] {
             let (_, version) = ck.get("k").expect("the key is there");
             down.into_iter().for_each(|i| group.shutdown_server(i));
-            let deadline = || labrt::now() + Duration::from_millis(700);
-            assert_eq!(ck.get_until(deadline(), "k"), Err(Error::TimedOut), "no majority runs");
-            let put = ck.put_until(deadline(), "k", "late", version);
-            assert_eq!(put, Err(Error::TimedOut), "no majority runs");
+            times_out(&ck, "get_until", |ck, deadline| ck.get_until(deadline, "k").map(drop));
+            times_out(&ck, "put_until", move |ck, deadline| {
+                ck.put_until(deadline, "k", "late", version)
+            });
             down.into_iter().for_each(|i| group.start_server(i));
             group.connect_all();
             let deadline = labrt::now() + Duration::from_secs(10);

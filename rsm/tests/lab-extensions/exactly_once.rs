@@ -67,8 +67,11 @@ fn tickets_under_restarts(clerk_of_task: impl Fn(&Cluster) -> Arc<Clerk<Tickets>
             let clerk = clerk_of_task(&cluster);
             let call = move |_| {
                 let answer = clerk.call_until(labrt::now() + CALL_TIMEOUT, ());
-                answer.unwrap_or_else(|error| {
-                    panic!("a call gave {error:?}: a copy must get the reply to its original")
+                answer.unwrap_or_else(|error| match error {
+                    CallError::TimedOut => {
+                        panic!("a call has no reply at its deadline, after 60 s")
+                    }
+                    _ => panic!("a call gave {error:?}: a copy must get the reply to its original"),
                 })
             };
             let calls = move || (0..CALLS).map(call).collect::<Vec<_>>();

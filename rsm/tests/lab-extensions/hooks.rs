@@ -104,7 +104,8 @@ fn copies_are_written_one_at_a_time_and_belong_to_their_index() {
         group.start_server(2);
         group.connect_one(2);
         let (count, calls) = machine(&servers, 2);
-        assert_eq!((count, &calls[..2]), (150, &["discard", "restore"][..]));
+        assert_eq!(&calls[..2], ["discard", "restore"], "the calls for a delivered snapshot");
+        assert_eq!(count, 150, "a snapshot has the state after its last entry: the restored count");
 
         (0..3).for_each(|server| group.shutdown_server(server));
         (0..3).for_each(|server| group.start_server(server));

@@ -8,7 +8,10 @@ mod freed;
 #[path = "../lab/harness.rs"]
 mod harness;
 mod hooks;
+mod late_copies;
 mod members;
+mod mixed_builds;
+mod obstacles;
 mod patience;
 mod promises;
 mod queries;

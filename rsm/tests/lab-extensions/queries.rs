@@ -115,8 +115,11 @@ fn a_leader_that_is_cut_off_answers_no_query() {
         let clerk = Clerk::<Counter>::new(ends).unwrap();
         group.partition(&[leader], &[(leader + 1) % 3, (leader + 2) % 3]);
         let soon = || labrt::now() + Duration::from_millis(100);
-        assert_eq!(clerk.query_until(soon(), at_least(1)), Err(CallError::TimedOut));
-        assert_eq!(clerk.wait_until(soon(), at_least(1)), Err(CallError::TimedOut));
+        let rule = "needs a majority, because the leader's state may be stale";
+        let answer = clerk.query_until(soon(), at_least(1));
+        assert_eq!(answer, Err(CallError::TimedOut), "a query {rule}");
+        let answer = clerk.wait_until(soon(), at_least(1));
+        assert_eq!(answer, Err(CallError::TimedOut), "a wait {rule}");
         f.cluster.end();
     });
 }

@@ -11,7 +11,7 @@ use rsm::{Options, StateMachine};
 use serde::{Deserialize, Serialize};
 use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, hosted};
 
-use crate::seeds::for_seeds;
+use crate::seeds::for_seeds_or_given;
 
 /// The state of any build.
 #[derive(Clone, PartialEq, Debug)]
@@ -259,7 +259,7 @@ impl Group {
 
 #[test]
 fn three_releases_in_a_row_begin_once_on_every_server() {
-    for_seeds(6, |seed| {
+    for_seeds_or_given!(6, |seed| {
         let group = Group::new(seed.is_multiple_of(3));
         group.client()(Request::Old).unwrap();
         // The number of tickets before each release.
@@ -289,7 +289,7 @@ fn three_releases_in_a_row_begin_once_on_every_server() {
 
 #[test]
 fn a_new_request_that_waits_for_an_absent_member_delays_no_other() {
-    for_seeds(1, |_| {
+    for_seeds_or_given!(1, |_| {
         let group = Group::new(true);
         let (old, new) = (group.client(), group.client());
         old(Request::Old).unwrap();

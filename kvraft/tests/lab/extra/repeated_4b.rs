@@ -1,4 +1,4 @@
-//! Part 4B: a Put whose first copy takes effect, and whose second copy is therefore rejected.
+//! Part 4B: a Put whose second copy is rejected, because the first one or another Put took effect.
 
 use std::time::Duration;
 
@@ -75,6 +75,32 @@ fn the_reply_to_a_put_is_lost_4b() {
             labrt::sleep(Duration::from_secs(3));
             clerk.client().connect_all(); // in case that another server leads by now
         });
+        h.cleanup();
+    });
+}
+
+/// The first copy is lost, and another clerk creates the key before the second copy arrives.
+#[test]
+fn a_put_loses_its_version_to_another_clerk_4b() {
+    lab_test!(|| {
+        let (h, _) = Servers::new(3).set_up_versioned("Test: an overtaken Put (4B)", false);
+        let (slow, fast) = (h.make_clerk(), h.make_clerk());
+        let _ = h.get(&fast, "k");
+        slow.client().disconnect_all();
+        let (writer, deadline) = (slow.clone(), labrt::now() + Duration::from_secs(20));
+        let put = tester::spawn(move || writer.put_until(deadline, "k", "slow", Version::ZERO));
+        labrt::sleep(Duration::from_millis(150));
+        h.put_at_least_once(&fast, "k", "fast", Version::ZERO);
+        slow.client().connect_all();
+        match KvHarness::join(put) {
+            Err(Error::Maybe | Error::Version) => {}
+            Ok(()) => fatal!(
+                "two Puts with the same version return OK: one of them reached no server before \
+                 the other had returned\n\
+                 hint: its first copy got no reply. Must the result be ErrMaybe?"
+            ),
+            Err(error) => fatal!("Put(k, version 0) gave {error}"),
+        }
         h.cleanup();
     });
 }

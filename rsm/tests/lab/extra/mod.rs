@@ -1,5 +1,7 @@
 //! Tests beyond those of the course. Each creates a situation that the others meet only by chance.
 
+mod limits_4c;
+mod patience_4a;
 mod snapshots_4c;
 mod stalls_4a;
 

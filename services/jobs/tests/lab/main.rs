@@ -4,6 +4,7 @@
 mod deadlines;
 mod harness;
 mod model;
+mod second_turns;
 mod waiting;
 
 use std::collections::BTreeMap;

@@ -4,5 +4,6 @@
 mod crashes_5b;
 mod moves_5a;
 mod rivals_5c;
+mod scope_5a;
 mod snapshots_5a;
 mod stage;

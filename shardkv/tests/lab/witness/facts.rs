@@ -201,7 +201,13 @@ impl Facts {
             }
             Work::Change(num) => (
                 format!("change_config_to for configuration {num}"),
-                self.stuck_controller(Some(*num), trail),
+                match self.configs.get(num).filter(|known| known.since < since) {
+                    Some(known) => {
+                        let state = format!("the number was used at {}", seconds(known.since));
+                        ("a change with a used number returns Superseded", state, None)
+                    }
+                    None => self.stuck_controller(Some(*num), trail),
+                },
             ),
         };
         let (waited, last_call) = (waited.as_secs(), last_call(trail));

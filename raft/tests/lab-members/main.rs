@@ -1,0 +1,9 @@
+//! Changes of the members (§6) beside restarts, full disks, lagging servers, reads and other
+//! operators. `rules` checks each start and each step of every server.
+
+mod answers;
+mod group;
+mod learners;
+mod operators;
+mod rules;
+mod voters;

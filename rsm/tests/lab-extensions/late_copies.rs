@@ -1,0 +1,60 @@
+//! Copies of requests that arrive at any time: before and after their session ends, and before and
+//! after a snapshot.
+
+use std::collections::BTreeSet;
+
+use labrt::{random_bool, random_range};
+use rsm::exactly_once::{ExactlyOnce, Numbered, Service};
+use rsm::sessions::{RequestId, SessionId};
+use rsm::{Snapshot as _, StateMachine};
+use serde::{Deserialize, Serialize};
+use tester::lab_test;
+
+/// The length of a period of sessions, in requests.
+const WINDOW: u64 = 5;
+
+/// The requests that were executed. Each has a number of its own.
+#[derive(Default, Serialize, Deserialize)]
+struct Executed(BTreeSet<usize>);
+
+impl StateMachine for Executed {
+    type Request = usize;
+    type Reply = ();
+
+    fn do_op(&mut self, request: usize) {
+        assert!(self.0.insert(request), "request {request} is executed twice, by a late copy");
+    }
+}
+
+impl Service for Executed {
+    const NAME: &'static str = "Executed";
+}
+
+#[test]
+fn no_copy_is_executed_however_late_it_is() {
+    lab_test!(|| {
+        let new = || ExactlyOnce::new(Executed::default(), WINDOW);
+        let (mut machine, mut sent) = (new(), Vec::<RequestId>::new());
+        for _ in 0..1000 {
+            if sent.is_empty() || random_bool(0.5) {
+                let (session, opened) =
+                    (SessionId::new(sent.len() as u64), machine.sessions().now());
+                let (id, request) = (RequestId { session, opened, number: 1 }, sent.len());
+                let outcome = machine.do_op(Numbered { id, request });
+                assert!(outcome.is_ok(), "a session has ended before its first request");
+                sent.push(id);
+            } else {
+                let request =
+                    random_range(sent.len().saturating_sub(3 * WINDOW as usize)..sent.len());
+                let _ = machine.do_op(Numbered { id: sent[request], request });
+            }
+            if random_bool(0.1) {
+                let mut restored = new();
+                restored.restore(&machine.snapshot()).expect("its own snapshot");
+                let is_whole = restored.sessions() == machine.sessions();
+                assert!(is_whole, "the sessions differ after a snapshot is restored");
+                machine = restored;
+            }
+        }
+    });
+}

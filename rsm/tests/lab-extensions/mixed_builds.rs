@@ -1,0 +1,294 @@
+//! Two builds in one group, beside the other features: learners, the first entry of a leader, the
+//! order of requests, and time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use labrt::{Mutex, sleep};
+use raft::consensus::{Member, MemberKind};
+use raft::{Change, Directory, Raft, ServerId};
+use rsm::exactly_once::{CallError, Clerk, Service};
+use rsm::queries::Queries;
+use rsm::timed::{LogTime, Server, Timed};
+use rsm::{Options, Rsm, StateMachine};
+use serde::{Deserialize, Serialize};
+use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, TestOptions};
+use tester::{assert_eq, fatal, hosted, lab_test};
+
+/// A build of a machine that answers each request with the next number, and a query with the time.
+macro_rules! build {
+    ($build:ident, [$($variant:ident)*]) => {
+        mod $build {
+            use super::*;
+
+            #[derive(Clone, Serialize, Deserialize)]
+            pub enum Request { Old, $($variant),* }
+
+            #[derive(Default, Serialize, Deserialize)]
+            pub struct Office { tickets: u64, now: LogTime }
+
+            impl StateMachine for Office {
+                type Request = Request;
+                type Reply = u64;
+                const ANNOUNCES: bool = true;
+
+                fn do_op(&mut self, _: Request) -> u64 {
+                    self.tickets += 1;
+                    self.tickets
+                }
+            }
+
+            impl Service for Office {
+                const NAME: &'static str = "Office";
+            }
+
+            impl Queries for Office {
+                type Query = ();
+                type Answer = LogTime;
+
+                fn query(&self, (): &()) -> Option<LogTime> {
+                    Some(self.now)
+                }
+            }
+
+            impl Timed for Office {
+                fn advance(&mut self, now: LogTime) {
+                    self.now = now;
+                }
+
+                fn next_deadline(&self) -> Option<LogTime> {
+                    None
+                }
+            }
+        }
+    };
+}
+
+build!(old, []);
+build!(new, [New]);
+
+use new::Request;
+
+/// S0, S1 and S2 are the first members. S3 runs, too.
+const SERVERS: usize = 4;
+
+/// The time that a call or a change gets.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Only the test ends a leadership.
+fn calm() -> TestOptions {
+    TestOptions::default().without_pauses()
+}
+
+/// What the next start of a server runs.
+#[derive(Clone, Copy)]
+enum Program {
+    Old,
+    New,
+    /// The machines alone, without sessions and time.
+    BareOld,
+    BareNew,
+}
+
+#[derive(Clone)]
+struct Slot {
+    program: Program,
+    raft: Option<Raft>,
+    bare_old: Option<Rsm<old::Office>>,
+    bare_new: Option<Rsm<new::Office>>,
+}
+
+type Started = (Raft, Vec<Box<dyn Hosted>>);
+
+fn start_timed<M: Timed + Default>(options: Options, directory: Directory) -> Started {
+    let server = Server::start_changing(options, directory, M::default()).unwrap();
+    (server.rsm().raft().clone(), vec![hosted(server.services(), move || server.kill())])
+}
+
+fn start_bare<M: StateMachine + Default>(
+    options: Options,
+    directory: Directory,
+    handle: &mut Option<Rsm<M>>,
+) -> Started {
+    let rsm = Rsm::start_changing(options, directory, M::default()).unwrap();
+    *handle = Some(rsm.clone());
+    let services = rsm.services(labrpc::Service::new("None"));
+    (rsm.raft().clone(), vec![hosted(services, move || rsm.kill())])
+}
+
+fn start(setup: ServerSetup, slots: &Mutex<Vec<Slot>>) -> Vec<Box<dyn Hosted>> {
+    let ServerSetup { peers, me, persister, tuning, .. } = setup;
+    let options = Options { peers: Vec::new(), me, persister, max_raft_state: None, tuning };
+    let member = |at| Member { id: id(at), kind: MemberKind::Voter, address: at.to_string() };
+    let first = if me < 3 { (0..3).map(member).collect() } else { Vec::new() };
+    let connect = move |list: &[Member]| list.iter().map(|it| peers[it.id.get()].clone()).collect();
+    let directory = Directory { first, connect: Arc::new(connect) };
+    let mut slot = slots.lock()[me].clone();
+    let (raft, hosted) = match slot.program {
+        Program::Old => start_timed::<old::Office>(options, directory),
+        Program::New => start_timed::<new::Office>(options, directory),
+        Program::BareOld => start_bare(options, directory, &mut slot.bare_old),
+        Program::BareNew => start_bare(options, directory, &mut slot.bare_new),
+    };
+    slots.lock()[me] = Slot { raft: Some(raft), ..slot };
+    hosted
+}
+
+fn id(number: usize) -> ServerId {
+    ServerId::new(number as u32)
+}
+
+#[derive(Clone)]
+struct Group {
+    cluster: Cluster,
+    slots: Arc<Mutex<Vec<Slot>>>,
+}
+
+impl Group {
+    fn new(title: &str, program: Program) -> Group {
+        let slot = Slot { program, raft: None, bare_old: None, bare_new: None };
+        let slots = Arc::new(Mutex::new(vec![slot; SERVERS]));
+        let started = Arc::clone(&slots);
+        let options = ClusterOptions::new(SERVERS).tuning(raft::Tuning::default());
+        let cluster = Cluster::new(options, move |setup| start(setup, &started));
+        cluster.begin(title);
+        Group { cluster, slots }
+    }
+
+    fn slot(&self, server: usize) -> Slot {
+        self.slots.lock()[server].clone()
+    }
+
+    fn raft(&self, server: usize) -> Raft {
+        self.slot(server).raft.expect("all were started")
+    }
+
+    fn leader(&self) -> usize {
+        for _ in 0..1000 {
+            if let Some(leader) = (0..SERVERS).find(|at| self.raft(*at).state().is_leader()) {
+                return leader;
+            }
+            sleep(Duration::from_millis(10));
+        }
+        fatal!("no server leads for 10 s")
+    }
+
+    fn restart(&self, servers: &[usize], program: Program) {
+        let group = self.cluster.group(0);
+        for &server in servers {
+            group.shutdown_server(server);
+            self.slots.lock()[server].program = program;
+            group.start_server(server);
+            group.connect_one(server);
+        }
+    }
+
+    fn clerk(&self) -> Clerk<new::Office> {
+        let ends = self.cluster.make_client().ends_to(&self.cluster.group(0).server_names());
+        Clerk::new(ends).unwrap()
+    }
+
+    /// Fails if a server has stopped, as an old one does at an entry that it cannot execute.
+    fn check_all_run(&self, after: &str) {
+        sleep(Duration::from_secs(1));
+        if let Some(at) = (0..SERVERS).find(|at| self.raft(*at).state().is_stopped()) {
+            fatal!(
+                "a release is announced only when all members can execute it: S{at} has the older \
+                 build, and has stopped after {after}"
+            );
+        }
+    }
+}
+
+fn call(clerk: &Clerk<new::Office>, request: Request) -> Result<u64, CallError> {
+    clerk.call_until(labrt::now() + PATIENCE, request)
+}
+
+/// The leader needs an entry of its term before it answers a query.
+#[test]
+fn the_only_new_server_leads_and_announces_nothing() {
+    lab_test!(calm(), || {
+        let group = Group::new("Test: a new build leads an old group", Program::Old);
+        let clerk = group.clerk();
+        assert_eq!(call(&clerk, Request::Old), Ok(1));
+        let leader = group.leader();
+        let next = (leader + 1) % 3;
+        group.restart(&[next], Program::New);
+        sleep(Duration::from_secs(1));
+        group.raft(leader).transfer_leadership(Some(id(next))).unwrap();
+        let answer = clerk.query_until(labrt::now() + PATIENCE, ());
+        group.check_all_run("a query to a leader with the new build");
+        assert!(answer.is_ok(), "a query gives {answer:?}");
+        assert_eq!(call(&clerk, Request::Old), Ok(2));
+        group.cluster.end();
+    });
+}
+
+#[test]
+fn a_release_waits_for_the_learners() {
+    lab_test!(calm(), || {
+        let group = Group::new("Test: a learner with the old build", Program::Old);
+        let clerk = group.clerk();
+        assert_eq!(call(&clerk, Request::Old), Ok(1));
+        let add = Change::Add { id: id(3), address: "3".to_owned() };
+        group.raft(group.leader()).change_members(&add, PATIENCE).unwrap();
+        group.restart(&[0, 1, 2], Program::New);
+        let outcome = call(&clerk, Request::New);
+        group.check_all_run("a new request, while it was a learner");
+        assert!(matches!(outcome, Err(CallError::Rejected(_))), "{outcome:?}");
+        group.restart(&[3], Program::New);
+        assert_eq!(call(&clerk, Request::New), Ok(2));
+        group.cluster.end();
+    });
+}
+
+#[test]
+fn requests_of_one_task_keep_their_order_at_an_announcement() {
+    lab_test!(calm(), || {
+        let group = Group::new("Test: an old request behind a new one", Program::BareOld);
+        let leader = group.slot(group.leader()).bare_old.unwrap();
+        assert_eq!(leader.submit(old::Request::Old), Ok(1));
+        group.restart(&[0, 1, 2], Program::BareNew);
+        let leader = group.slot(group.leader()).bare_new.unwrap();
+        let replies = [Request::New, Request::Old].map(|request| {
+            let (to, reply) = labrt::oneshot::channel();
+            leader.submit_then(None, request, move |outcome| drop(to.send(outcome)));
+            reply
+        });
+        let tickets = replies.map(|reply| reply.recv().unwrap());
+        assert_eq!(
+            tickets,
+            [Ok(2), Ok(3)],
+            "requests are executed in the order of their submission"
+        );
+        group.cluster.end();
+    });
+}
+
+/// A new request waits for an absent member, and old ones overtake it. So it enters the log with an
+/// older stamp than the entry before it.
+#[test]
+fn a_request_that_has_waited_for_a_release_adds_no_time() {
+    lab_test!(calm(), || {
+        let group = Group::new("Test: time during an upgrade", Program::Old);
+        let (clerk, other) = (group.clerk(), group.clerk());
+        assert_eq!(call(&clerk, Request::Old), Ok(1));
+        group.restart(&[0, 1, 2], Program::New);
+        let time = || {
+            call(&clerk, Request::Old).unwrap();
+            clerk.query(()).unwrap().unwrap()
+        };
+        time();
+        let absent = (group.leader() + 1) % 3;
+        group.cluster.group(0).disconnect_all(absent);
+        let (begun, before) = (labrt::now(), time());
+        let waits = tester::spawn(move || call(&other, Request::New));
+        sleep(Duration::from_millis(500));
+        time();
+        group.cluster.group(0).connect_one(absent);
+        waits.join().unwrap().unwrap();
+        let (counted, passed) = (time() - before, begun.elapsed());
+        assert!(counted <= passed, "log time is ahead of the clocks: {counted:?} in {passed:?}");
+        group.cluster.end();
+    });
+}

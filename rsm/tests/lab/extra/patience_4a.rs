@@ -1,0 +1,42 @@
+//! Part 4A: callers wait in a long queue at a healthy leader.
+
+use std::time::Duration;
+
+use tester::{fatal, lab_test};
+
+use super::{PROGRESS_TIME, strict, within};
+use crate::counter::Request;
+use crate::harness::{Conditions, Fixture};
+
+const CALLERS: usize = 100;
+
+/// The shortest time limit that `submit` may have.
+const LEAST_LIMIT: Duration = Duration::from_millis(500);
+
+/// The last of the callers gets its reply after about 400 ms.
+#[test]
+fn a_leader_answers_a_hundred_slow_requests_4a() {
+    lab_test!(|| {
+        let conditions = Conditions { takes_millis: 4, ..strict(None) };
+        let f = Fixture::with("Test a hundred callers of a slow machine", conditions);
+        f.inc();
+        let leader = f.raft_leader();
+        let callers = f.spawn(CALLERS, move |f| {
+            let state = || f.server(leader).raft().state();
+            let (before, begun) = (state(), labrt::now());
+            let Err(error) = f.submit(leader, Request::Inc) else { return };
+            let waited = begun.elapsed();
+            if waited < LEAST_LIMIT && before.is_leader() && state() == before {
+                fatal!(
+                    "a server that stays leader returns the reply: `submit` at S{leader} returns \
+                     {error:?} after {} ms, and a time limit must be at least 500 ms",
+                    waited.as_millis()
+                );
+            }
+        });
+        if !within(PROGRESS_TIME, || callers.iter().all(|caller| caller.is_finished())) {
+            fatal!("`submit` at a healthy leader still waits after {} s", PROGRESS_TIME.as_secs());
+        }
+        f.finish();
+    });
+}

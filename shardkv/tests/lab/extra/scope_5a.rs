@@ -1,0 +1,41 @@
+//! Part 5A: a change concerns the shards that it moves, and no others. It may move none.
+
+use tester::lab_test;
+
+use super::stage::{Stage, options};
+
+/// A group joins without a shard, and leaves again.
+#[test]
+fn a_change_may_move_no_shard_5a() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5A): changes that move no shard ...");
+        let gid = stage.s.new_gid();
+        stage.s.start_group(gid);
+        stage.situation("the change moves no shard".to_owned(), "");
+        stage.change(&stage.sck, &stage.next_config(&[], &[gid], &[]));
+        stage.change(&stage.sck, &stage.next_config(&[], &[], &[gid]));
+        stage.check();
+        stage.s.finish();
+    });
+}
+
+/// The controller is stopped at its last call to the new group. Nothing else goes wrong.
+#[test]
+fn other_shards_are_served_during_a_move_5a() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5A): other shards during a move ...");
+        let to_new_group = stage.stops(&stage.back_or_forth(), |call| call.server.group == 2);
+        stage.change(&stage.sck, &stage.back_or_forth());
+        let stop = to_new_group.last().copied().unwrap_or_default();
+        let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
+        stage.situation(
+            format!("this shard does not move, and the controller is stopped {}", change.place()),
+            "does each shard have a state of its own?",
+        );
+        stage.write_staying(&[1, 2]);
+        stage.situation(format!("the controller continued {}", change.place()), "");
+        change.line.open();
+        stage.done(change);
+        stage.s.finish();
+    });
+}
