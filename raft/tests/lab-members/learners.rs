@@ -17,6 +17,9 @@ fn start(title: &str) -> Group {
         group.change(&add(learner));
         group.catches_up(learner, "a new learner");
     }
+    // A server that has begun with an empty disk counts for nothing until it is refilled.
+    sleep(Duration::from_secs(2));
+    group.commit(group.leader(None));
     group
 }
 

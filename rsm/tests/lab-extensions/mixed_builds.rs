@@ -183,8 +183,9 @@ impl Group {
         }
     }
 
+    /// It does not call S3, whose old build would reject a new request for the leader.
     fn clerk(&self) -> Clerk<new::Office> {
-        let ends = self.cluster.make_client().ends_to(&self.cluster.group(0).server_names());
+        let ends = self.cluster.make_client().ends_to(&self.cluster.group(0).server_names()[..3]);
         Clerk::new(ends).unwrap()
     }
 

@@ -106,7 +106,9 @@ pub fn gallery(asked: &Gallery) -> Result<bool> {
     }
     println!("\n{}", table::score(&rows));
     if asked.write {
-        let records = table::records(&rows, &before, &all_bugs(&root)?);
+        // Read again: a run on other bugs may have written its results meanwhile.
+        let known = std::fs::read_to_string(&list).unwrap_or_default();
+        let records = table::records(&rows, &known, &all_bugs(&root)?);
         let text = std::fs::read_to_string(&page).context("docs/GALLERY.md")?;
         std::fs::write(&page, table::with_summary(&text, &records)?)?;
         std::fs::write(&list, records)?;
