@@ -11,6 +11,7 @@ mod conflicts_3b;
 mod election_3a;
 mod elections_3a;
 mod emptied_disk;
+mod extra;
 mod failed_disk;
 mod figure8_3c;
 mod harness;
