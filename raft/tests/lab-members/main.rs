@@ -3,6 +3,7 @@
 
 mod answers;
 mod group;
+mod late_snapshot;
 mod learners;
 mod operators;
 mod rules;
