@@ -103,7 +103,11 @@ fn a_server_that_cannot_restore_a_delivered_snapshot_stops() {
     lab_test!(|| {
         let (cluster, servers, clerk) = cluster("Test: an unreadable snapshot", Some(500));
         cluster.group(0).disconnect_all(ILLITERATE);
-        (1..=50).for_each(|count| assert_eq!(clerk.call(0), Ok(count)));
+        for count in 1..=50 {
+            assert_eq!(clerk.call(0), Ok(count));
+            // The leader keeps the entries for a follower that has been silent only for a moment.
+            labrt::sleep(Duration::from_millis(40));
+        }
         cluster.group(0).connect_one(ILLITERATE);
         let raft = servers.lock()[ILLITERATE].clone().unwrap().rsm().raft().clone();
         let until = labrt::now() + Duration::from_secs(10);
