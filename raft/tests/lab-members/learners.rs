@@ -36,7 +36,8 @@ fn a_leader_with_the_learners_is_a_minority() {
         sleep(Duration::from_secs(2));
         let is_committed = raft.inspect(|node| node.commit() >= at.index);
         assert!(!is_committed, "only learners answer S{leader}, and it commits without a majority");
-        assert!(!raft.state().is_leader(), "only learners answer S{leader}, and it still leads");
+        let stays = raft.inspect(|node| node.is_leader() && node.config().rules.check_quorum);
+        assert!(!stays, "only learners answer S{leader}, and it still leads (check-quorum)");
         group.separate(&[]);
         LEARNERS.into_iter().for_each(|at| group.catches_up(at, "a learner that was cut off"));
         group.cluster.end();

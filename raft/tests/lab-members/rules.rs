@@ -74,8 +74,8 @@ fn in_words(members: Members) -> String {
     format!("the voters [{voters}] and the learners [{learners}]")
 }
 
-/// A snapshot has the members that were committed at its index, and a server uses the latest members
-/// in its snapshot and its log.
+/// A snapshot has the members that were committed at its index, and a server uses the latest
+/// members in its snapshot and its log.
 fn check_saved(node: &Node, facts: &Facts, when: &str) {
     let (me, base) = (node.id(), node.base().index);
     let in_snapshot = node.snapshot().and_then(|snapshot| snapshot.members.as_ref());
