@@ -7,8 +7,9 @@
 //! Raft numbers its servers from 0. The first members have their numbers in the order of their ids,
 //! and each new server gets the next number. Neither ids nor numbers are used again.
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::anyhow;
@@ -19,7 +20,7 @@ use raft::{Change, Command, Directory, Index, Raft, ServerId};
 
 use crate::advice::Advice;
 use crate::config::for_servers;
-use crate::identity::{Identity, Unfit};
+use crate::identity::{Identity, Unfit, has_data};
 pub use crate::peer::{Peer, Role, changes, present};
 use crate::report::{self, Report};
 
@@ -44,6 +45,8 @@ pub struct Group {
     peers: Mutex<Arc<Vec<Peer>>>,
     /// The last committed change that was handled.
     committed: Mutex<Option<Command>>,
+    /// Known once the server serves.
+    disk: OnceLock<Persister>,
     /// When this server last knew a leader. `None` once the log has named the way out.
     led: Mutex<Option<Instant>>,
 }
@@ -71,6 +74,7 @@ impl Group {
             first: peers.iter().take(first).map(member).collect(),
             peers: Mutex::new(Arc::new(peers)),
             committed: Mutex::default(),
+            disk: OnceLock::new(),
             led: Mutex::new(Some(labrt::now())),
         })
     }
@@ -134,22 +138,34 @@ impl Group {
         if raft.inspect(|node| node.leader().is_some()) {
             *led = Some(labrt::now());
         } else if led.take_if(|led| led.elapsed() > LEADERLESS).is_some() {
-            let lack = self.lack();
+            let lack = self.lack(raft);
             log::warn!(target: "server", "no server leads: {lack}");
         }
     }
 
     /// Why there may be no leader, and the way out.
-    fn lack(&self) -> String {
+    fn lack(&self, raft: &Raft) -> String {
         if let Some(objection) = self.identity.as_ref().and_then(|identity| identity.waits_for()) {
             return objection.give();
         }
         let absent = self.endpoint.peers().into_iter().filter(|peer| !peer.connected);
-        match absent.map(|peer| peer.peer).collect::<Vec<_>>() {
-            ids if ids.is_empty() => {
-                format!("too few servers have data. {}", Advice::Restore.give())
-            }
-            ids => format!("too few servers answer. {}", Advice::Start(ids).give()),
+        let absent: Vec<u32> = absent.map(|peer| peer.peer).collect();
+        if !absent.is_empty() {
+            return format!("too few servers answer. {}", Advice::Start(absent).give());
+        }
+        let others: Vec<_> = raft.other_members().into_iter().map(|(_, end)| end).collect();
+        let reports = report::ask_all(&others).into_iter();
+        let own = self.disk.get().map(|disk| (self.id, self.report(raft, disk)));
+        let with_id = |(end, report): (ClientEnd, Report)| Some((end.server_id()?, report));
+        let reports: BTreeMap<u32, Report> = reports.filter_map(with_id).chain(own).collect();
+        let full: Vec<u32> =
+            reports.iter().filter(|(_, it)| it.is_full).map(|(id, _)| *id).collect();
+        if !full.is_empty() {
+            format!("a disk is full. {}", Advice::MakeRoom(full).give())
+        } else if reports.values().any(|report| report.lacks_data) {
+            format!("too few servers have data. {}", Advice::Restore.give())
+        } else {
+            "all servers answer. Look at their logs: is a disk or the network slow?".to_owned()
         }
     }
 
@@ -158,6 +174,7 @@ impl Group {
     /// [`wire::Endpoint::serve`].
     pub fn serve(self: &Arc<Group>, raft: &Raft, disk: &Persister) -> labrpc::Service {
         let committed = self.identity.as_ref().map_or(0, |identity| identity.committed_before());
+        self.disk.get_or_init(|| disk.clone());
         raft.stop_at_contradictions(Index::new(committed));
         let (group, raft, disk) = (Arc::downgrade(self), raft.clone(), disk.clone());
         report::service(move || Some(group.upgrade()?.report(&raft, &disk)))
@@ -171,6 +188,7 @@ impl Group {
             raft.inspect(|node| (node.is_leader().then(|| node.term().get()), node.commit().get()));
         let stored = self.identity.as_ref().map(|identity| identity.stored.lock().clone());
         let roster = stored.as_ref().and_then(|stored| stored.located());
+        let has_room = report::has_room(raft, disk);
         Report {
             cluster_id: stored.as_ref().and_then(|stored| stored.cluster_id()),
             is_new: stored.as_ref().is_some_and(|stored| stored.is_new),
@@ -180,7 +198,9 @@ impl Group {
             latest,
             leads: leads.filter(|_| !raft.state().is_stopped()),
             commit,
-            has_room: report::has_room(raft, disk),
+            has_room,
+            is_full: !has_room,
+            lacks_data: !has_data(disk),
         }
     }
 

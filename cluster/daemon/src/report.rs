@@ -35,6 +35,10 @@ pub(crate) struct Report {
     pub(crate) commit: u64,
     /// See [`has_room`].
     pub(crate) has_room: bool,
+    /// The opposite. Both are false for an earlier release.
+    pub(crate) is_full: bool,
+    /// It is new, or is being refilled.
+    pub(crate) lacks_data: bool,
 }
 
 #[derive(Debug)]

@@ -206,11 +206,14 @@ impl<'a> Situation<'a> {
             // A former machine with the id of a member is not that member.
             voters.contains(&peer.stored.id) && !is_related && !peer.is_second
         };
-        let strangers = self.settled().filter(is_stranger).count();
-        // Servers that start together can take different offers. A minority must try again.
+        let strangers: Vec<u32> =
+            self.settled().filter(is_stranger).map(|it| it.stored.id).collect();
+        // Servers that start together can take different offers. Founders that can no longer be a
+        // majority must try again.
         let is_unused = !me.is_new && me.is_unused(self.disk);
-        let is_hopeless = voters.len() - strangers < majority(voters.len());
-        let ends = strangers >= majority(voters.len()) || is_unused && is_hopeless;
+        let left = me.founders.keys().filter(|founder| !strangers.contains(founder)).count();
+        let is_hopeless = me.is_among(&me.founders) && left < majority(voters.len());
+        let ends = strangers.len() >= majority(voters.len()) || is_unused && is_hopeless;
         let finding = format!(
             "the data folders of server {from} and server {id} belong to different clusters"
         );

@@ -72,6 +72,16 @@ fn wrong_changes_of_a_quiet_cluster_are_taken_back() {
     }));
 }
 
+/// Nothing is lost, so no server may advise a restore.
+#[test]
+fn two_servers_wait_for_room() {
+    lab_test!(options(), || run(Program::Kvd, |seed| {
+        let mistake = Mistake::FullDisk { free: 0, restarts: true };
+        let full = on(Who::Leader, Deed::Mistake { mistake, lasts_ms: 20_000, obeys: false });
+        Plan::of(seed, 2, vec![full])
+    }));
+}
+
 /// The only voter leads a term that it cannot save, and forgets it.
 #[test]
 fn a_single_server_crashes_with_a_full_disk() {
