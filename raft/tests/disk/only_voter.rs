@@ -60,7 +60,7 @@ fn a_learner_gets_nothing_of_a_term_that_is_not_saved() {
         voter.kill();
 
         is_stuck.store(true, Ordering::Relaxed);
-        let records = disk.records();
+        let records = disk.records().into();
         let content = Content { header: disk.header(), records, snapshot: None };
         let disk = Persister::on(Box::new(Stuck(Arc::clone(&is_stuck))), content);
         let voter = start(&network, &ends, 0, &disk);
