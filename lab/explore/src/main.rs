@@ -3,7 +3,7 @@
 use std::io::IsTerminal as _;
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use std::{fmt, fs};
 
 use anyhow::{Context as _, Result};
@@ -11,7 +11,7 @@ use clap::Parser;
 use events::raft::{Position, Reporter, Role, State};
 use events::{Cluster, Event, Level, Log, Member, Record};
 use raft_core::consensus::{RestoreError, Rules};
-use raft_explore::{CoreMessage, CoreServer, Limits, Outcome, Progress, Trace, View};
+use raft_explore::{CoreServer, Limits, Outcome, Progress, Trace, View};
 use view::trace::TRACE_FILE;
 
 /// The limits of the search. Each number counts the events of all servers together. Without any of
@@ -43,7 +43,8 @@ struct ExploreArgs {
     /// Requests to leaders to transfer their leadership, 0 to 3; default: 0
     #[arg(long, conflicts_with = "changes", value_parser = clap::value_parser!(u8).range(0..=3))]
     transfers: Option<u8>,
-    /// Crashes that also empty the disk of the server, 0 or 1, with all rules; default: 0
+    /// Crashes that also empty the disk of the server, 0 or 1, with all rules; default: 0. With
+    /// five servers: one search from an election in which the emptied server has voted
     #[arg(long, conflicts_with_all = ["changes", "crashes"])]
     #[arg(value_parser = clap::value_parser!(u8).range(0..=1))]
     emptied: Option<u8>,
@@ -91,9 +92,13 @@ const USUAL: Search = Search {
     events: [2, 1, 1, 0, 0, 0, 0, 0],
 };
 
+/// The search for five servers and an emptied disk, if no other limits are given.
+const FORGOTTEN_VOTE: Search = Search { servers: 5, events: [0, 1, 0, 0, 1, 0, 0, 1], ..USUAL };
+
 /// The searches if no limit is given, the quickest first. Each finds mistakes that the others miss.
-const ALL: [Search; 14] = [
+const ALL: [Search; 15] = [
     USUAL,
+    FORGOTTEN_VOTE,
     Search { servers: 4, events: [2, 0, 0, 0, 0, 0, 0, 0], ..USUAL },
     Search { events: [3, 0, 1, 0, 0, 0, 0, 0], ..USUAL },
     Search { conflicts: true, events: [2, 1, 0, 1, 0, 0, 0, 0], ..USUAL },
@@ -122,10 +127,12 @@ impl ExploreArgs {
         {
             return ALL.to_vec();
         }
-        let mut search = USUAL;
+        let is_scripted = self.servers == Some(5) && self.emptied > Some(0);
+        let mut search = if is_scripted { FORGOTTEN_VOTE } else { USUAL };
         search.servers = self.servers.unwrap_or(search.servers);
         search.learners = self.learners.unwrap_or(search.learners);
-        search.all_rules = self.rules.as_deref() == Some("all") || self.emptied > Some(0);
+        search.all_rules =
+            !is_scripted && (self.rules.as_deref() == Some("all") || self.emptied > Some(0));
         for (count, given) in search.events.iter_mut().zip(given) {
             *count = given.unwrap_or(*count);
         }
@@ -134,6 +141,11 @@ impl ExploreArgs {
 }
 
 impl Search {
+    /// Whether this is [`raft_explore::explore_forgotten_vote`].
+    fn has_forgotten_vote(&self) -> bool {
+        self.servers == 5 && matches!(self.events, [.., 1])
+    }
+
     fn limits(&self, states: usize) -> Limits {
         let [elections, commands, crashes, snapshots, heartbeats, changes, transfers, emptied] =
             self.events;
@@ -160,6 +172,9 @@ impl fmt::Display for Search {
         write!(f, "{} servers", self.servers)?;
         if self.conflicts {
             f.write_str(" with logs that conflict")?;
+        }
+        if self.has_forgotten_vote() {
+            f.write_str(" after a forgotten vote")?;
         }
         if self.learners > 0 {
             write!(f, " ({} learners)", self.learners)?;
@@ -224,11 +239,34 @@ fn run(search: &Search, states: usize) -> Result<Option<bool>> {
             eprintln!("{text}");
         }
     };
-    let outcome = raft_explore::explore_group(search.group(), &search.limits(states), report)?;
+    let limits = search.limits(states);
+    if search.has_forgotten_vote() {
+        let (outcome, coverage) = raft_explore::explore_forgotten_vote(&limits, report)?;
+        drop(line);
+        let verdict = conclude(search, outcome, start.elapsed(), |_| Ok(None))?;
+        println!(
+            "  {} states follow the dangerous order; the recovery has ended in {}",
+            coverage.dangerous, coverage.recovered
+        );
+        return Ok(verdict);
+    }
+    let outcome = raft_explore::explore_group(search.group(), &limits, report)?;
     drop(line);
+    let script = |trace: &_| Ok(Some(raft_explore::script_from(trace, search.group()?)));
+    conclude(search, outcome, start.elapsed(), script)
+}
+
+/// Prints the outcome, and saves a run that breaks a property. `script` returns the commands that
+/// repeat the run, if there are any. The result is that of [`run`].
+fn conclude<M: fmt::Display>(
+    search: &Search,
+    outcome: Outcome<M>,
+    elapsed: Duration,
+    script: impl Fn(&Trace<M>) -> Result<Option<String>>,
+) -> Result<Option<bool>> {
     let count = |progress: Progress| {
         let Progress { depth, states, steps, .. } = progress;
-        let seconds = start.elapsed().as_secs_f64();
+        let seconds = elapsed.as_secs_f64();
         format!("{states} states, {steps} steps, runs of up to {depth} events; {seconds:.1} s")
     };
     match outcome {
@@ -245,7 +283,12 @@ fn run(search: &Search, states: usize) -> Result<Option<bool>> {
             let folder = runner::runs_folder().join("explore");
             let page = write(&folder, &problem, &trace, search)?;
             println!("  page: {}", page.display());
-            println!("  scenario: {}", folder.join("scenario.txt").display());
+            if let Some(script) = script(&trace)? {
+                let file = folder.join("scenario.txt");
+                fs::write(&file, format!("# {problem}\n\n{script}---\n"))
+                    .with_context(|| format!("cannot write {}", file.display()))?;
+                println!("  scenario: {}", file.display());
+            }
             println!("  columns: cargo lab log --file {}", folder.join(TRACE_FILE).display());
             println!("{search}: {}", count(progress));
             Ok(None)
@@ -253,11 +296,11 @@ fn run(search: &Search, states: usize) -> Result<Option<bool>> {
     }
 }
 
-/// Writes a run as events, as a page and as a scenario. Returns where the page is.
-fn write(
+/// Writes a run as events and as a page. Returns where the page is.
+fn write<M: fmt::Display>(
     folder: &Path,
     problem: &str,
-    trace: &Trace<CoreMessage>,
+    trace: &Trace<M>,
     search: &Search,
 ) -> Result<std::path::PathBuf> {
     let failed = || format!("cannot write to {}", folder.display());
@@ -268,9 +311,6 @@ fn write(
         lines.push('\n');
     }
     fs::write(folder.join(TRACE_FILE), lines).with_context(failed)?;
-    let scenario =
-        format!("# {problem}\n\n{}---\n", raft_explore::script_from(trace, search.group()?));
-    fs::write(folder.join("scenario.txt"), scenario).with_context(failed)?;
     let mut run = view::Run::default();
     run.title = "lab explore".to_owned();
     run.verdict = "fail".to_owned();
@@ -280,7 +320,7 @@ fn write(
 }
 
 /// The run as the events of a cluster, one millisecond apart.
-fn records(trace: &Trace<CoreMessage>, servers: u32) -> Vec<Record> {
+fn records<M: fmt::Display>(trace: &Trace<M>, servers: u32) -> Vec<Record> {
     let node = |server: u32| format!("server-0-{server}");
     let record = |t: u64, server: u32, event| Record {
         t: t * 1_000_000,

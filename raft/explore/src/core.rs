@@ -86,6 +86,10 @@ impl CoreServer {
         }
     }
 
+    pub(crate) fn node(&self) -> &Node {
+        &self.node
+    }
+
     pub(crate) fn loses_disk(&self) -> bool {
         self.emptied.is_some()
     }
@@ -127,14 +131,13 @@ impl CoreServer {
         }
         self.node.renumber_requests(FIRST_NUMBER, renumber);
     }
-}
 
-impl Server for CoreServer {
-    type Message = CoreMessage;
-
-    fn step(
+    /// [`Server::step`]. `has_waited`: whether the longest election timeout has passed since the
+    /// start of this server, so that its recovery may end.
+    pub(crate) fn handle(
         &mut self,
         event: Event<&CoreMessage>,
+        has_waited: bool,
         send: &mut dyn FnMut(usize, CoreMessage),
     ) -> Option<CoreServer> {
         let id = self.node.id();
@@ -146,7 +149,7 @@ impl Server for CoreServer {
         let event = match event {
             Event::Receive(CoreMessage::Request { request, sent }) => {
                 caller = Some((request.from(), *sent));
-                if self.node.past() == Past::Recovering {
+                if has_waited && self.node.past() == Past::Recovering {
                     now = now + ELECTION_TICKS; // the recovery may end
                 }
                 CoreEvent::Request(request.clone())
@@ -216,6 +219,18 @@ impl Server for CoreServer {
             effects.save.snapshot && (effects.save.header || effects.save.log.is_some());
         let snapshot = self.node.snapshot().filter(|_| two_writes)?.clone();
         Some(self.restarted(Saved { snapshot: Some(snapshot), ..before }))
+    }
+}
+
+impl Server for CoreServer {
+    type Message = CoreMessage;
+
+    fn step(
+        &mut self,
+        event: Event<&CoreMessage>,
+        send: &mut dyn FnMut(usize, CoreMessage),
+    ) -> Option<CoreServer> {
+        self.handle(event, true, send)
     }
 
     fn can(&self, action: Action) -> bool {

@@ -19,7 +19,8 @@
 //!   therefore need no limit.
 //! - A server may crash between any two steps, and between the two writes of a save. It restarts
 //!   from its disk, which has only what was saved.
-//! - A timer may elapse at any moment. There is no other notion of time.
+//! - A timer may elapse at any moment. There is no other notion of time, except for one assumption
+//!   in [`explore_forgotten_vote`].
 //!
 //! States are merged if no later event can distinguish them, or if they differ only in the numbers
 //! of the servers ([`Limits::forget`]).
@@ -31,6 +32,7 @@
 
 mod action;
 mod core;
+mod forgotten_vote;
 mod groups;
 mod invariants;
 mod limits;
@@ -46,6 +48,7 @@ mod trace;
 
 pub use action::Action;
 pub use core::{CoreMessage, CoreServer};
+pub use forgotten_vote::{Coverage, TimedMessage, explore_forgotten_vote};
 pub use limits::{Limits, Outcome, Progress};
 pub use script::{script, script_from, script_of_conflicts};
 pub use server::{Entry, Event, Server, View};

@@ -76,7 +76,7 @@ pub(crate) struct Effect {
 /// How a server or a message came into being.
 #[derive(Clone, Copy)]
 pub(crate) enum Origin {
-    /// The server with this number at the start.
+    /// The server with this number at the start, or a message that it has sent before.
     Start(usize),
     /// The server after an event, or after a crash while it saved the changes of the event.
     Step(CoreId, Cause),
@@ -89,6 +89,8 @@ pub(crate) enum Origin {
 pub(crate) struct Locals<S: Server, const N: usize> {
     /// The servers at the start.
     pub(crate) starts: Vec<CoreId>,
+    /// The messages in flight at the start, with their receivers.
+    pub(crate) earlier: Vec<(usize, MessageId)>,
     cores: Interner<S>,
     pub(crate) core_origins: Vec<Origin>,
     views: Vec<View>,
@@ -116,6 +118,7 @@ impl<S: Server, const N: usize> Locals<S, N> {
         sets.id(Rc::from([]));
         Locals {
             starts: Vec::new(),
+            earlier: Vec::new(),
             cores: Interner::default(),
             core_origins: Vec::new(),
             views: Vec::new(),
@@ -138,6 +141,20 @@ impl<S: Server, const N: usize> Locals<S, N> {
         let core = self.core_id(server, Origin::Start(self.starts.len()));
         self.starts.push(core);
         self.locals.id(Rc::new(Local { core, sent: [0; N] }))
+    }
+
+    /// Server `at` at the start, with one more message that it has sent before.
+    pub(crate) fn with_earlier(
+        &mut self,
+        (from, at): (LocalId, usize),
+        to: usize,
+        message: S::Message,
+    ) -> LocalId {
+        let mut local = *self.locals.get(from);
+        let message = self.message_id(message, Origin::Start(at));
+        local.sent[to] = self.with_message(local.sent[to], message);
+        self.earlier.push((to, message));
+        self.locals.id(Rc::new(local))
     }
 
     /// The number of different server states found so far.

@@ -14,7 +14,8 @@ pub(crate) struct Replay<const N: usize> {
     servers: [CoreId; N],
     steps: Vec<Taken>,
     /// All messages so far, with their receivers, and the step that sent each of them first.
-    sent: BTreeMap<(usize, MessageId), usize>,
+    /// `None`: it was sent before the start.
+    sent: BTreeMap<(usize, MessageId), Option<usize>>,
 }
 
 struct Taken {
@@ -26,8 +27,9 @@ struct Taken {
 }
 
 impl<const N: usize> Replay<N> {
-    pub(crate) fn new(servers: [CoreId; N]) -> Replay<N> {
-        Replay { servers, steps: Vec::new(), sent: BTreeMap::new() }
+    pub(crate) fn new(servers: [CoreId; N], earlier: &[(usize, MessageId)]) -> Replay<N> {
+        let sent = earlier.iter().map(|&message| (message, None)).collect();
+        Replay { servers, steps: Vec::new(), sent }
     }
 
     /// Adds a step of the run, and all deliveries after it that do not change their receivers.
@@ -64,7 +66,7 @@ impl<const N: usize> Replay<N> {
             && let Ok(effect) = locals.effect(self.servers[server], cause.event)
         {
             for &(to, message) in effect.sent.iter() {
-                self.sent.entry((to.into(), message)).or_insert(self.steps.len());
+                self.sent.entry((to.into(), message)).or_insert(Some(self.steps.len()));
             }
         }
         self.servers[server] = to.unwrap_or(self.servers[server]);
@@ -78,7 +80,7 @@ impl<const N: usize> Replay<N> {
         for at in (0..self.steps.len()).rev() {
             let Taken { server, cause, needed, .. } = self.steps[at];
             if let (true, Input::Received(message)) = (needed, cause.event)
-                && let Some(&sender) = self.sent.get(&(server, message))
+                && let Some(&Some(sender)) = self.sent.get(&(server, message))
             {
                 self.steps[sender].needed = true;
             }

@@ -48,6 +48,9 @@ pub(crate) struct Search<S: Server, const N: usize> {
 /// The promises before a step, the server that took it, its state after it, and the lowest term.
 type PromiseOrigin = (u32, usize, LocalId, u32);
 
+/// Messages, each with its sender and its receiver.
+pub(crate) type InFlight<M> = Vec<(usize, usize, M)>;
+
 /// The reason why a search ends early.
 enum Stop {
     /// A step from this state breaks a property.
@@ -60,6 +63,16 @@ type Violation = (usize, Broken);
 
 impl<S: Server, const N: usize> Search<S, N> {
     pub(crate) fn new(servers: Vec<S>, limits: &Limits) -> Search<S, N> {
+        Search::with_messages(servers, Vec::new(), limits)
+    }
+
+    /// A search that starts with messages in flight. Each of them must change its receiver at the
+    /// start, because [`Locals::settle`] delivers the others only after a step.
+    pub(crate) fn with_messages(
+        servers: Vec<S>,
+        in_flight: InFlight<S::Message>,
+        limits: &Limits,
+    ) -> Search<S, N> {
         // The state of a server, and the number of servers that count its vote.
         let kinds = std::array::from_fn(|at| {
             let counts = |it: &&S| it.voters().is_none_or(|voters| voters.contains(&at));
@@ -76,6 +89,9 @@ impl<S: Server, const N: usize> Search<S, N> {
         let mut start = [0; N];
         for (id, server) in start.iter_mut().zip(servers) {
             *id = locals.start(server);
+        }
+        for (from, to, message) in in_flight {
+            start[from] = locals.with_earlier((start[from], from), to, message);
         }
         let mut search = Search {
             locals,
@@ -94,7 +110,7 @@ impl<S: Server, const N: usize> Search<S, N> {
         search
     }
 
-    pub(crate) fn run(mut self, report: &mut dyn FnMut(Progress)) -> Outcome<S::Message> {
+    pub(crate) fn run(&mut self, report: &mut dyn FnMut(Progress)) -> Outcome<S::Message> {
         let mut at = 0;
         let mut depth_ends = 1;
         let mut depth = 0;
@@ -117,6 +133,12 @@ impl<S: Server, const N: usize> Search<S, N> {
             }
         }
         Outcome::Complete { progress: self.progress(depth, at) }
+    }
+
+    /// The number of reached states whose servers meet a condition.
+    pub(crate) fn count(&self, condition: impl Fn([&S; N]) -> bool) -> usize {
+        let groups = self.states.iter().map(|state| state.servers.map(|id| self.locals.server(id)));
+        groups.filter(|&group| condition(group)).count()
     }
 
     fn progress(&self, depth: usize, visited: usize) -> Progress {
@@ -286,7 +308,8 @@ impl<S: Server, const N: usize> Search<S, N> {
             at = self.parents[at as usize];
         }
         let mut now = self.states[0];
-        let mut replay = Replay::new(now.servers.map(|id| self.locals.core(id)));
+        let mut replay =
+            Replay::new(now.servers.map(|id| self.locals.core(id)), &self.locals.earlier);
         while let Some(goal) = states.pop() {
             let steps = self.steps_from(now.servers).unwrap_or_default();
             let found = steps.into_iter().find_map(|(server, step)| {

@@ -4,7 +4,9 @@ mod paper;
 
 use paper::{Bug, Paper};
 use raft_core::consensus::Rules;
-use raft_explore::{CoreServer, Error, Limits, Outcome, Server, Trace, explore};
+use raft_explore::{
+    CoreServer, Error, Limits, Outcome, Server, Trace, explore, explore_forgotten_vote,
+};
 
 fn search<S: Server>(servers: Vec<S>, limits: Limits) -> Outcome<S::Message> {
     explore(servers, &limits, &mut |_| {}).expect("the group can be explored")
@@ -89,6 +91,17 @@ fn transfers_and_emptied_disks_are_correct_in_every_small_run() {
     let group = || CoreServer::losing_disks(3).expect("the configuration is valid");
     let states = |crashes| assert_complete(search(group(), Limits { crashes, ..Limits::SMALL }));
     assert!(states(1) > 2 * states(0));
+}
+
+/// Two followers confirm the leader, and one of them then completes the majority of a candidate, in
+/// which the vote of an emptied server counts. The confirmations must not end the recovery.
+#[test]
+fn a_forgotten_vote_loses_no_entry_among_five_servers() {
+    let limits = Limits { elections: 0, commands: 1, heartbeats: 1, ..Limits::SMALL };
+    let (outcome, coverage) =
+        explore_forgotten_vote(&limits, &mut |_| {}).expect("the script reaches its state");
+    assert_complete(outcome);
+    assert!(coverage.dangerous > 0, "{coverage:?}");
 }
 
 #[test]
