@@ -118,8 +118,8 @@
 //!
 //! Early releases of this crate left out of the fingerprint whatever followed a rejected value,
 //! such as `T` in `BTreeMap<Uuid, T>`. Builds of those releases read only such *shallow*
-//! fingerprints: write for them with [`Fingerprint::shallow_of`] and [`encode_as`]. They do not
-//! read a grown `T`.
+//! fingerprints: write for them with [`Fingerprint::shallow_of`] and [`encode_as`]. They cannot
+//! notice a grown `T`, and may misread it. So `T` must stay as it is while such builds run.
 //!
 //! A value with a shallow fingerprint is read with each number of fields that the structs in `T`
 //! may have had. It is [`Error::Ambiguous`] if two of these readings fit and differ, or if they
@@ -129,8 +129,8 @@
 //! # Guarantees of the decoder
 //!
 //! For any input, the decoder returns a value of the requested type or an [`Error`]. It does not
-//! panic, loop forever or overflow the stack (values nest at most [`MAX_DEPTH`] levels), and it
-//! allocates no memory for elements whose bytes are missing ([`Decoder::with_limit`]).
+//! panic, loop forever or overflow the stack ([`MAX_DEPTH`] has the limit and its exceptions), and
+//! it allocates no memory for elements whose bytes are missing ([`Decoder::with_limit`]).
 //!
 //! There is no checksum: a flipped bit inside a string or number gives another string or number.
 //!

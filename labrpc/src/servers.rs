@@ -138,6 +138,10 @@ impl Servers {
                 Err(error @ (CallError::Encode { .. } | CallError::Decode { .. })) => {
                     return Err(Unanswered::Rejected(error));
                 }
+                // The same from a server in another process. Each server would fail in this way.
+                Err(CallError::Remote(text)) if text.starts_with("cannot encode the reply") => {
+                    return Err(Unanswered::Rejected(CallError::Remote(text)));
+                }
                 // The network was set up wrongly. This may be corrected during the run, so ask
                 // again.
                 Err(error) => log::error!(target: "rpc", "{}: {error}", G::METHOD),

@@ -111,3 +111,27 @@ fn a_request_that_nobody_can_read_ends_the_call() {
         assert_eq!(Servers::new(Vec::new()).err(), Some(NoServers));
     });
 }
+
+/// wire delivers the errors of a server as texts.
+#[test]
+fn a_reply_that_another_process_cannot_encode_ends_the_search() {
+    struct Remote;
+    impl labrpc::Transport for Remote {
+        fn send(&self, _: labrpc::Request, answer: labrpc::Answer) {
+            answer
+                .give(Err(labrpc::CallError::Remote("cannot encode the reply: too large".into())));
+        }
+    }
+    struct Large;
+    impl labrpc::Method for Large {
+        const SERVICE: &'static str = "Service";
+        const METHOD: &'static str = "Large";
+        type Args = ();
+        type Reply = ();
+    }
+    let end = labrpc::ClientEnd::new(std::sync::Arc::new(Remote));
+    let deadline = labrt::now() + std::time::Duration::from_secs(5);
+    let outcome =
+        labrpc::Servers::new(vec![end]).unwrap().ask_until::<Large, _>(deadline, &(), Some);
+    assert!(matches!(outcome, Err(labrpc::Unanswered::Rejected(_))), "{outcome:?}");
+}

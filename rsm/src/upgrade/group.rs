@@ -1,7 +1,7 @@
 //! What a server knows about the release of its group, from its snapshot and from executed entries.
 
 use std::any::type_name;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -194,33 +194,43 @@ impl Releases {
         commands: &mut dyn Iterator<Item = &Command>,
         unreadable: Option<RestoreError>,
     ) -> Result<(), String> {
-        self.check_commands(commands, unreadable, |definition, command| {
-            if definition.is_readable_as::<Operation<M::Request>>() {
+        self.check_commands(commands, unreadable, |definition, command, is_shallow| {
+            let is_readable = definition.is_readable_as::<Operation<M::Request>>();
+            if is_readable && !is_shallow {
                 return None;
             }
             let decoded = labgob::decode_with_limit::<Operation<M::Request>>(command, NO_LIMIT);
+            if is_readable && decoded.is_ok() {
+                return None;
+            }
             let why = decoded.err().map(|error| error.to_string()).unwrap_or_default();
             let name = type_name::<M::Request>();
             Some(format!("this build cannot read requests in the log as {name}: {why}"))
         })
     }
 
-    /// Compiled once for all machines. `problem_of` gets the first request of each definition.
+    /// Compiled once for all machines. `problem_of` gets the first request of each definition. It
+    /// gets all requests of a shallow one, and a flag for this: each of them may be ambiguous.
     fn check_commands(
         &self,
         commands: &mut dyn Iterator<Item = &Command>,
         unreadable: Option<RestoreError>,
-        problem_of: fn(Fingerprint, &[u8]) -> Option<String>,
+        problem_of: fn(Fingerprint, &[u8], bool) -> Option<String>,
     ) -> Result<(), String> {
         let mut problem = unreadable.map(|error| Error::from(error).to_string());
-        let mut known = BTreeSet::new();
+        let mut known = BTreeMap::new();
         for command in commands {
             let Some(definition) = Fingerprint::of_value(command) else { continue };
             if Announcement::is_in(command) {
                 let release = Announcement::decode(command)?.release;
                 self.own.check(&release).map_err(|problem| problem.to_string())?;
-            } else if problem.is_none() && known.insert(definition) {
-                problem = problem_of(definition, command);
+            } else if problem.is_none() {
+                let is_first = !known.contains_key(&definition);
+                let shallow = || self.own.requests.in_full(definition) != definition;
+                let is_shallow = *known.entry(definition).or_insert_with(shallow);
+                if is_first || is_shallow {
+                    problem = problem_of(definition, command, is_shallow);
+                }
             }
         }
         problem.map_or(Ok(()), Err)

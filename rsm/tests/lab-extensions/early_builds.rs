@@ -154,16 +154,39 @@ fn a_server_writes_no_snapshot_that_it_cannot_read() {
     assert_eq!(restored, state);
 }
 
+#[derive(Serialize, Deserialize)]
+struct OperationId(u64);
+
+/// A request in the log, as all builds write it.
+#[derive(Serialize, Deserialize)]
+struct Operation {
+    id: OperationId,
+    request: Numbered<BTreeMap<Name, Ledger>>,
+}
+
+/// The server would start, and then stop at this entry.
+#[test]
+fn a_check_refuses_an_ambiguous_request_after_a_plain_one() {
+    for_seeds(1, |_| {
+        let single = Single::new();
+        let server = single.restart::<Store<Ledger>>();
+        let (shallow, mut client) =
+            (Fingerprint::shallow_of::<Operation>().unwrap(), Client::new());
+        let mut is_usable_after = |request| {
+            let request = Numbered { id: client.next_request(), request };
+            let operation = Operation { id: OperationId(1), request };
+            let command = labgob::encode_as(&operation, shallow, NewFields::Drop, NO_LIMIT);
+            server.rsm().raft().propose(command.unwrap()).unwrap();
+            Server::check(&single.disk(), Store::<Ledger>::default()).is_ok()
+        };
+        assert!(is_usable_after(map(Ledger::default())));
+        assert!(!is_usable_after(ambiguous()));
+        single.end();
+    });
+}
+
 /// Lets the group have the release that an early build would have announced.
 fn make_early(server: &Server<Store<Ledger>>) {
-    #[derive(Deserialize)]
-    struct OperationId(#[expect(dead_code, reason = "only described")] u64);
-    #[derive(Deserialize)]
-    #[expect(dead_code, reason = "only described")]
-    struct Operation {
-        id: OperationId,
-        request: Numbered<BTreeMap<Name, Ledger>>,
-    }
     let raft = server.rsm().raft();
     let mut early = Announcement::all_in(raft).remove(0);
     let release = &mut early.release;

@@ -88,6 +88,11 @@ impl Single {
         self.cluster.make_client().ends_to(&self.cluster.group(0).server_names())
     }
 
+    /// A copy of the server's disk.
+    pub fn disk(&self) -> labrt::Persister {
+        self.cluster.group(0).persister(0).copy()
+    }
+
     pub fn end(self) {
         self.cluster.cleanup();
     }

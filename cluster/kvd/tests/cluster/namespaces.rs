@@ -19,6 +19,7 @@ use kvd::client::{Client, number};
 use labrt::Mutex;
 use serde_json::json;
 
+use crate::protocols::get;
 use crate::{clients, judge};
 
 struct Machines {
@@ -125,6 +126,12 @@ fn lost_packets_lose_no_writes() {
     };
     let all = [1, 2, 3];
     machines.wait_for_leader(&all);
+    // A server that has missed the first election does not vote until the leader has filled it.
+    let began = labrt::now();
+    while !all.iter().all(|id| get(machines.address(*id), "/readyz").starts_with("HTTP/1.1 200")) {
+        assert!(began.elapsed() < Duration::from_secs(30), "a server is not ready");
+        labrt::sleep(Duration::from_millis(20));
+    }
     let addresses = all.map(|id| Arc::new(Mutex::new(machines.address(id))));
     let load = clients::start(&addresses, 4);
     for lost in ["", " -m statistic --mode random --probability 0.3"] {
