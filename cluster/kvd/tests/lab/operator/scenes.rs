@@ -22,7 +22,7 @@ fn wrong(who: Who, mistake: Mistake) -> Step {
 fn strangers_end_no_healthy_server() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
         let steps = vec![
-            on(Who::Nth(2), ReplaceMachine { is_dead: true }),
+            on(FIRST, ReplaceMachine { is_dead: true }),
             wrong(FIRST, Mistake::RestoreOnOne { from_file: false }),
             on(Who::Nth(2), Restore { from_file: true, lost: Lost::Replaced }),
             wrong(Who::Leader, Mistake::StrangersFolder),
