@@ -20,6 +20,8 @@ pub(crate) struct Group {
     terms: BTreeMap<usize, u64>,
     /// For each server that was started again: the latest term that had a leader then.
     restarts: BTreeMap<usize, u64>,
+    /// The same for each server that has started with an empty disk.
+    emptied: BTreeMap<usize, u64>,
     /// The term and index up to which each server has acknowledged the log of a leader.
     matches: BTreeMap<usize, (u64, u64)>,
     /// The facts about each index after `forgotten`.
@@ -95,6 +97,12 @@ impl Group {
     /// emptied.
     pub(crate) fn starts_blank(&mut self, me: usize) {
         self.terms.insert(me, 0);
+        self.emptied.insert(me, self.leaders.keys().next_back().copied().unwrap_or(0));
+    }
+
+    /// Whether server `peer` has started with an empty disk since `term` had its leader.
+    pub(crate) fn was_emptied_in(&self, peer: usize, term: u64) -> bool {
+        self.emptied.get(&peer).is_some_and(|since| *since >= term)
     }
 
     /// Checks the first term of a life of server `me`.

@@ -536,8 +536,8 @@ impl Shown {
                 continue;
             }
             // A match index of 0 is allowed: the leader has noticed that the disk of the other
-            // server was emptied.
-            if matched < before && matched > 0 {
+            // server was emptied. It may notice that only with the answer to a snapshot.
+            if matched < before && matched > 0 && !group.was_emptied_in(peer, term) {
                 let detail = format!("what S{peer} has fell from {before} to {matched} in T{term}");
                 return breach("match index", detail);
             }

@@ -163,6 +163,17 @@ impl Cluster {
         self.survey().0
     }
 
+    /// [`list`](Cluster::list) that asks again until a server answers, at most until `until`.
+    fn list_until(&self, until: labrt::Instant) -> Vec<Peer> {
+        loop {
+            let peers = self.list();
+            if !peers.is_empty() || labrt::now() >= until {
+                return peers;
+            }
+            labrt::sleep(RETRY_INTERVAL);
+        }
+    }
+
     /// [`list`](Cluster::list), and the other server that leads. A follower may have a longer list,
     /// with a change that is about to be replaced.
     fn survey(&self) -> (Vec<Peer>, Option<ClientEnd>) {
@@ -207,7 +218,7 @@ impl Cluster {
                     None => wish.change(&peers)?,
                 };
                 if self.ask(&change, &peers, leader)? {
-                    return Ok(self.list());
+                    return Ok(self.list_until(until));
                 }
                 last = Some(change);
             }

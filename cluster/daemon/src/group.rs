@@ -162,7 +162,7 @@ impl Group {
             reports.iter().filter(|(_, it)| it.is_full).map(|(id, _)| *id).collect();
         if !full.is_empty() {
             format!("a disk is full. {}", Advice::MakeRoom(full).give())
-        } else if reports.values().any(|report| report.lacks_data) {
+        } else if 2 * reports.values().filter(|report| report.lacks_data).count() >= reports.len() {
             format!("too few servers have data. {}", Advice::Restore.give())
         } else {
             "all servers answer. Look at their logs: is a disk or the network slow?".to_owned()

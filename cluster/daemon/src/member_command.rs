@@ -155,6 +155,7 @@ fn replace(
         "server {id} is a member already, and a new server needs a new id. If only the disk of \
          server {old} was replaced, start server {old} with an empty folder"
     );
+    options.members.entry(id).or_insert_with(|| for_clients(&address).to_owned());
     let add = Wish::Add { id: Some(id), address };
     if !add.is_true(&peers) {
         ensure!(former.is_member(), Problem::NoMember(old));

@@ -277,6 +277,9 @@ impl Servers {
     }
 }
 
+/// A new cluster keeps its log empty for this time, so that late servers count at once.
+const LATE_STARTS: Duration = Duration::from_secs(10);
+
 /// Runs a server until it is stopped, or until it cannot continue.
 fn serve<M: Service, S: StateMachine>(
     Plan { config, founding, metrics }: &Plan,
@@ -305,7 +308,7 @@ fn serve<M: Service, S: StateMachine>(
     if let Some(listener) = monitoring {
         monitor.listen(listener);
     }
-    let stopping = rsm.clone();
+    let (stopping, started) = (rsm.clone(), labrt::now());
     process.has_started(config.id, endpoint.listen_on(listener)?, move || stopping.shutdown())?;
     watch(config, &group, &rsm, |moved| {
         if let Some(Err(problem)) = moved.map(|listener| endpoint.listen_on(listener)) {
@@ -314,7 +317,8 @@ fn serve<M: Service, S: StateMachine>(
         }
         monitor.hand_over_if_full();
         // A new leader refills nobody until it knows what is committed, and no client may come.
-        if raft.inspect(|node| node.is_leader() && node.last().index.get() > 0) {
+        let is_settled = started.elapsed() > LATE_STARTS;
+        if raft.inspect(|node| node.is_leader() && (node.last().index.get() > 0 || is_settled)) {
             rsm.write_first_entry_of_term();
         }
     });

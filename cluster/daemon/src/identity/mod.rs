@@ -456,7 +456,11 @@ fn latest(facts: Facts, admitted: Option<&Facts>) -> Facts {
         is_same_process
             && (facts.stored.is_new || admitted.stored.start.is_after(&facts.stored.start))
     };
-    admitted.filter(is_later).cloned().unwrap_or(facts)
+    match admitted.filter(is_later) {
+        // A refusal belongs to its connection, on which the other server then serves nothing.
+        Some(later) => Facts { refusal: facts.refusal, ..later.clone() },
+        None => facts,
+    }
 }
 
 fn other_members(folder: &Path, has: &str, ids: &[u32]) -> Unfit {

@@ -278,13 +278,14 @@ fn overtaken_facts_are_no_old_copy() {
     let group = Group::new("overtaken");
     group.meet_all();
     let (one, two) = (&group.servers[0], &group.servers[1]);
-    let earlier = one.facts(2, None);
+    let (earlier, refusing) = (one.facts(2, None), one.facts(2, Some("not now")));
     group.fill(1);
     assert!(one.renew());
     for facts in [one.facts(2, None), earlier] {
         let verdict = two.judge(1, &facts, true);
         assert!(matches!(verdict, Verdict::Fits { .. }), "{verdict:?}");
     }
+    assert!(matches!(two.judge(1, &refusing, false), Verdict::Refused(_)));
 }
 
 /// Two servers have taken different offers. Neither can have used its founders.

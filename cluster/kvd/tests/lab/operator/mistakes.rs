@@ -190,15 +190,18 @@ impl World {
         let mut late = vec![first_late];
         late.extend(self.others(first_late).into_iter().take(count.saturating_sub(1)));
         let early: Vec<usize> = members.iter().copied().filter(|at| !late.contains(at)).collect();
-        members.iter().for_each(|at| self.switch_off(*at));
         // Several servers that list only each other found a cluster without waiting for calls.
         let is_late = |id: &u32| self.member_with(*id).is_some_and(|at| late.contains(&at));
         let mut lists = late.iter().map(|at| &self.machines[*at].listed);
         let is_quick = lists.any(|listed| listed.len() > 1 && listed.keys().all(is_late));
         let may_fork = self.may_found(&late) && (are_first || early.is_empty() || is_quick);
-        self.set_doubt(may_fork);
         // If a majority has its data, it refills the others. Their volumes are then old copies.
-        let are_refilled = !may_fork && early.len() > members.len() / 2;
+        let are_refilled = early.len() > members.len() / 2;
+        if may_fork && are_refilled {
+            return; // only the servers would know which of the late ones have joined which cluster
+        }
+        members.iter().for_each(|at| self.switch_off(*at));
+        self.set_doubt(may_fork);
         let volumes: Vec<_> = late.iter().map(|at| self.machines[*at].folder.clone()).collect();
         for at in &late {
             match are_refilled {

@@ -220,7 +220,7 @@ impl World {
         }
         self.stop(at);
         let machine = &mut self.machines[at];
-        if let Some(own) = machine.listed.get_mut(&id).filter(|_| host != machine.host) {
+        if let Some(own) = machine.listed.get_mut(&id) {
             *own = address;
         }
         (machine.host, machine.port) = (host, port + 1);
