@@ -91,3 +91,38 @@ fn a_member_is_called_at_its_new_address() {
         group.cluster.end();
     });
 }
+
+/// S3 stores the probe, and its disk is full when its promotion arrives. Without the old leader, a
+/// candidate needs the votes of all three others.
+#[test]
+fn a_server_that_has_missed_its_promotion_votes() {
+    lab_test!(calm(), || {
+        let group = start("Test: a new voter takes itself for a learner");
+        let old = group.leader(None);
+        let knows = |at| group.raft(at).inspect(|node| node.members().voters.contains(id(3)));
+        group.set_latency(3, Duration::from_millis(20));
+        let operator = group.clone();
+        let promotion = tester::spawn(move || operator.change(&Change::Promote(id(3))));
+        let until = labrt::now() + 5 * COMMIT_TIMEOUT;
+        while !knows(old) && labrt::now() < until {
+            sleep(Duration::from_millis(1));
+        }
+        group.set_full(3, true);
+        promotion.join().unwrap();
+        group.separate(&[old]);
+        sleep(Duration::from_millis(50)); // the last messages of the old leader have arrived
+        assert!(!knows(3), "S3 has a full disk, and has accepted an entry");
+        group.set_full(3, false);
+        let until = labrt::now() + 5 * COMMIT_TIMEOUT;
+        while !(0..4).any(|at| at != old && group.raft(at).state().is_leader()) {
+            assert!(
+                labrt::now() < until,
+                "a server answers every candidate, even as a learner by its own log: three of four \
+                 voters are connected, S3 has missed its promotion, and there is no leader"
+            );
+            sleep(Duration::from_millis(20));
+        }
+        group.catches_up(3, "which has missed its promotion");
+        group.cluster.end();
+    });
+}

@@ -5,6 +5,7 @@ mod answers;
 mod group;
 mod late_snapshot;
 mod learners;
+mod only_voter;
 mod operators;
 mod rules;
 mod voters;

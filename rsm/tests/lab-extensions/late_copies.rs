@@ -22,7 +22,11 @@ impl StateMachine for Executed {
     type Reply = ();
 
     fn do_op(&mut self, request: usize) {
-        assert!(self.0.insert(request), "request {request} is executed twice, by a late copy");
+        assert!(
+            self.0.insert(request),
+            "each request is executed exactly once: request {request} is executed twice, by a late \
+             copy"
+        );
     }
 }
 
@@ -56,5 +60,21 @@ fn no_copy_is_executed_however_late_it_is() {
                 machine = restored;
             }
         }
+    });
+}
+
+/// The reply to the second request is lost. A copy of the first arrives before it is repeated.
+#[test]
+fn a_copy_of_an_earlier_request_does_not_set_its_session_back() {
+    lab_test!(|| {
+        let mut machine = ExactlyOnce::new(Executed::default(), WINDOW);
+        let (session, opened) = (SessionId::new(1), machine.sessions().now());
+        let mut send = |request: usize| {
+            let id = RequestId { session, opened, number: request as u64 };
+            machine.do_op(Numbered { id, request }).is_ok()
+        };
+        assert!(send(1) && send(2), "a new request of an open session is rejected");
+        send(1);
+        assert!(send(2), "a session keeps the reply to its last request, also after a late copy");
     });
 }

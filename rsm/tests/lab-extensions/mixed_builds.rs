@@ -244,6 +244,27 @@ fn a_release_waits_for_the_learners() {
 }
 
 #[test]
+fn a_release_does_not_wait_for_a_removed_server() {
+    lab_test!(calm(), || {
+        let group = Group::new("Test: a release after a removal", Program::Old);
+        let clerk = group.clerk();
+        assert_eq!(call(&clerk, Request::Old), Ok(1));
+        for change in [Change::Add { id: id(3), address: "3".to_owned() }, Change::Remove(id(3))] {
+            group.raft(group.leader()).change_members(&change, PATIENCE).unwrap();
+        }
+        group.cluster.group(0).shutdown_server(3);
+        group.restart(&[0, 1, 2], Program::New);
+        assert_eq!(
+            call(&clerk, Request::New),
+            Ok(2),
+            "a release begins once all members can execute it: only S3 lacks the new build, and it \
+             was removed"
+        );
+        group.cluster.end();
+    });
+}
+
+#[test]
 fn requests_of_one_task_keep_their_order_at_an_announcement() {
     lab_test!(calm(), || {
         let group = Group::new("Test: an old request behind a new one", Program::BareOld);

@@ -30,7 +30,11 @@ fn moved_data_is_freed_5b() {
         }
         assert_eq!(s.leave(&s.sck, 1), Change::Done);
         labrt::sleep(Duration::from_millis(200)); // the followers, too
-        assert_eq!(s.data_bytes(1), [0; 3], "group 1 has left");
+        assert_eq!(
+            s.data_bytes(1),
+            [0; 3],
+            "a former owner deletes the shard: group 1 has left, and its servers keep these bytes"
+        );
         assert_eq!(s.data_bytes(gid), [size(&spread); 3]);
         s.check_all(&ck, &spread);
         s.finish();

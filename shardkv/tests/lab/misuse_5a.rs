@@ -66,7 +66,11 @@ fn a_group_that_lost_its_disks_5a() {
         let answer = s.sck.change_config_to(&config);
         let refused =
             matches!(answer, Err(ControllerError::Refused { gid: at, .. }) if at.get() == gid);
-        assert!(refused, "{answer:?}");
+        assert!(
+            refused,
+            "a shard arrives whole: group {gid} has lost its disks and cannot hand its shards \
+             over, so the change must be refused, but it returns {answer:?}"
+        );
         // This change does not block others, because it can be withdrawn.
         assert_eq!(s.sck.withdraw(), Ok(()));
         assert_eq!(s.sck.progress(), Ok(None));

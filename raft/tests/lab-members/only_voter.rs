@@ -1,0 +1,89 @@
+//! A group shrinks to one voter, which is a majority by itself, and grows again.
+
+use std::time::Duration;
+
+use labrt::sleep;
+use raft::Change;
+use tester::lab_test;
+
+use crate::group::{COMMIT_TIMEOUT, Group, add, calm, id};
+
+/// Removes one of the three voters. Returns the leader and the other voter.
+fn shrink_to_two(group: &Group) -> (usize, usize) {
+    let leader = group.leader(None);
+    group.commit(leader);
+    group.change(&Change::Remove(id((leader + 1) % 3)));
+    (leader, (leader + 2) % 3)
+}
+
+/// Removes two of the three voters. Returns the last one.
+fn shrink_to_one(group: &Group) -> usize {
+    let (leader, follower) = shrink_to_two(group);
+    group.change(&Change::Remove(id(follower)));
+    leader
+}
+
+/// Messages take time, and the reads follow each other without a pause. So one of them waits for
+/// the follower when it is removed.
+#[test]
+fn a_read_does_not_wait_for_a_removed_voter() {
+    lab_test!(calm(), || {
+        let group = Group::start("Test: a voter is removed during a read");
+        let (leader, follower) = shrink_to_two(&group);
+        group.set_latency(follower, Duration::from_millis(23));
+        let (raft, operator) = (group.raft(leader), group.clone());
+        let removal = tester::spawn(move || operator.change(&Change::Remove(id(follower))));
+        for _ in 0..20 {
+            let read = raft.read_index(COMMIT_TIMEOUT);
+            assert!(
+                read.is_ok(),
+                "a leader with a majority of its latest voters confirms reads (§8): S{leader} \
+                 removes S{follower}, and a read is not confirmed: {read:?}"
+            );
+        }
+        removal.join().unwrap();
+        group.cluster.end();
+    });
+}
+
+/// The learner may have entries of the old term that the voter had not saved.
+#[test]
+fn the_only_voter_leads_in_a_new_term_after_a_restart() {
+    lab_test!(calm(), || {
+        let group = Group::start("Test: the only voter restarts beside a learner");
+        let only = shrink_to_one(&group);
+        group.change(&add(3));
+        group.catches_up(3, "a new learner");
+        let before = group.raft(only).state().term;
+        group.restart(only);
+        let after = group.raft(group.leader(None)).state().term;
+        assert!(
+            after > before,
+            "each leadership has a new term (§5.2): S{only} has led in {before}, and leads in \
+             {after} after a restart"
+        );
+        group.cluster.end();
+    });
+}
+
+/// The leader was elected as the only voter, when it needed no answers.
+#[test]
+fn a_leader_that_was_the_only_voter_steps_down_when_it_is_cut_off() {
+    lab_test!(calm(), || {
+        let group = Group::start("Test: a group grows from one voter, which is then cut off");
+        let only = shrink_to_one(&group);
+        group.restart(only);
+        group.change(&add(3));
+        group.change(&Change::Promote(id(3)));
+        group.connect(only, false);
+        sleep(Duration::from_secs(3));
+        let raft = group.raft(only);
+        let stays = raft.inspect(|node| node.is_leader() && node.config().rules.check_quorum);
+        assert!(
+            !stays,
+            "a leader that no majority answers steps down (check-quorum): S{only} is one of two \
+             voters, is cut off for 3 s, and still leads"
+        );
+        group.cluster.end();
+    });
+}
