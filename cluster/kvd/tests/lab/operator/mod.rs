@@ -25,8 +25,8 @@
 //! mistake is taken back.
 //!
 //! # Left out
-//! TLS, names of hosts, kvd's protocols for clients, signals, owners of files, and earlier releases.
-//! The tests in `tests/cluster` cover them with real processes.
+//! TLS, names of hosts, kvd's protocols for clients, signals, owners of files, and earlier
+//! releases. The tests in `tests/cluster` cover them with real processes.
 
 mod clients;
 mod machines;
