@@ -131,6 +131,16 @@ test-foreign:
 	@raftcheck/foreign/test.py $(call given,test,$(TEST)) $(call given,seeds,$(SEEDS)) \
 	  $(if $(ADAPTER),$(call quote,$(ADAPTER)))
 
+# Labs 1 to 5, without the servers and the tools for staff.
+.PHONY: test-labs
+test-labs:
+	@$(call lab,test 1-5c $(TEST_OPTIONS))
+
+# Tests that run for minutes and need an optimised build (docs/TESTING.md).
+.PHONY: test-endurance
+test-endurance:
+	cargo test --profile dev --test endurance
+
 # The former name of the crate.
 .PHONY: test-porcupine
 test-porcupine: test-porcupine-checker
@@ -234,14 +244,15 @@ dist:
 new-service:
 	@$(call lab,new-service $(call quote,$(NAME)))
 
-check: fmt clippy doc deny test
+check: fmt clippy doc deny test test-endurance
 
 fmt:
 	cargo fmt --all --check
 
 # Programs of earlier releases stay as they are, whatever clippy has learnt since.
 clippy:
-	cargo clippy --workspace --exclude compat --exclude frozen_service --exclude frozen_tally --all-targets -- -D warnings
+	cargo clippy --workspace --exclude compat --exclude frozen_service --exclude frozen_tally \
+	  --all-targets --test endurance -- -D warnings
 
 doc:
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps

@@ -19,9 +19,9 @@ pub fn program(name: &str) -> PathBuf {
         // target/debug/deps/data-…
         let this = std::env::current_exe().expect("the system knows it");
         let target = this.ancestors().nth(3).expect("cargo has built this test");
-        let mut build = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+        let mut build = lab::binaries::cargo();
         build.current_dir(root()).env("CARGO_TARGET_DIR", target);
-        build.args(["build", "--quiet", "--bins", "--examples"]);
+        build.args(["build", "--quiet", "--profile", "test", "--bins", "--examples"]);
         succeeds(build.args(PROGRAMS.iter().flat_map(|package| ["--package", package])));
         target.to_owned()
     });

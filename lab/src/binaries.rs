@@ -2,6 +2,7 @@
 
 mod built;
 mod pgo;
+mod profiles;
 mod project;
 mod selection;
 
@@ -11,6 +12,8 @@ use anyhow::{Result, bail};
 
 pub(crate) use built::share_runs_folder;
 pub use built::{Binary, Built, Test, absolute};
+pub use profiles::OPTIMISED;
+pub(crate) use profiles::{QUICK, profile_for};
 pub use project::{cargo, crates, mark_versions, workspace};
 pub use selection::Selection;
 pub(crate) use selection::remove_repetitions;

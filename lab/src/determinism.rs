@@ -9,16 +9,18 @@ use std::collections::BTreeMap;
 use anyhow::{Result, bail};
 use runner::Backend;
 
-use crate::binaries::{Build, Test};
+use crate::binaries::{Build, Test, profile_for};
 use crate::drive::{End, Interrupts, Listener, Outcome, Plan, drive};
 use crate::progress::Progress;
 use crate::sweep::Sweep;
-use crate::{command, typed};
+use crate::{check_seeds, command, typed};
 
 /// Checks the runs that `asked` describes. With `other_profile`, the third run uses a build in this
 /// profile. Returns whether every run repeats, and how the check ended.
 pub fn determinism(asked: &Sweep, other_profile: Option<&str>) -> Result<(bool, End)> {
-    let (build, filter) = (asked.build()?, asked.which.test.as_deref());
+    check_seeds("first", asked.first, asked.seeds)?;
+    let build = asked.which.build(profile_for(asked.seeds))?;
+    let filter = asked.which.test.as_deref();
     let given = [
         ("folder", asked.folder.is_some()),
         ("backend", asked.backend != Backend::Sim),

@@ -143,7 +143,7 @@ impl Candidate {
 
 /// Runs the known failures and then new seeds. Returns whether everything passed.
 pub fn hunt(asked: &Hunt) -> Result<bool> {
-    let (build, jobs) = (asked.which.build()?, jobs_or_cores(asked.jobs));
+    let (build, jobs) = (asked.which.build(crate::binaries::OPTIMISED)?, jobs_or_cores(asked.jobs));
     let mut database = Database::read(&asked.file)?;
     let tests = build.tests(asked.which.test.as_deref())?;
     let interrupts = Interrupts::catch()?;

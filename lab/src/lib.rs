@@ -144,21 +144,26 @@ struct Which {
     /// Only the test of this name, or all whose name contains this
     #[arg(long)]
     test: Option<String>,
-    /// Profile to build the tests in
-    #[arg(long, default_value = "test")]
-    profile: String,
+    /// Cargo profile to build the tests in; default: dev for sweeps and hunts, otherwise test
+    #[arg(long)]
+    profile: Option<String>,
     /// Run all tests of this binary instead of building any
     #[arg(long, hide = true)]
     binary: Option<PathBuf>,
 }
 
 impl Which {
-    fn build(&self) -> Result<Build> {
+    /// The profile that the user has asked for, or the command's `default`.
+    fn profile_or(&self, default: &str) -> String {
+        self.profile.as_deref().unwrap_or(default).to_owned()
+    }
+
+    fn build(&self, default_profile: &str) -> Result<Build> {
         let selection = match &self.binary {
             Some(binary) => Selection::Binary(binary.clone()),
             None => Selection::parse("lab", &self.lab)?,
         };
-        Ok(Build { selection, profile: self.profile.clone() })
+        Ok(Build { selection, profile: self.profile_or(default_profile) })
     }
 }
 
@@ -201,7 +206,7 @@ fn execute(command: Command) -> Result<ExitCode> {
             if which.lab.is_empty() && matches!(Selection::all(), Selection::Parts(_)) {
                 which.lab = "3a".to_owned(); // the tests of raft
             }
-            let build = which.build()?;
+            let build = which.build(binaries::QUICK)?;
             let build = Box::new(move || play::find(&build, which.test.as_deref()));
             play::play(play::Play { build, variables: Vec::new(), port }).map(done)
         }

@@ -55,7 +55,8 @@ pub fn replay(asked: &Replay) -> Result<bool> {
         Some(binary) => Selection::Binary(binary.clone()),
         None => selection?,
     };
-    let tests = Build { selection, profile: asked.which.profile.clone() }.tests(Some(&name))?;
+    let tests = Build { selection, profile: asked.which.profile_or(crate::binaries::QUICK) }
+        .tests(Some(&name))?;
     let test = the_one(&tests, &name)?;
     variables.extend(seed.map(|seed| ("LAB_SEED", seed.to_string())));
     variables.extend(asked.expect.clone().map(|hash| ("LAB_EXPECT", hash)));

@@ -204,7 +204,7 @@ fn traces(folder: &Path, test: &str, seed: Option<u64>) -> Vec<PathBuf> {
 fn replay(asked: &LogArgs, lab: &str, test: &str, seed: Option<u64>) -> Result<()> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["replay", "--test", test, "--lab", lab]);
-    command.args(["--profile", &asked.which.profile]);
+    command.args(["--profile", &asked.which.profile_or(crate::binaries::QUICK)]);
     if let Some(binary) = &asked.which.binary {
         command.arg("--binary").arg(binary);
     }

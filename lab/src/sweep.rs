@@ -60,7 +60,7 @@ const LISTED: u32 = 5;
 impl Sweep {
     pub fn build(&self) -> Result<Build> {
         check_seeds("first", self.first, self.seeds)?;
-        self.which.build()
+        self.which.build(crate::binaries::OPTIMISED)
     }
 
     /// The settings for the workers, without the tests and seeds.

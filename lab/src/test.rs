@@ -11,10 +11,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
-use runner::{Backend, Settings};
+use runner::{Backend, Mode, Settings};
 
 use crate::binaries::{
-    Binary, Selection, Test, absolute, cargo, remove_repetitions, share_runs_folder,
+    Binary, Selection, Test, absolute, cargo, profile_for, remove_repetitions, share_runs_folder,
 };
 use crate::failures::Failure;
 use crate::last_run::{Begun, LastRun};
@@ -42,9 +42,9 @@ pub struct Asked {
     /// sim or threads
     #[arg(long, value_parser = backend)]
     backend: Option<Backend>,
-    /// Profile to build the tests in
-    #[arg(long, default_value = "test")]
-    profile: String,
+    /// Cargo profile to build the tests in; default: dev from 50 seeds on, otherwise test
+    #[arg(long)]
+    profile: Option<String>,
     /// Run all tests of this binary instead of building any
     #[arg(long, hide = true)]
     binary: Option<PathBuf>,
@@ -57,6 +57,14 @@ impl Asked {
             None if self.part.is_empty() => Ok(Selection::Workspace),
             None => Selection::parse("", &self.part),
         }
+    }
+
+    fn profile(&self, settings: &Settings) -> &str {
+        let seeds = match (self.seeds, settings.mode) {
+            (Some(seeds), _) | (None, Mode::Sweep { seeds }) => seeds,
+            (None, _) => 1,
+        };
+        self.profile.as_deref().unwrap_or(profile_for(seeds))
     }
 
     fn is_on_threads(&self, settings: &Settings) -> bool {
@@ -135,7 +143,7 @@ pub fn test(asked: &Asked) -> Result<bool> {
     let begun = Begun::now();
     let findings = rules::of_tree(Path::new("."));
     findings.iter().for_each(|finding| println!("{finding}"));
-    let built = selection.build(&asked.profile, false)?;
+    let built = selection.build(asked.profile(&settings), false)?;
     let mut tests = selection.tests(&built.binaries, asked.filter.as_deref(), false)?;
     if asked.seeds.is_some() && !is_whole {
         remove_repetitions(&mut tests);
@@ -152,7 +160,7 @@ pub fn test(asked: &Asked) -> Result<bool> {
     if built.library && is_whole {
         // Only cargo can run the tests in the documentation.
         let mut command = cargo();
-        command.args(["test", "--doc", "--quiet", "--profile", &asked.profile]);
+        command.args(["test", "--doc", "--quiet", "--profile", asked.profile(&settings)]);
         asked.set_variables(command.args(selection.package_options()), &Settings::default());
         let name = "documentation".to_owned();
         let processes = vec![Process { name: name.clone(), command, tests: Vec::new() }];

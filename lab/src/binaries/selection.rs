@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::{Result, bail};
 
 use super::built::{Binary, Built, Test, last, list};
+use super::profiles::OPTIMISED;
 use super::project::{cargo, crates};
 use crate::parts::{self, PARTS, Part};
 use crate::typed;
@@ -117,7 +118,7 @@ impl Selection {
     pub fn build_labs_in(&self, folder: &Path, target: &Path) -> Result<Built> {
         let mut command = cargo();
         command.current_dir(folder).env("CARGO_TARGET_DIR", target);
-        command.args(["test", "--quiet", "--no-run", "--test", "lab*"]);
+        command.args(["test", "--quiet", "--no-run", "--profile", OPTIMISED, "--test", "lab*"]);
         command.arg("--message-format=json-render-diagnostics").args(self.package_options());
         Built::by(command)
     }

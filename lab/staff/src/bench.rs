@@ -24,7 +24,7 @@ pub struct BenchArgs {
     #[arg(long, default_value = "3a-4c")]
     lab: String,
     /// Profile to build the tests in
-    #[arg(long, default_value = "test")]
+    #[arg(long, default_value = lab::binaries::OPTIMISED)]
     profile: String,
     /// yes: also count instructions and allocations, with valgrind
     #[arg(long, action = ArgAction::Set, default_value = "yes", value_parser = yes_or_no)]

@@ -58,7 +58,7 @@ pub fn check(seeds: u64, jobs: usize) -> Result<bool> {
     let aims = parse(&text).with_context(|| path.display().to_string())?;
     let packages: BTreeSet<String> = aims.iter().map(|aim| aim.package.clone()).collect();
     let selection = Selection::Packages(packages.into_iter().collect());
-    let built = selection.build("test", true)?;
+    let built = selection.build(lab::binaries::OPTIMISED, true)?;
     let mut tests = selection.tests(&built.binaries, None, true)?;
     if let Some(aim) = aims.iter().find(|aim| !tests.iter().any(|test| aim.is_of(test))) {
         bail!("{}: {} has no test {}", path.display(), aim.package, aim.test);

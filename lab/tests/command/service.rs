@@ -45,12 +45,9 @@ impl Copy {
 
     /// Builds the service `name` and runs its tests.
     fn test(&self, name: &str) -> String {
-        let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
-        let mut build = Command::new(cargo);
+        let mut build = lab::binaries::cargo();
         build.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target);
         build.args(["test", "--offline", "--no-run", "--message-format=json"]);
-        // The service runs for a moment. Optimising it would take four times as long.
-        build.args(["--config", &format!("profile.dev.package.{name}.opt-level=0")]);
         // The crates below the service are already built, with the features that the build of the
         // running test has selected.
         if std::env::var("LAB_BUILD").is_ok_and(|build| build == "workspace") {
@@ -190,8 +187,7 @@ fn a_service_outside_the_workspace() {
     let created = new_service(root.to_str().unwrap());
     assert!(created.status.success(), "{}", text(&created));
     assert!(text(&created).contains("lab test --seeds 100"), "{}", text(&created));
-    let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
-    let mut tree = Command::new(cargo);
+    let mut tree = lab::binaries::cargo();
     tree.current_dir(folder.join("stock")).env_remove("CARGO_TARGET_DIR");
     // Without the crates for other platforms, which may not be on this machine.
     let known = succeeds(tree.args(["tree", "--offline"]));

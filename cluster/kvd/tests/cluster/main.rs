@@ -25,7 +25,6 @@ mod elections;
 mod identity;
 mod manual;
 mod members;
-mod memory;
 mod mistakes;
 mod names;
 mod namespaces;

@@ -136,6 +136,7 @@ impl Tree {
         // With what an earlier submission has left, linking fails at times (rust-lang/rust#81280).
         command.env("CARGO_INCREMENTAL", "0");
         command.args(["test", "--offline", "--quiet", "--no-run", "--test", "lab"]);
+        command.args(["--profile", lab::binaries::OPTIMISED]);
         for name in REBUILT {
             command.arg(format!("--config=profile.dev.package.{name}.opt-level={}", self.optimise));
         }

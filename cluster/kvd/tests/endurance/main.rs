@@ -1,17 +1,16 @@
 //! The memory of a server, compared with the size of its store.
 //!
-//! `CLUSTER_STORE=600 cargo test -p kvd --test cluster memory` measures stores of 600 MB.
+//! The test writes 300 MB and needs an optimised server, so `make test` leaves it to
+//! `make test-endurance`. With `CLUSTER_STORE=600` it measures stores of 600 MB instead of 100.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{SocketAddr, TcpListener};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use kvd::client::{Client, base64};
 use serde_json::json;
-
-use crate::protocols::{connect, get};
 
 /// Memory that a server needs for everything but its store: its programs, and requests and messages
 /// under way.
@@ -23,6 +22,19 @@ impl Drop for Server {
     fn drop(&mut self) {
         let _ = (self.0.kill(), self.0.wait(), std::fs::remove_dir_all(&self.1)); // nobody needs it
     }
+}
+
+fn connect(address: SocketAddr) -> TcpStream {
+    let stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    stream
+}
+
+fn metrics(address: SocketAddr) -> String {
+    let (mut stream, mut answer) = (connect(address), String::new());
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    stream.read_to_string(&mut answer).unwrap();
+    answer
 }
 
 /// Fills a store. Returns its size, and the largest size of the process.
@@ -71,12 +83,13 @@ fn fill(store: u64, value: u64) -> (u64, u64) {
     };
     let status = Path::new("/proc").join(server.0.id().to_string()).join("status");
     let status = std::fs::read_to_string(status).unwrap();
-    (number(&get(address, "/metrics"), "kvd_store_bytes "), 1024 * number(&status, "VmHWM:"))
+    (number(&metrics(address), "kvd_store_bytes "), 1024 * number(&status, "VmHWM:"))
 }
 
 #[test]
 fn memory_is_at_most_two_and_a_half_times_the_store() {
-    let store = crate::variable("CLUSTER_STORE").unwrap_or(100) * 1_000_000;
+    let megabytes = std::env::var("CLUSTER_STORE").map_or(Ok(100), |text| text.parse::<u64>());
+    let store = megabytes.expect("CLUSTER_STORE must be a number") * 1_000_000;
     for value in [20, 1000, 1_000_000] {
         let (store, memory) = fill(store, value);
         let times = memory as f64 / store as f64;

@@ -1,0 +1,19 @@
+//! The cargo profile that a command builds in, unless the user names one.
+//!
+//! Optimising the crates above Raft takes minutes and makes a run about five times as fast, so it
+//! pays only for many seeds. A seed gives the same run in every profile.
+
+/// The profile for a few seeds. Only the simulator, the network and Raft are optimised.
+pub(crate) const QUICK: &str = "test";
+
+/// The profile for many seeds. Everything that a run keeps busy is optimised.
+#[doc(hidden)]
+pub const OPTIMISED: &str = "dev";
+
+/// From this many seeds on, the optimised build saves about as much time as it takes.
+const MANY_SEEDS: u64 = 50;
+
+/// The profile in which building the tests and running each under `seeds` seeds takes least time.
+pub(crate) fn profile_for(seeds: u64) -> &'static str {
+    if seeds >= MANY_SEEDS { OPTIMISED } else { QUICK }
+}
