@@ -196,7 +196,7 @@ compare:
 	@cluster/compare.sh $(call quote,$(or $(CLIENTS),1 16 64)) $(call quote,$(or $(SECONDS),5))
 
 torture:
-	CLUSTER_MINUTES=$(or $(MINUTES),10) cargo test --package kvd --test cluster \
+	CLUSTER_MINUTES=$(or $(MINUTES),10) cargo test --profile dev --package kvd --test cluster \
 	  acknowledged_writes_survive_every_fault -- --nocapture
 
 # SERVERS=3 SNAPSHOTS=0 HEARTBEATS=0 CHANGES=0 LEARNERS=0 TRANSFERS=0 EMPTIED=0 RULES=all STATES=10000000

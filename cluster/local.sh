@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 data=${CARGO_TARGET_DIR:-target}/cluster
 members=1=127.0.0.1:7001,2=127.0.0.1:7002,3=127.0.0.1:7003
 # With `lab`, which draws the timeline, the build shares its crates with that of the tests.
-bin=$(scripts/built --package kvd --package lab)
+bin=$(scripts/built --profile "${PROFILE:-test}" --package kvd --package lab)
 mkdir -p "$data"
 
 pids=()

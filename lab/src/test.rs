@@ -192,7 +192,8 @@ pub fn test(asked: &Asked) -> Result<bool> {
         sums.failed,
         sums.skips.suffix()
     );
-    if sums.lab_tests > 0 {
+    // Some tests of the whole workspace skip years of virtual time, so their sum says nothing.
+    if sums.lab_tests > 0 && !is_brief {
         print!("; {:.1} s of cluster time, {} RPCs", sums.time_s, sums.rpcs);
     }
     println!();

@@ -141,7 +141,14 @@ fn run_body(test: &TestId, options: &TestOptions, body: &Body) {
     if settings.report.is_none() {
         print!("{}", judgement.text);
     } else if judgement.failures.is_empty() {
-        or_exit(io::stdout().write_all(judgement.text.as_bytes()));
+        // The name that `TEST=` takes, in the form in which `go test -v` prints it in the course.
+        let text = match settings.mode {
+            Mode::Once if !judgement.text.is_empty() => {
+                format!("=== RUN   {}\n{}", test.name(), judgement.text)
+            }
+            _ => judgement.text.clone(),
+        };
+        or_exit(io::stdout().write_all(text.as_bytes()));
     }
     let Judgement { passed, rpcs, time, failures, .. } = judgement;
     send(Line::TestEnded { test: name(), passed, time_s: time.as_secs_f64(), rpcs, failures });

@@ -303,11 +303,17 @@ impl Cluster {
 
     /// Prints the title and starts the statistics anew.
     pub fn begin(&self, description: &str) {
-        self.inner.run.line(&report::title_line(
-            self.inner.options.lines,
-            description,
-            self.is_reliable(),
-        ));
+        self.begin_part(description, self.is_reliable());
+    }
+
+    /// Like [`begin`](Cluster::begin), for a part in which a [nemesis](crate::nemesis) will inject
+    /// faults: the title calls the network unreliable, although it still works at this moment.
+    pub fn begin_under_faults(&self, description: &str) {
+        self.begin_part(description, false);
+    }
+
+    fn begin_part(&self, description: &str, reliable: bool) {
+        self.inner.run.line(&report::title_line(self.inner.options.lines, description, reliable));
         self.inner.annotations.info(description, "");
         events::emit(|| ClusterEvent::Began { title: description.to_owned() });
         let total = self.rpc_total();

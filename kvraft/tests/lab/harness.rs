@@ -29,6 +29,8 @@ pub struct Servers {
     pub session_window: u64,
     pub reads: Reads,
     pub tuning: Option<raft::Tuning>,
+    /// Whether a nemesis will inject faults, which the test's first line should say.
+    pub has_nemesis: bool,
 }
 
 impl Servers {
@@ -41,6 +43,7 @@ impl Servers {
             session_window: SESSION_WINDOW,
             reads: Reads::Logged,
             tuning: None,
+            has_nemesis: false,
         }
     }
 
@@ -73,7 +76,10 @@ impl Servers {
             let server = server.with_reads(self.reads);
             started.host(me, &server, server.services())
         });
-        cluster.begin(title);
+        match self.has_nemesis {
+            true => cluster.begin_under_faults(title),
+            false => cluster.begin(title),
+        }
         let clerk = |_: &_, servers| versioned::Clerk::new(servers).expect("there are servers");
         (KvHarness::new(cluster, clerk, random_keys), running)
     }

@@ -30,7 +30,7 @@ fn keys_of(schedule: &Schedule) -> Vec<String> {
 /// snapshot, stale Gets, `ErrVersion` for what may have happened, clerks and waiters that hang.
 #[test]
 fn nemesis_4c() {
-    lab_test!(|| versioned(&nemesis::schedule(&Limits::default())));
+    lab_test!(|| versioned("random faults", &nemesis::schedule(&Limits::default())));
 }
 
 /// The test demanded that all servers agree while no client did anything. After the new leader's
@@ -39,7 +39,7 @@ fn nemesis_4c() {
 #[test]
 fn nemesis_agreement_needs_a_new_entry_4c() {
     lab_test!(nemesis::replay(include_str!("schedules/agreement_needs_a_new_entry.json")), || {
-        versioned(&nemesis::schedule(&Limits::default()))
+        versioned("a new leader without new entries", &nemesis::schedule(&Limits::default()))
     });
 }
 
@@ -48,7 +48,7 @@ fn nemesis_agreement_needs_a_new_entry_4c() {
 #[test]
 fn nemesis_leader_with_a_hanging_disk_4c() {
     lab_test!(nemesis::replay(include_str!("schedules/leader_with_a_hanging_disk.json")), || {
-        versioned(&nemesis::schedule(&Limits::default()))
+        versioned("the leader's disk hangs", &nemesis::schedule(&Limits::default()))
     });
 }
 
@@ -75,7 +75,7 @@ macro_rules! lasting {
     ($($kind:ident: $versioned:ident, $append:ident, $read_index:ident;)*) => {$(
         #[test]
         fn $versioned() {
-            lab_test!(|| versioned(&nemesis::lasting(Lasting::$kind, &[3, 5])));
+            lab_test!(|| versioned(stringify!($kind), &nemesis::lasting(Lasting::$kind, &[3, 5])));
         }
 
         #[test]
@@ -117,7 +117,7 @@ lasting! {
 #[test]
 fn nemesis_large_value_in_a_sample() {
     lab_test!(TestOptions::default().seed(522), || {
-        versioned(&nemesis::lasting(Lasting::LargeSnapshots, &[3, 5]));
+        versioned("large snapshots", &nemesis::lasting(Lasting::LargeSnapshots, &[3, 5]));
     });
 }
 
@@ -127,7 +127,7 @@ fn nemesis_large_value_in_a_sample() {
 fn nemesis_distant_candidates() {
     let options = |seed| TestOptions::default().seed(seed);
     let schedule = || nemesis::lasting(Lasting::DistantServers, &[3, 5]);
-    lab_test!(options(20), move || versioned(&schedule()));
+    lab_test!(options(20), move || versioned("distant servers", &schedule()));
     lab_test!(options(24), move || append(Reads::Logged, &schedule()));
     lab_test!(options(107), move || append(Reads::Logged, &schedule()));
 }
@@ -211,11 +211,12 @@ fn compare_answers(h: &tester::kv::KvHarness, server: usize, keys: &[String]) {
 
 fn servers_of(schedule: &Schedule) -> Servers {
     let (max_raft_state, tuning) = (Some(MAX_RAFT_STATE), Some(schedule.tuning()));
-    Servers { max_raft_state, tuning, ..Servers::new(schedule.servers) }
+    Servers { max_raft_state, tuning, has_nemesis: true, ..Servers::new(schedule.servers) }
 }
 
-fn versioned(schedule: &Schedule) {
-    let (h, running) = servers_of(schedule).set_up_versioned("Test: nemesis (4C)", false);
+fn versioned(faults: &str, schedule: &Schedule) {
+    let title = format!("Test: nemesis, {faults} (4C)");
+    let (h, running) = servers_of(schedule).set_up_versioned(&title, false);
     let nemesis = Nemesis::start(h.cluster(), schedule, leader_of(h.cluster(), &running));
     let (theirs, plan) = (h.clone(), schedule.clone());
     let clients = h.spawn_clients(schedule.clients, move |me, clerk| {

@@ -123,7 +123,7 @@ fn set_up(servers: usize, options: ClusterOptions) -> (Cluster, Arc<Peers>) {
         parts.push(hosted([service], || {}));
         parts
     });
-    cluster.begin("Test: nemesis (raft)");
+    cluster.begin_under_faults("Test: nemesis (raft)");
     (cluster, peers)
 }
 

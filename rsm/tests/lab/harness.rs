@@ -106,7 +106,7 @@ impl Fixture {
     pub fn submit(&self, i: usize, request: Request) -> Result<Reply, SubmitError> {
         match request {
             Request::Inc => self.submit_numbered(i, self.witness.submits(i), 0, Duration::ZERO),
-            _ => self.server(i).submit(request),
+            _ => self.server(i).submit(request).inspect(|_| self.cluster.op()),
         }
     }
 
@@ -125,7 +125,10 @@ impl Fixture {
         let outcome = server.submit(Request::Numbered(number));
         labrt::sim::stall_task(0, Duration::ZERO);
         match &outcome {
-            Ok(Reply::Inc(value)) => self.witness.answered(number, *value),
+            Ok(Reply::Inc(value)) => {
+                self.cluster.op();
+                self.witness.answered(number, *value);
+            }
             Ok(other) => fatal!("{OWN_REPLY}: `submit` at S{i} returns {other:?} for an increment"),
             Err(error) => {
                 let is_timely = labrt::is_simulated() && !self.conditions.has_long_stalls;

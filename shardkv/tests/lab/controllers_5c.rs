@@ -249,7 +249,7 @@ fn a_change_that_was_not_stored_5c() {
 /// write during the whole time.
 fn partition_recovery(rounds: usize, clients: usize, reliable: bool) {
     const TIME: Duration = Duration::from_secs(60);
-    let title = "Test (5C): controllers with leased leadership ...";
+    let title = "Test (5C): a partitioned controller is superseded ...";
     let s = Sharded::new(title, reliable, None);
     let ck = s.kv.make_clerk();
     let mut spread = Spread::default();
