@@ -173,6 +173,7 @@ fn old_failures_can_be_repeated() {
         assert!(replayed.contains(": pass; both runs are equal"), "{replayed}");
         let folder = Folder::copy(&kept, "runs");
         let mut hunt = lab(&["hunt", "--lab", "2", "--canary", "no", "--minutes", "0.02"]);
+        hunt.args(["--profile", "test"]);
         let hunted = succeeds(hunt.arg("--file").arg(folder.0.join("seeds.jsonl")));
         assert!(hunted.contains("fixed: "), "{hunted}");
     }
