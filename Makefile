@@ -71,6 +71,7 @@ A service of your own (docs/your-own-service.md)
   make new-service     NAME=votes: create a replicated service with tests
 Your own solution (docs/LABS.md)
   make handout         OUT=../my-labs: write the labs without solutions; TRACK=rules LABS=4 SOLVED=2-3
+  make test-solutions  LAB=4c SEEDS=n TEST=name: run labs 3 to 5 on the code in solutions/
   make handout-check   LABS=3a-3d: build the handout of each part, and test the solutions
 A class (docs/STAFF.md)
   make grade           POINTS=grade.toml SECRET=@key SUBMISSION="a b.zip" OUT=results
@@ -223,6 +224,14 @@ check-marks:
 handout:
 	@cargo handout $(call given,track,$(TRACK)) \
 	  $(call given,labs,$(LABS)) $(call given,solved,$(SOLVED)) $(call given,out,$(OUT))
+
+# solutions/ holds only the files that a student writes, so the tests run in a handout, which has a
+# build folder of its own.
+.PHONY: test-solutions
+test-solutions:
+	@cargo run --quiet --profile test --package handout -- --model-solutions
+	@cd target/solutions && unset CARGO_TARGET_DIR && \
+	  $(call lab,test $(call quote,$(or $(LAB),3a-5c)) $(TEST_OPTIONS))
 
 .PHONY: grade
 # JOBS=n CSV=file

@@ -9,6 +9,8 @@ pub mod edits;
 mod plan;
 #[cfg_attr(not(test), deprecated(note = "`Plan::new` applies the lists lab/handout/data/*.cuts"))]
 pub mod regions;
+#[doc(hidden)]
+pub mod solutions;
 mod texts;
 mod tree;
 mod update;

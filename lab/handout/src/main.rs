@@ -9,10 +9,16 @@ use clap::Parser as _;
 struct Cli {
     #[command(flatten)]
     wanted: handout::Wanted,
+    /// Write a handout with the code of solutions/ to target/solutions (`make test-solutions`)
+    #[arg(long, exclusive = true)]
+    model_solutions: bool,
 }
 
 fn main() -> ExitCode {
-    match handout::make(&Cli::parse().wanted) {
+    let cli = Cli::parse();
+    let written =
+        if cli.model_solutions { handout::solutions::write() } else { handout::make(&cli.wanted) };
+    match written {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("handout: {error:#}");

@@ -28,13 +28,24 @@ pub fn write(
 
 /// Writes the files of a handout to a folder, and removes all others.
 pub fn write_tree(files: &BTreeMap<PathBuf, File>, tree: &Path) -> Result<()> {
+    write_tree_except(files, tree, None)
+}
+
+/// Like [`write_tree`], but does not touch the folder `kept`, which lies inside `tree`.
+pub(crate) fn write_tree_except(
+    files: &BTreeMap<PathBuf, File>,
+    tree: &Path,
+    kept: Option<&Path>,
+) -> Result<()> {
     fs::create_dir_all(tree)?;
     let mut folders = vec![tree.to_path_buf()];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder)? {
             let path = entry?.path();
             if path.is_dir() {
-                folders.push(path);
+                if Some(path.as_path()) != kept {
+                    folders.push(path);
+                }
             } else if !files.contains_key(path.strip_prefix(tree)?) {
                 fs::remove_file(path)?;
             }

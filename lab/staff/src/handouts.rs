@@ -1,7 +1,7 @@
 //! `lab handout --check`: proofs that a handout is usable and gives nothing away.
 //!
 //! For each part, with all parts before it solved:
-//! - no line of a solution appears in the handout;
+//! - no line of a solution appears in the handout, whether from a library or from `solutions/`;
 //! - links in documents lead to files of the handout;
 //! - each `todo!` is in a file that learners may write;
 //! - it builds without a warning;
@@ -13,7 +13,7 @@
 //! tests run on the solution of the track. The tracks differ in lab 3 only, so the other parts are
 //! built in the first track, and compared as text in the others.
 //!
-//! A check of all parts also runs the tests on [other people's solutions](solutions).
+//! A check of all parts also runs the tests on [the model solutions and others](solutions).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -55,6 +55,9 @@ labrt = { opt-level = 1 }
 
 /// The list of the rules that learners write in the track of that name, with their tests.
 const RULES: &str = "docs/RULES.md";
+
+/// The solution of lab 3 in the course track.
+const COURSE_RAFT: &str = "solutions/raft";
 
 #[derive(clap::Args)]
 pub struct HandoutArgs {
@@ -100,15 +103,7 @@ fn check(root: &Path, tracks: &[Track], labs: &[String], seeds: u64) -> Result<b
     };
     let all: Vec<String> = handout::names(root, "1-5c")?;
     let started = labrt::now();
-    let mut found = Vec::new();
-    for track in tracks.iter().copied() {
-        // What is given is the same in all handouts of a track. One in which everything is to be
-        // done has nothing else.
-        let plan = Plan::new(root, Asked { track, labs: all.clone(), solved: Vec::new() })?;
-        let problems = [leaks(&plan), dead_links(&plan), out_of_reach(&plan)].concat();
-        found.extend(problems.iter().map(|text| format!("{}: {text}", track.name())));
-    }
-    report("text of all handouts".to_owned(), started, &found);
+    report("text of all handouts".to_owned(), started, &check_texts(root, tracks)?);
     // Cargo builds and tests there from now on.
     std::env::set_current_dir(&tree)?;
     for (number, track) in tracks.iter().copied().enumerate() {
@@ -147,6 +142,36 @@ fn check(root: &Path, tracks: &[Track], labs: &[String], seeds: u64) -> Result<b
         }
     }
     Ok(count == 0)
+}
+
+/// The checks that need no build. What is given is the same in all handouts of a track, so it is
+/// enough to read the one in which everything is still to be done.
+fn check_texts(root: &Path, tracks: &[Track]) -> Result<Vec<String>> {
+    let mut found = Vec::new();
+    for track in tracks.iter().copied() {
+        let plan = unsolved(root, track)?;
+        let problems = [leaks(&plan), dead_links(&plan), out_of_reach(&plan)].concat();
+        found.extend(problems.iter().map(|text| format!("{}: {text}", track.name())));
+    }
+    Ok(found)
+}
+
+/// The handout of all labs, with the model solutions among the lines that it must not show.
+fn unsolved(root: &Path, track: Track) -> Result<Plan> {
+    let labs = handout::names(root, "1-5c")?;
+    let mut plan = Plan::new(root, Asked { track, labs, solved: Vec::new() })?;
+    for File { source, bytes } in handout::solutions::files(root)?.into_values() {
+        // The course track has left its Raft out already, and the rules track gives a Raft's tasks
+        // and RPCs away on purpose.
+        if !source.starts_with(COURSE_RAFT) {
+            plan.left_out.extend(String::from_utf8(bytes)?.lines().map(|line| LeftOut {
+                source: source.clone(),
+                line: line.trim().to_owned(),
+                with_file: true,
+            }));
+        }
+    }
+    Ok(plan)
 }
 
 /// Builds and runs the tests of a part, and those before it in the same crates. The tree is the
@@ -238,8 +263,10 @@ fn leaks(plan: &Plan) -> Vec<String> {
         if line.chars().count() < TELLING || is_common || *with_file && is_comment {
             continue;
         }
+        // The few lines that Raft's skeleton shares with its solution are listed as common.
+        let may_be_in_skeleton = *with_file && !source.starts_with(COURSE_RAFT);
         if let Some((path, number, is_skeleton)) = shown.get(line)
-            && !(*with_file && *is_skeleton)
+            && !(may_be_in_skeleton && *is_skeleton)
         {
             let (path, source) = (path.display(), source.display());
             problems.push(format!("{path}:{number}: has a line cut from {source}: {line}"));
@@ -400,6 +427,27 @@ fn run(tests: &[Test], seeds: u64) -> Result<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn handouts_show_no_solution_and_have_no_dead_link() {
+        let problems = check_texts(&handout::root().unwrap(), &Track::ALL).unwrap();
+        assert!(problems.is_empty(), "{problems:#?}");
+    }
+
+    #[test]
+    fn a_model_solution_that_is_pasted_into_a_handout_is_found() {
+        let root = handout::root().unwrap();
+        let mut plan = unsolved(&root, Track::Course).unwrap();
+        for (place, source) in [
+            ("docs/LABS.md", "solutions/rsm/src/reader.rs"),
+            ("raft/src/raft.rs", "solutions/raft/src/raft.rs"),
+        ] {
+            let file = plan.files.get_mut(Path::new(place)).unwrap();
+            file.bytes = fs::read(root.join(source)).unwrap();
+            let is_reported = |leak: &String| leak.starts_with(place) && leak.contains(source);
+            assert!(leaks(&plan).iter().any(is_reported), "{source} in {place}");
+        }
+    }
 
     /// `cargo test --package raft` after `cargo test` compiles nothing.
     #[test]

@@ -1,14 +1,16 @@
-//! Solutions that are not ours, for `lab handout --check`.
+//! The solutions that `lab handout --check` tests, apart from the libraries of this repository.
 //!
 //! A lab test must accept every correct solution, also one that was written on the stubs of an
 //! earlier release. So these solutions are put into today's handout as the grader would do it: each
-//! editable file or folder that a solution has replaces the handout's.
+//! editable file or folder that a solution has replaces the handout's. The model solutions are the
+//! exception: they hold only the files that differ from the handout.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
+use handout::solutions::{self as model, FOLDER as MODEL};
 use handout::{Asked, Plan, Track};
 use lab::binaries::Test;
 
@@ -40,7 +42,8 @@ pub fn of(root: &Path, track: Track) -> Result<Vec<Solution>> {
     if track == Track::Rules {
         return Ok(vec![solution("compat/854e06a/handout/rules", "1-2,4-5", "3", true)]);
     }
-    let mut all = Vec::new();
+    // Its Raft is that of the solved handout, which has been tested already.
+    let mut all = vec![solution(MODEL, "1-3", "4-5", true)];
     for variant in sorted(&root.join(VARIANTS))?.iter().filter(|path| path.is_dir()) {
         let folder = variant.strip_prefix(root)?.to_string_lossy();
         all.push(solution(&folder, "1-3", "4-5", true));
@@ -55,11 +58,14 @@ impl Solution {
     /// releases, and the grades of those times do not count them. One of them finds a real bug in
     /// the sharded service of 854e06a: a move waits for ever if its old group restarts.
     pub fn must_pass(&self, test: &Test) -> bool {
-        self.passes && (self.folder.starts_with(VARIANTS) || !test.path.contains("extra::"))
+        self.passes && (!self.folder.starts_with("compat/") || !test.path.contains("extra::"))
     }
 
     /// Today's handout with the files of this solution.
     pub fn in_handout(&self, root: &Path) -> Result<BTreeMap<PathBuf, handout::File>> {
+        if self.folder == MODEL {
+            return model::in_handout(root);
+        }
         let (labs, solved) = (handout::names(root, "1-5")?, handout::names(root, self.solved)?);
         let Plan { mut files, editable, .. } =
             Plan::new(root, Asked { track: self.track, labs, solved })?;

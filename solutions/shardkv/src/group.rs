@@ -1,4 +1,12 @@
-//! One group: the replicated shards, and the server around them.
+//! One shard group: a state machine that holds shards, and the RPC server around it.
+//!
+//! ```text
+//!   Absent ──install──▶ Serving ──freeze──▶ Frozen ──delete──▶ Absent
+//! ```
+//!
+//! The steps of a move go through the Raft log like Gets and Puts, so all servers of the group
+//! agree on which requests came before a freeze. Each step carries the number of its configuration,
+//! which acts as a fencing token: a duplicate or a delayed request from an old move has no effect.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +23,7 @@ use crate::shard::{ConfigNum, Gid, ShardId};
 
 pub use rsm::Options;
 
-/// What a group does with a shard.
+/// Where a shard is in its life cycle, from this group's point of view.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 enum Phase {
     #[default]
@@ -29,7 +37,8 @@ enum Phase {
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Shard {
     phase: Phase,
-    /// The latest configuration that moved the shard to or from this group. It outlives the data.
+    /// The latest configuration that moved the shard to or from this group. It is kept after the
+    /// data is deleted, because otherwise a delayed install would bring the shard back.
     num: ConfigNum,
     data: VersionedStore,
 }
@@ -45,14 +54,14 @@ impl Shard {
         if self.is_frozen_by(num) { Ok(self.data.clone()) } else { Err(Error::WrongGroup) }
     }
 
-    /// Begins to serve `data`. A repeated or old request must not replace later writes.
+    /// Starts serving `data`. A duplicate or an old request must not overwrite later Puts.
     fn install(&mut self, num: ConfigNum, data: VersionedStore) {
         if num > self.num {
             *self = Shard { phase: Phase::Serving, num, data };
         }
     }
 
-    /// Drops the data that the same move has frozen.
+    /// Drops the data, but only if this same move froze it: the shard may have come back since.
     fn delete(&mut self, num: ConfigNum) {
         if self.is_frozen_by(num) {
             *self = Shard { phase: Phase::Absent, num, data: VersionedStore::new() };
@@ -82,14 +91,15 @@ impl Machine {
         self.shards.entry(id).or_default()
     }
 
-    /// The data of the key's shard, if this group serves it.
+    /// The data of the key's shard, if this group serves it. This is checked when a request is
+    /// executed, not when it arrives, because a freeze may be ahead of it in the log.
     fn served(&mut self, key: &str) -> Result<&mut VersionedStore, Error> {
         let shard = self.shard(ShardId::of_key(key));
         if shard.phase == Phase::Serving { Ok(&mut shard.data) } else { Err(Error::WrongGroup) }
     }
 }
 
-/// What goes through the log: one variant for each RPC.
+/// A command in the log: one variant for each RPC.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Request {
     Get(GetArgs),
@@ -135,7 +145,7 @@ impl StateMachine for Machine {
     }
 }
 
-/// One server of a shard group. Clones are handles to the same one.
+/// One server of a shard group. Clones are handles to the same server.
 #[derive(Clone, Debug)]
 pub struct ShardServer {
     rsm: Rsm<Machine>,
@@ -202,7 +212,7 @@ impl ShardServer {
         DeleteShardReply { outcome: submitted.map(drop).map_err(|_| Error::WrongLeader) }
     }
 
-    /// The replicated state machine below.
+    /// This server's replicated state machine.
     pub fn rsm(&self) -> &Rsm<Machine> {
         &self.rsm
     }

@@ -12,16 +12,16 @@ use labrt::Instant;
 use crate::Connect;
 
 /// How long to wait for the reply of one server.
-const PATIENCE: Duration = Duration::from_millis(600);
+const RPC_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// The pause before a group is asked again.
-pub const PAUSE: Duration = Duration::from_millis(30);
+pub const RETRY_PAUSE: Duration = Duration::from_millis(30);
 
-/// A clerk of one group. It gives up after one round, because the group may have left, and may be
-/// shut down for good.
+/// A clerk of one group. Unlike lab 4's clerk it gives up after trying each server once, because
+/// the group may have left and been shut down. The caller then rereads the configuration.
 pub struct GroupClerk {
     servers: Vec<ClientEnd>,
-    /// The server that answered last.
+    /// The server that answered last. It is probably still the leader, so it is tried first.
     leader: AtomicUsize,
 }
 
@@ -34,7 +34,7 @@ impl GroupClerk {
 
     /// Asks each server once, until the `outcome` of a reply is not `WrongLeader`. Returns `None`
     /// if there is no such reply before the deadline. The request may then have been executed.
-    pub fn ask<M: Method, R>(
+    pub fn call_leader<M: Method, R>(
         &self,
         deadline: Instant,
         args: &M::Args,
@@ -46,7 +46,7 @@ impl GroupClerk {
             if left.is_zero() {
                 break;
             }
-            match self.servers[server].call_within::<M>(PATIENCE.min(left), args).map(outcome) {
+            match self.servers[server].call_within::<M>(RPC_TIMEOUT.min(left), args).map(outcome) {
                 Err(_) | Ok(Err(Error::WrongLeader)) => {}
                 Ok(answer) => {
                     self.leader.store(server, Ordering::Relaxed);
@@ -61,7 +61,7 @@ impl GroupClerk {
 /// Keeps one clerk for each group, so that its leader is remembered.
 pub struct GroupClerks {
     connect: Connect,
-    /// By the names of the servers, because a group may join again with other servers.
+    /// Keyed by server names, not by group id, because a group may rejoin with other servers.
     known: labrt::Mutex<BTreeMap<Vec<String>, Arc<GroupClerk>>>,
 }
 

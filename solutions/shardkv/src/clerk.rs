@@ -1,4 +1,7 @@
-//! The clerk for applications. It finds the group of a key's shard, and asks it.
+//! The clerk for applications. It sends each request to the group that owns the key's shard.
+//!
+//! The clerk caches the configuration, and rereads it only when a group answers `WrongGroup` or
+//! does not answer. A stale cache is harmless, because a group refuses shards it does not serve.
 
 use std::sync::Arc;
 
@@ -10,10 +13,10 @@ use labrt::Instant;
 use crate::Connect;
 use crate::config::ShardConfig;
 use crate::controller::ShardController;
-use crate::group_clerk::{GroupClerks, PAUSE};
+use crate::group_clerk::{GroupClerks, RETRY_PAUSE};
 use crate::shard::ShardId;
 
-/// A clerk of the whole service. Several tasks may use it at the same time.
+/// A clerk of the whole service. Several tasks may share it.
 pub struct ShardClerk {
     controller: ShardController,
     groups: GroupClerks,
@@ -32,9 +35,9 @@ impl ShardClerk {
         }
     }
 
-    /// Asks the owner of the key's shard, until a group that serves it answers or the deadline
-    /// passes.
-    fn ask<M: Method, R>(
+    /// Sends the request to the owner of the key's shard, following the shard if it moves, until a
+    /// group that serves it answers or the deadline passes.
+    fn call_owner<M: Method, R>(
         &self,
         deadline: Instant,
         key: &str,
@@ -42,12 +45,13 @@ impl ShardClerk {
         outcome: fn(M::Reply) -> Result<R, Error>,
     ) -> Result<Answered<Result<R, Error>>, Error> {
         let shard = ShardId::of_key(key);
-        // True while no earlier request can have been executed, in whichever group.
+        // True while no earlier copy of the request can have been executed. It must carry over from
+        // group to group, because the effect of a Put whose reply was lost moves with the shard.
         let mut first_try = true;
         while labrt::now() < deadline {
             let config = Arc::clone(&self.config.lock());
             if let Some((_, names)) = config.group_of(shard) {
-                let answered = self.groups.of(names).ask::<M, R>(deadline, args, outcome);
+                let answered = self.groups.of(names).call_leader::<M, R>(deadline, args, outcome);
                 first_try &= answered.as_ref().is_some_and(|answered| answered.first_try);
                 match answered.map(|answered| answered.answer) {
                     None | Some(Err(Error::WrongGroup)) => {}
@@ -56,13 +60,13 @@ impl ShardClerk {
             }
             match self.controller.query_until(deadline) {
                 Some(latest) if latest.num() > config.num() => self.remember(latest),
-                _ => labrt::sleep(PAUSE.min(deadline - labrt::now())),
+                _ => labrt::sleep(RETRY_PAUSE.min(deadline - labrt::now())),
             }
         }
         Err(Error::TimedOut)
     }
 
-    /// Keeps `latest`, unless another task has read a newer configuration.
+    /// Caches `latest`, unless another task has read a newer configuration in the meantime.
     fn remember(&self, latest: ShardConfig) {
         let mut config = self.config.lock();
         if latest.num() > config.num() {
@@ -75,7 +79,7 @@ impl kvapi::Clerk for ShardClerk {
     fn get_until(&self, deadline: Instant, key: &str) -> Result<(String, Version), Error> {
         check_sizes(key, "")?;
         let args = GetArgs { key: key.to_owned() };
-        self.ask::<Get, _>(deadline, key, &args, |reply| reply.outcome)?.answer
+        self.call_owner::<Get, _>(deadline, key, &args, |reply| reply.outcome)?.answer
     }
 
     fn put_until(
@@ -87,7 +91,7 @@ impl kvapi::Clerk for ShardClerk {
     ) -> Result<(), Error> {
         check_sizes(key, value)?;
         let args = PutArgs { key: key.to_owned(), value: value.to_owned(), version };
-        let put = self.ask::<Put, _>(deadline, key, &args, |reply| reply.outcome)?;
+        let put = self.call_owner::<Put, _>(deadline, key, &args, |reply| reply.outcome)?;
         put_outcome(put.first_try, put.answer)
     }
 }

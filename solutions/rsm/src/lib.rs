@@ -1,12 +1,19 @@
-//! A replicated state machine on Raft: any deterministic [`StateMachine`] becomes a service that
-//! survives the loss of a minority of its servers.
+//! A replicated state machine on top of Raft (§2 of the Raft paper). It turns any deterministic
+//! [`StateMachine`] into a service that survives the loss of a minority of its servers.
 //!
 //! ```text
 //!   caller ──submit(request)──▶ Rsm ──propose──▶ Raft ──▶ log of a majority
 //!     ▲                                                        │
 //!     └──────── reply ◀── do_op(request), on every server ◀────┘ apply channel
 //! ```
-//! docs/labs/4-service.md explains the design, and lists what the tests require.
+//!
+//! [`Rsm::submit`] proposes a request and waits. One task per server, the reader in `reader.rs`,
+//! executes committed requests in log order and hands each reply to the caller that waits for it.
+//!
+//! The difficulty is that a proposal can be lost. If the leader is deposed, its successor may
+//! commit a different request at the same index, or nothing at all for a long time. So the reader
+//! checks the entry's term before it hands over a reply, and a waiting caller polls Raft to find
+//! out whether its server is still the leader. docs/labs/4-service.md lists the requirements.
 #![forbid(unsafe_code)]
 
 mod error;
@@ -27,52 +34,53 @@ pub use error::{Error, SubmitError};
 pub use raft::ReadError;
 pub use state_machine::{RestoreError, Snapshot, StateMachine};
 
-/// How often a waiting caller looks at Raft's term.
+/// How often a waiting caller checks that its server is still the leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What a server of a replicated state machine is made of.
+/// What one server needs in order to start.
 #[derive(Debug)]
 pub struct Options {
-    /// Ends to all servers of the group, this one included, in the same order everywhere.
+    /// RPC endpoints of all servers in the group, including this one, in the same order everywhere.
     pub peers: Vec<ClientEnd>,
     /// This server's index in `peers`.
     pub me: usize,
     pub persister: labrt::Persister,
-    /// Bytes that the saved Raft state should stay below, by taking snapshots; `None`: never take
-    /// one (part 4C).
+    /// The size in bytes below which snapshots should keep the saved Raft state (part 4C). `None`
+    /// turns snapshots off.
     pub max_raft_state: Option<usize>,
     /// Passed on to Raft.
     pub tuning: raft::Tuning,
 }
 
-/// One server's part of a replicated state machine. Clones are handles to the same one.
+/// One server of a replicated state machine. Clones are handles to the same server.
 pub struct Rsm<M: StateMachine> {
     shared: Arc<Shared<M>>,
 }
 
-/// What callers share with the task that executes what Raft delivers.
+/// The state that callers of `submit` share with the reader task.
 struct Shared<M: StateMachine> {
     raft: Raft,
     machine: labrt::Mutex<M>,
-    /// The callers that wait, by the index of their entry. Taken before Raft's lock, and never
-    /// together with `machine`.
+    /// The waiting callers, by the log index of their request. To rule out deadlock, this lock is
+    /// taken before Raft's, and never together with `machine`.
     waiting: labrt::Mutex<BTreeMap<Index, Waiter<M::Reply>>>,
 }
 
 /// A caller of [`Rsm::submit`]. Dropping it tells the caller that no reply will come.
 struct Waiter<R> {
-    /// The term of the caller's entry. Index and term together identify an entry.
+    /// The term of the caller's entry. Index and term together identify an entry (§5.3).
     term: Term,
     reply: oneshot::Sender<R>,
 }
 
 impl<M: StateMachine> Rsm<M> {
-    /// Starts this server and its Raft. Returns quickly.
+    /// Starts this server and its Raft from the state on its disk. Returns quickly.
     ///
     /// # Errors
-    /// When what was saved cannot be understood.
+    /// If the saved Raft state or the snapshot cannot be decoded.
     pub fn start(options: Options, mut machine: M) -> Result<Rsm<M>, Error> {
         let Options { peers, me, persister, max_raft_state, tuning } = options;
+        // Raft delivers only the entries after the snapshot, so the machine must start from it.
         if let Some(snapshot) = raft::read_snapshot(&persister)? {
             machine.restore(&snapshot)?;
         }
@@ -83,54 +91,56 @@ impl<M: StateMachine> Rsm<M> {
             waiting: labrt::Mutex::new(BTreeMap::new()),
         });
         let reader = Arc::clone(&shared);
-        labrt::spawn_named("reader", move || reader.read(&applied, max_raft_state));
+        labrt::spawn_named("reader", move || reader.run_reader(&applied, max_raft_state));
         Ok(Rsm { shared })
     }
 
-    /// Proposes `request` and waits until it is executed here. Any number of callers may wait at
-    /// once.
+    /// Proposes `request`, waits until this server has executed it, and returns the machine's
+    /// reply. Any number of callers may wait concurrently.
     ///
     /// # Errors
-    /// [`SubmitError::WrongLeader`] when this server does not lead, or stopped leading while the
-    /// request waited; [`SubmitError::ShutDown`] when the server was killed. After an error, a
-    /// request that was proposed may still take effect.
+    /// [`SubmitError::WrongLeader`] if this server is not the leader or loses its leadership during
+    /// the wait, and [`SubmitError::ShutDown`] if it is killed. In both cases the request may still
+    /// take effect, because the next leader may have its entry.
     pub fn submit(&self, request: M::Request) -> Result<M::Reply, SubmitError> {
-        let (entry, reply) = self.propose(labgob::encode(&request)?)?;
+        let (entry, receiver) = self.propose(labgob::encode(&request)?)?;
         loop {
-            let received = match reply.recv_timeout(POLL_INTERVAL) {
+            let wakeup = match receiver.recv_timeout(POLL_INTERVAL) {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
-            // The apply channel does not tell when the term changes, so ask Raft.
+            // A deposed leader may receive nothing on the apply channel, so we have to ask Raft.
             let status = self.shared.raft.state();
-            let leads = status.is_leader() && status.term == entry.term;
-            if leads && matches!(received, RecvTimeoutError::Timeout) {
+            let still_leader = status.is_leader() && status.term == entry.term;
+            if still_leader && matches!(wakeup, RecvTimeoutError::Timeout) {
                 continue;
             }
-            self.forget(entry);
+            self.stop_waiting(entry);
             let error =
                 if status.is_stopped() { SubmitError::ShutDown } else { SubmitError::WrongLeader };
-            // The reply may have come in the meantime.
-            return reply.try_recv().map_err(|_| error);
+            // The reply may have arrived since the timeout.
+            return receiver.try_recv().map_err(|_| error);
         }
     }
 
-    /// Proposes a command, and returns its entry and the channel for its reply.
+    /// Proposes a command and registers its caller. Returns the position of the entry, and the
+    /// channel on which the reply will arrive.
     fn propose(
         &self,
         command: Vec<u8>,
     ) -> Result<(Proposed, oneshot::Receiver<M::Reply>), SubmitError> {
-        // Locked during the proposal, so that the reader cannot look for the caller too early.
+        // Lock before proposing. Otherwise the entry could be committed and executed before the
+        // caller is registered, and the reply would be lost.
         let mut waiting = self.shared.waiting.lock();
         let entry = self.shared.raft.propose(command)?;
         let (reply, receiver) = oneshot::channel();
-        // This drops a caller of an earlier term whose entry had the same index.
+        // If a caller from an earlier term still waits at this index, this drops and wakes it.
         waiting.insert(entry.index, Waiter { term: entry.term, reply });
         Ok((entry, receiver))
     }
 
-    /// Removes the caller of this entry, but not a later caller at the same index.
-    fn forget(&self, entry: Proposed) {
+    /// Unregisters the caller of `entry`, unless a later caller has taken its place.
+    fn stop_waiting(&self, entry: Proposed) {
         let mut waiting = self.shared.waiting.lock();
         if waiting.get(&entry.index).is_some_and(|waiter| waiter.term == entry.term) {
             waiting.remove(&entry.index);
@@ -142,17 +152,17 @@ impl<M: StateMachine> Rsm<M> {
         [own, self.shared.raft.service()]
     }
 
-    /// The Raft instance below.
+    /// This server's Raft.
     pub fn raft(&self) -> &Raft {
         &self.shared.raft
     }
 
-    /// Looks at the machine's present state on this server, which may lag behind the others'.
-    pub fn with_machine<R>(&self, look: impl FnOnce(&M) -> R) -> R {
-        look(&self.shared.machine.lock())
+    /// Calls `read` with this server's copy of the machine, which may lag behind other servers'.
+    pub fn with_machine<R>(&self, read: impl FnOnce(&M) -> R) -> R {
+        read(&self.shared.machine.lock())
     }
 
-    /// Stops this server: waiting and later requests end with [`SubmitError::ShutDown`].
+    /// Stops this server: waiting and future requests fail with [`SubmitError::ShutDown`].
     pub fn kill(&self) {
         self.shared.raft.kill();
     }

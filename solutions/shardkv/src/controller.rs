@@ -1,8 +1,17 @@
 //! The controller. It stores the configuration, and moves shards when the configuration changes.
 //!
-//! The store has two keys. A change is recorded under [`NEXT`], then the shards move, and then it
-//! is published under [`CURRENT`]. Only one change is recorded for each number, and every step of
-//! it is safe to repeat, so any controller may finish it.
+//! A controller keeps no state of its own. Everything is in two keys of a lab 2 server, and a
+//! change goes through three steps:
+//!
+//! ```text
+//!   1. record    Put the new configuration under "next"
+//!   2. move      for each shard that changes owner: freeze, install, delete
+//!   3. publish   Put the new configuration under "current", where clerks find it
+//! ```
+//!
+//! Step 1 is a write-ahead record: if the controller crashes, its successor finds "next" ahead of
+//! "current" and repeats steps 2 and 3, which are idempotent (5B). It also decides races, because a
+//! Put is conditional on the key's version, so only one change is recorded per number (5C).
 
 use std::sync::Arc;
 
@@ -12,7 +21,7 @@ use labrt::Instant;
 
 use crate::Connect;
 use crate::config::ShardConfig;
-use crate::group_clerk::{GroupClerks, PAUSE};
+use crate::group_clerk::{GroupClerks, RETRY_PAUSE};
 use crate::messages::{
     DeleteShard, DeleteShardArgs, FreezeShard, FreezeShardArgs, InstallShard, InstallShardArgs,
 };
@@ -24,8 +33,8 @@ const CURRENT: &str = "current";
 /// The key of the latest recorded change. It is absent before the first change.
 const NEXT: &str = "next";
 
-/// A client that stores and changes the configuration. Any number may be at work at once (5C), and
-/// each may crash at any moment (5B).
+/// A client that stores and changes the configuration. Several may run concurrently (5C), and each
+/// may crash at any moment (5B).
 #[derive(Clone)]
 pub struct ShardController {
     store: kvsrv::Clerk,
@@ -44,7 +53,7 @@ struct Overtaken;
 
 /// The result of [`ShardController::change_config_to`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[must_use = "a change that was superseded has to be computed anew"]
+#[must_use = "a change that was superseded must be recomputed from the current configuration"]
 pub enum Change {
     /// The configuration became current, through this controller or one that finished its work.
     Done,
@@ -52,7 +61,7 @@ pub enum Change {
     Superseded,
 }
 
-/// The reason why a controller cannot execute a request. No test expects an error.
+/// Why a controller cannot execute a request. No test expects an error.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ControllerError {
@@ -93,12 +102,12 @@ impl ShardController {
         self.read(deadline, CURRENT).map(|current| current.config)
     }
 
-    /// Takes over from a controller that is gone: finishes the change under way, if there is one.
+    /// Takes over from a crashed controller: finishes the change in progress, if there is one.
     ///
     /// # Errors
     /// [`ControllerError`].
     pub fn init_controller(&self) -> Result<(), ControllerError> {
-        // Read in this order, `next` is at most one number ahead of `current`.
+        // Because `next` is read first, it is at most one number ahead of `current`.
         let next = self.next();
         let current = self.current()?;
         if next.config.num() == current.config.num().next() {
@@ -142,11 +151,12 @@ impl ShardController {
         if next.config.num() >= new.num() {
             return next.config == *new;
         }
-        // After `Maybe`, only the key itself tells whose Put has won.
+        // After `Maybe`, the only way to learn whose Put won is to read the key again.
         self.store.put(NEXT, &new.to_string(), next.version).is_ok() || self.next().config == *new
     }
 
-    /// Completes the recorded change from `old` to `new`. Afterwards `new` is current, or was.
+    /// Completes the recorded change from `old` to `new`. On return, `new` has been published, by
+    /// this controller or by another one.
     fn finish(&self, old: &Stored, new: &ShardConfig) {
         let moved = ShardId::all()
             .filter(|&shard| old.config.gid_of(shard) != new.gid_of(shard))
@@ -157,8 +167,9 @@ impl ShardController {
         }
     }
 
-    /// Freezes, installs and deletes one shard. A shard that had no owner begins empty, and one
-    /// that gets no owner loses its data.
+    /// Moves one shard. Freezing comes first so that two groups never serve the shard at the same
+    /// time, and deleting comes last so that a crash never loses the only copy. A shard that had no
+    /// owner starts empty, and one that gets no owner loses its data.
     fn move_shard(&self, old: &Stored, new: &ShardConfig, shard: ShardId) -> Result<(), Overtaken> {
         let num = new.num();
         let from = old.config.group_of(shard);
@@ -167,7 +178,7 @@ impl ShardController {
             let args = FreezeShardArgs { shard, num };
             match self.call::<FreezeShard, _>(old, names, &args, |reply| reply.outcome)? {
                 Some(frozen) => data = frozen,
-                // The data is deleted, so another controller has installed it.
+                // The data is already deleted, so another controller has installed it.
                 None => return self.check_current(old),
             }
         }
@@ -182,8 +193,8 @@ impl ShardController {
         Ok(())
     }
 
-    /// Asks a group until it answers, as long as `old` is current. `None` if the group rejects the
-    /// request.
+    /// Calls a group until it answers, for as long as `old` is current. Returns `None` if the group
+    /// rejects the request.
     fn call<M: Method, R>(
         &self,
         old: &Stored,
@@ -193,11 +204,11 @@ impl ShardController {
     ) -> Result<Option<R>, Overtaken> {
         let group = self.groups.of(names);
         loop {
-            if let Some(answered) = group.ask::<M, R>(NEVER, args, outcome) {
+            if let Some(answered) = group.call_leader::<M, R>(NEVER, args, outcome) {
                 return Ok(answered.answer.ok());
             }
-            labrt::sleep(PAUSE);
-            // If the change is over, the group may have left for good.
+            labrt::sleep(RETRY_PAUSE);
+            // If another controller has finished the change, this group may be shut down for good.
             self.check_current(old)?;
         }
     }
