@@ -1,11 +1,11 @@
-//! The client's side: find the leader, and ask again.
+//! The clerk: the client library, which finds the leader and retries until it gets an answer.
 
 use kvapi::{Error, Version};
 use labrpc::{ClientEnd, NoServers};
 use labrt::Instant;
 
-/// Talks to the servers of one group. Calls block until they have an answer; one clerk may be used
-/// by several tasks.
+/// A client of one replicated group. Calls block until they have an answer or their deadline
+/// passes. Several tasks may share a clerk.
 #[derive(Debug)]
 pub struct Clerk {
     servers: Vec<ClientEnd>,
@@ -15,13 +15,13 @@ impl Clerk {
     /// A clerk for the group of these servers.
     ///
     /// # Errors
-    /// [`NoServers`] when the list is empty.
+    /// [`NoServers`] if the list is empty.
     pub fn new(servers: Vec<ClientEnd>) -> Result<Clerk, NoServers> {
         if servers.is_empty() { Err(NoServers) } else { Ok(Clerk { servers }) }
     }
 }
 
-/// `kvapi::Clerk` has the contract, and docs/labs/4-service.md the requirements of the tests.
+/// `kvapi::Clerk` documents each result, and docs/labs/4-service.md lists what the tests require.
 impl kvapi::Clerk for Clerk {
     fn get_until(&self, deadline: Instant, key: &str) -> Result<(String, Version), Error> {
         todo!("4B: ask one server after the other until the leader answers")

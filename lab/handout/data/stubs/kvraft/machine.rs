@@ -1,23 +1,23 @@
-//! The replicated state, and what a request does to it.
+//! The replicated state machine: lab 2's versioned store, driven by requests from the Raft log.
 
 use kvapi::{Error, GetArgs, PutArgs, Version, VersionedStore};
 use rsm::StateMachine;
 use serde::{Deserialize, Serialize};
 
-/// The machine that every server runs.
+/// The state that every server keeps.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Machine {
     store: VersionedStore,
 }
 
-/// What goes through the log.
+/// A command in the log.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Request {
     Get(GetArgs),
     Put(PutArgs),
 }
 
-/// The replies to the requests.
+/// The result of a request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Reply {
     Get(Result<(String, Version), Error>),

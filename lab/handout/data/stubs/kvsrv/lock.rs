@@ -1,10 +1,10 @@
-//! A lock made of Get and Put.
+//! A distributed lock, built from Get and Put alone.
 
 use kvapi::Clerk;
 use labrt::Instant;
 
-/// One contender for the lock of some name. Contenders with the same name, on whatever clerks,
-/// exclude each other.
+/// One contender for a named lock. Objects with the same name exclude each other, whether or not
+/// they share a clerk.
 #[derive(Debug)]
 pub struct Lock<C> {
     clerk: C,
@@ -12,12 +12,12 @@ pub struct Lock<C> {
     name: String,
 }
 
-/// [`Lock::release`] by an object that does not hold the lock. Nothing has changed.
+/// [`Lock::release`] was called on an object that does not hold the lock. Nothing has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("this object does not hold the lock: acquire it first")]
 pub struct NotHeld;
 
-/// [`Lock::acquire_until`] when its deadline has passed.
+/// [`Lock::acquire_until`] reached its deadline without getting the lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the lock was not acquired in time")]
 pub struct NotAcquired;
@@ -37,15 +37,15 @@ impl<C: Clerk> Lock<C> {
     /// Waits until this object holds the lock, or until `deadline`.
     ///
     /// # Errors
-    /// [`NotAcquired`] when the deadline has passed.
+    /// [`NotAcquired`] if the deadline has passed.
     pub fn acquire_until(&self, deadline: Instant) -> Result<(), NotAcquired> {
         todo!("2: wait until the lock {} is free, and take it", self.name)
     }
 
-    /// Gives the lock up.
+    /// Releases the lock.
     ///
     /// # Errors
-    /// [`NotHeld`].
+    /// [`NotHeld`] if this object does not hold it.
     pub fn release(&self) -> Result<(), NotHeld> {
         todo!("2: release the lock {}, if this object holds it", self.name)
     }

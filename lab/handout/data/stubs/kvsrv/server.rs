@@ -1,4 +1,4 @@
-//! The server: it answers Get and Put.
+//! The server, which executes Get and Put on a store in memory.
 
 use kvapi::VersionedStore;
 use labrpc::Service;
@@ -15,7 +15,7 @@ impl KvServer {
         todo!("2: a server whose store is empty")
     }
 
-    /// The service to register under the server's name.
+    /// The RPC handlers, to be registered under the server's name.
     pub fn service(&self) -> Service {
         todo!("2: a labrpc::Service with the methods kvapi::Get and kvapi::Put")
     }

@@ -1,4 +1,4 @@
-//! The messages between workers and coordinator. The coordinator never calls a worker.
+//! The messages between the workers and the coordinator. The coordinator never calls a worker.
 
 use labrpc::Method;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ impl Method for GetTask {
 pub(crate) enum Task {
     /// There is nothing to do now. Ask again soon.
     Wait,
-    // 1: the other answers, each with what the worker must know.
+    // 1: further variants, each with what the worker needs to know about its task.
 }
 
-// 1: another method, by which a worker reports the end of a task.
+// 1: a second RPC, with which a worker reports that it has finished a task.

@@ -1,10 +1,10 @@
-//! The worker: executes one task after the other.
+//! The worker, which asks the coordinator for tasks and executes them one at a time.
 
 use labrpc::ClientEnd;
 
 use crate::{App, Files};
 
-/// Executes tasks until the job or the coordinator has ended.
+/// Executes tasks until the job is finished or the coordinator stops answering.
 ///
 /// # Errors
 /// If a file cannot be read or written. The coordinator then gives the task to another worker.

@@ -88,7 +88,8 @@ impl Raft {
     ///
     /// The receiver is the apply channel, on which the service gets committed commands and
     /// snapshots from the leader, in log order. The service may be slow, and it calls
-    /// [`snapshot`](Raft::snapshot) between two messages. Drop the sender when the server is killed.
+    /// [`snapshot`](Raft::snapshot) between two messages. Drop the sender once the server is
+    /// killed.
     ///
     /// After a restart, delivery starts again at index 1. If the disk has a snapshot, it starts
     /// just after the snapshot, which the service loads by itself.

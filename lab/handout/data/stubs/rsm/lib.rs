@@ -1,5 +1,5 @@
-//! A replicated state machine on Raft: any deterministic [`StateMachine`] becomes a service that
-//! survives the loss of a minority of its servers.
+//! A replicated state machine on top of Raft. It turns any deterministic [`StateMachine`] into a
+//! service that survives the loss of a minority of its servers.
 //!
 //! ```text
 //!   caller ──submit(request)──▶ Rsm ──propose──▶ Raft ──▶ log of a majority
@@ -22,50 +22,50 @@ pub use error::{Error, SubmitError};
 pub use raft::ReadError;
 pub use state_machine::{RestoreError, Snapshot, StateMachine};
 
-/// What a server of a replicated state machine is made of.
+/// What one server needs in order to start.
 #[derive(Debug)]
 pub struct Options {
-    /// Ends to all servers of the group, this one included, in the same order everywhere.
+    /// RPC endpoints of all servers in the group, including this one, in the same order everywhere.
     pub peers: Vec<ClientEnd>,
     /// This server's index in `peers`.
     pub me: usize,
     pub persister: labrt::Persister,
-    /// Bytes that the saved Raft state should stay below, by taking snapshots; `None`: never take
-    /// one (part 4C).
+    /// The size in bytes below which snapshots should keep the saved Raft state (part 4C). `None`
+    /// turns snapshots off.
     pub max_raft_state: Option<usize>,
     /// Passed on to Raft.
     pub tuning: raft::Tuning,
 }
 
-/// One server's part of a replicated state machine. Clones are handles to the same one.
+/// One server of a replicated state machine. Clones are handles to the same server.
 pub struct Rsm<M: StateMachine> {
     shared: Arc<Shared<M>>,
 }
 
-/// What callers share with the task that executes what Raft delivers.
+/// The state that callers of `submit` share with the reader, the task that executes commands.
 struct Shared<M: StateMachine> {
     raft: Raft,
     machine: labrt::Mutex<M>,
-    // 4A: the callers that wait for their request.
+    // 4A: the callers that are waiting for their requests to be executed.
 }
 
 impl<M: StateMachine> Rsm<M> {
     /// Starts this server and its Raft. Returns quickly.
     ///
     /// # Errors
-    /// When what was saved cannot be understood.
+    /// If the saved Raft state or the snapshot cannot be decoded.
     pub fn start(options: Options, machine: M) -> Result<Rsm<M>, Error> {
         // 4C: restore the machine from the snapshot on the disk, if there is one.
         todo!("4A: start Raft, and a task that executes the commands it delivers")
     }
 
-    /// Proposes `request` and waits until it is executed here. Any number of callers may wait at
-    /// once.
+    /// Proposes `request`, waits until this server has executed it, and returns the machine's
+    /// reply. Any number of callers may wait concurrently.
     ///
     /// # Errors
-    /// [`SubmitError::WrongLeader`] when this server does not lead, or stopped leading while the
-    /// request waited; [`SubmitError::ShutDown`] when the server was killed. After an error, a
-    /// request that was proposed may still take effect.
+    /// [`SubmitError::WrongLeader`] if this server is not the leader or loses its leadership during
+    /// the wait, and [`SubmitError::ShutDown`] if it is killed. In both cases, a request that was
+    /// already proposed may still take effect.
     pub fn submit(&self, request: M::Request) -> Result<M::Reply, SubmitError> {
         todo!("4A: propose the request, and wait for the reply of the machine")
     }
@@ -75,17 +75,17 @@ impl<M: StateMachine> Rsm<M> {
         [own, self.shared.raft.service()]
     }
 
-    /// The Raft instance below.
+    /// This server's Raft.
     pub fn raft(&self) -> &Raft {
         &self.shared.raft
     }
 
-    /// Looks at the machine's present state on this server, which may lag behind the others'.
-    pub fn with_machine<R>(&self, look: impl FnOnce(&M) -> R) -> R {
-        look(&self.shared.machine.lock())
+    /// Calls `read` with this server's copy of the machine, which may lag behind other servers'.
+    pub fn with_machine<R>(&self, read: impl FnOnce(&M) -> R) -> R {
+        read(&self.shared.machine.lock())
     }
 
-    /// Stops this server: waiting and later requests end with [`SubmitError::ShutDown`].
+    /// Stops this server: waiting and future requests fail with [`SubmitError::ShutDown`].
     pub fn kill(&self) {
         self.shared.raft.kill();
     }

@@ -1,4 +1,4 @@
-//! The clerk for applications. It finds the group of a key's shard, and asks it.
+//! The clerk for applications. It sends each request to the group that owns the key's shard.
 
 use kvapi::{Error, Version};
 use labrt::Instant;
@@ -6,7 +6,7 @@ use labrt::Instant;
 use crate::Connect;
 use crate::controller::ShardController;
 
-/// A clerk of the whole service. Several tasks may use it at the same time.
+/// A clerk of the whole service. Several tasks may share it.
 pub struct ShardClerk {
     controller: ShardController,
     connect: Connect,
@@ -23,7 +23,7 @@ impl ShardClerk {
 
 impl kvapi::Clerk for ShardClerk {
     fn get_until(&self, deadline: Instant, key: &str) -> Result<(String, Version), Error> {
-        todo!("5A: ask the group that owns ShardId::of_key({key:?}), until a group decides")
+        todo!("5A: ask the group that owns ShardId::of_key({key:?}), until one gives an answer")
     }
 
     fn put_until(

@@ -3,8 +3,8 @@
 use crate::Connect;
 use crate::config::ShardConfig;
 
-/// A client that stores and changes the configuration. Any number may be at work at once (5C), and
-/// each may crash at any moment (5B).
+/// A client that stores and changes the configuration. Several may run concurrently (5C), and each
+/// may crash at any moment (5B).
 #[derive(Clone)]
 pub struct ShardController {
     store: kvsrv::Clerk,
@@ -13,7 +13,7 @@ pub struct ShardController {
 
 /// The result of [`ShardController::change_config_to`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[must_use = "a change that was superseded has to be computed anew"]
+#[must_use = "a change that was superseded must be recomputed from the current configuration"]
 pub enum Change {
     /// The configuration became current, through this controller or one that finished its work.
     Done,
@@ -21,7 +21,7 @@ pub enum Change {
     Superseded,
 }
 
-/// The reason why a controller cannot execute a request. No test expects an error.
+/// Why a controller cannot execute a request. No test expects an error.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ControllerError {
@@ -55,7 +55,7 @@ impl ShardController {
         todo!("5A: read the current configuration")
     }
 
-    /// Takes over from a controller that is gone: finishes the change under way, if there is one.
+    /// Takes over from a crashed controller: finishes the change in progress, if there is one.
     ///
     /// # Errors
     /// [`ControllerError`].
@@ -65,7 +65,7 @@ impl ShardController {
 
     /// Makes `new` the current configuration, and moves the shards whose group changes. `new` is
     /// computed from a [`query`](ShardController::query), and has the next number. If it is
-    /// current already, no shard moves, and either result is right.
+    /// already current, no shard moves, and either result is acceptable.
     ///
     /// # Errors
     /// [`ControllerError`].

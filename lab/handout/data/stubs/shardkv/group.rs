@@ -1,4 +1,4 @@
-//! One group: the replicated shards, and the server around them.
+//! One shard group: a state machine that holds shards, and the RPC server around it.
 
 use kvapi::{Get, Put};
 use labrpc::{Method, Service};
@@ -33,7 +33,7 @@ impl StateMachine for Machine {
     }
 }
 
-/// One server of a shard group. Clones are handles to the same one.
+/// One server of a shard group. Clones are handles to the same server.
 #[derive(Clone, Debug)]
 pub struct ShardServer {
     rsm: Rsm<Machine>,
@@ -57,7 +57,7 @@ impl ShardServer {
         ShardServer::start_in_group(Gid::NONE, options)
     }
 
-    /// The services to register under the server's name.
+    /// The RPC services to register under this server's name: its own and Raft's.
     pub fn services(&self) -> [Service; 2] {
         // 5A: move a clone of `self.rsm` into each handler.
         let own = Service::new(Get::SERVICE)
@@ -69,7 +69,7 @@ impl ShardServer {
         self.rsm.services(own)
     }
 
-    /// The replicated state machine below.
+    /// This server's replicated state machine.
     pub fn rsm(&self) -> &Rsm<Machine> {
         &self.rsm
     }

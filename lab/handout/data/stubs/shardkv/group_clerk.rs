@@ -5,8 +5,8 @@ use labrpc::{ClientEnd, Method};
 
 use crate::Connect;
 
-/// A clerk of one group. Unlike the clerk of part 4B, it must give up after some time: the group
-/// may have left, and may be shut down for good.
+/// A clerk of one group. Unlike the clerk of part 4B, it must give up after a while, because the
+/// group may have left and been shut down for good.
 pub struct GroupClerk {
     servers: Vec<ClientEnd>,
 }
@@ -17,9 +17,9 @@ impl GroupClerk {
         GroupClerk { servers: names.iter().map(|name| connect(name)).collect() }
     }
 
-    /// Sends the request to one server after the other, until `decides` accepts a reply. Returns
-    /// `None` if there is no such reply for some time. The request may then have been executed.
-    /// A caller with a deadline needs a shorter wait: add a parameter for it.
+    /// Sends the request to one server after another until `decides` accepts a reply. Returns
+    /// `None` if no such reply comes for a while, in which case the request may still have been
+    /// executed. Callers with a deadline must be able to stop earlier, so add a parameter for it.
     pub fn ask<M: Method>(
         &self,
         args: &M::Args,

@@ -1,4 +1,4 @@
-//! A key/value service in shards that move between replicated groups (2025 lab 5).
+//! A sharded key/value service, whose shards move between replicated groups (lab 5).
 //!
 //! ```text
 //!  ShardClerk ──┬─ which group? ──▶ kvsrv: the configuration ◀──┬── ShardController

@@ -1,7 +1,7 @@
-//! What services use beyond the labs' API, made of that API.
+//! Extensions that the library crates call, implemented here in terms of the labs' API.
 //!
-//! Reads without a log entry and leadership transfer are extensions that the labs do not ask for. A
-//! Raft without them says so, and the services do with the log what they could have done without.
+//! Reads without a log entry and leadership transfer are extensions that the labs do not ask for. They
+//! report that they are unavailable, and the services then send their reads through the log.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::raft::Raft;
 use crate::status::Role;
 use crate::types::{Index, ServerId, Term};
 
-/// The time between two looks at the term.
+/// How often `on_new_term` polls the term.
 const TERM_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Why a read without a log entry cannot be answered.
@@ -66,7 +66,7 @@ impl Raft {
         Err((error, carried))
     }
 
-    /// Has `then` called with each newer term that a regular look at the term finds.
+    /// Polls the term, and calls `then` whenever it has increased.
     pub fn on_new_term(&self, then: impl Fn(Term) + Send + Sync + 'static) {
         let raft = self.clone();
         labrt::spawn_named("terms", move || {

@@ -1,4 +1,4 @@
-//! The log and the indexes of a server, for the report and the page of a failed test.
+//! The log and the indexes of a server, for the report and the timeline of a failed test.
 
 use crate::raft::Raft;
 use crate::types::Command;
@@ -6,8 +6,8 @@ use crate::types::Command;
 /// A copy of a server's log and indexes: the result of `Raft::inside`.
 ///
 /// When a test has failed, it repeats the run and calls `inside` between the steps of each server.
-/// The page then shows these numbers, and the report names the first rule of Figure 3 that the logs
-/// break. No verdict and no grade depends on them.
+/// The timeline then shows these numbers, and the report names the first property of Figure 3 that
+/// the logs violate. No verdict or grade depends on them.
 ///
 /// End the value with `..Inside::default()`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -1,7 +1,7 @@
-//! Raft: a group of servers that agree on one sequence of commands while a majority of them lives.
+//! Raft lets a group of servers agree on a log of commands, as long as a majority is available.
 //!
-//! The implementation is in `raft.rs`. This file and the others describe how services and tests use
-//! it: they are the same for every implementation.
+//! The implementation is in `raft.rs`. The other files define the API that services and tests use,
+//! and are the same for every implementation.
 //!
 //! ```text
 //!   service above      propose(command)   snapshot(index, bytes)        apply channel

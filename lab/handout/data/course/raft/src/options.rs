@@ -1,20 +1,20 @@
-//! What a server is given when it starts, and what it answers to a proposal.
+//! The arguments and results of `Raft::start` and `Raft::propose`.
 
 use labrpc::ClientEnd;
 use labrt::Persister;
 
 use crate::types::{Index, Term};
 
-/// The parts of a Raft server.
+/// What a Raft server needs in order to start.
 #[derive(Debug)]
 pub struct Options {
-    /// Ends to all servers of the group, this one included, in the same order everywhere.
+    /// RPC endpoints of all servers in the group, including this one, in the same order everywhere.
     pub peers: Vec<ClientEnd>,
     /// This server's index in `peers`.
     pub me: usize,
     /// The server's disk. After a restart it holds what was saved before.
     pub persister: Persister,
-    /// See there.
+    /// Empty in the labs, so you can ignore it.
     pub tuning: Tuning,
 }
 
@@ -23,7 +23,7 @@ pub struct Options {
 pub struct Tuning {}
 
 impl Tuning {
-    /// The same: there is one set of rules, the paper's.
+    /// The same as the default, because the labs use only the paper's rules.
     pub fn paper() -> Tuning {
         Tuning {}
     }
@@ -33,7 +33,7 @@ impl Tuning {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The disk holds bytes that this implementation has not saved.
+    /// The saved state cannot be decoded. The text says why.
     #[error("the saved Raft state cannot be read: {0}")]
     Corrupt(String),
 }
@@ -51,7 +51,7 @@ pub struct Proposed {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProposeError {
-    /// This server does not lead: ask another one.
+    /// This server is not the leader, so the caller should try another one.
     #[error("this server is not the leader: ask another one")]
     NotLeader,
     /// This server was killed: ask another one.
