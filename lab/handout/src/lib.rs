@@ -32,7 +32,7 @@ pub struct Wanted {
     /// What learners write; default: course
     #[arg(long, value_enum)]
     pub track: Option<Track>,
-    /// The parts to be done
+    /// The parts to be done. Labs 1 and 5 are left out unless this or --solved names them
     #[arg(long, default_value = "1-5c")]
     pub labs: String,
     /// Parts that come with their solution: 3a, 2-3d, or a whole lab (3)
@@ -62,10 +62,11 @@ pub fn make(wanted: &Wanted) -> Result<()> {
     }
     check_solved(&solved, &names(&root, "1-5c")?)?;
     let track = wanted.track.unwrap_or_default();
-    let plan = Plan::new(&root, Asked { track, labs, solved })?;
+    let asked = Asked { track, labs, solved };
     if wanted.update.is_some() {
-        return update::update(&plan, out);
+        return update::update(&root, asked, out);
     }
+    let plan = Plan::trimmed(&root, asked)?;
     write(&plan.files, out)?;
     prune_lock(out);
     commit(out)?;

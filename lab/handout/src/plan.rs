@@ -13,6 +13,9 @@ use crate::{git, texts};
 /// The list of the learner's files, at the root of a handout. `lab test` and grading read it.
 pub const EDITABLE: &str = "editable.txt";
 
+/// The labs that no other lab builds on, each with its crate. A handout can do without them.
+pub(crate) const OPTIONAL_LABS: [(&str, &str); 2] = [("1", "mapreduce"), ("5", "shardkv")];
+
 /// What learners write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -84,6 +87,14 @@ pub struct Asked {
     pub labs: Vec<String>,
     /// The names of the parts that come with their solution.
     pub solved: Vec<String>,
+}
+
+impl Asked {
+    /// The [`OPTIONAL_LABS`] of which no part is named.
+    pub(crate) fn unwanted_labs(&self) -> Vec<&'static str> {
+        let is_named = |lab| self.labs.iter().chain(&self.solved).any(|it| it.starts_with(lab));
+        OPTIONAL_LABS.iter().map(|(lab, _)| *lab).filter(|lab| !is_named(*lab)).collect()
+    }
 }
 
 /// A handout before it is written.
@@ -186,8 +197,20 @@ pub fn lies_in(path: &str, wanted: &str) -> bool {
 }
 
 impl Plan {
-    /// Reads the repository at `root` and decides what a handout has.
+    /// Reads the repository at `root` and decides what a handout with the crates of all labs has.
     pub fn new(root: &Path, asked: Asked) -> Result<Plan> {
+        Plan::without(root, asked, &[])
+    }
+
+    /// Like [`Plan::new`], but leaves out labs 1 and 5 unless they are asked for or solved.
+    #[doc(hidden)]
+    pub fn trimmed(root: &Path, asked: Asked) -> Result<Plan> {
+        let omitted = asked.unwanted_labs();
+        Plan::without(root, asked, &omitted)
+    }
+
+    /// The handout without these [`OPTIONAL_LABS`].
+    pub(crate) fn without(root: &Path, asked: Asked, omitted: &[&str]) -> Result<Plan> {
         let settings = Settings::read(root)?;
         let cuts = Cuts::read(root)?;
         let tracked = tracked(root)?;
@@ -195,6 +218,11 @@ impl Plan {
         let holds = |conditions: &str| -> Result<bool> {
             let mut all = true;
             for condition in conditions.split(' ').filter(|condition| *condition != "all") {
+                let optional = condition.strip_prefix("without-");
+                if let Some((lab, _)) = OPTIONAL_LABS.iter().find(|it| Some(it.0) == optional) {
+                    all &= omitted.contains(lab);
+                    continue;
+                }
                 let track = Track::ALL.iter().find(|track| track.name() == condition);
                 let part = settings.part.iter().find(|it| it.name == condition.to_lowercase());
                 all &= match (track, part) {
@@ -215,7 +243,7 @@ impl Plan {
         };
         let mut sources: BTreeMap<String, String> = BTreeMap::new();
         let mut dropped: BTreeSet<String> = BTreeSet::new();
-        let mut editable = Vec::new();
+        let mut editable: Vec<String> = Vec::new();
         for layer in &settings.layer {
             if !holds(&layer.when).context("lab/handout/data/handout.toml")? {
                 continue;
@@ -237,6 +265,7 @@ impl Plan {
                 if sources.len() == before {
                     bail!("lab/handout/data/handout.toml: there is no {unwanted} to drop");
                 }
+                editable.retain(|path| !lies_in(path, unwanted));
             }
             for (to, from) in &layer.replace {
                 for path in files_in(from)? {

@@ -25,11 +25,11 @@ pub fn files(root: &Path) -> Result<BTreeMap<PathBuf, File>> {
     Ok(files)
 }
 
-/// A handout of the course track with labs 1 and 2 solved, and the model solutions in place of the
-/// other stubs.
+/// A handout of the course track with lab 2 solved, and the model solutions in place of the stubs
+/// of labs 3 to 5.
 pub fn in_handout(root: &Path) -> Result<BTreeMap<PathBuf, File>> {
-    let (labs, solved) = (names(root, "1-5")?, names(root, "1-2")?);
-    let mut plan = Plan::new(root, Asked { track: Track::Course, labs, solved })?;
+    let (labs, solved) = (names(root, "3-5")?, names(root, "2")?);
+    let mut plan = Plan::trimmed(root, Asked { track: Track::Course, labs, solved })?;
     for (path, file) in files(root)? {
         ensure!(
             plan.is_editable(&path),

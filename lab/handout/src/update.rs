@@ -13,11 +13,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 
-use crate::plan::Plan;
+use crate::plan::{Asked, OPTIONAL_LABS, Plan};
 use crate::{AUTHOR, EDITABLE, git, prune_lock, write};
 
 /// Brings the handout in a folder up to date.
-pub(crate) fn update(plan: &Plan, folder: &Path) -> Result<()> {
+pub(crate) fn update(root: &Path, asked: Asked, folder: &Path) -> Result<()> {
     let by_us = format!("--author={AUTHOR}");
     let base = git(folder, &["log", "-1", "--topo-order", "--no-merges", "--format=%H", &by_us])?;
     let base = base.trim();
@@ -25,6 +25,14 @@ pub(crate) fn update(plan: &Plan, folder: &Path) -> Result<()> {
         bail!("{}: has no commit of `cargo handout`", folder.display());
     }
     let before = |name: &str| git(folder, &["show", &format!("{base}:{name}")]);
+    // Earlier releases handed out every lab, and learners may have worked on any of them.
+    let had_lab = |lab: &str| {
+        let has_crate = |name| before(&format!("{name}/Cargo.toml")).is_ok();
+        OPTIONAL_LABS.iter().any(|(other, name)| *other == lab && has_crate(name))
+    };
+    let mut omitted = asked.unwanted_labs();
+    omitted.retain(|lab| !had_lab(lab));
+    let plan = &Plan::without(root, asked, &omitted)?;
     let lost = before(EDITABLE)?.lines().any(|path| !plan.is_editable(Path::new(path)));
     let parts = plan.parts.iter().map(|part| part.name.as_str());
     if lost || !parts.eq(parts_of(&before("README.md")?)) {

@@ -68,6 +68,26 @@ fn a_handout_takes_corrections() {
     std::fs::remove_dir_all(&out).unwrap();
 }
 
+/// Earlier releases handed out labs 1 and 5 whatever was asked for. A correction keeps them.
+#[test]
+fn a_correction_keeps_the_labs_that_a_handout_came_with() {
+    let out = Path::new(env!("CARGO_TARGET_TMPDIR")).join("with-all-labs");
+    let _ = std::fs::remove_dir_all(&out);
+    let root = handout::root().unwrap();
+    let (labs, solved) = (handout::names(&root, "3").unwrap(), Vec::new());
+    let plan = Plan::new(&root, Asked { track: Track::Course, labs, solved }).unwrap();
+    handout::write(&plan.files, &out).unwrap();
+    run(&out, "git", &["init", "--quiet"]);
+    run(&out, "git", &["add", "--all"]);
+    let author = ["-c", "user.name=The labs", "-c", "user.email=labs@localhost"];
+    run(&out, "git", &[&author[..], &["commit", "--quiet", "--message=x"]].concat());
+    run(&root, env!("CARGO_BIN_EXE_handout"), &["--labs", "3", "--update", out.to_str().unwrap()]);
+    for name in ["mapreduce", "shardkv"] {
+        assert!(out.join(name).join("Cargo.toml").exists(), "{name} was removed");
+    }
+    std::fs::remove_dir_all(&out).unwrap();
+}
+
 /// `git diff` shows what learners have written. Cargo removed 80 packages from `Cargo.lock` at the
 /// first build.
 #[test]

@@ -9,13 +9,41 @@ fn plan(track: Track, labs: &str, solved: Option<&str>) -> Plan {
     let root = root().unwrap();
     let labs = names(&root, labs).unwrap();
     let solved = solved.map(|parts| names(&root, parts).unwrap()).unwrap_or_default();
-    Plan::new(&root, Asked { track, labs, solved }).unwrap()
+    Plan::trimmed(&root, Asked { track, labs, solved }).unwrap()
+}
+
+/// The largest and the smallest handout of each track.
+fn plans() -> impl Iterator<Item = (Track, Plan)> {
+    let both = |track| ["1-5c", "4"].map(|labs| (track, plan(track, labs, None)));
+    Track::ALL.into_iter().flat_map(both)
+}
+
+#[test]
+fn a_handout_has_only_the_labs_that_were_asked_for() {
+    for (labs, solved, has_1, has_5) in [
+        ("4", Some("2-3"), false, false),
+        ("1", None, true, false),
+        ("5b", None, false, true),
+        ("3", Some("1-2,4-5"), true, true),
+    ] {
+        let plan = plan(Track::Course, labs, solved);
+        let text = |path: &str| plan.files[Path::new(path)].text();
+        for (name, guide, wanted) in
+            [("mapreduce", "1-mapreduce.md", has_1), ("shardkv", "5-shards.md", has_5)]
+        {
+            assert_eq!(plan.files.keys().any(|path| path.starts_with(name)), wanted, "{labs}");
+            for path in ["Cargo.toml", "lab/src/parts.rs"] {
+                assert_eq!(text(path).contains(&format!("{name:?}")), wanted, "{labs}: {path}");
+            }
+            assert_eq!(text("docs/LABS.md").contains(guide), wanted, "{labs}");
+            assert!(wanted || !text("README.md").contains(name), "{labs}: asked to write {name}");
+        }
+    }
 }
 
 #[test]
 fn a_handout_has_the_pages_that_it_names() {
-    for track in Track::ALL {
-        let plan = plan(track, "1-5c", None);
+    for (track, plan) in plans() {
         let mut missing = BTreeSet::new();
         for (path, file) in &plan.files {
             for rest in file.text().split("docs/").skip(1) {
@@ -60,8 +88,7 @@ fn the_readme_begins_with_the_first_open_part() {
 /// A quoted word with a `/` that begins with a folder of the handout is the path of a file.
 #[test]
 fn documents_name_no_command_and_no_file_that_the_handout_lacks() {
-    for track in Track::ALL {
-        let plan = plan(track, "1-5c", None);
+    for (track, plan) in plans() {
         let has = |path: &str| plan.files.keys().any(|file| file.starts_with(path));
         let is_missing = |quoted: &&str| match quoted.split_once('/') {
             Some((folder, _)) if !folder.is_empty() && has(folder) => {
@@ -78,4 +105,31 @@ fn documents_name_no_command_and_no_file_that_the_handout_lacks() {
         }
         assert_eq!(missing, BTreeSet::new(), "{}", track.name());
     }
+}
+
+/// The guides name tests in full, or abbreviate them with `…` at one end.
+#[test]
+fn the_tests_that_the_guides_name_exist() {
+    let plan = plan(Track::Course, "1-5c", None);
+    let sources = plan.files.iter().filter(|(path, _)| path.iter().any(|step| step == "tests"));
+    let words = sources.flat_map(|(_, file)| file.text().split([' ', '(', ':', ',', '\n']));
+    let words: BTreeSet<&str> = words.collect();
+    let parts = names(&root().unwrap(), "1-5c").unwrap();
+    let mut checked = 0;
+    for (path, guide) in plan.files.iter().filter(|(path, _)| path.starts_with("docs/labs")) {
+        for name in guide.text().split('`').filter(|it| !it.contains([' ', '\n', '('])) {
+            let exists = if let Some(start) = name.strip_suffix("_…") {
+                words.iter().any(|word| word.starts_with(start))
+            } else if let Some(end) = name.strip_prefix("…_") {
+                words.iter().any(|word| word.ends_with(end))
+            } else if parts.iter().any(|part| name.ends_with(&format!("_{part}"))) {
+                words.contains(name)
+            } else {
+                continue;
+            };
+            assert!(exists, "{}: there is no test {name}", path.display());
+            checked += 1;
+        }
+    }
+    assert!(checked > 100, "only {checked} names of tests were found in the guides");
 }

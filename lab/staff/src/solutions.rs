@@ -43,7 +43,7 @@ pub fn of(root: &Path, track: Track) -> Result<Vec<Solution>> {
         return Ok(vec![solution("compat/854e06a/handout/rules", "1-2,4-5", "3", true)]);
     }
     // Its Raft is that of the solved handout, which has been tested already.
-    let mut all = vec![solution(MODEL, "1-3", "4-5", true)];
+    let mut all = vec![solution(MODEL, "2", "4-5", true)];
     for variant in sorted(&root.join(VARIANTS))?.iter().filter(|path| path.is_dir()) {
         let folder = variant.strip_prefix(root)?.to_string_lossy();
         all.push(solution(&folder, "1-3", "4-5", true));
