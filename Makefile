@@ -79,7 +79,8 @@ This repository
   make check           format, lints, docs, licences and tests: must pass before a change lands
   make bench           run the benchmarks (benches/README.md)
   make bench-labs      LAB=4c: measure the cost of a simulated RPC
-  make record          rewrite the recorded output of tests, after an intended change
+  make book            build docs/ as a searchable book in target/book (needs mdBook)
+  make record          regenerate recorded test output, and the excerpts and output in the docs
 endef
 
 .PHONY: handout handout-check record
@@ -263,12 +264,18 @@ deny:
 	else echo "cargo-deny is not installed: licences, bans and sources are not checked"; fi
 
 # Scenarios of raft-core; columns, page, reports, summaries of sweeps, the course's test lines.
+# The Markdown pages come last, because they quote some of these files.
 record:
 	UPDATE_GOLDENFILES=1 cargo test --quiet -p raft-core --test scenarios
 	UPDATE_GOLDENFILES=1 cargo test --quiet -p view --test recorded
 	UPDATE_GOLDENFILES=1 cargo test --quiet -p runner -p tester -p lab \
 	  --test runner --test kit --test command -- as_recorded
+	scripts/book.py record
 	git diff --stat
+
+.PHONY: book
+book:
+	@scripts/book.py build
 
 bench:
 	cargo bench -p benches

@@ -1,0 +1,428 @@
+#!/usr/bin/env python3
+"""Keeps the Markdown pages true to the code, checks their links, and builds the book.
+
+    scripts/book.py record [PAGE…]    rewrites the generated blocks and figures
+    scripts/book.py check [PAGE…]     fails if a block or figure is stale, or a link is dead
+    scripts/book.py build             builds docs/ with mdBook into target/book
+
+Without pages, every Markdown file that git tracks or would track is used. With `--no-build`,
+`record` and `check` run no commands, so they handle only excerpts and links and need no compiler.
+
+A generated block stands between two HTML comments, so the page reads well without any tool:
+
+    <!-- excerpt raft/src/lib.rs item="fn start" -->
+    <!-- end -->
+
+    <!-- output "make test-4c" head=2 tail=1 -->
+    <!-- end -->
+
+    <!-- figure docs/pictures/logs.svg "a command that prints the picture" -->
+
+"Generated blocks" in docs/STYLE.md lists the options.
+
+Exit codes: 0 on success; 1 if there are problems, which are printed as `page:line: problem`.
+"""
+
+from __future__ import annotations
+
+import argparse
+import difflib
+import functools
+import html
+import os
+import posixpath
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+import textwrap
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from urllib.parse import unquote
+
+OPTIONS = {
+    "excerpt": {"item", "from", "to", "until", "after", "lang", "link"},
+    "output": {"from", "to", "until", "after", "keep", "drop", "head", "tail"}
+    | {"mask", "show", "status", "stderr"},
+    "figure": set(),
+}
+LANGUAGES = {".rs": "rust", ".toml": "toml", ".py": "python", ".sh": "sh", ".json": "json"}
+# Measurements of real time, which differ between two runs with the same seed.
+WALL_TIME = r"[\d.]+(?= ?m?s (?:wall|of CPU|CPU))|(?<=finished in )[\d.]+"
+# These would change what the quoted commands do. The outer make passes on its own variables.
+SETTINGS = re.compile(r"MAKE.*|MFLAGS|SEEDS?|TEST|LAB|BACKEND|RUST_LOG|RUST_BACKTRACE|COLUMNS")
+
+FENCE = re.compile(r"^[ ]*(`{3,}|~{3,})[^`\n]*\n.*?^[ ]*\1[ ]*$", re.DOTALL | re.MULTILINE)
+INLINE_CODE = re.compile(r"(?<!`)(`+)(?!`)(?:[^\n]|\n(?!\n))+?(?<!`)\1(?!`)")
+MARKER = re.compile(r"^<!-- (excerpt|output|figure|end)\s(.*?)-->\n?", re.DOTALL | re.MULTILINE)
+LINK = re.compile(r"""\]\(([^)\s]+)[^)]*\)|^\[[^]^]+\]: +(\S+)|\b(?:src|href)="([^"]+)\"""", re.M)
+EXTERNAL = re.compile(r"[a-z][a-z0-9+.-]*:")
+
+
+class PageError(Exception):
+    """A marker is malformed, or the text or command that it names does not work."""
+
+
+def read(path: str | Path) -> str:
+    return Path(path).read_text(encoding="utf-8")
+
+
+def write(path: Path, content: bytes) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(content)
+
+
+@functools.cache
+def repository_files() -> list[str]:
+    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+    names = subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout.decode().split("\0")
+    return sorted({name for name in names if Path(name).is_file()})
+
+
+def blank(pattern: re.Pattern[str], text: str) -> str:
+    """Overwrites the matches with spaces, so that everything else keeps its position."""
+    return pattern.sub(lambda match: re.sub(r"[^\n]", " ", match[0]), text)
+
+
+def place(page: str, text: str, position: int) -> str:
+    line = text.count("\n", 0, position) + 1
+    return f"{page}:{line}"
+
+
+def relative(target: str, page: str) -> str:
+    return posixpath.relpath(target, posixpath.dirname(page) or ".")
+
+
+def fenced(language: str, text: str) -> str:
+    longest = max((len(run) for run in re.findall("`+", text)), default=0)
+    fence = "`" * max(3, longest + 1)
+    return f"{fence}{language}\n{text}\n{fence}\n"
+
+
+# Generated blocks
+
+
+def find(lines: list[str], text: str, start: int) -> int:
+    for number in range(start, len(lines)):
+        if text in lines[number]:
+            return number
+    raise PageError(f"no line contains {text!r}; update the marker")
+
+
+def item_at(lines: list[str], first: int) -> list[str]:
+    """Returns a Rust item with its comments and attributes. Relies on rustfmt's indentation."""
+    indent = lines[first][: -len(lines[first].lstrip())]
+    last_line = re.compile(indent + r"(?!//)(\S.*)?[;}]$")
+    last = next((n for n in range(first, len(lines)) if last_line.match(lines[n])), None)
+    if last is None:
+        raise PageError(f"cannot find the end of {lines[first].strip()!r}; use from= and to=")
+    while first > 0 and lines[first - 1].lstrip().startswith(("///", "#[")):
+        first -= 1
+    return lines[first : last + 1]
+
+
+def select(lines: list[str], options: dict[str, str]) -> list[str]:
+    """Applies the options `after`, `item`, `from`, `to` and `until`."""
+    first = find(lines, options["after"], 0) + 1 if "after" in options else 0
+    if "item" in options:
+        name = re.compile(rf"\s*(pub\S* )?{re.escape(options['item'])}(?!\w)")
+        found = [n for n in range(first, len(lines)) if name.match(lines[n])]
+        if not found or (len(found) > 1 and "after" not in options):
+            raise PageError(f"{len(found)} items start with {options['item']!r}, expected one")
+        return item_at(lines, found[0])
+    if "from" in options:
+        first = find(lines, options["from"], first)
+    if "to" in options:
+        return lines[first : find(lines, options["to"], first) + 1]
+    if "until" in options:
+        return lines[first : find(lines, options["until"], first + 1)]
+    return lines[first:]
+
+
+def excerpt(page: str, path: str, options: dict[str, str]) -> str:
+    code = textwrap.dedent("\n".join(select(read(path).splitlines(), options))).strip("\n")
+    block = fenced(options.get("lang", LANGUAGES.get(Path(path).suffix, "text")), code)
+    if options.get("link") == "no":
+        return block
+    return f"{block}\n<sub>From [{path}]({relative(path, page)})</sub>\n\n"
+
+
+@functools.cache
+def run(command: str, status: int = 0, with_stderr: bool = False) -> bytes:
+    environment = {name: os.environ[name] for name in os.environ if not SETTINGS.fullmatch(name)}
+    result = subprocess.run(
+        ["bash", "-o", "pipefail", "-c", command],
+        check=False,
+        env=environment | {"NO_COLOR": "1", "CARGO_TERM_QUIET": "true"},
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT if with_stderr else subprocess.PIPE,
+    )
+    if result.returncode != status:
+        end = (result.stdout + (result.stderr or b"")).decode(errors="replace")[-2000:]
+        raise PageError(f"`{command}` exited with {result.returncode}, expected {status}:\n{end}")
+    return result.stdout
+
+
+def output(command: str, options: dict[str, str]) -> str:
+    text = run(command, int(options.get("status", 0)), options.get("stderr") == "yes").decode()
+    text = re.sub(WALL_TIME, "…", text.replace(f"{Path.cwd()}/", ""))
+    if "mask" in options:
+        text = re.sub(options["mask"], "…", text)
+    lines = select([line.rstrip() for line in text.strip("\n").splitlines()], options)
+    if "keep" in options:
+        lines = [line for line in lines if re.search(options["keep"], line)]
+    if "drop" in options:
+        lines = [line for line in lines if not re.search(options["drop"], line)]
+    head, tail = int(options.get("head", 0)), int(options.get("tail", 0))
+    if 0 < head + tail < len(lines) - 1:
+        omitted = len(lines) - head - tail
+        lines[head : head + omitted] = [f"  [{omitted} more lines]"]
+    if not lines:
+        raise PageError(f"no output of `{command}` is left to quote; update the marker")
+    shown = options.get("show", command)
+    return fenced("console", "\n".join([f"$ {shown}", *lines] if shown else lines))
+
+
+def figure(command: str, suffix: str) -> bytes:
+    """Returns what the command prints, or what it writes to the file that `{out}` stands for."""
+    if "{out}" not in command:
+        return run(command)
+    with tempfile.TemporaryDirectory() as directory:
+        file = Path(directory, "figure" + suffix)
+        run(command.replace("{out}", shlex.quote(str(file))))
+        return file.read_bytes()
+
+
+def parse(kind: str, text: str) -> tuple[list[str], dict[str, str]]:
+    words = shlex.split(text)
+    count = 2 if kind == "figure" else 1
+    if len(words) < count:
+        raise PageError(f"`{kind}` needs {count} arguments before its options; see docs/STYLE.md")
+    options = {name: value for name, _, value in (word.partition("=") for word in words[count:])}
+    if unknown := sorted(options.keys() - OPTIONS[kind]):
+        raise PageError(f"`{kind}` has no option {unknown[0]!r}; see docs/STYLE.md")
+    return words[:count], options
+
+
+def refresh(page: str, *, record: bool, commands: bool) -> Iterator[str]:
+    """Rewrites or checks the generated blocks of a page, and yields the problems."""
+    text = read(page)
+    markers = list(MARKER.finditer(blank(FENCE, text)))
+    updated, copied = "", 0
+    for marker, following in zip(markers, [*markers[1:], None], strict=False):
+        kind, where = marker[1], place(page, text, marker.start())
+        if kind == "end":
+            continue
+        try:
+            arguments, options = parse(kind, marker[2])
+            if kind == "figure":
+                if commands:
+                    yield from refresh_figure(where, Path(arguments[0]), arguments[1], record)
+                continue
+            if following is None or following[1] != "end":
+                raise PageError("this block has no `<!-- end -->`")
+            old = text[marker.end() : following.start()]
+            if kind == "excerpt":
+                new = excerpt(page, arguments[0], options)
+            elif commands:
+                new = output(arguments[0], options)
+            else:
+                continue
+        except (PageError, OSError, ValueError, re.error) as error:
+            yield f"{where}: {error}"
+            continue
+        updated += text[copied : marker.end()] + new
+        copied = following.start()
+        if new != old and not record:
+            diff = list(difflib.unified_diff(old.splitlines(), new.splitlines(), lineterm="", n=1))
+            yield "\n".join([f"{where}: this {kind} is stale; run `make record`", *diff[2:]])
+    updated += text[copied:]
+    if record and updated != text:
+        write(Path(page), updated.encode())
+
+
+def refresh_figure(where: str, file: Path, command: str, record: bool) -> Iterator[str]:
+    content = figure(command, file.suffix)
+    if record:
+        write(file, content)
+    elif not file.exists() or file.read_bytes() != content:
+        yield f"{where}: {file} is stale; run `make record`"
+
+
+# Links
+
+
+def links(page: str, text: str) -> Iterator[tuple[tuple[int, int], str, str]]:
+    """Yields the span of each relative link, its target as a repository path, and its anchor."""
+    for match in LINK.finditer(blank(INLINE_CODE, blank(MARKER, blank(FENCE, text)))):
+        group = match.lastindex or 0
+        if not EXTERNAL.match(match[group]):
+            path, _, anchor = unquote(match[group]).partition("#")
+            target = posixpath.normpath(posixpath.join(posixpath.dirname(page), path))
+            yield match.span(group), target if path else page, anchor
+
+
+@functools.cache
+def anchors(page: str) -> set[str]:
+    """Returns the anchors that GitHub gives to the headings of a page, and explicit ones."""
+    text = blank(FENCE, read(page))
+    found = set(re.findall(r'<a (?:id|name)="([^"]+)"', text))
+    for heading in re.findall(r"^#+ +(.*)", text, re.MULTILINE):
+        words = re.sub(r"\]\([^)]*\)", "", heading).strip().lower()
+        name = anchor = re.sub(r"[^\w -]", "", words).replace(" ", "-")
+        repeats = 0
+        while anchor in found:
+            repeats += 1
+            anchor = f"{name}-{repeats}"
+        found.add(anchor)
+    return found
+
+
+def exists(target: str) -> bool:
+    return target == "." or any(f"{file}/".startswith(f"{target}/") for file in repository_files())
+
+
+def dead_links(page: str) -> Iterator[str]:
+    text = read(page)
+    for (start, _), target, anchor in links(page, text):
+        if not exists(target):
+            yield f"{place(page, text, start)}: dead link: the repository has no {target}"
+        elif anchor and not (target.endswith(".md") and anchor in anchors(target)):
+            yield f"{place(page, text, start)}: dead link: {target} has no heading #{anchor}"
+    if page == "docs/SUMMARY.md":
+        listed = {page} | {target for _, target, _ in links(page, text)}
+        for file in repository_files():
+            if file.startswith("docs/") and file.endswith(".md") and file not in listed:
+                yield f"{page}:1: {file} is missing from the table of contents"
+
+
+# The book. mdBook sees only one directory, so we give it a copy of docs/ in which every file that
+# a page links to has become a page under source/.
+
+
+def is_picture(path: str) -> bool:
+    return path.endswith((".svg", ".png", ".jpg", ".gif"))
+
+
+def path_in_book(path: str) -> str:
+    if is_picture(path) or path.endswith(".md"):
+        name = re.sub(r"(^|/)README\.md$", r"\1index.md", path)
+        return name.removeprefix("docs/") if path.startswith("docs/") else f"source/{name}"
+    return f"source/{path}.md"
+
+
+def as_markdown(path: str) -> str:
+    """Returns a page as it is, a source file as a listing, and a directory as a list of files."""
+    if Path(path).is_dir():
+        names = [relative(file, f"{path}/_") for file in repository_files()]
+        names = [name for name in names if not name.startswith("../")]
+        # Only direct children get links, or the book would contain the whole repository.
+        base = posixpath.basename(path)
+        items = [f"- `{name}`" if "/" in name else f"- [`{name}`]({base}/{name})" for name in names]
+        return "\n".join([f"# `{path}/`", "", *items, ""])
+    text = Path(path).read_text(encoding="utf-8", errors="replace")
+    if path.endswith(".md"):
+        return text
+    return f"# `{path}`\n\n" + fenced(LANGUAGES.get(Path(path).suffix, "text"), text.rstrip("\n"))
+
+
+def relink(page: str, text: str, visit: Callable[[str], None]) -> str:
+    for (start, end), target, anchor in reversed(list(links(page, text))):
+        readme = posixpath.normpath(f"{target}/README.md")
+        shown = readme if exists(readme) else target
+        if exists(shown):
+            visit(shown)
+        address = relative(path_in_book(shown), path_in_book(page))
+        text = text[:start] + address + (f"#{anchor}" if anchor else "") + text[end:]
+    return text
+
+
+def stage(directory: Path) -> None:
+    seen: set[str] = set()
+
+    def visit(path: str) -> None:
+        if path not in seen:
+            seen.add(path)
+            if is_picture(path):
+                content = Path(path).read_bytes()
+            else:
+                content = relink(path, as_markdown(path), visit).encode()
+            write(directory / path_in_book(path), content)
+
+    visit("docs/SUMMARY.md")
+    pages = [path for path in sorted(seen) if not is_picture(path)]
+    sources = [path for path in pages if path_in_book(path).startswith("source/")]
+    entries = [f"- [`{path}`]({path_in_book(path)})\n" for path in sources]
+    title = "# Source files\n\nThe files of the repository that this book links to.\n\n"
+    write(directory / "source.md", (title + "".join(entries)).encode())
+    with (directory / "SUMMARY.md").open("a", encoding="utf-8") as summary:
+        summary.write("- [Source files](source.md)\n" + "".join(f"  {e}" for e in entries))
+
+
+def dead_links_in_html(book: Path) -> Iterator[str]:
+    """Checks the result as well, because mdBook and GitHub derive some anchors differently."""
+    pages = {file.resolve(): read(file) for file in book.rglob("*.html")}
+    for file, text in pages.items():
+        body = "".join(re.findall(r"<main>.*</main>", text, re.DOTALL))
+        for address in re.findall(r'<(?:a|img) [^>]*?(?:href|src)="([^"]+)"', body):
+            path, _, anchor = unquote(html.unescape(address)).partition("#")
+            if EXTERNAL.match(address) or file.name == "404.html":
+                continue
+            target = (file.parent / path).resolve() if path else file
+            if not target.exists() or (anchor and f'id="{anchor}"' not in pages.get(target, "")):
+                yield f"{os.path.relpath(file)}: dead link in the built book: {address}"
+
+
+def build() -> Iterator[str]:
+    if not shutil.which("mdbook"):
+        yield "mdbook is not installed; run `cargo install mdbook --locked`, or read docs/ as it is"
+        return
+    book = Path(os.environ.get("CARGO_TARGET_DIR", "target"), "book").absolute()
+    with tempfile.TemporaryDirectory() as directory:
+        shutil.copy("docs/book.toml", directory)
+        stage(Path(directory, "src"))
+        command = ["mdbook", "build", directory, "--dest-dir", str(book)]
+        if subprocess.run(command, check=False, env=os.environ | {"MDBOOK_LOG": "warn"}).returncode:
+            yield "mdbook failed; its messages are above"
+            return
+    yield from dead_links_in_html(book)
+    print(f"The book is in {os.path.relpath(book)}/index.html")
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("action", choices=["record", "check", "build"])
+    parser.add_argument("pages", nargs="*", type=Path)
+    parser.add_argument("--no-build", action="store_true", help="run no commands")
+    arguments = parser.parse_intermixed_args()
+    given = [page.resolve() for page in arguments.pages]
+    os.chdir(run("git rev-parse --show-toplevel").decode().strip())
+    # The files of earlier releases under compat/ are frozen.
+    pages = [os.path.relpath(page) for page in given] or [
+        file for file in repository_files() if re.fullmatch(r"(?!compat/.*/).*\.md", file)
+    ]
+    if missing := [page for page in pages if not Path(page).is_file()]:
+        parser.error(f"there is no page {missing[0]}")
+
+    problems: list[str] = []
+    if arguments.action == "build":
+        problems += build()
+    else:
+        for page in pages:
+            record, commands = arguments.action == "record", not arguments.no_build
+            problems += refresh(page, record=record, commands=commands)
+        repository_files.cache_clear()  # `record` may have added figures.
+        for page in pages:
+            problems += dead_links(page)
+    for problem in problems:
+        print(problem, file=sys.stderr)
+    return 1 if problems else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
