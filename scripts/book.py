@@ -57,7 +57,12 @@ SETTINGS = re.compile(r"MAKE.*|MFLAGS|SEEDS?|TEST|LAB|BACKEND|RUST_LOG|RUST_BACK
 FENCE = re.compile(r"^[ ]*(`{3,}|~{3,})[^`\n]*\n.*?^[ ]*\1[ ]*$", re.DOTALL | re.MULTILINE)
 INLINE_CODE = re.compile(r"(?<!`)(`+)(?!`)(?:[^\n]|\n(?!\n))+?(?<!`)\1(?!`)")
 MARKER = re.compile(r"^<!-- (excerpt|output|figure|end)\s(.*?)-->\n?", re.DOTALL | re.MULTILINE)
-LINK = re.compile(r"""\]\(([^)\s]+)[^)]*\)|^\[[^]^]+\]: +(\S+)|\b(?:src|href)="([^"]+)\"""", re.M)
+LINK = re.compile(
+    r"\]\(([^)\s]+)[^)]*\)"  # [text](address)
+    r"|^\[[^]^]+\]: +(\S+)"  # [label]: address
+    r'|\b(?:src|href)="([^"]+)"',
+    re.MULTILINE,
+)
 EXTERNAL = re.compile(r"[a-z][a-z0-9+.-]*:")
 
 
