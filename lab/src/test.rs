@@ -248,6 +248,10 @@ const SHRINK: Duration = Duration::from_secs(3);
 /// A part that has passed under so many seeds is done.
 const ENOUGH: u64 = 100;
 
+/// The packages that test the test framework, by making runs fail. The files of those runs go to a
+/// folder of their own, so that `target/lab` holds only real failures.
+const FAIL_ON_PURPOSE: [&str; 4] = ["compat", "lab", "runner", "tester"];
+
 fn process(
     binary: &Binary,
     selected: &[&Test],
@@ -264,6 +268,9 @@ fn process(
         command.arg("--test-threads=1"); // real time cannot be shared
     }
     asked.set_variables(&mut command, settings);
+    if FAIL_ON_PURPOSE.contains(&binary.package.as_str()) {
+        command.env("LAB_RUNS", absolute(&runner::runs_folder().with_file_name("lab-self-tests")));
+    }
     let name = format!("{} ({})", binary.package, binary.path.display());
     Process { name, command, tests: selected.iter().map(|test| test.path.clone()).collect() }
 }

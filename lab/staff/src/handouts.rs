@@ -39,14 +39,14 @@ const TELLING: usize = 30;
 const SHOWN: usize = 20;
 
 /// The crates from Raft upwards are built again for most handouts, so they are not optimised. Those
-/// below are built once, and every run uses them.
+/// below are built once, and every run uses them. The check builds in `dev`, because a handout's own
+/// settings for `test` would override these.
 const PROFILE: &str = r#"[profile.dev]
 opt-level = 0
 debug = false
 incremental = false
 
 [profile.dev.package]
-"*" = { opt-level = 1 }
 events = { opt-level = 1 }
 labgob = { opt-level = 1 }
 labrpc = { opt-level = 1 }
@@ -183,7 +183,7 @@ fn check_tests(plan: &Plan, name: &str) -> Result<Vec<String>> {
     let part = tested[0];
     let core = plan.files.contains_key(Path::new(RULES)).then_some("raft-core");
     let packages = part.packages.iter().copied().chain(core).flat_map(|package| ["-p", package]);
-    let all_targets = ["test", "--quiet", "--no-run", "--lib", "--tests"];
+    let all_targets = ["test", "--profile=dev", "--quiet", "--no-run", "--lib", "--tests"];
     let mut problems = match build(&all_targets.into_iter().chain(packages).collect::<Vec<_>>())? {
         Ok(warnings) => warnings,
         Err(errors) => return Ok(vec![format!("it does not build:\n{errors}")]),
@@ -217,7 +217,7 @@ fn check_tests(plan: &Plan, name: &str) -> Result<Vec<String>> {
 fn rule_tests(plan: &Plan) -> Result<Vec<(String, Test)>> {
     let Some(list) = plan.files.get(Path::new(RULES)) else { return Ok(Vec::new()) };
     let selection = Selection::Packages(vec!["raft-core".to_owned()]);
-    let all = selection.tests(&selection.build("test", true)?.binaries, None, true)?;
+    let all = selection.tests(&selection.build("dev", true)?.binaries, None, true)?;
     let mut found = Vec::new();
     for row in list.text().lines().filter(|line| line.starts_with("| 3")) {
         // | 3A | rule | function | tests | scenarios |
@@ -363,7 +363,7 @@ fn built_twice(others: &[&str]) -> Result<Vec<String>> {
 
 fn tests(parts: &[&'static Part]) -> Result<Vec<Test>> {
     let selection = Selection::Parts(parts.to_vec());
-    let built = selection.build("test", true)?;
+    let built = selection.build("dev", true)?;
     selection.tests(&built.binaries, None, true)
 }
 

@@ -11,7 +11,8 @@ fn lab(arguments: &[&str]) -> (Option<i32>, String) {
 #[test]
 fn a_crate_is_swept_and_its_failures_are_repeated() {
     let test = ["--lab", "lab", "--test", "misbehaving::panics"];
-    let (code, text) = lab(&[&["sweep"][..], &test, &["--seeds", "40"]].concat());
+    let (code, text) =
+        lab(&[&["sweep"][..], &test, &["--seeds", "40", "--profile", "test"]].concat());
     assert_eq!(code, Some(1), "{text}");
     let bad = bad_seeds();
     assert!(text.contains(&format!("{} × task panic: ", bad.len())), "{text}");
@@ -169,6 +170,7 @@ fn tests_write_their_runs_where_the_command_looks() {
     let body = r#"std::fs::write("../runs", std::env::var("LAB_RUNS").unwrap()).unwrap();"#;
     let folder = two_crates("runs-folder", body);
     let mut test = command(true, &["test", "one"]);
+    test.env_remove("LAB_RUNS");
     test.current_dir(&folder).env("CARGO_TARGET_DIR", folder.join("target")).output().unwrap();
     let told = std::fs::read_to_string(folder.join("runs")).unwrap();
     let target = std::path::Path::new(env!("CARGO_BIN_EXE_lab")).parent().unwrap();

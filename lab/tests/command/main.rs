@@ -10,6 +10,8 @@ mod once;
 mod parts;
 #[cfg(unix)]
 mod play;
+#[cfg(unix)]
+mod profiles;
 mod service;
 mod units;
 mod words;
@@ -24,7 +26,9 @@ fn command(make: bool, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_lab"));
     command.args(arguments).env(misbehaving::VARIABLE, "1").env_remove("MAKELEVEL");
     command.env_remove("RUST_LOG");
-    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("LAB_")) {
+    // `LAB_RUNS` stays, because it keeps deliberate failures out of `target/lab`.
+    let changes_runs = |name: &str| name.starts_with("LAB_") && name != "LAB_RUNS";
+    for (name, _) in std::env::vars().filter(|(name, _)| changes_runs(name)) {
         command.env_remove(name);
     }
     if make {

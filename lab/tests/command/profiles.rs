@@ -1,0 +1,42 @@
+//! Commands for many seeds choose the optimised build by themselves.
+
+use std::fs;
+
+use super::{command, text};
+
+/// The profile that a command asks cargo for. A shell stands in for cargo, so `cargo test …` runs
+/// the script `test`, which prints its arguments.
+fn profile_of(arguments: &[&str], variables: &[(&str, &str)]) -> String {
+    let name = format!("lab-profile-{}-{}", std::process::id(), arguments.concat());
+    let folder = std::env::temp_dir().join(name);
+    fs::create_dir_all(&folder).unwrap();
+    fs::write(folder.join("test"), "echo \"$@\" >&2; exit 1").unwrap();
+    let mut lab = command(true, arguments);
+    lab.current_dir(&folder).env("CARGO", "/bin/sh").envs(variables.iter().copied());
+    let said = text(&lab.env("LAB_RUNS", &folder).output().unwrap());
+    fs::remove_dir_all(&folder).unwrap();
+    let (_, rest) = said.split_once("--no-run --profile ").unwrap_or_else(|| panic!("{said}"));
+    rest.split(' ').next().unwrap().to_owned()
+}
+
+#[test]
+fn a_few_seeds_get_the_quick_build() {
+    assert_eq!(profile_of(&["test", "4c"], &[]), "test");
+    assert_eq!(profile_of(&["test", "4c", "--seeds", "49"], &[]), "test");
+    assert_eq!(profile_of(&["replay", "--lab", "4c", "--test", "speed_4c"], &[]), "test");
+    assert_eq!(profile_of(&["determinism", "--lab", "4c", "--seeds", "3"], &[]), "test");
+}
+
+#[test]
+fn many_seeds_get_the_optimised_build() {
+    assert_eq!(profile_of(&["test", "4c", "--seeds", "50"], &[]), "dev");
+    assert_eq!(profile_of(&["test", "4b"], &[("LAB_SEEDS", "100")]), "dev");
+    assert_eq!(profile_of(&["sweep", "--lab", "4c"], &[]), "dev");
+    assert_eq!(profile_of(&["hunt", "--lab", "4c", "--canary", "no"], &[]), "dev");
+}
+
+#[test]
+fn the_profile_of_the_user_comes_first() {
+    assert_eq!(profile_of(&["test", "4c", "--seeds", "100", "--profile", "test"], &[]), "test");
+    assert_eq!(profile_of(&["sweep", "--lab", "4c", "--profile", "soak"], &[]), "soak");
+}
