@@ -66,7 +66,7 @@ pub fn make(wanted: &Wanted) -> Result<()> {
     if wanted.update.is_some() {
         return update::update(&root, asked, out);
     }
-    let plan = Plan::trimmed(&root, asked)?;
+    let plan = Plan::new(&root, asked)?;
     write(&plan.files, out)?;
     prune_lock(out);
     commit(out)?;

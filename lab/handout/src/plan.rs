@@ -197,14 +197,9 @@ pub fn lies_in(path: &str, wanted: &str) -> bool {
 }
 
 impl Plan {
-    /// Reads the repository at `root` and decides what a handout with the crates of all labs has.
+    /// Reads the repository at `root` and decides what a handout has. Labs 1 and 5 are left out
+    /// unless they are asked for or solved.
     pub fn new(root: &Path, asked: Asked) -> Result<Plan> {
-        Plan::without(root, asked, &[])
-    }
-
-    /// Like [`Plan::new`], but leaves out labs 1 and 5 unless they are asked for or solved.
-    #[doc(hidden)]
-    pub fn trimmed(root: &Path, asked: Asked) -> Result<Plan> {
         let omitted = asked.unwanted_labs();
         Plan::without(root, asked, &omitted)
     }

@@ -29,7 +29,7 @@ pub fn files(root: &Path) -> Result<BTreeMap<PathBuf, File>> {
 /// of labs 3 to 5.
 pub fn in_handout(root: &Path) -> Result<BTreeMap<PathBuf, File>> {
     let (labs, solved) = (names(root, "3-5")?, names(root, "2")?);
-    let mut plan = Plan::trimmed(root, Asked { track: Track::Course, labs, solved })?;
+    let mut plan = Plan::new(root, Asked { track: Track::Course, labs, solved })?;
     for (path, file) in files(root)? {
         ensure!(
             plan.is_editable(&path),

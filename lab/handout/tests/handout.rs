@@ -74,9 +74,12 @@ fn a_correction_keeps_the_labs_that_a_handout_came_with() {
     let out = Path::new(env!("CARGO_TARGET_TMPDIR")).join("with-all-labs");
     let _ = std::fs::remove_dir_all(&out);
     let root = handout::root().unwrap();
-    let (labs, solved) = (handout::names(&root, "3").unwrap(), Vec::new());
-    let plan = Plan::new(&root, Asked { track: Track::Course, labs, solved }).unwrap();
-    handout::write(&plan.files, &out).unwrap();
+    let files = |labs| {
+        let labs = handout::names(&root, labs).unwrap();
+        Plan::new(&root, Asked { track: Track::Course, labs, solved: Vec::new() }).unwrap().files
+    };
+    handout::write(files("1-5"), &out).unwrap();
+    handout::write(files("3").get_key_value(Path::new("README.md")), &out).unwrap();
     run(&out, "git", &["init", "--quiet"]);
     run(&out, "git", &["add", "--all"]);
     let author = ["-c", "user.name=The labs", "-c", "user.email=labs@localhost"];

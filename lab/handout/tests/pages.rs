@@ -9,7 +9,7 @@ fn plan(track: Track, labs: &str, solved: Option<&str>) -> Plan {
     let root = root().unwrap();
     let labs = names(&root, labs).unwrap();
     let solved = solved.map(|parts| names(&root, parts).unwrap()).unwrap_or_default();
-    Plan::trimmed(&root, Asked { track, labs, solved }).unwrap()
+    Plan::new(&root, Asked { track, labs, solved }).unwrap()
 }
 
 /// The largest and the smallest handout of each track.

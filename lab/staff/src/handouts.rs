@@ -112,8 +112,7 @@ fn check(root: &Path, tracks: &[Track], labs: &[String], seeds: u64) -> Result<b
         for name in parts.filter(|name| number == 0 || name.starts_with('3')) {
             let started = labrt::now();
             let before = all.iter().take_while(|part| *part != name).cloned().collect();
-            let plan =
-                Plan::trimmed(root, Asked { track, labs: vec![name.clone()], solved: before })?;
+            let plan = Plan::new(root, Asked { track, labs: vec![name.clone()], solved: before })?;
             write_tree(&plan.files, &tree)?;
             report(format!("{} {name}", track.name()), started, &check_tests(&plan, name)?);
         }
