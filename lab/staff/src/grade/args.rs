@@ -35,6 +35,12 @@ pub struct GradeArgs {
     /// The students: a CSV file of a learning platform or a spreadsheet, or a list of git URLs
     #[arg(long, value_name = "FILE")]
     pub(super) roster: Option<PathBuf>,
+    /// The roster's column that gets the points in gradebook.csv; default: the one with the title
+    #[arg(long, value_name = "NAME")]
+    pub(super) column: Option<String>,
+    /// Scale the points in gradebook.csv to this maximum, which must be that of the platform
+    #[arg(long, value_name = "POINTS", value_parser = maximum)]
+    pub(super) out_of: Option<f64>,
     /// Clone the repositories of the roster into this folder, and grade them
     #[arg(long, value_name = "FOLDER", conflicts_with = "part")]
     pub(super) collect: Option<PathBuf>,
@@ -51,7 +57,8 @@ pub struct GradeArgs {
     /// Grade only a share of the submissions; other commands may grade the rest into the same --out
     #[arg(long, value_name = "I/N", value_parser = part)]
     pub(super) part: Option<(usize, usize)>,
-    /// Grade nothing, and write the tables again: after a change of by-hand.csv or the roster
+    /// Grade nothing, and write the tables again: after a change of the term file, the roster or
+    /// by-hand.csv
     #[arg(long, conflicts_with_all = ["submission", "collect", "gallery", "prepare"])]
     pub(super) table: bool,
     /// Grade nothing, and build what all submissions share
@@ -81,6 +88,10 @@ pub struct GradeArgs {
     /// Grade this test binary instead of building any
     #[arg(long, hide = true)]
     pub(super) binary: Option<PathBuf>,
+}
+
+fn maximum(text: &str) -> Result<f64, &'static str> {
+    super::sheet::number(text).filter(|points| *points > 0.0).ok_or("must be a number above 0")
 }
 
 /// Reads `2/8`.

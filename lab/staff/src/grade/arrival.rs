@@ -4,30 +4,32 @@
 //! says how late that is by the platform's own deadline.
 
 use super::calendar::{DAY, Moment};
-use super::names::{fold, numbered};
+use super::course::Course;
+use super::names::{Label, MOODLE, fold, numbered};
+use super::penalty;
+use super::report::Report;
 use super::roster::{Person, Roster};
 use super::term::Due;
 
-/// When `person` sent the file that is labelled `student`, and a note if that is in doubt.
-///
-/// A column without the `title` may belong to another assignment. It counts if the number of the
-/// submission matches, or if there is no number and the roster `is_of_assignment`.
-pub fn of(
-    (roster, person): (&Roster, &Person),
-    is_of_assignment: bool,
-    (title, student): (&str, &str),
-    due: &Due,
-) -> (Option<Moment>, Option<String>) {
-    let number = numbered(student).filter(|_| !person.submission.is_empty());
-    let is_about_it = number.map_or(is_of_assignment, |(_, number)| number == person.submission);
-    let cell = |names: &[&str]| {
-        let titled = roster.position(&[&(fold(title) + names[0])]);
-        let at = titled.or(roster.position(names).filter(|_| is_about_it))?;
+/// The time that the roster gives a submission, and a note if that is in doubt.
+pub fn of(course: &Course, report: &Report, due: &Due) -> (Option<Moment>, Option<String>) {
+    let Some((roster, person)) = course.roster.as_ref().and_then(|it| author(it, report)) else {
+        return (None, None);
+    };
+    // A column without the title may belong to another assignment. It counts if the number of the
+    // submission matches, or if there is no number and the roster was given for this assignment.
+    let is_about_it = has_same_number(roster, report).unwrap_or(course.has_own_roster());
+    let cell = |names: &[&str], known: Option<usize>| {
+        let titled = roster.position(&[&(fold(&report.title) + names[0])]);
+        let at = titled.or(roster.position(names).or(known).filter(|_| is_about_it))?;
         Some(person.cells[at].as_str()).filter(|cell| !["", "-"].contains(cell))
     };
-    let written = cell(&["submissiontime", "lastmodifiedsubmission", "submitted", "submittedat"]);
-    let late_by = cell(&["latenesshms"]).and_then(clock_seconds);
-    let late_by = late_by.or(cell(&["status"]).and_then(moodle_seconds));
+    let written = cell(
+        &["submissiontime", "lastmodifiedsubmission", "submitted", "submittedat"],
+        roster.worksheet.as_ref().and_then(|worksheet| worksheet.time),
+    );
+    let late_by = cell(&["latenesshms"], None).and_then(clock_seconds);
+    let late_by = late_by.or(cell(&["status"], None).and_then(moodle_seconds));
     if let Some(time) = written.and_then(|text| Moment::parse(text, due.zone)) {
         let is_disputed = late_by == Some(0) && due.days_late(time.seconds) > 0;
         let note = "The platform counts it as in time, but the deadline of the term file counts. \
@@ -42,6 +44,38 @@ pub fn of(
         format!("The roster's time \"{text}\" is not understood. Write it as 2026-10-09 23:59.")
     });
     (None, note)
+}
+
+/// Whether the platform's number in the name of a submission is the one that the roster has for
+/// its author. `None` if either has no such number.
+pub fn has_same_number(roster: &Roster, report: &Report) -> Option<bool> {
+    let student = uploader(report);
+    // The number of a group is not in the worksheet.
+    let (_, number) = numbered(&student).filter(|_| roster.group(&student).is_empty())?;
+    let (_, person) = author(roster, report).filter(|(_, it)| !it.submission.is_empty())?;
+    let is_platforms = match roster.worksheet {
+        Some(_) => report.is_from_moodle() || report.upload.contains(MOODLE),
+        None => student.starts_with("submission_"),
+    };
+    let is_same = person.submission == number;
+    (is_platforms || is_same).then_some(is_same)
+}
+
+/// The student or group in the name of the submitted file.
+fn uploader(report: &Report) -> String {
+    let is_old = report.upload.is_empty();
+    Label::of(if is_old { penalty::untimed(&report.state) } else { &report.upload }, true).student
+}
+
+/// The row of the student who uploaded a submission. All members of a group have the same time.
+fn author<'a>(roster: &'a Roster, report: &Report) -> Option<(&'a Roster, &'a Person)> {
+    let student = uploader(report);
+    let group = roster.group(&student).first().copied();
+    let alone = || {
+        let mut found = [&student, &report.name].into_iter().map(|name| roster.find(name));
+        found.find(|found| found.len() == 1).map(|found| found[0])
+    };
+    Some((roster, &roster.people[group.or_else(alone)?]))
 }
 
 /// The seconds of `26:05:00`.

@@ -44,7 +44,7 @@ pub fn read<'a>(
             let files = sources.iter().map(|it| (it.label.file.as_str(), it.path.as_path()));
             let submission = intake::read_sources(files, assignment.handout)?;
             let state = sources.iter().map(|it| it.name()).collect::<Vec<_>>().join(", ");
-            (Chosen { submission, state, time: None, notes: Vec::new() }, *last)
+            (Chosen::one(submission, state, None), *last)
         }
         (None, None) => {
             // The problem of an archive says more than that of a report.
@@ -52,11 +52,12 @@ pub fn read<'a>(
             return Err(most_likely.map_or(anyhow!("has no files"), |(problem, _)| problem));
         }
     };
+    let digest = |chosen: &Chosen| chosen.versions.last().map(|it| it.submission.digest());
     for (other, it) in readable {
         let is_earlier = it.label.student == newest.label.student
             && it.label.attempt.is_some()
             && it.label.attempt < newest.label.attempt;
-        if other.submission.files == chosen.submission.files {
+        if digest(&other) == digest(&chosen) {
             continue;
         }
         if !is_earlier {
@@ -71,13 +72,19 @@ pub fn read<'a>(
     for (problem, it) in unreadable {
         match may_have_code(it) {
             true => chosen.notes.push(format!("{} is not graded: it {problem:#}.", it.name())),
-            false => chosen.submission.ignored.push(format!("{}: has no code", it.name())),
+            false => chosen.versions.iter_mut().for_each(|version| {
+                version.submission.ignored.push(format!("{}: has no code", it.name()));
+            }),
         }
     }
     if let Some(problem) = &newest.problem {
         chosen.notes.push(format!("An older copy is graded: the repository {problem}."));
     }
-    chosen.notes.append(&mut chosen.submission.guesses);
+    for guess in chosen.versions.iter().flat_map(|version| &version.submission.guesses) {
+        if !chosen.notes.contains(guess) {
+            chosen.notes.push(guess.clone());
+        }
+    }
     Ok((chosen, newest))
 }
 

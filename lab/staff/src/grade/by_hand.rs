@@ -13,7 +13,7 @@ pub const FILE: &str = "by-hand.csv";
 pub const HEADER: &str = "name,add,set,reason\n";
 
 /// A line of the file.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Change {
     pub line: usize,
     pub name: String,
@@ -54,8 +54,7 @@ fn parse(text: &str) -> Result<Vec<Change>> {
             header.iter().position(|it| fold(it) == column).map_or("", |at| cells[at].as_str())
         });
         let number = |text: &str| -> Result<Option<f64>> {
-            let number = text.replace(',', ".").replace('−', "-").parse::<f64>().ok();
-            match number.filter(|number| number.is_finite()) {
+            match sheet::number(text) {
                 None if !text.is_empty() => bail!("line {line}: {text} is no number"),
                 number => Ok(number),
             }

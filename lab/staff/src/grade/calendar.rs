@@ -1,13 +1,32 @@
 //! Points in time, as term files and learning platforms write them.
 
+use serde::{Deserialize, Serialize};
 use time::{Date, Month};
 use toml::value::{Datetime, Offset};
+
+use super::names::fold;
+
+/// The months in English, German, French, Spanish, Italian, Portuguese and Dutch, without accents.
+const MONTHS: [&str; 12] = [
+    "january januar janner janvier enero gennaio janeiro januari",
+    "february februar fevrier febrero febbraio fevereiro februari",
+    "march marz mars marzo marco maart",
+    "april avril abril aprile",
+    "may mai mayo maggio maio mei",
+    "june juni juin junio giugno junho",
+    "july juli juillet julio luglio julho",
+    "august aout agosto augustus",
+    "september septembre septiembre settembre setembro",
+    "october oktober octobre octubre ottobre outubro",
+    "november novembre noviembre novembro",
+    "december dezember decembre diciembre dicembre dezembro",
+];
 
 /// The seconds of a late day.
 pub const DAY: u64 = 24 * 60 * 60;
 
 /// A point in time.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moment {
     /// Since 1970.
     pub seconds: u64,
@@ -28,8 +47,6 @@ impl Moment {
     /// `Friday, 9 October 2026, 11:59 PM`. Without a time zone, it is in `zone`, which is in
     /// minutes east of UTC. `None` for other forms, such as the ambiguous `9/10/2026`.
     pub fn parse(text: &str, mut zone: i64) -> Option<Moment> {
-        const MONTHS: [&str; 12] =
-            ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
         let lower = text.to_lowercase();
         // The hour stands before the first colon.
         let hour = lower[..lower.find(':')?].trim_end_matches(|c: char| c.is_ascii_digit()).len();
@@ -38,7 +55,7 @@ impl Moment {
         let (clock, rest) = rest.split_at(end.unwrap_or(rest.len()));
         let mut clock = clock.split([':', '.']).map(|part| part.parse::<u8>().ok());
         let mut clock = [clock.next()??, clock.next()??, clock.next().unwrap_or(Some(0))?];
-        let mut rest = rest.trim();
+        let mut rest = rest.trim().trim_end_matches("uhr");
         for (half, hours) in [("am", 0), ("pm", 12)] {
             if let Some(after) = rest.strip_prefix(half) {
                 (clock[0], rest) = (clock[0] % 12 + hours, after.trim());
@@ -54,7 +71,7 @@ impl Moment {
         let numbers = date.split(|c: char| !c.is_ascii_digit()).filter_map(|it| it.parse().ok());
         let numbers: Vec<i32> = numbers.collect();
         let mut words = date.split(|c: char| !c.is_alphabetic()).rev();
-        let named = words.find_map(|word| MONTHS.iter().position(|it| word.starts_with(it)));
+        let named = words.find_map(month);
         let (year, month, day) = match (&numbers[..], named) {
             (&[day, year @ 1970..=9999], Some(month)) => {
                 (year, i32::try_from(month).ok()? + 1, day)
@@ -66,6 +83,14 @@ impl Moment {
         let seconds = seconds(year, month.try_into().ok()?, day.try_into().ok()?, clock, zone)?;
         Some(Moment { seconds, text: text.to_owned() })
     }
+}
+
+/// The month, from 0, that a word names or abbreviates. A word that merely begins like a month is
+/// none: `mardi` is a Tuesday.
+fn month(word: &str) -> Option<usize> {
+    let word = Some(fold(word)).filter(|word| word.len() >= 3)?;
+    let mut found = (0..12).filter(|at| MONTHS[*at].split(' ').any(|it| it.starts_with(&word)));
+    found.next().filter(|_| found.next().is_none())
 }
 
 /// The time zone of a value, in minutes east of UTC.
@@ -98,9 +123,14 @@ mod tests {
             "Friday, 9 October 2026, 11:59 PM",
             "Friday, October 9, 2026, 11:59\u{202f}pm",
             "09.10.2026 23:59",
+            "Freitag, 9. Oktober 2026, 23:59 Uhr",
+            "vendredi 9 octobre 2026, 23:59",
+            "viernes, 9 de octubre de 2026, 23:59",
         ] {
             assert_eq!(seconds(text), Some(1_791_604_740), "{text}");
         }
+        assert_eq!(seconds("mardi 7 avril 2026, 9:00"), seconds("2026-04-07 9:00"));
+        assert_eq!(seconds("tiistai, 3. marraskuuta 2026, 9:00"), None, "November in Finnish");
         assert_eq!(seconds("10 Oct 2026 12:00 AM"), Some(1_791_604_800));
         for text in ["9/10/2026 23:59", "2026-10-09", "2026-02-30 1:00", "2026-10-09 1:00 PST", ":"]
         {

@@ -1,41 +1,74 @@
-//! Chooses the state of a repository that is graded, and the time at which it counts as sent.
+//! Chooses the states of a repository that are graded, and the times at which they count as sent.
 //!
 //! ```text
-//!                        deadline        last late day
-//!   handout ── A ── B ──────┼──── C ── lab 4 ──┼──── D      the default branch
-//!                                 ▲ graded           ▲ passed over, with a note
+//!                        deadline          +1 day          +2 days
+//!   handout ── A ── B ──────┼──── C ── D ────┼── lab 4 ──────┼──── E      the default branch
+//!                   ▲                  ▲                           ▲      these versions compete
 //! ```
 //!
 //! 1. A tag with the name of the assignment decides.
-//! 2. Otherwise the newest work on this assignment that the late days allow is graded.
-//! 3. If all work is later, the newest work that still earns points is graded, and loses points.
+//! 2. Otherwise the newest state at the deadline and at the end of each late day are the versions.
+//!    The best result after its penalty counts (penalty.rs). So a student gets at least the points
+//!    of an archive that she could have sent on any of these days.
+//! 3. A version counts as sent when the graded files first had its content, on any branch.
 //!
 //! *Work* is a commit of the student that changes a file of this assignment. The handout, its
-//! corrections and other labs are no work, so they neither get graded in its place nor cost late
-//! days. Every guess, and all newer work that is not graded, gets a note.
+//! corrections and other labs are no work, so they are not graded in its place. Every guess, and
+//! all newer work that is not graded, gets a note.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Result;
-use handout::{Plan, lies_in};
+use handout::Plan;
 
 use super::calendar::Moment;
+use super::history::{Files, History, Step};
 use super::intake::{self, Submission};
 use super::names::fold;
-use super::repository::{Commit, Repository};
+use super::repository::Repository;
 use super::term::Due;
 
-/// The state of a submission that is graded.
+/// The versions of a repository that compete. Each may cost a build and a run of all tests.
+const MAX_VERSIONS: usize = 16;
+
+/// A state of a submission that may be graded.
 #[derive(Debug)]
-pub struct Chosen {
+pub struct Candidate {
     pub submission: Submission,
     /// The commit or the file, for people.
     pub state: String,
     /// When it counts as sent; `None` if it has no date.
     pub time: Option<Moment>,
+    /// Whether the assignment's own files changed on its day, and no later commit undid that.
+    pub is_work: bool,
+}
+
+/// What is graded of a submission.
+#[derive(Debug)]
+pub struct Chosen {
+    /// At least one, the oldest first. If there are several, each has a time.
+    pub versions: Vec<Candidate>,
+    /// The times of the commits among which the deadline has chosen, in ascending order.
+    pub commit_times: Vec<u64>,
     /// What was guessed or passed over, a sentence or two each.
     pub notes: Vec<String>,
+}
+
+impl Chosen {
+    pub fn one(submission: Submission, state: String, time: Option<Moment>) -> Chosen {
+        let versions = vec![Candidate { submission, state, time, is_work: true }];
+        Chosen { versions, commit_times: Vec::new(), notes: Vec::new() }
+    }
+
+    /// Whether one of the versions has the graded files of `other`. A file that is only added, as
+    /// by a correction of the handout, has no effect until a graded file uses it.
+    fn includes(&self, other: Result<Submission>) -> bool {
+        let is_in = |files: &BTreeMap<String, String>, other: &Submission| {
+            files.iter().all(|(path, text)| other.files.get(path) == Some(text))
+        };
+        other.is_ok_and(|other| self.versions.iter().any(|it| is_in(&it.submission.files, &other)))
+    }
 }
 
 /// An assignment, as far as the choice depends on it.
@@ -48,18 +81,8 @@ pub struct Assignment<'a> {
     pub tags: &'a [String],
 }
 
-/// A commit of the student that changes a file that is taken.
-struct Step {
-    id: String,
-    /// When the branch had this state. Never before the step before it.
-    time: Moment,
-    /// Whether it is work on this assignment.
-    is_work: bool,
-    /// Whether it is the first commit of the repository.
-    is_first: bool,
-    /// Why `time` is a guess, with the other time that could be meant.
-    doubt: Option<(String, u64)>,
-}
+/// The history of a branch or tag, and its name.
+type Branch = (History, String);
 
 struct Chooser<'a> {
     assignment: &'a Assignment<'a>,
@@ -94,7 +117,7 @@ pub fn choose(path: &Path, assignment: &Assignment, due: Option<&Due>) -> Result
 
 fn as_it_is(path: &Path, handout: &Plan) -> Result<Chosen> {
     let state = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    Ok(Chosen { submission: intake::read(path, handout)?, state, time: None, notes: Vec::new() })
+    Ok(Chosen::one(intake::read(path, handout)?, state, None))
 }
 
 impl Chooser<'_> {
@@ -107,21 +130,20 @@ impl Chooser<'_> {
         let mut branches = Vec::new();
         let beside = self.repository.branches_beside(default.as_deref())?;
         for reference in default.iter().cloned().chain(beside) {
-            branches.push((self.steps(&reference)?, short(&reference).to_owned()));
+            branches.push((self.history(&reference)?, short(&reference).to_owned()));
         }
-        let has_work = |(steps, _): &(Vec<Step>, String)| steps.iter().any(|step| step.is_work);
         let has_changes = self.has_uncommitted_changes();
-        let chosen = if let Some((steps, tag)) = &tagged {
-            self.settle(steps, steps.len() - 1, &self.assignment.handout.editable, "tag", tag)?
-        } else if let Some(at) = branches.iter().position(has_work) {
-            let (steps, name) = &branches[at];
+        let chosen = if let Some((history, tag)) = &tagged {
+            self.tagged_version(history, &branches, &format!("tag {tag}"))?
+        } else if let Some(at) = branches.iter().position(|(history, _)| history.has_work()) {
+            let (history, name) = &branches[at];
             if at > 0 {
                 self.notes.push(format!(
                     "The default branch has no work on this assignment, so the branch {name} is \
                      graded."
                 ));
             }
-            self.settle(steps, self.allowed(steps), self.assignment.own, "branch", name)?
+            self.versions(history, &branches, &format!("branch {name}"))?
         } else if has_changes {
             self.notes.push(
                 "No commit has work on this assignment, so the files in the folder are graded. \
@@ -133,24 +155,24 @@ impl Chooser<'_> {
             self.without_work(default.as_deref(), branches.first())?
         };
         self.note_newer_work(&chosen, &branches);
-        if has_changes && differs(intake::read(self.folder, self.assignment.handout), &chosen) {
+        if has_changes && !chosen.includes(intake::read(self.folder, self.assignment.handout)) {
             self.notes
                 .push("The folder has changes that are not committed, and not graded.".into());
         }
         Ok(chosen)
     }
 
-    /// The steps up to the tag of this assignment, and its name.
-    fn tagged(&mut self) -> Result<Option<(Vec<Step>, String)>> {
+    /// The history up to the tag of this assignment, and its name.
+    fn tagged(&mut self) -> Result<Option<Branch>> {
         let tags = self.repository.tags()?;
         for wanted in self.assignment.tags {
             for tag in tags.iter().filter(|tag| fold(tag) == fold(wanted)) {
                 let Some(id) = self.repository.resolve(&format!("refs/tags/{tag}")) else {
                     continue;
                 };
-                let steps = self.steps(&id)?;
-                if steps.iter().any(|step| step.is_work) {
-                    return Ok(Some((steps, tag.clone())));
+                let history = self.history(&id)?;
+                if history.has_work() {
+                    return Ok(Some((history, tag.clone())));
                 }
                 self.notes.push(format!("The tag {tag} has no work on this assignment: ignored."));
             }
@@ -158,81 +180,131 @@ impl Chooser<'_> {
         Ok(None)
     }
 
-    /// The step that rules 2 and 3 select. One of the steps is work.
-    fn allowed(&self, steps: &[Step]) -> usize {
-        let Some(due) = self.due else { return steps.len() - 1 };
-        let last_work = |fits: &dyn Fn(u64) -> bool| {
-            steps.iter().rposition(|step| step.is_work && fits(step.time.seconds))
-        };
-        let work = last_work(&|time| due.days_late(time) <= due.days_left)
-            .or_else(|| last_work(&|time| due.cost(time) < 1.0))
-            .or_else(|| last_work(&|_| true))
-            .unwrap_or(0);
-        // Corrections of the labs below count as long as they cost no further day.
-        let days = due.days_late(steps[work].time.seconds);
-        steps.iter().rposition(|step| due.days_late(step.time.seconds) <= days).unwrap_or(work)
+    /// The late days of a time.
+    fn day(&self, time: u64) -> u64 {
+        self.due.map_or(0, |due| due.days_late(time))
     }
 
-    /// Reads a step. If an earlier day ended with the same `files`, the later commits only moved or
-    /// restored them, and that day counts.
-    fn settle(
-        &mut self,
-        steps: &[Step],
-        mut at: usize,
-        files: &[String],
-        kind: &str,
-        name: &str,
-    ) -> Result<Chosen> {
-        let mut submission = self.read(&steps[at].id)?;
-        if let Some(due) = self.due {
-            let days = |at: usize| due.days_late(steps[at].time.seconds);
-            let ends_of_days = (0..at).filter(|earlier| days(*earlier) < days(earlier + 1));
-            for earlier in ends_of_days {
-                if let Ok(before) = self.read(&steps[earlier].id)
-                    && before.files_in(files).eq(submission.files_in(files))
-                {
-                    (at, submission) = (earlier, before);
-                    break;
-                }
-            }
-            // A doubt matters if the other time would move a step to another day.
-            let doubts = steps.iter().filter_map(|step| Some((step, step.doubt.as_ref()?)));
-            let mut doubts = doubts.filter(|(step, (_, other))| {
-                due.days_late(*other) != due.days_late(step.time.seconds)
-            });
-            self.notes.extend(doubts.next_back().map(|(_, (text, _))| text.clone()));
-            // A first commit that solves only a part of the lab looks like a handout.
-            let has_work_in_time = (0..at).any(|it| steps[it].is_work && days(it) == 0);
-            if days(at) > 0
-                && days(0) == 0
-                && !has_work_in_time
-                && steps[0].is_first
-                && self.read(&steps[0].id).is_ok_and(|first| !self.is_unchanged(&first))
-            {
+    /// The versions of a branch that compete.
+    fn versions(&mut self, history: &History, all: &[Branch], place: &str) -> Result<Chosen> {
+        let mut ends = history.ends_of_days(|time| self.day(time));
+        if self.due.is_none() {
+            ends = Vec::from_iter(history.tip.map(|at| &history.steps[at]));
+        }
+        if ends.is_empty() {
+            ends.extend(history.steps.iter().rfind(|step| step.worked.is_some()));
+        }
+        if ends.len() > MAX_VERSIONS {
+            let left_out: Vec<&Step> = ends.drain(MAX_VERSIONS - 1..ends.len() - 1).collect();
+            if self.due.is_none_or(|due| due.cost(left_out[0].time.seconds) < 1.0) {
                 self.notes.push(format!(
-                    "The first commit, {:.12}, is in time, and is taken for a handout. If it has \
-                     work on this assignment, ask the staff to grade it.",
-                    steps[0].id
+                    "Only the oldest {} versions and the newest one are graded. To have another \
+                     commit graded, give it the tag {}.",
+                    MAX_VERSIONS - 1,
+                    self.assignment.tags[0]
                 ));
             }
-            if self.repository.is_shallow() && days(at) > 0 {
-                let text = "The clone lacks older commits, which may be in time. Clone it again \
-                            without --depth.";
-                self.notes.push(text.to_owned());
+        }
+        let (mut versions, mut problems) = (Vec::<Candidate>::new(), Vec::new());
+        for step in ends {
+            let new = match self.version(step, history, all, place) {
+                Ok(new) => new,
+                Err(problem) => {
+                    problems.push((&step.id, problem));
+                    continue;
+                }
+            };
+            // A commit may only have moved the files, or restored them and undone those in between.
+            match versions.iter().position(|it| it.submission.files == new.submission.files) {
+                Some(same) => versions[same + 1..].iter_mut().for_each(|it| it.is_work = false),
+                None => versions.push(new),
             }
         }
-        let Step { id, time, .. } = &steps[at];
-        let state = format!("commit {id:.12} of {}, {kind} {name}", time.text);
-        Ok(Chosen { submission, state, time: Some(time.clone()), notes: Vec::new() })
+        if versions.is_empty()
+            && let Some((_, problem)) = problems.pop()
+        {
+            return Err(problem);
+        }
+        for (id, problem) in problems {
+            self.notes.push(format!("Commit {id:.12} is not graded: it {problem:#}."));
+        }
+        versions.sort_by_key(|version| version.time.as_ref().map(|time| time.seconds));
+        let with_work = history.steps.iter().filter(|it| it.worked.is_some() && !it.is_correction);
+        let mut commit_times: Vec<u64> = with_work.map(|step| step.time.seconds).collect();
+        commit_times.sort_unstable();
+        self.note_doubts(history, &versions[0]);
+        Ok(Chosen { versions, commit_times, notes: Vec::new() })
+    }
+
+    /// The version that a tag names.
+    fn tagged_version(&mut self, history: &History, all: &[Branch], place: &str) -> Result<Chosen> {
+        let tip = &history.steps[history.tip.unwrap_or(history.steps.len() - 1)];
+        let mut version = self.version(tip, history, all, place)?;
+        let ends = history.ends_of_days(|time| self.day(time)).into_iter().take(MAX_VERSIONS);
+        let earlier = ends.filter(|step| self.day(step.time.seconds) < self.day(tip.time.seconds));
+        let mut earlier = earlier.filter_map(|step| self.version(step, history, all, place).ok());
+        if let Some(same) = earlier.find(|it| it.submission.files == version.submission.files) {
+            version = same;
+        }
+        self.note_doubts(history, &version);
+        Ok(Chosen::one(version.submission, version.state, version.time))
+    }
+
+    /// Reads the files of a step, from the first commit that had them.
+    fn version(
+        &self,
+        step: &Step,
+        own: &History,
+        all: &[Branch],
+        place: &str,
+    ) -> Result<Candidate> {
+        let steps = own.steps.iter().chain(all.iter().flat_map(|(history, _)| &history.steps));
+        let same = steps.filter(|other| other.content == step.content);
+        let first = same.min_by_key(|other| other.time.seconds).unwrap_or(step);
+        let Step { id, time, .. } = first;
+        Ok(Candidate {
+            submission: self.read(id)?,
+            state: format!("commit {id:.12} of {}, {place}", time.text),
+            time: Some(time.clone()),
+            is_work: step.worked.is_some_and(|worked| self.day(worked) >= self.day(time.seconds)),
+        })
+    }
+
+    /// Notes why the times may be wrong. `oldest` is the oldest version that is graded.
+    fn note_doubts(&mut self, history: &History, oldest: &Candidate) {
+        let Some(due) = self.due else { return };
+        // A doubt matters if the other time would move a step to another day.
+        let doubts = history.steps.iter().filter_map(|step| Some((step, step.doubt.as_ref()?)));
+        let mut doubts = doubts
+            .filter(|(step, (_, other))| due.days_late(*other) != due.days_late(step.time.seconds));
+        self.notes.extend(doubts.next_back().map(|(_, (text, _))| text.clone()));
+        if oldest.time.as_ref().is_none_or(|time| due.days_late(time.seconds) == 0) {
+            return;
+        }
+        // A first commit that solves only a part of the lab looks like a handout.
+        let is_in_time = |time: u64| due.days_late(time) == 0;
+        let first = &history.steps[0];
+        if first.is_first
+            && is_in_time(first.time.seconds)
+            && !history.steps.iter().any(|step| step.worked.is_some_and(is_in_time))
+            && self.read(&first.id).is_ok_and(|first| !self.is_unchanged(&first))
+        {
+            self.notes.push(format!(
+                "The first commit, {:.12}, is in time, and is taken for a handout. If it has work \
+                 on this assignment, ask the staff to grade it.",
+                first.id
+            ));
+        }
+        if self.repository.is_shallow() {
+            let text = "The clone lacks older commits, which may be in time. Clone it again \
+                        without --depth.";
+            self.notes.push(text.to_owned());
+        }
     }
 
     /// Reads a repository in which no work was found.
-    fn without_work(
-        &mut self,
-        default: Option<&str>,
-        branch: Option<&(Vec<Step>, String)>,
-    ) -> Result<Chosen> {
-        let Some((id, (steps, name))) =
+    fn without_work(&mut self, default: Option<&str>, branch: Option<&Branch>) -> Result<Chosen> {
+        let Some((id, (history, name))) =
             default.and_then(|it| self.repository.resolve(it)).zip(branch)
         else {
             anyhow::bail!("has no commit of the graded files. Commit them, and send it again");
@@ -241,22 +313,25 @@ impl Chooser<'_> {
         let state = format!("commit {id:.12}, branch {name}");
         // A first commit that was taken for a handout may be all the work after all.
         let submission = self.read(&id)?;
-        let time = steps.first().filter(|_| !self.is_unchanged(&submission));
-        Ok(Chosen { submission, state, time: time.map(|it| it.time.clone()), notes: Vec::new() })
+        let first = history.steps.first().filter(|_| !self.is_unchanged(&submission));
+        Ok(Chosen::one(submission, state, first.map(|step| step.time.clone())))
     }
 
-    fn note_newer_work(&mut self, chosen: &Chosen, branches: &[(Vec<Step>, String)]) {
-        let graded = chosen.time.as_ref().map_or(0, |time| time.seconds);
+    fn note_newer_work(&mut self, chosen: &Chosen, branches: &[Branch]) {
+        let times = chosen.versions.iter().filter_map(|version| version.time.as_ref());
+        let graded = times.map(|time| time.seconds).max().unwrap_or(0);
         let mut seen = Vec::new();
-        for (at, (steps, name)) in branches.iter().enumerate() {
-            let Some(Step { id, time, .. }) = steps.last() else { continue };
+        for (at, (history, name)) in branches.iter().enumerate() {
+            let Some(Step { id, time, .. }) = history.tip.map(|at| &history.steps[at]) else {
+                continue;
+            };
             // A rebase leaves the old commits on other branches, with the same times.
             let is_newer = time.seconds > graded || at == 0 && time.seconds == graded;
-            if !is_newer || seen.contains(&id) || !differs(self.read(id), chosen) {
+            if !is_newer || seen.contains(&id) || chosen.includes(self.read(id)) {
                 continue;
             }
             seen.push(id);
-            let late = match self.due.map_or(0, |due| due.days_late(time.seconds)) {
+            let late = match self.day(time.seconds) {
                 0 => String::new(),
                 days => format!(", {days} days late"),
             };
@@ -268,60 +343,11 @@ impl Chooser<'_> {
         }
     }
 
-    /// The steps of a branch, the oldest first.
-    fn steps(&self, reference: &str) -> Result<Vec<Step>> {
-        let commits = self.repository.history(reference)?;
-        let mut steps: Vec<Step> = Vec::new();
-        // A later commit may put the handout's content back into one of these files.
-        let mut changed = BTreeSet::new();
-        for (at, commit) in commits.iter().enumerate() {
-            let sources = || commit.changes.iter().map(|it| &it.0).filter(|it| it.contains(".rs"));
-            let is_step = self.changes(commit, &self.assignment.handout.editable)
-                || sources().any(|path| changed.contains(path));
-            if commit.is_staffs || !is_step {
-                continue;
-            }
-            changed.extend(sources().filter(|_| at > 0));
-            let mut is_work = self.changes(commit, self.assignment.own);
-            if at == 0 && self.read(&commit.id).is_ok_and(|first| self.is_handout(&first)) {
-                is_work = false;
-            }
-            let (mut time, mut doubt) = date(&commits, at);
-            if commit.is_merge {
-                let merged = self.repository.newest_merged(commit)?;
-                is_work &= merged.is_some();
-                doubt = doubt.or(merged.map(|merged| {
-                    let text = format!(
-                        "Work of {} was merged at {}. The time of the merge counts.",
-                        merged.text, time.text
-                    );
-                    (text, merged.seconds)
-                }));
-            }
-            if let Some(before) = steps.last()
-                && before.time.seconds > time.seconds
-            {
-                let text = format!(
-                    "Commit {:.12} of {} builds on a commit of {}. The later time counts.",
-                    commit.id, time.text, before.time.text
-                );
-                (doubt, time) = (Some((text, time.seconds)), before.time.clone());
-            }
-            steps.push(Step { id: commit.id.clone(), time, is_work, is_first: at == 0, doubt });
-        }
-        Ok(steps)
-    }
-
-    /// Whether a commit gives one of these files a content other than that of the handout.
-    fn changes(&self, commit: &Commit, files: &[String]) -> bool {
-        let mut sources = commit.changes.iter().filter(|(path, _)| path.contains(".rs"));
-        sources.any(|(path, blob)| {
-            // The labs may be in a folder of the repository.
-            let starts = [0].into_iter().chain(path.match_indices('/').map(|(at, _)| at + 1));
-            let mut tails = starts.map(|start| &path[start..]);
-            let name = tails.find(|tail| files.iter().any(|file| lies_in(tail, file)));
-            name.is_some_and(|name| self.handed_out.get(name) != Some(blob))
-        })
+    fn history(&self, reference: &str) -> Result<History> {
+        let Assignment { handout, own, .. } = self.assignment;
+        let files = Files { taken: &handout.editable, own, handed_out: &self.handed_out };
+        let is_handout = |id: &str| self.read(id).is_ok_and(|first| self.is_handout(&first));
+        Ok(History::new(&self.repository.history(reference)?, &files, is_handout))
     }
 
     fn is_unchanged(&self, submission: &Submission) -> bool {
@@ -351,42 +377,6 @@ impl Chooser<'_> {
     fn read(&self, commit: &str) -> Result<Submission> {
         intake::read(&self.repository.archive(commit)?, self.assignment.handout)
     }
-}
-
-/// Whether another state changes a graded file. A file that is only added, as by a correction of
-/// the handout, has no effect until a graded file uses it.
-fn differs(other: Result<Submission>, chosen: &Chosen) -> bool {
-    let mut graded = chosen.submission.files.iter();
-    !other.is_ok_and(|other| graded.all(|(path, text)| other.files.get(path) == Some(text)))
-}
-
-/// The time at which a commit counts, and the doubt about it.
-///
-/// A rebase gives old work a new commit time, so the author's time counts. `--amend` adds new work
-/// under an old author's time, so the commit time counts. Git records neither. A commit is taken as
-/// rebased if it follows a correction of the handout, or if it or its child is older than its
-/// parent.
-fn date(commits: &[Commit], at: usize) -> (Moment, Option<(String, u64)>) {
-    let Commit { id, authored, committed, .. } = &commits[at];
-    if authored.seconds >= committed.seconds {
-        return (committed.clone(), None);
-    }
-    let is_older_than_parent = |at: usize| {
-        let pair = at.checked_sub(1).and_then(|parent| commits.get(parent..=at));
-        pair.is_some_and(|pair| pair[1].authored.seconds < pair[0].committed.seconds)
-    };
-    let follows_correction = at > 1 && commits[at - 1].is_staffs;
-    let is_rebased = follows_correction || is_older_than_parent(at) || is_older_than_parent(at + 1);
-    let (how, which, time, other) = match is_rebased {
-        true => ("rebased", "first", authored, committed),
-        false => ("amended", "second", committed, authored),
-    };
-    let text = format!(
-        "Commit {id:.12} was made at {} and rewritten at {}. It looks {how}, so the {which} time \
-         counts.",
-        authored.text, committed.text
-    );
-    (time.clone(), Some((text, other.seconds)))
 }
 
 /// `main` of `refs/heads/main`.

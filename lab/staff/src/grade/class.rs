@@ -8,6 +8,8 @@
 //! 3. The names differ only in case, accents, the name of the assignment or Moodle's number. This
 //!    is a guess, and the caller reports it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::names::{Label, MOODLE, fold, numbered, safe, without_assignment};
 use super::roster::Roster;
 
@@ -41,6 +43,11 @@ impl Form {
         let core = without_assignment(&student);
         let unnumbered = numbered(&student).map(|(name, _)| fold(name));
         Form { safe: safe(name), folded: fold(&core), unnumbered, is_from_moodle }
+    }
+
+    /// Two forms that resemble each other have one of these keys in common.
+    fn keys(&self) -> impl Iterator<Item = Key> {
+        [&self.folded].into_iter().chain(&self.unnumbered).cloned().map(Key::Folded)
     }
 
     fn resembles(&self, other: &Form) -> bool {
@@ -85,11 +92,41 @@ impl<'a> Meant<'a> {
 pub struct Class<'a> {
     pub roster: Option<&'a Roster>,
     pub members: Vec<Member>,
+    /// The positions of the members, in ascending order.
+    index: BTreeMap<Key, Vec<usize>>,
+}
+
+/// What members are looked up by.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Key {
+    Safe(String),
+    Person(usize),
+    /// [`Form::folded`] or [`Form::unnumbered`].
+    Folded(String),
 }
 
 impl<'a> Class<'a> {
     pub fn new(roster: Option<&'a Roster>) -> Class<'a> {
-        Class { roster, members: Vec::new() }
+        Class { roster, members: Vec::new(), index: BTreeMap::new() }
+    }
+
+    fn push(&mut self, member: Member) {
+        let keys = member.form.keys().chain([Key::Safe(member.form.safe.clone())]);
+        for key in keys.chain(member.person.map(Key::Person)) {
+            self.index.entry(key).or_default().push(self.members.len());
+        }
+        self.members.push(member);
+    }
+
+    /// The members with one of these keys, in the order in which they were added.
+    fn with(&self, keys: impl IntoIterator<Item = Key>) -> Vec<&Member> {
+        let found = keys.into_iter().filter_map(|key| self.index.get(&key)).flatten();
+        BTreeSet::from_iter(found).into_iter().map(|at| &self.members[*at]).collect()
+    }
+
+    /// The members that are the student at this position in the roster.
+    pub fn of_person(&self, person: usize) -> Vec<&Member> {
+        self.with([Key::Person(person)])
     }
 
     /// The position of a student in the roster, if it is clear.
@@ -107,28 +144,23 @@ impl<'a> Class<'a> {
         let students = members.iter().map(String::as_str).chain(alone);
         let students: Vec<_> = students.map(|student| (student, self.person(student))).collect();
         for (member, person) in team.into_iter().chain(students) {
-            if !self.members.iter().any(|it| it.name == member && it.graded_as == name) {
+            let namesakes = self.with([Key::Safe(safe(member))]);
+            if !namesakes.iter().any(|it| it.name == member && it.graded_as == name) {
                 let form = Form::new(member, is_from_moodle);
                 let is_team = is_team && member == name;
                 let (name, graded_as) = (member.to_owned(), name.to_owned());
-                self.members.push(Member { name, graded_as, is_team, person, form });
+                self.push(Member { name, graded_as, is_team, person, form });
             }
         }
     }
 
     /// Adds the students of the roster who are not there yet.
     pub fn add_roster(&mut self) {
-        for (at, person) in self.roster.iter().flat_map(|roster| &roster.people).enumerate() {
-            if !self.members.iter().any(|member| member.person == Some(at)) {
+        for (at, person) in self.roster.into_iter().flat_map(|roster| &roster.people).enumerate() {
+            if self.of_person(at).is_empty() {
                 let (name, graded_as) = (person.key.clone(), person.key.clone());
                 let form = Form::new(&name, false);
-                self.members.push(Member {
-                    name,
-                    graded_as,
-                    is_team: false,
-                    person: Some(at),
-                    form,
-                });
+                self.push(Member { name, graded_as, is_team: false, person: Some(at), form });
             }
         }
     }
@@ -136,17 +168,16 @@ impl<'a> Class<'a> {
     /// The members that a name means.
     pub fn whose(&self, name: &str, is_from_moodle: bool) -> Meant<'_> {
         let form = Form::new(name, is_from_moodle);
-        let all =
-            |fits: &dyn Fn(&Member) -> bool| self.members.iter().filter(|it| fits(it)).collect();
-        let mut members: Vec<&Member> = all(&|member| member.form.safe == form.safe);
+        let mut members = self.with([Key::Safe(form.safe.clone())]);
         let mut is_guess = false;
         if members.is_empty() {
             let people = self.roster.map(|roster| roster.find(name)).unwrap_or_default();
-            members = all(&|member| member.person.is_some_and(|at| people.contains(&at)));
+            members = self.with(people.iter().copied().map(Key::Person));
             if members.is_empty() {
                 // Two students of the roster are never one, however similar their names are.
                 let may_be = |member: &Member| member.person.is_none() || people.is_empty();
-                members = all(&|member| may_be(member) && member.form.resembles(&form));
+                members = self.with(form.keys());
+                members.retain(|member| may_be(member) && member.form.resembles(&form));
                 is_guess = true;
             }
         }

@@ -10,20 +10,23 @@ use serde::{Deserialize, Serialize};
 
 use super::args::GradeArgs;
 use super::class::Class;
-use super::names::MOODLE;
+use super::gradebook::Answers;
 use super::report::{Report, put};
 use super::results::Results;
 use super::roster::Roster;
-use super::term::Term;
+use super::term::{Other, Term};
+use super::{arrival, penalty};
 
 const SETTINGS: &str = "settings.json";
 
-/// The absolute paths that `--term` and `--roster` named last.
+/// The absolute paths that `--term` and `--roster` named last, and the gradebook's target.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Settings {
     term: Option<PathBuf>,
     roster: Option<PathBuf>,
+    #[serde(flatten)]
+    answers: Answers,
 }
 
 /// What is known about the students, apart from their submissions.
@@ -76,6 +79,10 @@ impl Course {
         let settings = Settings {
             term: choose("term", &args.term, before.term.filter(|_| !args.no_term))?,
             roster: choose("roster", &args.roster, before.roster)?,
+            answers: Answers {
+                column: args.column.clone().or(before.answers.column),
+                out_of: args.out_of.or(before.answers.out_of),
+            },
         };
         let term = settings.term.as_deref().map(Term::read).transpose()?;
         let of_term = term.as_ref().and_then(|term| term.roster.clone());
@@ -84,12 +91,57 @@ impl Course {
         Ok(Course { term, roster, roster_path, settings })
     }
 
-    /// Names the assignment that is graded.
+    /// Names the assignment that is graded, and derives the late days of the earlier ones.
     pub fn select(&mut self, title: &str) -> Result<()> {
         let Some((term, path)) = self.term.as_mut().zip(self.settings.term.as_ref()) else {
             return Ok(());
         };
-        term.select(title).with_context(|| path.display().to_string())
+        term.select(title).with_context(|| path.display().to_string())?;
+        let mut others = std::mem::take(&mut term.others);
+        for at in 0..others.iter().filter(|other| other.is_earlier).count() {
+            let earlier = others[..at].iter().map(|it| (&*it.title, Vec::from_iter(&it.results)));
+            others[at] = self.derive(&others[at], earlier.collect());
+        }
+        self.term.iter_mut().for_each(|term| term.others = std::mem::take(&mut others));
+        Ok(())
+    }
+
+    /// The results of another assignment with the penalties that the term file gives them now.
+    /// `earlier` has the titles and the results of the assignments before it.
+    pub fn derive(&self, other: &Other, earlier: Vec<(&str, Vec<&Report>)>) -> Other {
+        let mut derived = other.clone();
+        let term = self.term.as_ref().filter(|term| term.has_deadline(&other.title));
+        let Some(term) = term.filter(|_| !other.results.is_empty()) else { return derived };
+        let mut class = self.class_of(other.results.iter().map(|it| (&it.name, it)));
+        self.complete(&mut class);
+        let resolved = term.resolve_for(&other.title, earlier.into_iter(), &class);
+        for report in &mut derived.results {
+            let before = (report.points, report.late_days, report.late_cost);
+            penalty::apply(report, &resolved.due(&report.name), (None, None));
+            if before != (report.points, report.late_days, report.late_cost) {
+                derived.outdated.push(report.name.clone());
+            }
+        }
+        derived
+    }
+
+    /// Derives the penalties of this assignment from the term file, if there is one.
+    pub fn settle(&self, results: &mut Results) -> Result<()> {
+        let Some(term) = &self.term else { return Ok(()) };
+        let mut class = self.graded(results);
+        self.complete(&mut class);
+        let term = term.resolve(&class);
+        for name in Vec::from_iter(results.counted.keys().cloned()) {
+            let due = term.due(&name);
+            let listed = arrival::of(self, &results.counted[&name].report, &due);
+            results.settle(&name, &due, listed)?;
+        }
+        Ok(())
+    }
+
+    /// What the staff has said about the column of the gradebook.
+    pub fn answers(&self) -> &Answers {
+        &self.settings.answers
     }
 
     /// Writes the settings for later commands.
@@ -113,9 +165,13 @@ impl Course {
 
     /// The students and teams that have results.
     pub fn graded(&self, results: &Results) -> Class<'_> {
+        self.class_of(results.counted.iter().map(|(name, counted)| (name, &counted.report)))
+    }
+
+    fn class_of<'a>(&self, reports: impl Iterator<Item = (&'a String, &'a Report)>) -> Class<'_> {
         let mut class = Class::new(self.roster.as_ref());
-        for (name, counted) in &results.counted {
-            class.add(name, &counted.report.members, counted.report.state.contains(MOODLE));
+        for (name, report) in reports {
+            class.add(name, &report.members, report.is_from_moodle());
         }
         class
     }

@@ -4,14 +4,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use yaml_rust2::YamlLoader;
 
 use super::calendar::Moment;
-use super::class::{Class, Member};
+use super::class::Class;
+use super::gradescope::{self, EXPORT};
 use super::names::{self, Label, MOODLE, safe};
-
-/// The file in which an export of Gradescope names the authors of its folders.
-const GRADESCOPE: &str = "submission_metadata.yml";
+use super::roster::Roster;
 
 /// A file or folder that a student has sent.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +20,8 @@ pub struct Sent {
     pub time: Option<Moment>,
     /// The authors, if the platform names several.
     pub members: Vec<String>,
+    /// What was guessed about its authors.
+    pub notes: Vec<String>,
     /// Why it could not be collected. An older copy may be at `path`.
     pub problem: Option<String>,
 }
@@ -53,9 +53,9 @@ impl Entry {
 ///
 /// # Errors
 /// If a path does not exist, or Gradescope's list of authors is damaged.
-pub fn list(paths: &[PathBuf], results: &Path) -> Result<Vec<Sent>> {
+pub fn list(paths: &[PathBuf], results: &Path, roster: Option<&Roster>) -> Result<Vec<Sent>> {
     let (mut all, mut exports) = (Vec::new(), BTreeMap::new());
-    for path in paths.iter().filter(|path| !path.ends_with(GRADESCOPE)) {
+    for path in paths.iter().filter(|path| !path.ends_with(EXPORT)) {
         let full = match path.canonicalize() {
             // A link that leads nowhere is the matter of one student.
             Err(_) if path.is_symlink() => path.clone(),
@@ -66,17 +66,35 @@ pub fn list(paths: &[PathBuf], results: &Path) -> Result<Vec<Sent>> {
         let name = named.file_name().or(full.file_name()).unwrap_or_default().to_string_lossy();
         let label = Label::of(&name, full.is_dir());
         let mut sent = Sent { path: path.clone(), label, ..Sent::default() };
-        let export = named.with_file_name(GRADESCOPE);
+        let export = named.with_file_name(EXPORT);
         if name.starts_with("submission_") && export.is_file() {
             if !exports.contains_key(&export) {
-                let authors = gradescope(&export).with_context(|| export.display().to_string())?;
+                let authors = gradescope::read_export(&export)
+                    .with_context(|| export.display().to_string())?;
                 exports.insert(export.clone(), authors);
             }
-            if let Some((authors, time)) =
-                exports[&export].get(&*name).filter(|it| !it.0.is_empty())
+            if let Some(upload) = exports[&export].get(&*name).filter(|it| !it.authors.is_empty()) {
+                let authors = upload.names(roster, &mut sent.notes);
+                (sent.label.student, sent.time) = (authors.join("+"), upload.time.clone());
+                sent.members = if authors.len() > 1 { authors } else { Vec::new() };
+            }
+        }
+        let metadata = named.with_file_name(gradescope::AUTOGRADER);
+        if name == "submission" && metadata.is_file() {
+            // The folder keeps its name, under which the autograder looks for the results.
+            let upload = gradescope::read_autograder(&metadata)
+                .with_context(|| metadata.display().to_string())?;
+            sent.members = upload.names(roster, &mut sent.notes);
+            (sent.time, sent.label.is_late) = (upload.time, upload.is_late);
+        }
+        if let Some(roster) = roster.filter(|_| name.contains(MOODLE)) {
+            let group = roster.group(&sent.label.student);
+            sent.members = group.iter().map(|at| roster.people[*at].key.clone()).collect();
+            // Moodle's number is that of a group here, and means nothing to Canvas.
+            if let Some((name, _)) = names::numbered(&sent.label.student)
+                && (!group.is_empty() || roster.is_canvas && roster.find(name).len() == 1)
             {
-                (sent.label.student, sent.time) = (authors.join("+"), time.clone());
-                sent.members = if authors.len() > 1 { authors.clone() } else { Vec::new() };
+                sent.label.student = name.to_owned();
             }
         }
         // Earlier releases kept what the learning platform adds.
@@ -85,26 +103,6 @@ pub fn list(paths: &[PathBuf], results: &Path) -> Result<Vec<Sent>> {
             sent.label.student = whole;
         }
         all.push(sent);
-    }
-    Ok(all)
-}
-
-/// The authors and the time of a submission.
-type Authors = (Vec<String>, Option<Moment>);
-
-/// Reads [`GRADESCOPE`], by the name of each folder.
-fn gradescope(path: &Path) -> Result<BTreeMap<String, Authors>> {
-    let documents = YamlLoader::load_from_str(&String::from_utf8_lossy(&std::fs::read(path)?))?;
-    let mut all = BTreeMap::new();
-    for (folder, data) in documents.iter().filter_map(|it| it.as_hash()).flatten() {
-        let authors = data[":submitters"].as_vec().into_iter().flatten().filter_map(|author| {
-            let mut names = [":email", ":sid", ":name"].into_iter().map(|key| &author[key]);
-            names.find_map(|name| name.as_str().filter(|it| !it.is_empty()).map(safe))
-        });
-        let mut authors: Vec<String> = authors.collect();
-        authors.sort();
-        let time = data[":created_at"].as_str().and_then(|text| Moment::parse(text, 0));
-        all.insert(folder.as_str().unwrap_or_default().to_owned(), (authors, time));
     }
     Ok(all)
 }
@@ -134,18 +132,17 @@ pub fn sort(all: Vec<Sent>, teams: &Class, graded: &Class) -> BTreeMap<String, E
             });
             name.clone()
         } else if let Some((at, roster)) = graded.person(student).zip(graded.roster) {
-            let is_same = |it: &&Member| it.person == Some(at) && it.name == it.graded_as;
-            graded
-                .members
-                .iter()
-                .find(is_same)
-                .map_or(&roster.people[at].key, |it| &it.name)
-                .clone()
+            let known = graded.of_person(at).into_iter().find(|it| it.name == it.graded_as);
+            known.map_or(&roster.people[at].key, |it| &it.name).clone()
         } else {
             student.clone()
         };
         let entry = entries.entry(name).or_default();
-        entry.notes.extend(note.filter(|note| !entry.notes.contains(note)));
+        for note in note.iter().chain(&sent.notes) {
+            if !entry.notes.contains(note) {
+                entry.notes.push(note.clone());
+            }
+        }
         entry.members = members;
         entry.sent.push(sent);
     }
@@ -163,8 +160,8 @@ mod tests {
         let paths = ["ada.zip", "ada.tar.gz", "eve.zip", "kim.zip"].map(|file| folder.join(file));
         paths[..3].iter().for_each(|path| std::fs::write(path, "").unwrap());
         std::os::unix::fs::symlink("nowhere", &paths[3]).unwrap();
-        assert!(list(&[folder.join("missing.zip")], folder).is_err());
-        let all = sort(list(&paths, folder).unwrap(), &Class::new(None), &Class::new(None));
+        assert!(list(&[folder.join("missing.zip")], folder, None).is_err());
+        let all = sort(list(&paths, folder, None).unwrap(), &Class::new(None), &Class::new(None));
         let counts = all.iter().map(|(name, entry)| (&**name, entry.sent.len()));
         // A link that leads nowhere does not keep the others from being graded.
         assert_eq!(counts.collect::<Vec<_>>(), [("ada", 2), ("eve", 1), ("kim", 1)]);

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!   whose is it?   inbox, collect ─▶ class ◀─ roster, term      names: how they are compared
-//!   which work?    attempts ─▶ choice ─▶ intake                 arrival, calendar: how late
+//!   which work?    attempts ─▶ choice ─▶ intake                 history: the commits
+//!   how late?      arrival, calendar ─▶ penalty ◀─ term         derived again for every table
 //!   what points?   tree ─▶ runs ─▶ points                       session, sandbox: one process
 //!   for whom?      report (a student), lists (the class)        results: the folder
 //! ```
@@ -23,11 +24,14 @@ mod collect;
 mod course;
 mod gallery;
 mod gradebook;
+mod gradescope;
+mod history;
 mod inbox;
 mod intake;
 mod lists;
 mod loose;
 mod names;
+mod penalty;
 mod points;
 mod report;
 mod repository;
@@ -43,6 +47,7 @@ mod submission;
 mod tables;
 mod term;
 mod tree;
+mod worksheet;
 
 use std::collections::BTreeMap;
 
@@ -143,7 +148,7 @@ fn entries(
     // The roster often lies in the same download.
     let roster = course.roster_path.as_ref().and_then(|path| path.canonicalize().ok());
     paths.retain(|path| roster.is_none() || path.canonicalize().ok() != roster);
-    let mut sent = inbox::list(&paths, &args.out)?;
+    let mut sent = inbox::list(&paths, &args.out, course.roster.as_ref())?;
     if let Some(folder) = &args.collect {
         let roster = course.roster.as_ref().context("--collect needs a --roster with git URLs")?;
         sent.extend(collect::collect(roster, folder)?);
@@ -206,6 +211,8 @@ impl Grader {
         args: &GradeArgs,
     ) -> Result<bool> {
         let course = lists.course;
+        // A new grading is compared with the old one under the present term file.
+        lists.write(&mut self.results)?;
         let mut class = course.graded(&self.results);
         for (name, entry) in entries.iter().filter(|_| args.again.is_none()) {
             class.add(name, &entry.members, entry.is_from_moodle());

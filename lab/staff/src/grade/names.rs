@@ -11,7 +11,8 @@ pub struct Label {
     pub file: String,
     /// Larger for a later attempt of the same student.
     pub attempt: Option<u64>,
-    /// Whether Canvas has marked it as late.
+    /// Whether Canvas has named the file, and whether it has marked it as late.
+    pub is_from_canvas: bool,
     pub is_late: bool,
 }
 
@@ -24,6 +25,7 @@ impl Label {
     /// ```text
     ///   Moodle    Ada Byron_1234_assignsubmission_file_labs.zip
     ///   Canvas    byronada_LATE_1234_98765_labs-2.zip    byronada_1234_text.html
+    ///             LATE_anon_x7Kq2_98765_labs.zip         (anonymous grading)
     ///   Autolab   ada@example.org_2_handin.zip
     /// ```
     pub fn of(name: &str, is_folder: bool) -> Label {
@@ -31,21 +33,24 @@ impl Label {
             student: safe(student),
             file: file.to_owned(),
             attempt: attempt.parse().ok(),
-            is_late: false,
+            ..Label::default()
         };
         // Canvas comes first: its names end with one that the student has chosen.
         let mut parts: Vec<&str> = name.split('_').collect();
-        let is_late = parts.get(1).is_some_and(|mark| mark.eq_ignore_ascii_case("late"));
+        let mark = usize::from(parts.get(1) != Some(&"anon"));
+        let is_late = parts.get(mark).is_some_and(|mark| mark.eq_ignore_ascii_case("late"));
         if is_late {
-            parts.remove(1);
+            parts.remove(mark);
         }
+        let is_user = |student: &str, user: &str| is_number(user) || student == "anon";
+        let canvas = |label: Label| Label { is_from_canvas: true, is_late, ..label };
         match parts[..] {
-            [student, user, upload, _, ..] if is_number(user) && is_number(upload) => {
+            [student, user, upload, _, ..] if is_user(student, user) && is_number(upload) => {
                 let file = without_counter(&parts[3..].join("_"));
-                Label { is_late, ..label(&format!("{student}_{user}"), &file, upload) }
+                canvas(label(&format!("{student}_{user}"), &file, upload))
             }
-            [student, user, file @ ("text.html" | "link.html")] if is_number(user) => {
-                Label { is_late, ..label(&format!("{student}_{user}"), file, "") }
+            [student, user, file @ ("text.html" | "link.html")] if is_user(student, user) => {
+                canvas(label(&format!("{student}_{user}"), file, ""))
             }
             _ => {
                 if let Some((student, rest)) = name.split_once(MOODLE) {

@@ -12,6 +12,9 @@ use labrt::events::Format;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::calendar::Moment;
+use super::names::MOODLE;
+use super::penalty::{self, Version};
 use super::points::Scored;
 
 /// The style of a student's page.
@@ -77,6 +80,21 @@ pub struct Report {
     pub late_days: u64,
     pub late_cost: f64,
     pub late: String,
+    /// The points before the late penalty, if that has changed since the tests ran.
+    pub points_before_late: Option<f64>,
+    /// The name of the file or folder that was graded; empty in reports of earlier releases.
+    pub upload: String,
+    /// When it was submitted, according to git or the platform. `arrived` in the term file is not
+    /// recorded here, because it may be changed or removed.
+    pub sent: Option<Moment>,
+    /// The versions of a repository that compete, the oldest first; empty if there is only one.
+    pub versions: Vec<Version>,
+    /// The deadline for which the versions were chosen, and the times of the commits among which
+    /// they were. All are in seconds since 1970.
+    pub deadline: Option<u64>,
+    pub commit_times: Vec<u64>,
+    /// Those of the `notes` that depend on the term file, and are replaced when it changes.
+    pub deadline_notes: Vec<String>,
     /// What the grader chose, guessed or passed over. Each note is one line.
     pub notes: Vec<String>,
     /// How this grading differs from the one before it in a way that may be a slip.
@@ -156,11 +174,38 @@ fn escape(text: &str) -> String {
 
 impl Report {
     pub fn add_up(&mut self) {
-        let sum: f64 = self.tests.iter().map(|test| test.points).sum();
-        // Parts of points have rounding errors; two decimals are shown.
-        let points = (sum - self.costs).max(0.0) * (1.0 - self.late_cost);
-        self.points = (points * 1e4).round() / 1e4;
+        (self.points, self.points_before_late) = (0.0, None);
+        self.points = penalty::after(self.earned(), self.late_cost);
         self.cpu_s = self.tests.iter().flat_map(|test| &test.runs).map(|run| run.cpu_s).sum();
+    }
+
+    /// The points before the late penalty and the points by hand.
+    pub fn earned(&self) -> f64 {
+        self.points_before_late.unwrap_or_else(|| {
+            if self.tests.is_empty() && self.late_cost < 1.0 {
+                return self.points / (1.0 - self.late_cost);
+            }
+            (self.tests.iter().map(|test| test.points).sum::<f64>() - self.costs).max(0.0)
+        })
+    }
+
+    /// The student, or the members of the team.
+    pub fn authors(&self) -> &[String] {
+        if self.members.is_empty() { std::slice::from_ref(&self.name) } else { &self.members }
+    }
+
+    pub fn is_from_moodle(&self) -> bool {
+        self.state.contains(MOODLE)
+    }
+
+    /// The points and the lateness, for people.
+    pub fn outcome(&self) -> String {
+        let late = if self.late.is_empty() { "no penalty" } else { &self.late };
+        if self.status == Status::Graded {
+            format!("{}, {late}", self.grade())
+        } else {
+            late.into()
+        }
     }
 
     /// The points, for people.
@@ -265,7 +310,12 @@ impl Report {
         put("results.json", serde_json::to_string_pretty(&self.gradescope())? + "\n")?;
         put("junit.xml", self.junit())?;
         put("index.html", self.page())?;
-        put("report.json", serde_json::to_string_pretty(self)? + "\n")
+        put("report.json", self.json()?)
+    }
+
+    /// The text of `report.json`.
+    pub fn json(&self) -> Result<String> {
+        Ok(serde_json::to_string_pretty(self)? + "\n")
     }
 
     /// <https://gradescope-autograders.readthedocs.io/en/latest/specs/>

@@ -3,6 +3,7 @@
 //! The settings of such a repository can start programs. So git runs in a bare copy: copying is
 //! what git does safely with repositories of others (git(1), "Security").
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -33,15 +34,24 @@ pub struct Repository {
 #[derive(Clone, Debug)]
 pub struct Commit {
     pub id: String,
-    pub is_merge: bool,
+    /// The positions of its parents in the history.
+    pub parents: Vec<usize>,
     /// Whether `cargo handout` made it.
     pub is_staffs: bool,
     /// When it was first made, by the student's clock. A rebase and `--amend` keep this time.
     pub authored: Moment,
     /// When it was made in its present form.
     pub committed: Moment,
-    /// The paths that differ from the first parent, each with the hash of its new content.
-    pub changes: Vec<(String, String)>,
+    /// How it differs from its first parent.
+    pub changes: Vec<Change>,
+}
+
+/// A changed file, with git's hashes of its contents.
+#[derive(Clone, Debug)]
+pub struct Change {
+    pub path: String,
+    pub old: String,
+    pub new: String,
 }
 
 impl Repository {
@@ -73,8 +83,12 @@ impl Repository {
     }
 
     fn run(&self, arguments: &[&str]) -> Result<String> {
+        self.run_with(arguments, Stdio::null())
+    }
+
+    fn run_with(&self, arguments: &[&str], input: Stdio) -> Result<String> {
         let mut command = Command::new("git");
-        command.current_dir(&self.folder).args(arguments).stdin(Stdio::null());
+        command.current_dir(&self.folder).args(arguments).stdin(input);
         command
             .env("GIT_CONFIG_GLOBAL", self.folder.path().join("config"))
             .env("GIT_CONFIG_NOSYSTEM", "1");
@@ -142,35 +156,16 @@ impl Repository {
         self.folder.path().join("copy/shallow").exists()
     }
 
-    /// The states that a branch has had, the oldest first. A merge is one commit, whatever it
-    /// brings in.
+    /// The commits of a branch, along all parents of its merges. Parents come before children.
     pub fn history(&self, reference: &str) -> Result<Vec<Commit>> {
-        let text = self.git(&[
-            "log",
-            "--first-parent",
-            "--reverse",
-            &format!("--max-count={MAX_COMMITS}"),
-            "--format=%H|%P|%at|%aI|%ct|%cI|%ce",
-            "-m",
-            "--raw",
-            "--no-abbrev",
-            "--no-renames",
-            "-z",
-            reference,
-            "--",
-        ])?;
-        let mut commits: Vec<Commit> = Vec::new();
-        let mut records = text.split('\0').map(str::trim_start);
-        while let Some(record) = records.next() {
-            // `:MODE MODE OLD NEW STATUS`, and then the path.
-            if record.starts_with(':') {
-                let change = records.next().zip(record.split(' ').nth(3));
-                if let Some(((path, blob), commit)) = change.zip(commits.last_mut()) {
-                    commit.changes.push((path.to_owned(), blob.to_owned()));
-                }
-                continue;
-            }
-            let fields: Vec<&str> = record.splitn(7, '|').collect();
+        let most = format!("--max-count={MAX_COMMITS}");
+        let format = "--format=%H|%P|%at|%aI|%ct|%cI|%ce";
+        let text =
+            self.git(&["log", "--date-order", "--reverse", &most, format, reference, "--"])?;
+        let (mut commits, mut positions) = (Vec::<Commit>::new(), BTreeMap::new());
+        let mut pairs = String::new();
+        for line in text.lines() {
+            let fields: Vec<&str> = line.splitn(7, '|').collect();
             let [id, parents, authored, authored_text, committed, committed_text, by] = fields[..]
             else {
                 continue;
@@ -179,29 +174,40 @@ impl Repository {
                 seconds: seconds.parse().unwrap_or(0),
                 text: text.to_owned(),
             };
+            let parents: Vec<usize> =
+                parents.split(' ').filter_map(|parent| positions.get(parent).copied()).collect();
+            pairs += &match parents.first() {
+                Some(first) => format!("{id} {}\n", commits[*first].id),
+                None => format!("{id}\n"),
+            };
+            positions.insert(id, commits.len());
             commits.push(Commit {
                 id: id.to_owned(),
-                is_merge: parents.contains(' '),
+                parents,
                 is_staffs: STAFF.contains(&by),
                 authored: moment(authored, authored_text),
                 committed: moment(committed, committed_text),
                 changes: Vec::new(),
             });
         }
+        // One process compares each commit with its first parent.
+        let path = self.folder.path().join("pairs");
+        fs::write(&path, pairs)?;
+        let compare = ["-C", "copy", "diff-tree", "--stdin", "--root", "--no-renames", "-r", "-z"];
+        let text = self.run_with(&compare, fs::File::open(path)?.into())?;
+        let (mut records, mut commit) = (text.split('\0'), None);
+        while let Some(record) = records.next() {
+            // A commit's hash, and for each change `:MODE MODE OLD NEW STATUS` and the path.
+            let [_, _, old, new, _] = record.split(' ').collect::<Vec<_>>()[..] else {
+                commit = positions.get(record.trim());
+                continue;
+            };
+            if let Some((path, at)) = records.next().zip(commit) {
+                let [path, old, new] = [path, old, new].map(str::to_owned);
+                commits[*at].changes.push(Change { path, old, new });
+            }
+        }
         Ok(commits)
-    }
-
-    /// When the newest of the student's commits that a merge brings in was made. `None` if the
-    /// merge brings in only corrections of the handout.
-    pub fn newest_merged(&self, merge: &Commit) -> Result<Option<Moment>> {
-        let range = format!("{0}^..{0}", merge.id);
-        let text = self.git(&["log", "--no-merges", "--format=%ct|%cI|%ce", &range, "--"])?;
-        let moment = |line: &str| {
-            let mut fields = line.splitn(3, '|');
-            let (seconds, text) = (fields.next()?.parse().ok()?, fields.next()?.to_owned());
-            (!STAFF.contains(&fields.next()?)).then_some(Moment { seconds, text })
-        };
-        Ok(text.lines().filter_map(moment).max_by_key(|moment| moment.seconds))
     }
 
     /// The hashes that git gives files with these contents.

@@ -4,7 +4,10 @@
 //!   class.csv …          the lists of the class (lists.rs)
 //!   NAME/index.html …    the grading that counts: the newest complete one, or else the newest
 //!   NAME/runs/1/ …       every grading, in order, with the files that were graded
+//!   NAME/runs/1/versions/1/ …    the same for each version of a repository, if several compete
 //! ```
+//!
+//! A grading keeps the penalty that it had when it was made. The copy at the top has the present one.
 //!
 //! Several commands may share the folder. Each writes only its own folders in `runs`, and holds
 //! [`Results::lock`] while it changes anything else.
@@ -19,8 +22,11 @@ use anyhow::{Context as _, Result};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::names::MOODLE;
+use super::calendar::Moment;
+use super::penalty::{self, Version};
+use super::points::Scored;
 use super::report::{Report, Status};
+use super::term::Due;
 
 /// What a grading consists of. The report is the last, so it stands for all.
 const FILES: [&str; 8] = [
@@ -44,6 +50,12 @@ pub struct Counted {
     /// The number of the newest one, and its report if it gives no grade.
     pub newest: u64,
     pub later: Option<Report>,
+    /// The folder with the files of `report`.
+    source: PathBuf,
+    /// [`Report::outcome`] when it was graded.
+    as_graded: String,
+    /// Whether `report` differs from the file in `source`.
+    is_derived: bool,
 }
 
 /// The number of each grading of a submission, with the size and time of its report.
@@ -57,6 +69,8 @@ pub struct Results {
     stamps: BTreeMap<String, Stamp>,
     /// The points by hand with which the top of a student's folder is known to be up to date.
     shown: BTreeMap<String, String>,
+    /// The students whose grades the term file has changed during this command: from what, to what.
+    pub changed: BTreeMap<String, (String, String)>,
 }
 
 impl Results {
@@ -65,8 +79,8 @@ impl Results {
     /// # Errors
     /// When a report is damaged: the text names its file.
     pub fn open(folder: &Path) -> Result<Results> {
-        let (counted, stamps, shown) = Default::default();
-        let mut results = Results { folder: folder.to_path_buf(), counted, stamps, shown };
+        let (counted, stamps, shown, changed) = Default::default();
+        let mut results = Results { folder: folder.to_path_buf(), counted, stamps, shown, changed };
         results.refresh()?;
         Ok(results)
     }
@@ -125,10 +139,56 @@ impl Results {
                         before.later = Some(report);
                     }
                 }
-                _ => counted = Some(Counted { report, number, newest: number, later: None }),
+                _ => {
+                    counted = Some(Counted {
+                        as_graded: report.outcome(),
+                        report,
+                        number,
+                        newest: number,
+                        later: None,
+                        source: folder,
+                        is_derived: false,
+                    });
+                }
             }
         }
         self.counted.extend(counted.map(|counted| (name.to_owned(), counted)));
+        Ok(())
+    }
+
+    /// Derives the penalty of a submission from the term file. See [`penalty::apply`].
+    pub fn settle(
+        &mut self,
+        name: &str,
+        due: &Due,
+        listed: (Option<Moment>, Option<String>),
+    ) -> Result<()> {
+        let Some(counted) = self.counted.get_mut(name) else { return Ok(()) };
+        let report = &mut counted.report;
+        if report.status == Status::Unreadable {
+            return Ok(());
+        }
+        let derived = |it: &Report| (it.outcome(), it.state.clone(), it.notes.clone());
+        let before = derived(report);
+        let best = report.versions.get(penalty::best(&report.versions, due));
+        if let Some(best) = best.filter(|best| best.digest != report.digest) {
+            counted.source = self.folder.join(name).join(&best.folder);
+            let missing = || format!("{}: has no {REPORT}", counted.source.display());
+            let version: Report = read(&counted.source)?.with_context(missing)?;
+            let Report { versions, notes, deadline_notes, regraded, .. } = std::mem::take(report);
+            *report = Report { versions, notes, deadline_notes, regraded, ..version };
+        }
+        penalty::apply(report, due, listed);
+        if report.outcome() != counted.as_graded {
+            let note =
+                format!("The term file has changed this result. It was: {}.", counted.as_graded);
+            report.notes.push(note.clone());
+            report.deadline_notes.push(note);
+        }
+        if derived(report) != before {
+            counted.is_derived = true;
+            self.shown.remove(name);
+        }
         Ok(())
     }
 
@@ -155,28 +215,36 @@ impl Results {
     /// Brings the top of a student's folder up to date, with the points after those given by hand
     /// and the reasons for these. The caller holds the lock.
     pub fn show(&mut self, name: &str, points: Option<f64>, by_hand: &str) -> Result<()> {
-        let Some(Counted { report, number, .. }) = self.counted.get(name) else { return Ok(()) };
+        let Some(counted) = self.counted.get(name) else { return Ok(()) };
         if self.shown.get(name).is_some_and(|shown| shown == by_hand) {
             return Ok(());
         }
-        let student = self.folder.join(name);
-        if !by_hand.is_empty() {
-            keep_first_grading(&student)?;
-        }
-        let counted = run_folder(&student, *number);
+        let (report, student) = (&counted.report, self.folder.join(name));
+        let own = (counted.is_derived || !by_hand.is_empty()).then(|| Report {
+            points: points.filter(|_| !by_hand.is_empty()).unwrap_or(report.points),
+            points_before_hand: points.filter(|_| !by_hand.is_empty()).map(|_| report.points),
+            by_hand: by_hand.to_owned(),
+            ..report.clone()
+        });
         let bytes = |folder: &Path| fs::read(folder.join(REPORT)).ok();
-        // A command may have been interrupted while it copied.
-        if counted.exists() && bytes(&counted) != bytes(&student) {
-            copy(&counted, &student)?;
-        }
-        if !by_hand.is_empty() {
-            Report {
-                points: points.unwrap_or(report.points),
-                points_before_hand: points.map(|_| report.points),
-                by_hand: by_hand.to_owned(),
-                ..report.clone()
+        let wanted = match &own {
+            Some(own) => Some(own.json()?.into_bytes()),
+            None => bytes(&counted.source),
+        };
+        // They also differ if a command was interrupted while it copied.
+        if wanted != bytes(&student) {
+            if let Ok(Some(old)) = summary(&student)
+                && (old.digest == report.digest || !old.versions.is_empty())
+                && (&old.versions, old.status) == (&report.versions, report.status)
+                && old.outcome() != report.outcome()
+            {
+                self.changed.insert(name.to_owned(), (old.outcome(), report.outcome()));
             }
-            .write(&student)?;
+            keep_first_grading(&student)?;
+            if counted.source != student {
+                copy(&counted.source, &student)?;
+            }
+            own.map_or(Ok(()), |own| own.write(&student))?;
         }
         self.shown.insert(name.to_owned(), by_hand.to_owned());
         Ok(())
@@ -193,41 +261,64 @@ fn keep_first_grading(student: &Path) -> Result<()> {
     Ok(())
 }
 
-/// What other assignments need of a [`Report`].
-#[derive(Debug, Default, Deserialize)]
+/// What other assignments need of a [`Report`]. The runs of its tests are most of the file, and
+/// take long to read.
+#[derive(Default, Deserialize)]
 #[serde(default)]
-pub struct Summary {
-    pub title: String,
-    name: String,
+struct Summary {
+    title: String,
     members: Vec<String>,
     state: String,
+    digest: String,
     status: Status,
     points: f64,
+    max_points: f64,
+    costs: f64,
     points_before_hand: Option<f64>,
-    pub late_days: u64,
+    points_before_late: Option<f64>,
+    late_days: u64,
+    late_cost: f64,
+    late: String,
+    upload: String,
+    sent: Option<Moment>,
+    versions: Vec<Version>,
+    tests: Vec<TestSummary>,
 }
 
-impl Summary {
-    /// The student, or the members of the team.
-    pub fn authors(&self) -> &[String] {
-        if self.members.is_empty() { std::slice::from_ref(&self.name) } else { &self.members }
-    }
-
-    pub fn is_from_moodle(&self) -> bool {
-        self.state.contains(MOODLE)
-    }
-
-    /// The grader's points; `None` without a grade.
-    pub fn points(&self) -> Option<f64> {
-        (self.status == Status::Graded).then(|| self.points_before_hand.unwrap_or(self.points))
-    }
+#[derive(Deserialize)]
+struct TestSummary {
+    points: f64,
 }
 
-/// The gradings that count in the folder of another assignment.
-pub fn summaries(folder: &Path) -> Result<Vec<Summary>> {
+/// The report in a folder, without its details and without the points by hand.
+fn summary(folder: &Path) -> Result<Option<Report>> {
+    let test = |test: &TestSummary| Scored { points: test.points, ..Scored::default() };
+    Ok(read::<Summary>(folder)?.map(|it| Report {
+        title: it.title,
+        members: it.members,
+        state: it.state,
+        digest: it.digest,
+        status: it.status,
+        points: it.points_before_hand.unwrap_or(it.points),
+        max_points: it.max_points,
+        costs: it.costs,
+        points_before_late: it.points_before_late,
+        late_days: it.late_days,
+        late_cost: it.late_cost,
+        late: it.late,
+        upload: it.upload,
+        sent: it.sent,
+        versions: it.versions,
+        tests: it.tests.iter().map(test).collect(),
+        ..Report::default()
+    }))
+}
+
+/// The gradings that count in the folder of another assignment, without their details.
+pub fn summaries(folder: &Path) -> Result<Vec<Report>> {
     let mut all = Vec::new();
     for name in names(folder)? {
-        all.extend(read::<Summary>(&folder.join(&name))?.map(|it| Summary { name, ..it }));
+        all.extend(summary(&folder.join(&name))?.map(|it| Report { name, ..it }));
     }
     Ok(all)
 }
@@ -276,7 +367,7 @@ fn read<T: DeserializeOwned>(folder: &Path) -> Result<Option<T>> {
 }
 
 /// Replaces the grading in one folder by that in another one.
-fn copy(from: &Path, to: &Path) -> Result<()> {
+pub fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to).with_context(|| to.display().to_string())?;
     for name in [REPORT].iter().chain(&FILES) {
         let old = to.join(name);

@@ -2,13 +2,14 @@
 //!
 //! Columns are found by their names (see [`COLUMNS`]). Other columns are ignored.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 
 use super::names::{self, Label, fold, safe};
 use super::sheet::{self, Row, Sheet};
+use super::worksheet::Worksheet;
 
 /// The meaning of a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,12 +54,30 @@ fn column(header: &str) -> Option<Column> {
 }
 
 /// The students of a course.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Roster {
     pub header: Vec<String>,
     /// The meaning of each column.
     pub columns: Vec<Option<Column>>,
     pub people: Vec<Person>,
+    /// Whether it is a gradebook of Canvas, and its row with the maximum of each column.
+    pub is_canvas: bool,
+    pub points_possible: Vec<String>,
+    /// Its columns, if it is a grading worksheet of Moodle.
+    pub worksheet: Option<Worksheet>,
+    /// The header, folded.
+    folded: Vec<String>,
+    /// The positions of the students, in ascending order.
+    index: BTreeMap<(By, String), Vec<usize>>,
+}
+
+/// What students are looked up by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum By {
+    Id,
+    Form,
+    Submission,
+    Group,
 }
 
 /// A student.
@@ -113,22 +132,38 @@ impl Roster {
 
     pub(super) fn parse(text: &str) -> Result<Roster> {
         let sheet = Sheet::parse(text, |cell| column(cell).is_some())?;
-        let Sheet { header, rows } = sheet.or_else(|| list_of_urls(text)).context(
+        // A worksheet may be in a language of which no word is known.
+        let foreign = || {
+            let sheet = Sheet::parse(text, |cell| !cell.is_empty()).ok()??;
+            Worksheet::of(&sheet).map(|_| sheet)
+        };
+        let sheet = sheet.or_else(|| list_of_urls(text)).or_else(foreign).context(
             "has no header with a known column. Name the columns: name, login, email, id or \
              repository",
         )?;
+        let may_be_identifier = column(&sheet.header[0])
+            .is_none_or(|it| [Column::Id, Column::Submission].contains(&it));
+        let worksheet = Worksheet::of(&sheet).filter(|_| may_be_identifier);
+        let Sheet { header, rows } = sheet;
         let mut columns: Vec<Option<Column>> = header.iter().map(|cell| column(cell)).collect();
-        // Moodle's worksheet in German has `Teilnehmer/in123` in a column `ID`.
-        let is_participant =
-            |cell: &String| ["Participant", "Teilnehmer"].iter().any(|it| cell.starts_with(it));
-        for (at, column) in columns.iter_mut().enumerate() {
-            if *column == Some(Column::Id) && rows.iter().any(|row| is_participant(&row.cells[at]))
-            {
-                *column = Some(Column::Submission);
+        if let Some(worksheet) = &worksheet {
+            columns[0] = Some(Column::Submission);
+            // The name follows the identifier, and further data of the student follows the name.
+            let is_address = |at: &usize| rows.iter().all(|row| row.cells[*at].contains('@'));
+            if let Some(at) = (2..worksheet.grade.unwrap_or(0)).find(is_address) {
+                columns[1].get_or_insert(Column::Name);
+                columns[at].get_or_insert(Column::Email);
             }
         }
-        let mut roster = Roster { header, columns, people: Vec::new() };
+        let folded = header.iter().map(|cell| fold(cell)).collect();
+        let mut roster = Roster { header, columns, worksheet, folded, ..Roster::default() };
+        roster.is_canvas = roster.position(&["student", "lastname"]) == Some(0)
+            && roster.position(&["id"]).is_some_and(|at| at <= 2)
+            && roster.position(&["section"]).is_some();
         for row in rows {
+            if fold(&row.cells[0]) == "pointspossible" {
+                roster.points_possible.clone_from(&row.cells);
+            }
             let line = row.line;
             let person = roster.person(row).with_context(|| format!("line {line}"))?;
             roster.people.extend(person);
@@ -138,7 +173,23 @@ impl Roster {
         if roster.people.is_empty() {
             bail!("has no students below its header");
         }
+        roster.index_people();
         Ok(roster)
+    }
+
+    fn index_people(&mut self) {
+        let group = self.worksheet.as_ref().and_then(|worksheet| worksheet.group);
+        for (at, person) in self.people.iter().enumerate() {
+            let mut keys = BTreeSet::from([(By::Submission, person.submission.clone())]);
+            keys.extend(person.ids.iter().map(|id| (By::Id, id.clone())));
+            keys.extend(person.forms.iter().map(|form| (By::Form, form.clone())));
+            keys.extend(group.map(|column| (By::Group, fold(&person.cells[column]))));
+            keys.into_iter().for_each(|key| self.index.entry(key).or_default().push(at));
+        }
+    }
+
+    fn by(&self, by: By, key: String) -> &[usize] {
+        self.index.get(&(by, key)).map_or(&[], Vec::as_slice)
     }
 
     /// The student in a row; `None` for the other rows of a gradebook.
@@ -151,6 +202,8 @@ impl Roster {
         };
         let one = |wanted: Column| all(wanted).next().unwrap_or_default();
         let name = match (one(Column::FirstName), one(Column::LastName), one(Column::Name)) {
+            // With anonymous marking, `Participant 501` is the only name that a student has.
+            ("", "", "") if self.worksheet.is_some() => cells[0].clone(),
             ("", "", name) => name.to_owned(),
             (first, "", name) if name.contains(first) => name.to_owned(),
             (first, "", last) | (first, last, _) => format!("{last}, {first}"),
@@ -171,7 +224,7 @@ impl Roster {
         // Canvas adds a row for the points, one for muted assignments, and a student for previews.
         let is_other = ["", "pointspossible"].contains(&&*fold(&name)) && ids.is_empty()
             || is_sum && ids.iter().all(|it| names::is_number(it))
-            || self.is_canvas() && fold(&name) == "studenttest";
+            || self.is_canvas && fold(&name) == "studenttest";
         if is_other && repository.is_empty() {
             return Ok(None);
         }
@@ -180,6 +233,7 @@ impl Roster {
         let users =
             ids.iter().filter(|it| !names::is_number(it)).filter_map(|it| it.split('@').next());
         forms.extend(users.chain([names::repository(&repository).1]).map(fold));
+        forms.extend(self.worksheet.as_ref().map(|_| fold(&cells[0])));
         forms.retain(|form| !form.is_empty());
         Ok(Some(Person {
             key: safe(ids.first().copied().unwrap_or(&name)),
@@ -199,9 +253,11 @@ impl Roster {
         let urls: BTreeSet<String> = self.people.iter().map(|it| it.repository.clone()).collect();
         let repositories: BTreeSet<&str> =
             urls.iter().map(|url| names::repository(url).1).collect();
+        let mut owners: BTreeMap<&str, usize> = BTreeMap::new();
+        urls.iter().for_each(|url| *owners.entry(names::repository(url).0).or_default() += 1);
         for person in self.people.iter_mut().filter(|person| person.key.is_empty()) {
             let (owner, repository) = names::repository(&person.repository);
-            let same_owner = urls.iter().filter(|url| names::repository(url).0 == owner).count();
+            let same_owner = owners[owner];
             person.key = safe(&match (repositories.len() == urls.len(), same_owner) {
                 (true, _) => repository.to_owned(),
                 (false, 1) => owner.to_owned(),
@@ -212,10 +268,10 @@ impl Roster {
 
     /// Joins the rows of a student who is in two sections, and makes sure that keys differ.
     fn tell_apart(&mut self) -> Result<()> {
-        let mut people: Vec<Person> = Vec::new();
+        let (mut people, mut keys) = (Vec::<Person>::new(), BTreeMap::<String, usize>::new());
         for mut person in std::mem::take(&mut self.people) {
             let key = id(&person.key);
-            if let Some(other) = people.iter().find(|other| id(&other.key) == key) {
+            if let Some(other) = keys.get(&key).map(|at| &people[*at]) {
                 let is_named = person.ids.is_empty() && !person.name.is_empty();
                 if is_named && person.submission != other.submission {
                     person.key += &format!("_{}", person.submission);
@@ -237,6 +293,7 @@ impl Roster {
                 }
             }
             person.ids.push(id(&person.key));
+            keys.entry(id(&person.key)).or_insert(people.len());
             people.push(person);
         }
         self.people = people;
@@ -245,32 +302,28 @@ impl Roster {
 
     /// The position of the first column with one of these folded names.
     pub fn position(&self, names: &[&str]) -> Option<usize> {
-        self.header.iter().position(|header| names.contains(&&*fold(header)))
+        self.folded.iter().position(|header| names.contains(&header.as_str()))
     }
 
-    /// Whether it is a gradebook of Canvas.
-    pub fn is_canvas(&self) -> bool {
-        self.position(&["student", "lastname"]) == Some(0)
-            && self.position(&["id"]).is_some_and(|at| at <= 2)
-            && self.position(&["section"]).is_some()
+    /// The members of the Moodle group after which a submission is named, such as `Red_17`.
+    pub fn group(&self, student: &str) -> &[usize] {
+        let name = fold(names::numbered(student).map_or(student, |(name, _)| name));
+        if name.is_empty() { &[] } else { self.by(By::Group, name) }
     }
 
     /// The students whom a name may mean, by their positions: one if it is clear. It may be a
     /// login, an address, a number, a name, or one of these with the number that a platform adds.
     pub fn find(&self, text: &str) -> Vec<usize> {
-        let all = |fits: &dyn Fn(&Person) -> bool| -> Vec<usize> {
-            (0..self.people.len()).filter(|at| fits(&self.people[*at])).collect()
-        };
         let plainly = |text: &str| {
-            let (id, forms) = (id(text), [fold(text), sorted_words(text)]);
-            let found = all(&|person| person.ids.contains(&id));
+            let found = self.by(By::Id, id(text));
             if !found.is_empty() {
-                return found;
+                return found.to_vec();
             }
-            all(&|person| forms.iter().any(|form| person.forms.contains(form)))
+            let forms = [fold(text), sorted_words(text)].map(|form| self.by(By::Form, form));
+            Vec::from_iter(BTreeSet::from_iter(forms.concat()))
         };
         if let Some(number) = text.strip_prefix("submission_") {
-            return all(&|person| person.submission == number);
+            return self.by(By::Submission, number.to_owned()).to_vec();
         }
         let found = [text, &names::without_assignment(text)].map(plainly);
         if let Some(found) = found.into_iter().find(|found| !found.is_empty()) {
@@ -279,10 +332,21 @@ impl Roster {
         // Results of earlier releases are named after the whole file.
         let student = Label::of(text, true).student;
         let Some((name, number)) = names::numbered(&student) else { return plainly(&student) };
-        if self.is_canvas() {
+        if self.is_canvas {
             // Canvas adds the number that the student keeps. A namesake has another one.
             let at = self.position(&["id"]).unwrap_or(0);
-            return all(&|person| id(&person.cells[at]) == id(number));
+            let found = self.by(By::Id, id(number)).iter().copied();
+            return found.filter(|it| id(&self.people[*it].cells[at]) == id(number)).collect();
+        }
+        // Moodle may put a group or a login before the name. If the name is not known, as in a
+        // language that is not, the number alone has to do.
+        let is_unnamed = self.worksheet.is_some() && !self.columns.contains(&Some(Column::Name));
+        let ends = [fold(name), fold(&student)];
+        if let [at] = *self.by(By::Submission, number.to_owned())
+            && (is_unnamed && self.group(&student).is_empty()
+                || self.people[at].forms.iter().any(|it| ends.iter().any(|end| end.ends_with(it))))
+        {
+            return vec![at];
         }
         let namesakes = plainly(name);
         let has_number = |at: &&usize| {

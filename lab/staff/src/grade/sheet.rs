@@ -117,6 +117,11 @@ fn plain(cell: &str) -> String {
     quoted.or(cell.strip_prefix('\'').filter(is_marked)).unwrap_or(cell).trim().to_owned()
 }
 
+/// The number in a cell, with a decimal point or comma.
+pub fn number(cell: &str) -> Option<f64> {
+    cell.replace(',', ".").replace('−', "-").parse().ok().filter(|it: &f64| it.is_finite())
+}
+
 fn is_formula(first: char) -> bool {
     "=+-@＝＋－＠".contains(first)
 }

@@ -1,13 +1,15 @@
 //! Grades one submission: reads it, finds out how late it is, builds it and runs its tests.
 
+use std::path::Path;
+
 use anyhow::{Result, bail};
 
 use super::args::GradeArgs;
-use super::calendar::Moment;
-use super::choice::Assignment;
+use super::choice::{Assignment, Candidate};
 use super::course::Course;
 use super::inbox::{Entry, Sent};
 use super::intake::{self, Submission};
+use super::penalty::{self, SENT, Version};
 use super::report::{Report, Status};
 use super::results;
 use super::term::Due;
@@ -35,57 +37,181 @@ impl Grader {
         let read = match known.filter(|_| args.again.is_some()) {
             Some(known) => {
                 self.repeat(&known.report, &mut report)?;
+                let (state, time) = (report.state.clone(), report.sent.clone());
                 intake::read(&args.out.join(name).join("submission"), &tree.plan)
+                    .map(|submission| vec![Candidate { submission, state, time, is_work: true }])
             }
             None => self.read(task, &mut report),
         };
-        let submission = match read {
-            Ok(submission) => submission,
+        let candidates = match read {
+            Ok(candidates) => candidates,
             Err(problem) => {
                 report.problem = format!("the submission {problem:#}.");
                 report.write(&self.results.begin(name)?)?;
                 return Ok((report, true));
             }
         };
-        report.digest = submission.digest();
-        report.findings.clone_from(&submission.findings);
-        report.ignored.clone_from(&submission.ignored);
-        report.costs = self.points.costs(&report.findings);
-        let is_rejected = report.findings.iter().any(|finding| self.points.rejects(finding));
-        report.status = if is_rejected { Status::Rejected } else { Status::Unfinished };
+        let mut reports = Vec::from_iter(candidates.iter().map(|it| self.search(&report, it)));
+        if candidates.len() > 1 {
+            let versions = candidates.iter().zip(&reports).map(|(candidate, report)| Version {
+                state: report.state.clone(),
+                digest: report.digest.clone(),
+                sent: report.sent.clone().unwrap_or_default(),
+                is_work: candidate.is_work,
+                status: report.status,
+                ..Version::default()
+            });
+            let versions = versions.collect();
+            report = self.counting(task, &reports, versions);
+        } else {
+            report = reports.remove(0);
+            task.settle(&mut report);
+        }
         if let Some(known) = known {
             let newest = known.later.as_ref().unwrap_or(&known.report);
-            let is_same = newest.digest == report.digest
-                && (&newest.late, &newest.notes) == (&report.late, &report.notes)
-                && newest.release.ends_with(&self.points.digest);
-            if args.new && is_same && newest.status != Status::Unfinished {
+            if args.new
+                && newest.status != Status::Unfinished
+                && self.is_same(task, newest, &report)
+            {
                 return Ok((newest.clone(), false));
             }
             report.regraded = self.changes(&known.report, &report);
             // A search that has found nothing adds nothing to a grade.
+            let is_rejected = report.status == Status::Rejected;
             if args.read_only && !is_rejected && known.report.status == Status::Graded {
                 return Ok((report, false));
             }
         }
         let folder = self.results.begin(name)?;
-        results::keep(&folder, &submission.files, &self.points.text)?;
-        // After an interruption, the table has it as unfinished.
-        report.write(&folder)?;
-        if !is_rejected && !args.read_only {
-            let begin = labrt::now();
-            let built = tree.build(&submission)?;
-            report.build_s = begin.elapsed().as_secs_f64();
-            match built {
-                Ok(tests) => {
-                    self.check_items(&tests)?;
-                    let stage = self.run_tests(&tests, &mut report, &folder)?;
-                    self.draw(&stage, &mut report, &folder)?;
-                }
-                Err(problem) => (report.status, report.problem) = (Status::Unbuilt, problem),
+        if let (Some(due), [_, _, ..]) = (&task.due, &candidates[..]) {
+            return Ok((self.compare(task, due, &candidates, reports, report, &folder)?, true));
+        }
+        // The other versions of a grading that `--again` repeats stay where they are.
+        let versions = std::mem::take(&mut report.versions);
+        report.add_up();
+        self.keep(&candidates[0].submission, &report, &folder)?;
+        self.test(task, &candidates[0].submission, &mut report, &folder)?;
+        if !versions.is_empty() && report.status == Status::Graded {
+            report.versions = versions;
+            let (digest, earned) = (report.digest.clone(), report.earned());
+            for version in report.versions.iter_mut().filter(|it| it.digest == digest) {
+                (version.earned, version.folder) = (earned, task.relative(&folder));
             }
             report.write(&folder)?;
         }
         Ok((report, true))
+    }
+
+    /// The report of a version after the search for forbidden names. `common` has what all share.
+    fn search(&self, common: &Report, candidate: &Candidate) -> Report {
+        let Submission { findings, ignored, .. } = &candidate.submission;
+        let is_rejected = findings.iter().any(|finding| self.points.rejects(finding));
+        Report {
+            state: candidate.state.clone(),
+            sent: candidate.time.clone(),
+            digest: candidate.submission.digest(),
+            findings: findings.clone(),
+            ignored: ignored.clone(),
+            costs: self.points.costs(findings),
+            status: if is_rejected { Status::Rejected } else { Status::Unfinished },
+            ..common.clone()
+        }
+    }
+
+    /// Writes the files that are graded. After an interruption, the table has them as unfinished.
+    fn keep(&self, submission: &Submission, report: &Report, folder: &Path) -> Result<()> {
+        results::keep(folder, &submission.files, &self.points.text)?;
+        report.write(folder)
+    }
+
+    /// Builds a version and runs its tests, unless it is rejected or only to be read.
+    fn test(
+        &self,
+        task: &Task,
+        submission: &Submission,
+        report: &mut Report,
+        folder: &Path,
+    ) -> Result<()> {
+        if report.status == Status::Rejected || task.args.read_only {
+            return Ok(());
+        }
+        let begin = labrt::now();
+        let built = task.tree.build(submission)?;
+        report.build_s = begin.elapsed().as_secs_f64();
+        match built {
+            Ok(tests) => {
+                self.check_items(&tests)?;
+                let stage = self.run_tests(&tests, report, folder)?;
+                self.draw(&stage, report, folder)?;
+            }
+            Err(problem) => (report.status, report.problem) = (Status::Unbuilt, problem),
+        }
+        report.write(folder)
+    }
+
+    /// Grades the versions of a repository that can win, each in a folder of its own, and copies
+    /// the best one to `folder`. `first` is the report before any test has run.
+    fn compare(
+        &self,
+        task: &Task,
+        due: &Due,
+        candidates: &[Candidate],
+        mut reports: Vec<Report>,
+        first: Report,
+        folder: &Path,
+    ) -> Result<Report> {
+        let folder_of = |at: usize| folder.join(format!("versions/{}", at + 1));
+        let mut versions = first.versions.clone();
+        // An interruption must not leave a grade that ignores some of the versions.
+        Report { status: Status::Unfinished, versions: Vec::new(), ..first.clone() }
+            .write(folder)?;
+        for at in penalty::by_preference(&versions, due) {
+            let (submission, report) = (&candidates[at].submission, &mut reports[at]);
+            task.settle(report);
+            self.keep(submission, report, &folder_of(at))?;
+            if penalty::may_win(&versions, at, report.max_points, due) {
+                self.test(task, submission, report, &folder_of(at))?;
+            }
+            let version = &mut versions[at];
+            (version.status, version.earned) = (report.status, report.earned());
+            version.folder = task.relative(&folder_of(at));
+        }
+        let best = folder_of(penalty::best(&versions, due));
+        let report = Report { regraded: first.regraded, ..self.counting(task, &reports, versions) };
+        report.write(&best)?;
+        results::copy(&best, folder)?;
+        Ok(report)
+    }
+
+    /// The report of the version that counts, with the list of all versions.
+    fn counting(&self, task: &Task, reports: &[Report], versions: Vec<Version>) -> Report {
+        let best = task.due.as_ref().map_or(0, |due| penalty::best(&versions, due));
+        let mut report = Report { versions, ..reports[best].clone() };
+        task.settle(&mut report);
+        report
+    }
+
+    /// Whether `--new` may skip a submission, because grading it again would repeat `before`.
+    fn is_same(&self, task: &Task, before: &Report, report: &Report) -> bool {
+        let work = |report: &Report| match &report.versions[..] {
+            [] => vec![(report.digest.clone(), report.late.clone())],
+            versions => {
+                versions.iter().map(|it| (it.digest.clone(), it.sent.text.clone())).collect()
+            }
+        };
+        let notes = |report: &Report| {
+            let own = report.notes.iter().filter(|note| !report.deadline_notes.contains(note));
+            own.cloned().collect::<Vec<_>>()
+        };
+        let seconds = |report: &Report| report.sent.as_ref().map(|time| time.seconds);
+        let has_new_time = report.versions.is_empty()
+            && report.sent.is_some()
+            && seconds(report) != seconds(before);
+        work(before) == work(report)
+            && !has_new_time
+            && notes(before) == notes(report)
+            && before.release.ends_with(&self.points.digest)
+            && !task.due.as_ref().is_some_and(|due| penalty::needs_grading(before, due))
     }
 
     /// Takes over from the grading that `--again` repeats what its files do not tell.
@@ -97,8 +223,22 @@ impl Grader {
                 before.name
             );
         }
-        let Report { state, members, late, notes, late_days, late_cost, .. } = before.clone();
-        *report = Report { state, members, late, notes, late_days, late_cost, ..report.clone() };
+        let before = before.clone();
+        *report = Report {
+            state: before.state,
+            members: before.members,
+            notes: before.notes,
+            late: before.late,
+            late_days: before.late_days,
+            late_cost: before.late_cost,
+            upload: before.upload,
+            sent: before.sent,
+            versions: before.versions,
+            deadline: before.deadline,
+            commit_times: before.commit_times,
+            deadline_notes: before.deadline_notes,
+            ..report.clone()
+        };
         Ok(())
     }
 
@@ -117,7 +257,7 @@ impl Grader {
             changes.push(format!("counted the same files as {late}"));
         }
         // The time comes from a roster or a term file that is older than these files.
-        let sent = |it: &Report| it.state.rsplit_once(", sent ").map(|(_, time)| time.to_owned());
+        let sent = |it: &Report| it.state.rsplit_once(SENT).map(|(_, time)| time.to_owned());
         if before.digest != report.digest && sent(report).is_some() && sent(before) == sent(report)
         {
             changes.push("had other files with the same time of arrival".to_owned());
@@ -127,70 +267,47 @@ impl Grader {
         changes.into_iter().map(sentence).collect()
     }
 
-    /// Reads the work that counts, and writes into the report which it is and how late.
-    fn read(&self, task: &Task, report: &mut Report) -> Result<Submission> {
+    /// Reads the versions that compete, and writes into the report what they have in common.
+    fn read(&self, task: &Task, report: &mut Report) -> Result<Vec<Candidate>> {
         let Task { entry, due, tree, .. } = task;
         report.state = entry.sent.iter().map(Sent::name).collect::<Vec<_>>().join(", ");
         report.notes.clone_from(&entry.notes);
         let tags = &self.points.tags();
         let assignment = Assignment { handout: &tree.plan, own: &tree.own, tags };
         // A repository with a time of arrival is graded like an archive.
-        let by_commits = due.as_ref().filter(|due| due.arrived.is_none());
-        let (chosen, sent) = attempts::read(&entry.sent, &assignment, by_commits)?;
-        report.state = chosen.state;
+        let has_arrived = due.as_ref().is_some_and(|due| due.arrived.is_some());
+        let by_commits = due.as_ref().filter(|_| !has_arrived);
+        let (mut chosen, sent) = attempts::read(&entry.sent, &assignment, by_commits)?;
+        report.upload = sent.name();
         report.notes.extend(chosen.notes);
-        let Some(due) = due else {
-            let note = "Canvas marks it as late. Without a term file, that costs nothing.";
-            report.notes.extend(sent.label.is_late.then(|| note.to_owned()));
-            return Ok(chosen.submission);
-        };
-        let time = match (due.arrived.clone().or(sent.time.clone()), chosen.time) {
-            (None, Some(committed)) => Some(committed),
-            (arrived, _) => {
-                let time = arrived.or_else(|| self.platforms_time(task, sent, due, report));
-                report.state +=
-                    &time.as_ref().map_or(", without a date: in time".to_owned(), |it| {
-                        format!(", sent {}", it.text)
-                    });
-                time
-            }
-        };
-        let late = time.map(|time| due.late(time.seconds)).unwrap_or_default();
-        report.notes.extend_from_slice(&due.notes);
-        if !late.text.is_empty() {
-            report.notes.extend_from_slice(&due.late_notes);
+        if has_arrived || sent.time.is_some() {
+            chosen.versions[0].time.clone_from(&sent.time);
+        } else {
+            report.commit_times = chosen.commit_times;
+            report.deadline = due.as_ref().map(|due| due.deadline);
         }
-        (report.late_days, report.late_cost, report.late) = (late.days, late.cost, late.text);
-        Ok(chosen.submission)
+        if due.is_none() && sent.label.is_late {
+            let platform = if sent.label.is_from_canvas { "Canvas" } else { "Gradescope" };
+            let note =
+                format!("{platform} marks it as late. Without a term file, that costs nothing.");
+            report.notes.push(note.clone());
+            report.deadline_notes.push(note);
+        }
+        Ok(chosen.versions)
+    }
+}
+
+impl Task<'_> {
+    /// Computes the penalty, if there is a term file.
+    fn settle(&self, report: &mut Report) {
+        if let Some(due) = &self.due {
+            penalty::apply(report, due, arrival::of(self.course, report, due));
+        }
     }
 
-    /// The time that the roster or the name of the file gives a submission.
-    fn platforms_time(
-        &self,
-        task: &Task,
-        sent: &Sent,
-        due: &Due,
-        report: &mut Report,
-    ) -> Option<Moment> {
-        let student = &sent.label.student;
-        if let Some(roster) = &task.course.roster
-            && let [at] = roster.find(student)[..]
-        {
-            let (person, is_own) = (&roster.people[at], task.course.has_own_roster());
-            let (time, note) =
-                arrival::of((roster, person), is_own, (&self.points.title, student), due);
-            report.notes.extend(note);
-            if time.is_some() {
-                return time;
-            }
-        }
-        sent.label.is_late.then(|| {
-            report.notes.push(
-                "Canvas marks it as late, without a time. It counts as sent on the first day after \
-                 the deadline, until the term file has the time under `arrived`."
-                    .to_owned(),
-            );
-            Moment { seconds: due.common_deadline + 1, text: "after the deadline".to_owned() }
-        })
+    /// A folder of a grading, relative to that of the student.
+    fn relative(&self, folder: &Path) -> String {
+        let student = self.args.out.join(self.name);
+        folder.strip_prefix(student).unwrap_or(folder).display().to_string()
     }
 }

@@ -80,6 +80,22 @@ impl Tables {
 
     /// Replaces a table.
     pub fn write(&mut self, path: &Path, text: &str) -> Result<()> {
+        self.keep_if_edited(path, text)?;
+        put(path, text)?;
+        self.record(path, text.as_bytes())
+    }
+
+    /// Removes a table that cannot be brought up to date, so that nobody imports it.
+    pub fn remove(&self, path: &Path) -> Result<()> {
+        self.keep_if_edited(path, "")?;
+        if path.exists() {
+            fs::remove_file(path).with_context(|| path.display().to_string())?;
+        }
+        Ok(())
+    }
+
+    /// Copies a table that was edited, unless it equals the `text` that will replace it.
+    fn keep_if_edited(&self, path: &Path, text: &str) -> Result<()> {
         let old = fs::read(path).unwrap_or_default();
         let is_ours =
             old == text.as_bytes() || self.written.get(&self.key(path)) == Some(&hash(&old));
@@ -89,8 +105,7 @@ impl Tables {
             let kept = names.into_iter().find(|kept| !kept.exists()).unwrap_or_default();
             fs::write(&kept, old).with_context(|| kept.display().to_string())?;
         }
-        put(path, text)?;
-        self.record(path, text.as_bytes())
+        Ok(())
     }
 
     /// The names of the edited tables that were kept.

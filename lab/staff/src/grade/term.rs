@@ -10,12 +10,14 @@ use toml::value::Datetime;
 use super::by_hand::{self, Change};
 use super::calendar::{DAY, Moment, zone_of};
 use super::class::{Class, Meant};
-use super::results::{self, Summary};
+use super::report::Report;
+use super::results;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Term {
-    /// Days that each student may be late, over all assignments.
+    /// Days that each student may be late, over all assignments. They are used in the order of the
+    /// deadlines.
     #[serde(default)]
     late_days: u64,
     /// The part of its points that a submission loses for each further day: 0 to 1.
@@ -57,12 +59,14 @@ impl Assignment {
 }
 
 /// The results of another assignment.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Other {
     pub title: String,
     /// Whether it is due before the assignment that is graded.
     pub is_earlier: bool,
-    pub results: Vec<Summary>,
+    pub results: Vec<Report>,
+    /// The students whose penalties in its own tables no longer agree with the term file.
+    pub outdated: Vec<String>,
     pub by_hand: Vec<Change>,
 }
 
@@ -105,8 +109,9 @@ impl Term {
             results.retain(|summary| !is_shared || summary.title == *other_title);
             self.others.push(Other {
                 title: other_title.clone(),
-                is_earlier: other.deadline() < assignment.deadline(),
+                is_earlier: (other.deadline(), &**other_title) < (assignment.deadline(), title),
                 results,
+                outdated: Vec::new(),
                 by_hand: if is_shared { Vec::new() } else { by_hand::read(&other.results)? },
             });
         }
@@ -116,27 +121,53 @@ impl Term {
 
     /// Where other assignments look for the results of this one.
     pub fn results(&self) -> &Path {
-        &self.assignment[&self.title].results
+        self.results_of(&self.title)
+    }
+
+    pub fn results_of(&self, title: &str) -> &Path {
+        &self.assignment[title].results
+    }
+
+    /// Whether an assignment has a usable deadline. That of a future one may be a mere date.
+    pub fn has_deadline(&self, title: &str) -> bool {
+        Moment::of_toml(&self.assignment[title].deadline).is_some()
     }
 
     /// Finds the students whom the names in the file and in other results mean.
     pub fn resolve<'a>(&'a self, class: &'a Class) -> Resolved<'a> {
-        let assignment = &self.assignment[&self.title];
-        let days_used = |other: &'a Other| {
-            let authors = other.results.iter().flat_map(|summary| {
-                summary.authors().iter().map(move |name| Named {
+        let earlier = self.others.iter().filter(|other| other.is_earlier);
+        self.resolve_for(
+            &self.title,
+            earlier.map(|it| (&*it.title, Vec::from_iter(&it.results))),
+            class,
+        )
+    }
+
+    /// Like [`Term::resolve`], for any assignment. `earlier` has the titles and the results of the
+    /// assignments that are due before it.
+    pub fn resolve_for<'a>(
+        &'a self,
+        title: &str,
+        earlier: impl Iterator<Item = (&'a str, Vec<&'a Report>)>,
+        class: &'a Class,
+    ) -> Resolved<'a> {
+        let assignment = &self.assignment[title];
+        let days_used = |(title, results): (&'a str, Vec<&'a Report>)| {
+            let authors = results.into_iter().flat_map(|report| {
+                report.authors().iter().map(move |name| Named {
                     name,
-                    meant: class.whose(name, summary.is_from_moodle()),
-                    value: &summary.late_days,
+                    meant: class.whose(name, report.is_from_moodle()),
+                    value: &report.late_days,
                 })
             });
-            (other, authors.collect())
+            (title, by_student(authors))
         };
         Resolved {
             term: self,
+            assignment,
             extensions: named(class, &assignment.extensions),
             arrived: named(class, &assignment.arrived),
-            days_used: self.others.iter().map(days_used).collect(),
+            days_used: earlier.map(days_used).collect(),
         }
     }
 }
@@ -148,18 +179,28 @@ struct Named<'a, T> {
     value: &'a T,
 }
 
-fn named<'a, T>(class: &'a Class, values: &'a BTreeMap<String, T>) -> Vec<Named<'a, T>> {
+/// Values by the name under which their student is graded; `None` has those of unclear names.
+type Values<'a, T> = BTreeMap<Option<&'a str>, Vec<Named<'a, T>>>;
+
+fn by_student<'a, T>(all: impl Iterator<Item = Named<'a, T>>) -> Values<'a, T> {
+    let mut values = Values::new();
+    for it in all {
+        values.entry(it.meant.one().map(|member| &*member.graded_as)).or_default().push(it);
+    }
+    values
+}
+
+fn named<'a, T>(class: &'a Class, values: &'a BTreeMap<String, T>) -> Values<'a, T> {
     let named =
         |(name, value): (&'a String, _)| Named { name, meant: class.whose(name, false), value };
-    values.iter().map(named).collect()
+    by_student(values.iter().map(named))
 }
 
 /// The values for the student or team that is graded under `name`. Guesses count only if nothing
 /// else fits, and only if they cannot be those of two students.
-fn values_of<'a, T>(all: &'a [Named<'a, T>], name: &str) -> Vec<&'a Named<'a, T>> {
-    let is_own = |it: &&Named<T>| it.meant.one().is_some_and(|member| member.graded_as == name);
+fn values_of<'a, T>(all: &'a Values<'a, T>, name: &'a str) -> Vec<&'a Named<'a, T>> {
     let (guessed, sure): (Vec<_>, Vec<_>) =
-        all.iter().filter(is_own).partition(|it| it.meant.is_guess);
+        all.get(&Some(name)).into_iter().flatten().partition(|it| it.meant.is_guess);
     let member = |it: &Named<T>| it.meant.one().map(|member| member.name.clone());
     let is_alone = |it: &&Named<T>| {
         sure.iter().chain(&guessed).filter(|other| member(other) == member(it)).count() == 1
@@ -170,17 +211,19 @@ fn values_of<'a, T>(all: &'a [Named<'a, T>], name: &str) -> Vec<&'a Named<'a, T>
 /// A term whose names are resolved for a class.
 pub struct Resolved<'a> {
     term: &'a Term,
-    extensions: Vec<Named<'a, u64>>,
-    arrived: Vec<Named<'a, Datetime>>,
-    days_used: Vec<(&'a Other, Vec<Named<'a, u64>>)>,
+    assignment: &'a Assignment,
+    extensions: Values<'a, u64>,
+    arrived: Values<'a, Datetime>,
+    /// The title of each earlier assignment, and the late days that it has used.
+    days_used: Vec<(&'a str, Values<'a, u64>)>,
 }
 
 impl Resolved<'_> {
     /// When the assignment is due for the student or team that is graded under `name`.
     pub fn due(&self, name: &str) -> Due {
-        let assignment = &self.term.assignment[&self.term.title];
+        let assignment = self.assignment;
         let (mut notes, mut late_notes, mut used) = (Vec::new(), Vec::new(), 0);
-        for (Other { title, is_earlier, .. }, all) in &self.days_used {
+        for (title, all) in &self.days_used {
             match values_of(all, name).into_iter().max_by_key(|it| it.value) {
                 Some(Named { name: earlier, meant, value }) => {
                     used += **value;
@@ -188,9 +231,9 @@ impl Resolved<'_> {
                         format!("In {title}, {earlier} is taken for you, with {value} late days.")
                     }));
                 }
-                None => late_notes.extend(is_earlier.then(|| {
-                    format!("No result of {title} is clearly yours, so it counts as in time.")
-                })),
+                None => late_notes.push(format!(
+                    "No result of {title} is clearly yours, so it uses no late days."
+                )),
             }
         }
         let extension = values_of(&self.extensions, name).into_iter().max_by_key(|it| it.value);
@@ -217,7 +260,7 @@ impl Resolved<'_> {
 
     /// A sentence for each name of this assignment in the term file that has no effect.
     pub fn unused(&self) -> Vec<String> {
-        fn unused<T>(setting: &str, all: &[Named<T>]) -> Vec<String> {
+        fn unused<T>(setting: &str, all: &Values<T>) -> Vec<String> {
             let sentence = |it: &Named<T>| {
                 let problem = match it.meant.one() {
                     None => it.meant.problem(),
@@ -231,24 +274,24 @@ impl Resolved<'_> {
                 };
                 Some(format!("The term file: {} under `{setting}` {problem}: not used.", it.name))
             };
-            all.iter().filter_map(sentence).collect()
+            all.values().flatten().filter_map(sentence).collect()
         }
         [unused("extensions", &self.extensions), unused("arrived", &self.arrived)].concat()
     }
 }
 
 /// When an assignment is due for one student or team.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Due {
     /// Seconds since 1970, without and with an extension.
     pub common_deadline: u64,
-    deadline: u64,
+    pub deadline: u64,
     /// The time zone of the deadline, in minutes east of UTC.
     pub zone: i64,
-    /// The late days that other assignments have left.
+    /// The late days that earlier assignments have left.
     pub days_left: u64,
     /// The share of the points that each further day costs.
-    day_cost: f64,
+    pub day_cost: f64,
     /// When the submission arrived, if the term file has the time.
     pub arrived: Option<Moment>,
     /// What was guessed for the deadline, and for the days that are left.
@@ -270,7 +313,12 @@ pub struct Late {
 impl Due {
     /// The days, begun or whole, from the deadline to `time`.
     pub fn days_late(&self, time: u64) -> u64 {
-        time.saturating_sub(self.deadline).div_ceil(DAY)
+        Due::days(self.deadline, time)
+    }
+
+    /// The same for any deadline.
+    pub fn days(deadline: u64, time: u64) -> u64 {
+        time.saturating_sub(deadline).div_ceil(DAY)
     }
 
     /// The share of its points that a submission of this time loses: 0 to 1.

@@ -1,5 +1,6 @@
 //! The choice of the commit, on generated git histories. Days are those of January 2040.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::process::Command;
 
@@ -8,6 +9,9 @@ use crate::text;
 
 const STUB: &str = include_str!("../../../../lab/handout/data/stubs/kvsrv/server.rs");
 const LOCK_STUB: &str = include_str!("../../../../lab/handout/data/stubs/kvsrv/lock.rs");
+const LOCK: &str = "kvsrv/src/lock.rs";
+/// Begins the note that lists competing versions.
+const BEST: &str = "The best of these versions counts";
 
 /// A student's repository in the folder `in`.
 struct History<'a> {
@@ -71,13 +75,13 @@ fn the_right_commit_is_graded_and_every_choice_is_noted() {
         };
     expect(new("in-time").work(10, "a").work(15, "b"), "b", 0, 0, "");
     expect(new("late").work(20, "a"), "a", 3, 20, "");
-    expect(new("late-days").work(14, "a").work(17, "b"), "b", 2, 0, "");
-    expect(new("too-late").work(14, "a").work(20, "b"), "a", 0, 0, "passed over");
+    expect(new("late-days").work(14, "a").work(17, "b"), "b", 2, 0, BEST);
+    expect(new("too-late").work(14, "a").work(20, "b"), "a", 0, 0, "penalty 20 %");
     expect(new("worthless").work(20, "a").work(31, "b"), "a", 3, 20, "16 days late");
     expect(new("next-lab").work(14, "a").commit(18, "raft/src/raft.rs", "unsafe"), "a", 0, 0, "");
-    expect(new("restored").work(14, "a").work(16, "b").work(17, "a"), "a", 0, 0, "");
-    let (history, lock) = (new("reverted"), "kvsrv/src/lock.rs");
-    history.work(10, "a").commit(11, lock, "unsafe").commit(12, lock, LOCK_STUB);
+    expect(new("restored").work(14, "a").work(16, "b").work(17, "a"), "a", 0, 0, BEST);
+    let history = new("reverted");
+    history.work(10, "a").commit(11, LOCK, "unsafe").commit(12, LOCK, LOCK_STUB);
     expect(&history, "a", 0, 0, "");
     let backup = format!("old/{SERVER}");
     expect(new("backup").work(14, "a").commit(17, &backup, "x"), "a", 0, 0, "");
@@ -92,7 +96,18 @@ fn the_right_commit_is_graded_and_every_choice_is_noted() {
     expect(new("on-a-branch").git(2, "checkout -b mine").work(12, "a"), "a", 0, 0, "branch mine");
     let history = new("merged-late");
     history.work(10, "a").git(11, "checkout -b try").work(12, "b").git(17, "checkout main");
-    expect(history.git(17, "merge --no-ff try"), "b", 2, 0, "time of the merge counts");
+    expect(history.git(17, "merge --no-ff try"), "b", 0, 0, BEST);
+    // A teammate changes the README in an old clone, and pulls: the solution is the second parent.
+    let history = new("pull");
+    history.git(1, "branch old").work(14, "a").git(20, "checkout old").commit(20, "README.md", "x");
+    expect(history.git(20, "merge main").git(20, "checkout -B main"), "a", 0, 0, "");
+    let history = new("pull-with-draft");
+    history.work(5, "draft").git(5, "branch old").work(14, "a").git(20, "checkout old");
+    history.commit(20, "README.md", "x").git(20, "merge main").git(20, "checkout -B main");
+    expect(&history, "a", 0, 0, BEST);
+    let history = new("squashed");
+    history.git(2, "checkout -b try").work(12, "a").git(20, "checkout main");
+    expect(history.git(20, "merge --squash try").git(20, "commit --message=x"), "a", 0, 0, "");
     for (name, how, note) in [("pulled", "merge", ""), ("rebased", "rebase", "looks rebased")] {
         let history = new(name);
         history.git(1, "branch staff").work(13, "a").work(14, "b").correction(10);
@@ -132,6 +147,14 @@ fn the_right_commit_is_graded_and_every_choice_is_noted() {
     assert!(!office.path("in/settings/started").exists());
 }
 
+/// Draws numbers below a bound.
+fn random(mut state: u64) -> impl FnMut(u64) -> u64 {
+    move |below| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(12_345);
+        (state >> 40) % below
+    }
+}
+
 /// Random histories of work, other labs, merges and corrections of the handout. A model that knows
 /// only the days of the work chooses an archive, which must get the same grade.
 #[test]
@@ -139,11 +162,7 @@ fn a_repository_and_an_archive_with_the_same_work_get_the_same_grade() {
     let office = Office::new();
     let (mut arrived, mut passed_over) = (Vec::new(), Vec::new());
     for seed in 0..10_u64 {
-        let mut state = seed;
-        let mut draw = |below: u64| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(12_345);
-            (state >> 40) % below
-        };
+        let mut draw = random(seed);
         let history = History::new(&office, &format!("repository{seed}"));
         history.git(1, "branch staff");
         let (mut day, mut works) = (9 + draw(12), Vec::new());
@@ -175,8 +194,94 @@ fn a_repository_and_an_archive_with_the_same_work_get_the_same_grade() {
         let name = format!("repository{seed}");
         let notes = office.notes(&name);
         assert_eq!(office.outcome(&name), office.outcome(&format!("archive{seed}")), "{name}");
-        assert_eq!(notes.contains("passed over"), is_passed_over, "{name}: {notes}");
+        assert!(!is_passed_over || notes.contains(BEST), "{name}: {notes}");
     }
+}
+
+/// Two teammates commit, revert and pull in any order, and every state of their files earns
+/// arbitrary points. On any day, either could have sent an archive instead. The repository must get
+/// at least the points of each archive, and no more than one of its states earned at its own time.
+///
+/// `GRADE_HISTORIES=500` sets the number of histories.
+#[test]
+fn a_repository_never_gets_fewer_points_than_an_archive() {
+    let count = std::env::var("GRADE_HISTORIES").map_or(12, |count| count.parse().unwrap());
+    let office = Office::new();
+    let earned = |folder: &str| {
+        let read = |file| fs::read(office.path(&format!("{folder}/{file}"))).unwrap();
+        let bytes = [read(SERVER), read(LOCK)].concat().into_iter();
+        let mut draw = random(bytes.fold(0, |sum, byte| (257 * sum + u64::from(byte)) % 999_983));
+        (draw(99) + draw(99)).div_ceil(2) as f64
+    };
+    // The deadline is on day 15, and the late days end on day 18.
+    let points = |earned: f64, day: u64| earned * (1.0 - 0.1 * day.saturating_sub(18) as f64);
+    let mut bounds = Vec::new();
+    for seed in 0..count {
+        let mut draw = random(seed);
+        let history = History::new(&office, &format!("team{seed}"));
+        let mut day = 12 + draw(5);
+        history.write(LOCK, "0").work(day, "0").git(day, "branch two");
+        let clones = ["main", "two"];
+        let (mut now, mut most) =
+            ([earned(&history.folder); 2], points(earned(&history.folder), day));
+        // By late day: what the two clones earn at its end.
+        let mut archives = BTreeMap::from([(day.max(15), now)]);
+        for step in 0..9 {
+            day += draw(3).min(27 - day);
+            let who = if step == 8 { 0 } else { draw(2) as usize };
+            history.git(day, &format!("checkout {}", clones[who]));
+            let side = ["ours", "theirs"][draw(2) as usize];
+            match if step == 8 { 4 } else { draw(6) } {
+                kind @ 0..=2 => {
+                    history.write([SERVER, SERVER, LOCK][kind as usize], &draw(4).to_string());
+                    history.git(day, "commit --all --allow-empty --message=x")
+                }
+                3 => history.commit(day, "README.md", &step.to_string()),
+                _ => history.git(day, &format!("merge --no-ff -X{side} {}", clones[1 - who])),
+            };
+            now[who] = earned(&history.folder);
+            most = most.max(points(now[who], day));
+            archives.insert(day.max(15), now);
+        }
+        let archives = archives.iter().map(|(day, [one, two])| points(one.max(*two), *day));
+        bounds.push((archives.fold(0.0, f64::max), most));
+    }
+    office.grade("--term @/term.toml");
+    (0..count).for_each(|seed| office.pretend_versions_graded(&format!("team{seed}"), earned));
+    office.run("--out @/out --table");
+    for (seed, (least, most)) in bounds.into_iter().enumerate() {
+        let report = office.report(&format!("team{seed}"));
+        let got = report["points"].as_f64().unwrap();
+        assert!(
+            least - 1e-3 < got && got < most + 1e-3,
+            "seed {seed}: {least}..{most}: {report:#}"
+        );
+    }
+}
+
+#[test]
+fn the_better_version_counts_and_follows_the_term_file() {
+    let office = Office::new();
+    History::new(&office, "ada").work(9, "10").work(10, "70").work(22, "100");
+    office.grade("--term @/term.toml");
+    let earned = |folder: &str| office.read(&format!("{folder}/{SERVER}")).parse().unwrap();
+    office.pretend_versions_graded("ada", earned);
+    let table = |more: &str| {
+        office.term(more);
+        office.run("--out @/out --table");
+        (office.outcome("ada"), office.report("ada")["points"].as_f64().unwrap())
+    };
+    assert_eq!(table(""), (("70".into(), 0, 0), 70.0));
+    assert_eq!(table("extensions = { ada = 1 }"), (("70".into(), 0, 0), 70.0), "a tie");
+    assert_eq!(table("extensions = { ada = 3 }"), (("100".into(), 3, 10), 90.0));
+    let notes = office.notes("ada");
+    assert!(notes.contains("(on time): 70.00 points; ") && notes.contains("90.00 points, which"));
+    assert!(!notes.contains("--new") && office.grade("--new").contains("ada: 90.00 of"));
+    assert_eq!(table(""), (("70".into(), 0, 0), 70.0));
+    // The commit that was the last one on day 9 has never been tested.
+    office.write("term.toml", office.read("term.toml").replace("01-15", "01-09"));
+    office.run("--out @/out --table");
+    assert!(office.notes("ada").contains("Grade this repository again with --new"));
 }
 
 #[test]

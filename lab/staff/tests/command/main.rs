@@ -5,9 +5,13 @@ mod cheats;
 #[cfg(target_os = "linux")]
 mod grade;
 #[cfg(unix)]
+mod gradebook;
+#[cfg(unix)]
 mod history;
 #[cfg(unix)]
 mod office;
+#[cfg(unix)]
+mod penalties;
 #[cfg(unix)]
 mod platforms;
 #[cfg(unix)]

@@ -83,7 +83,36 @@ impl Office {
     pub fn pretend_graded(&self, name: &str, points: f64) {
         let mut report = self.report(name);
         (report["status"], report["points"]) = ("graded".into(), points.into());
+        report["points_before_late"] = Value::Null;
         self.write(&format!("out/{name}/runs/1/report.json"), report.to_string());
+    }
+
+    /// Gives each version of a student's repository the points that `earned` computes from its
+    /// folder, as if its tests had run.
+    pub fn pretend_versions_graded(&self, name: &str, earned: impl Fn(&str) -> f64) {
+        let run = format!("out/{name}/runs/1");
+        let grade = |folder: &str| {
+            let mut report: Value =
+                serde_json::from_str(&self.read(&format!("{folder}/report.json"))).unwrap();
+            let earned = earned(&format!("{folder}/submission"));
+            let points = earned * (1.0 - report["late_cost"].as_f64().unwrap());
+            (report["status"], report["points"]) = ("graded".into(), points.into());
+            report["points_before_late"] = earned.into();
+            self.write(&format!("{folder}/report.json"), report.to_string());
+            report
+        };
+        let mut report = grade(&run);
+        for version in report["versions"].as_array_mut().unwrap() {
+            let own = grade(&format!("out/{name}/{}", version["folder"].as_str().unwrap()));
+            (version["status"], version["earned"]) =
+                ("graded".into(), own["points_before_late"].clone());
+        }
+        self.write(&format!("{run}/report.json"), report.to_string());
+    }
+
+    /// The list for the staff.
+    pub fn list(&self) -> String {
+        self.read("out/needs-a-look.txt")
     }
 
     /// The last line of the graded [`SERVER`], the late days used, and the percentage lost.

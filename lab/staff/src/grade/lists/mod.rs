@@ -6,6 +6,7 @@
 mod remarks;
 mod totals;
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -14,11 +15,12 @@ use anyhow::{Result, bail};
 use super::by_hand::{self, Change};
 use super::class::{Class, Member};
 use super::course::Course;
-use super::gradebook::{self, Grades};
+use super::gradebook::{Evidence, Gradebook, Grades};
 use super::report::{Report, Status, printable, put};
 use super::results::{Counted, Results};
-use super::sheet;
+use super::roster::Roster;
 use super::tables::Tables;
+use super::{arrival, sheet};
 
 const GRADEBOOK: &str = "gradebook.csv";
 const TERM: &str = "term.csv";
@@ -50,23 +52,27 @@ struct Row<'a> {
     by_hand: String,
 }
 
-/// Whether something that is meant for `named` applies to `member`: a team includes its members.
-fn includes(named: &Member, member: &Member) -> bool {
-    named.name == member.name || named.name == member.graded_as
+/// The lines of `by-hand.csv` whose names are clear, by the name of their student or team.
+type Changes<'a> = BTreeMap<&'a str, Vec<&'a Change>>;
+
+fn resolve<'a>(class: &'a Class, changes: &'a [Change]) -> Changes<'a> {
+    let mut resolved = Changes::new();
+    for change in changes {
+        if let Some(member) = class.whose(&change.name, false).one() {
+            resolved.entry(&member.name).or_default().push(change);
+        }
+    }
+    resolved
 }
 
-/// The lines of `by-hand.csv` whose names are clear, each with its student or team.
-fn resolve<'a>(class: &'a Class, changes: &'a [Change]) -> Vec<(&'a Member, &'a Change)> {
-    changes.iter().filter_map(|it| Some((class.whose(&it.name, false).one()?, it))).collect()
-}
-
-fn with_changes(
-    changes: &[(&Member, &Change)],
-    member: &Member,
-    points: Option<f64>,
-) -> (Option<f64>, String) {
-    let own = changes.iter().filter(|(named, _)| includes(named, member));
-    by_hand::apply(&own.map(|(_, change)| *change).collect::<Vec<_>>(), points)
+/// Applies the lines for a member, and those for the member's team.
+fn with_changes(changes: &Changes, member: &Member, points: Option<f64>) -> (Option<f64>, String) {
+    let names = [&member.name, &member.graded_as];
+    let mut own: Vec<&Change> =
+        names.iter().filter_map(|name| changes.get(name.as_str())).flatten().copied().collect();
+    own.sort_by_key(|change| change.line);
+    own.dedup_by_key(|change| change.line);
+    by_hand::apply(&own, points)
 }
 
 fn decimal(points: Option<f64>) -> String {
@@ -95,6 +101,7 @@ impl Lists<'_> {
     pub fn write(&self, results: &mut Results) -> Result<Open> {
         let _lock = results.lock()?;
         results.refresh()?;
+        self.course.settle(results)?;
         let folder = results.folder.clone();
         if !folder.join(by_hand::FILE).exists() {
             put(&folder.join(by_hand::FILE), by_hand::HEADER)?;
@@ -125,24 +132,14 @@ impl Lists<'_> {
             tables.write(&folder.join(TERM), &sheet::write(&term)?)?;
         }
         if let Some(roster) = &self.course.roster {
-            let mut grades = vec![Grades::default(); roster.people.len()];
-            for (at, (person, grades)) in roster.people.iter().zip(&mut grades).enumerate() {
-                let own = rows.iter().zip(&totals).filter(|(row, _)| row.member.person == Some(at));
-                match &own.collect::<Vec<_>>()[..] {
-                    [(row, total)] => {
-                        *grades =
-                            Grades { points: decimal(row.points), total: decimal(Some(**total)) };
-                    }
-                    several => remarks.push(format!(
-                        "{} has several results ({}), and so no points in {GRADEBOOK}. Move all \
-                         folders but one away.",
-                        person.key,
-                        names(several.iter().map(|(row, _)| &row.member.graded_as))
-                    )),
+            let path = folder.join(GRADEBOOK);
+            match self.gradebook(roster, &rows, &totals, &mut remarks) {
+                Ok(rows) => tables.write(&path, &sheet::write(&rows)?)?,
+                Err(doubt) => {
+                    remarks.push(format!("{GRADEBOOK} is not written: {doubt}. Then run --table."));
+                    tables.remove(&path)?;
                 }
             }
-            let rows = gradebook::rows(roster, self.title, self.max_points, &grades);
-            tables.write(&folder.join(GRADEBOOK), &sheet::write(&rows)?)?;
         }
         remarks.extend(tables.edited().iter().map(|name| {
             format!(
@@ -151,13 +148,54 @@ impl Lists<'_> {
                 by_hand::FILE
             )
         }));
-        let (mut text, submissions) = remarks::needs_a_look(results);
-        remarks.iter().for_each(|remark| _ = writeln!(text, "{remark}"));
-        put(&folder.join(NEEDS_A_LOOK), &printable(&text))?;
         for (name, points, by_hand) in pages {
             results.show(&name, points, &by_hand)?;
         }
+        remarks.extend(results.changed.iter().map(|(name, (old, new))| {
+            format!("The term file changes the grade of {name}. Before: {old}. Now: {new}.")
+        }));
+        let (mut text, submissions) = remarks::needs_a_look(results);
+        remarks.iter().for_each(|remark| _ = writeln!(text, "{remark}"));
+        put(&folder.join(NEEDS_A_LOOK), &printable(&text))?;
         Ok(Open { remarks, submissions })
+    }
+
+    /// The rows of `gradebook.csv`, or why its target is in doubt. `totals` belongs to `rows`.
+    fn gradebook(
+        &self,
+        roster: &Roster,
+        rows: &[Row],
+        totals: &[f64],
+        remarks: &mut Vec<String>,
+    ) -> Result<Vec<Vec<String>>, String> {
+        let mut by_person = vec![Vec::new(); roster.people.len()];
+        for (row, total) in rows.iter().zip(totals) {
+            row.member.person.iter().for_each(|at| by_person[*at].push((row, *total)));
+        }
+        let mut grades = Vec::new();
+        for (person, own) in roster.people.iter().zip(by_person) {
+            if let [(row, total)] = own[..] {
+                grades.push(Grades { points: row.points, total: decimal(Some(total)) });
+                continue;
+            }
+            grades.push(Grades::default());
+            remarks.push(format!(
+                "{} has several results ({}), and so no points in {GRADEBOOK}. Move all folders \
+                 but one away.",
+                person.key,
+                names(own.iter().map(|(row, _)| &row.member.graded_as))
+            ));
+        }
+        let reports = rows.iter().filter_map(|row| row.counted).map(|counted| &counted.report);
+        let evidence = match reports.filter_map(|it| arrival::has_same_number(roster, it)).min() {
+            Some(true) => Evidence::SameNumbers,
+            Some(false) => Evidence::OtherNumbers,
+            None if self.course.has_own_roster() => Evidence::Given,
+            None => Evidence::Missing,
+        };
+        let Lists { title, max_points, .. } = *self;
+        let answers = self.course.answers();
+        Gradebook { roster, title, max_points, answers, evidence, grades: &grades }.rows(remarks)
     }
 
     /// `class.csv`: points in all and by part, and what explains them. Programs read it, so its

@@ -1,12 +1,13 @@
 //! `needs-a-look.txt`: what the staff should read before it publishes grades.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::Path;
 
 use super::{GRADEBOOK, Lists, Row, names};
 use crate::grade::by_hand::{self, Change};
 use crate::grade::class::Class;
+use crate::grade::penalty;
 use crate::grade::report::Status;
 use crate::grade::results::{Counted, Results};
 
@@ -33,19 +34,15 @@ impl Lists<'_> {
                     member.name
                 ));
             }
-            for (at, person) in roster.people.iter().enumerate() {
-                let graded_as = |at| {
-                    rows.iter()
-                        .find(|it| it.member.person == Some(at))
-                        .map(|it| &it.member.graded_as)
-                };
-                let shares = |other: &usize| {
-                    roster.people[*other].repository == person.repository
-                        && graded_as(*other) != graded_as(at)
-                };
-                if let Some(other) = (0..at).filter(|_| !person.repository.is_empty()).find(shares)
-                {
-                    let (one, two) = (&roster.people[other].key, &person.key);
+            // By repository: its first student, and the name under which that one is graded.
+            let mut owners = BTreeMap::new();
+            let people = roster.people.iter().enumerate();
+            for (at, person) in people.filter(|(_, person)| !person.repository.is_empty()) {
+                let graded_as = class.of_person(at).first().map(|member| &member.graded_as);
+                let (one, team) =
+                    *owners.entry(&person.repository).or_insert((&person.key, graded_as));
+                if team != graded_as {
+                    let two = &person.key;
                     remarks.push(format!("{one} and {two} have one repository, and are no team."));
                 }
             }
@@ -57,6 +54,16 @@ impl Lists<'_> {
         }
         if let Some(term) = &self.course.term {
             remarks.extend(term.resolve(class).unused());
+            let is_unmarked =
+                |row: &&Row| row.counted.is_some_and(|it| penalty::rests_on_canvas(&it.report));
+            let unmarked = names(rows.iter().filter(is_unmarked).map(|row| &row.member.name));
+            remarks.extend((!unmarked.is_empty()).then(|| {
+                format!(
+                    "Canvas gives no times. These submissions have no penalty because it has not \
+                     marked them as late, so check that its due date is the deadline of the term \
+                     file, or enter their times under `arrived`: {unmarked}"
+                )
+            }));
             if term.results().canonicalize().ok() != folder.canonicalize().ok() {
                 remarks.push(format!(
                     "The term file looks for these results in {}, so other assignments do not see \

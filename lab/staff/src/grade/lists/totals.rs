@@ -1,8 +1,11 @@
 //! `term.csv`: the points of each student in all assignments of the term.
 
+use std::collections::BTreeMap;
+
 use super::{Lists, Row, decimal, names, resolve, with_changes};
 use crate::grade::class::{Class, Member};
-use crate::grade::results::{Results, Summary};
+use crate::grade::report::{Report, Status};
+use crate::grade::results::Results;
 use crate::grade::term::Other;
 
 impl Lists<'_> {
@@ -15,14 +18,24 @@ impl Lists<'_> {
         remarks: &mut Vec<String>,
     ) -> (Vec<Vec<String>>, Vec<f64>) {
         let others = self.course.term.as_ref().map_or(&[][..], |term| &term.others);
+        let own_at = others.iter().filter(|other| other.is_earlier).count();
+        let later = self.later(results, &others[..own_at], &others[own_at..]);
         // Its students begin with those of `rows`, in their order.
         let mut class = self.course.graded(results);
         self.course.complete(&mut class);
         let mut columns = Vec::new();
-        for other in others {
+        for other in others[..own_at].iter().chain(&later) {
             columns.push(points_in(other, &mut class, remarks));
+            if let Some(term) = self.course.term.as_ref().filter(|_| !other.outdated.is_empty()) {
+                remarks.push(format!(
+                    "The term file changes the late days or points of {} in {}. To update the \
+                     tables of that assignment, run --table --out {}",
+                    names(other.outdated.iter()),
+                    other.title,
+                    term.results_of(&other.title).display()
+                ));
+            }
         }
-        let own_at = others.iter().filter(|other| other.is_earlier).count();
         let mut titles: Vec<&str> = others.iter().map(|other| other.title.as_str()).collect();
         titles.insert(own_at, self.title);
         let header = [&["name", "student"], &titles[..], &["total", "late_days"]].concat();
@@ -44,6 +57,18 @@ impl Lists<'_> {
         }
         (table, totals)
     }
+
+    /// The `later` assignments, with the penalties that follow from the late days used so far.
+    fn later(&self, results: &Results, earlier: &[Other], later: &[Other]) -> Vec<Other> {
+        let mut derived: Vec<Other> = Vec::new();
+        for other in later {
+            let own = results.counted.values().map(|counted| &counted.report).collect();
+            let before = earlier.iter().chain(&derived);
+            let before = before.map(|it| (&*it.title, Vec::from_iter(&it.results)));
+            derived.push(self.course.derive(other, before.chain([(self.title, own)]).collect()));
+        }
+        derived
+    }
 }
 
 /// The points and late days of each member of the class in another assignment. Authors whom the
@@ -55,23 +80,23 @@ fn points_in(
 ) -> Vec<(Option<f64>, u64)> {
     let authors =
         other.results.iter().flat_map(|it| it.authors().iter().map(move |name| (name, it)));
-    let mut authors: Vec<(&String, &Summary, bool)> = authors
+    let mut authors: Vec<(&String, &Report, bool)> = authors
         .map(|(name, it)| (name, it, class.whose(name, it.is_from_moodle()).is_guess))
         .collect();
     // A guess must not take the place of a sure match.
     authors.sort_by_key(|(.., is_guess)| *is_guess);
-    let mut found: Vec<(String, &Summary)> = Vec::new();
+    let mut found: BTreeMap<String, &Report> = BTreeMap::new();
     let (mut guessed, mut apart) = (Vec::new(), Vec::new());
     for (name, summary, is_guess) in authors {
         let meant = class.whose(name, summary.is_from_moodle());
-        let is_free = |member: &&Member| found.iter().all(|(taken, _)| *taken != member.name);
+        let is_free = |member: &&Member| !found.contains_key(&member.name);
         if let Some(member) = meant.one().filter(is_free) {
             guessed.extend(is_guess.then_some(name));
-            found.push((member.name.clone(), summary));
+            found.insert(member.name.clone(), summary);
         } else {
             apart.extend((class.roster.is_some() || !meant.members.is_empty()).then_some(name));
             class.add(name, &[], summary.is_from_moodle());
-            found.push((name.clone(), summary));
+            found.entry(name.clone()).or_insert(summary);
         }
     }
     let title = &other.title;
@@ -87,9 +112,9 @@ fn points_in(
     }
     let changes = resolve(class, &other.by_hand);
     let of = |member: &Member| {
-        let own = found.iter().find(|(name, _)| *name == member.name || *name == member.graded_as);
-        let summary = own.map(|(_, summary)| summary);
-        let (points, _) = with_changes(&changes, member, summary.and_then(|it| it.points()));
+        let summary = found.get(&member.name).or(found.get(&member.graded_as));
+        let points = summary.filter(|it| it.status == Status::Graded).map(|it| it.points);
+        let (points, _) = with_changes(&changes, member, points);
         (points, summary.map_or(0, |it| it.late_days))
     };
     class.members.iter().map(of).collect()

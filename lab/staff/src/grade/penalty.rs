@@ -1,0 +1,271 @@
+//! Late days and penalties, which are derived from the term file whenever they are needed.
+//!
+//! A grading records facts that no later decision changes: what each version of the work has
+//! earned, and when it was submitted. Deadlines and extensions do change, so [`apply`] computes the
+//! rest again for every table. It is the only code that turns a time into a penalty, and applying
+//! it twice changes nothing.
+
+use serde::{Deserialize, Serialize};
+
+use super::calendar::Moment;
+use super::names::Label;
+use super::report::{Report, Status};
+use super::term::Due;
+
+/// What precedes the time of a submission at the end of [`Report::state`].
+pub const SENT: &str = ", sent ";
+const UNKNOWN: &str = ", time unknown";
+
+/// One of several states of a repository that compete for the grade.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Version {
+    pub state: String,
+    pub digest: String,
+    pub sent: Moment,
+    /// Whether the assignment's own files changed on its day, and no later commit undid that.
+    pub is_work: bool,
+    /// `Unfinished` if its tests were not run.
+    pub status: Status,
+    /// Its points before the penalty.
+    pub earned: f64,
+    /// Where its files and its report are, relative to the student's folder.
+    pub folder: String,
+}
+
+impl Version {
+    fn time(&self, due: &Due) -> u64 {
+        due.arrived.as_ref().unwrap_or(&self.sent).seconds
+    }
+
+    /// Its points after the penalty; `None` without a grade.
+    fn points(&self, due: &Due) -> Option<f64> {
+        (self.status == Status::Graded).then(|| after(self.earned, due.cost(self.time(due))))
+    }
+}
+
+/// The points that remain after a penalty of `cost`, from 0 to 1.
+pub fn after(earned: f64, cost: f64) -> f64 {
+    // Shares of points have rounding errors; two decimals are shown.
+    (earned * (1.0 - cost) * 1e4).round() / 1e4
+}
+
+/// The position of the version that counts, among versions in the order of their times.
+///
+/// That is the one with the most points after its penalty; [`by_preference`] breaks ties. While
+/// none has a grade, it is the newest work that costs nothing, or else the newest that can still
+/// earn points.
+pub fn best(versions: &[Version], due: &Due) -> usize {
+    let graded =
+        by_preference(versions, due).filter_map(|at| Some((at, versions[at].points(due)?)));
+    let newest = |fits: &dyn Fn(u64) -> bool| {
+        versions.iter().rposition(|it| it.is_work && fits(it.time(due)))
+    };
+    let best = graded.rev().max_by(|one, other| one.1.total_cmp(&other.1));
+    best.map(|(at, _)| at)
+        .or_else(|| newest(&|time| due.days_late(time) <= due.days_left))
+        .or_else(|| newest(&|time| due.cost(time) < 1.0))
+        .or_else(|| newest(&|_| true))
+        .unwrap_or(0)
+}
+
+/// The positions of the versions: fewer late days first, and the newest first within a day.
+pub fn by_preference(versions: &[Version], due: &Due) -> std::vec::IntoIter<usize> {
+    let mut all = Vec::from_iter((0..versions.len()).rev());
+    all.sort_by_key(|at| due.days_late(versions[*at].time(due)));
+    all.into_iter()
+}
+
+/// Whether the tests of a version have yet to be run, because it could change the grade.
+pub fn may_win(versions: &[Version], at: usize, max_points: f64, due: &Due) -> bool {
+    let most = after(max_points, due.cost(versions[at].time(due)));
+    let best = best(versions, due);
+    versions[at].status == Status::Unfinished
+        && (at == best || most > versions[best].points(due).unwrap_or(0.0))
+}
+
+/// Whether the term file now calls for a commit that this grading has not tested.
+pub fn needs_grading(report: &Report, due: &Due) -> bool {
+    let Report { versions, commit_times, max_points, .. } = report;
+    // A version is the last commit of a late day, so a day that ends elsewhere needs another one.
+    let ends_a_day =
+        |pair: &[u64], deadline| Due::days(deadline, pair[0]) != Due::days(deadline, pair[1]);
+    let is_new_end = |pair: &[u64]| {
+        ends_a_day(pair, due.deadline) && !report.deadline.is_some_and(|old| ends_a_day(pair, old))
+    };
+    due.arrived.is_some() && !commit_times.is_empty()
+        || commit_times.windows(2).any(is_new_end)
+        || report.status == Status::Graded
+            && (0..versions.len()).any(|at| may_win(versions, at, *max_points, due))
+}
+
+/// Computes the late days, the penalty, the points and the notes about them.
+///
+/// `listed` is the time that the roster gives the submission, and a note on it. If another version
+/// counts now, the report gets its summary, and the caller has to load its tests.
+pub fn apply(report: &mut Report, due: &Due, listed: (Option<Moment>, Option<String>)) {
+    let mut notes = Vec::new();
+    let mut earned = report.earned();
+    let mut is_changed = false;
+    if let Some(version) = report.versions.get(best(&report.versions, due)).cloned() {
+        is_changed = version.digest != report.digest;
+        (report.state, report.digest) = (version.state, version.digest);
+        (report.sent, earned) = (Some(version.sent), version.earned);
+    }
+    let time = time_of(report, due, listed, &mut notes);
+    let is_punctual = time.is_none() && Label::of(&report.upload, false).is_from_canvas;
+    let was_late = report.late_days > 0 || !report.late.is_empty();
+    if time.is_none() && report.upload.is_empty() && was_late {
+        notes.push(
+            "An earlier release graded this without recording its time, so the penalty cannot \
+             follow the term file. Enter the time under `arrived` there."
+                .to_owned(),
+        );
+    } else {
+        let late = time.as_ref().map(|time| due.late(time.seconds)).unwrap_or_default();
+        if is_changed || late.cost != report.late_cost {
+            (report.points, report.points_before_late) = (after(earned, late.cost), Some(earned));
+        }
+        (report.late_days, report.late_cost, report.late) = (late.days, late.cost, late.text);
+        let what = untimed(&report.state);
+        report.state = match &time {
+            Some(time) if what.contains(&time.text) => what.to_owned(),
+            Some(time) => format!("{what}{SENT}{}", time.text),
+            None => format!("{what}{UNKNOWN}"),
+        };
+        notes.extend((time.is_none() && !is_punctual).then(|| {
+            "The time of this submission is unknown, so no late penalty has been computed. Enter \
+             it under `arrived` in the term file, or give this assignment's Moodle worksheet or \
+             Gradescope grades as --roster. Then run --table."
+                .to_owned()
+        }));
+    }
+    notes.extend_from_slice(&due.notes);
+    if !report.late.is_empty() {
+        notes.extend_from_slice(&due.late_notes);
+    }
+    notes.extend((!report.versions.is_empty()).then(|| comparison(report, due)));
+    notes.extend(needs_grading(report, due).then(|| {
+        "With the present term file, a commit that has not been tested may count. Grade this \
+         repository again with --new."
+            .to_owned()
+    }));
+    let old = std::mem::take(&mut report.deadline_notes);
+    report.notes.retain(|note| !old.contains(note) && !notes.contains(note));
+    report.notes.extend_from_slice(&notes);
+    report.deadline_notes = notes;
+}
+
+/// Whether the only evidence that a submission is on time is that Canvas has not marked it as late.
+pub fn rests_on_canvas(report: &Report) -> bool {
+    report.state.ends_with(UNKNOWN) && Label::of(&report.upload, false).is_from_canvas
+}
+
+/// The time from which lateness is computed; `None` if it is unknown.
+fn time_of(
+    report: &mut Report,
+    due: &Due,
+    (listed, note): (Option<Moment>, Option<String>),
+    notes: &mut Vec<String>,
+) -> Option<Moment> {
+    if report.upload.is_empty() && report.sent.is_none() {
+        read_earlier_release(report, due);
+    }
+    if report.sent.is_none() || report.sent == listed {
+        report.sent = listed;
+        notes.extend(note.filter(|_| due.arrived.is_none()));
+    }
+    due.arrived.clone().or(report.sent.clone()).or_else(|| {
+        Label::of(&report.upload, false).is_late.then(|| {
+            notes.push(
+                "Canvas marks it as late, without a time. It counts as sent on the first day after \
+                 the deadline, until the term file has the time under `arrived`."
+                    .to_owned(),
+            );
+            Moment { seconds: due.common_deadline + 1, text: "after the deadline".to_owned() }
+        })
+    })
+}
+
+/// Releases up to 0.1.5 recorded the file and its time only in the words of [`Report::state`].
+fn read_earlier_release(report: &mut Report, due: &Due) {
+    let what = untimed(&report.state);
+    let committed = what.strip_prefix("commit ").and_then(|rest| rest.split_once(" of "));
+    let committed = committed.and_then(|(_, rest)| rest.split(',').next());
+    let text = report.state.rsplit_once(SENT).map(|(_, text)| text).or(committed);
+    report.sent = text.and_then(|text| Moment::parse(text, due.zone));
+    if report.sent.is_some() || report.late.is_empty() || Label::of(what, false).is_late {
+        report.upload = what.to_owned();
+    }
+}
+
+/// [`Report::state`] without the time at its end.
+pub fn untimed(state: &str) -> &str {
+    let ends = [UNKNOWN, ", without a date: in time"];
+    let timed = state.rsplit_once(SENT).map(|(what, _)| what);
+    ends.iter().find_map(|end| state.strip_suffix(end)).or(timed).unwrap_or(state)
+}
+
+/// The note that lists the versions of a repository with their results.
+fn comparison(report: &Report, due: &Due) -> String {
+    let describe = |version: &Version| {
+        let time = version.time(due);
+        let late = match due.days_late(time) {
+            0 => "on time".to_owned(),
+            days => format!("{days} days late, penalty {:.0} %", 100.0 * due.cost(time)),
+        };
+        let result = match (version.points(due), version.status) {
+            (Some(points), _) if version.digest == report.digest => {
+                format!("{points:.2} points, which count")
+            }
+            (Some(points), _) => format!("{points:.2} points"),
+            (None, Status::Unfinished) if report.status == Status::Graded => "not tested".into(),
+            (None, Status::Unfinished) => "not tested yet".to_owned(),
+            (None, status) => status.word().to_owned(),
+        };
+        format!("{} ({late}): {result}", version.state)
+    };
+    let all: Vec<String> = report.versions.iter().map(describe).collect();
+    format!("The best of these versions counts, after penalties: {}.", all.join("; "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::calendar::DAY;
+    use super::*;
+
+    /// Runs the tests of the versions as the grader does, where `earned` has their results.
+    /// Returns the versions, and how many of them were tested.
+    fn contest(days: &[u64], earned: &[f64], due: &Due) -> (Vec<Version>, usize) {
+        let version = |day: &u64| Version {
+            sent: Moment { seconds: day * DAY, text: String::new() },
+            is_work: true,
+            status: Status::Unfinished,
+            ..Version::default()
+        };
+        let (mut versions, mut tested) = (Vec::from_iter(days.iter().map(version)), 0);
+        for (at, earned) in earned.iter().enumerate() {
+            if may_win(&versions, at, 100.0, due) {
+                (versions[at].status, versions[at].earned) = (Status::Graded, *earned);
+                tested += 1;
+            }
+        }
+        (versions, tested)
+    }
+
+    #[test]
+    fn skipping_versions_never_changes_the_winner() {
+        let mut due = Due::default();
+        (due.days_left, due.day_cost) = (1, 0.25);
+        let (days, shares) = ([0, 1, 2, 4, 9], [1.0, 1.0, 0.75, 0.25, 0.0]);
+        for case in 0..4_usize.pow(5) {
+            let earned = [0, 1, 2, 3, 4].map(|at| [0.0, 20.0, 75.0, 100.0][case >> (2 * at) & 3]);
+            let points: Vec<f64> = earned.iter().zip(shares).map(|(it, by)| it * by).collect();
+            let most = points.iter().copied().fold(0.0, f64::max);
+            let (versions, tested) = contest(&days, &earned, &due);
+            let earliest = points.iter().position(|points| *points == most);
+            assert_eq!(Some(best(&versions, &due)), earliest, "{earned:?}");
+            assert!(tested <= if earned[0] == 100.0 { 1 } else { 4 }, "{earned:?}");
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Penalties follow the term file, and a time that cannot be read is never taken for punctual.
+
+use crate::office::{Office, SERVER};
+
+#[test]
+fn an_extension_gives_late_days_back_to_later_assignments() {
+    let office = Office::new();
+    office.write(&format!("in/ada/{SERVER}"), "work");
+    office.write("next.toml", office.read("grade.toml").replace("Lab 2: Server", "Lab 3"));
+    let term = |more: &str| {
+        office.term(&format!(
+            "{more}\narrived = {{ ada = 2040-01-18T12:00:00Z }}\n[assignment.'Lab 3']\n\
+             deadline = 2040-01-25T23:59:00Z\nresults = '@/next'\n\
+             arrived = {{ ada = 2040-01-27T12:00:00Z }}"
+        ));
+    };
+    term("");
+    // The order of the deadlines decides who uses the late days, and not that of the gradings.
+    office.run(
+        "--points @/next.toml --out @/next --term @/term.toml --read-only --submission @/in/*",
+    );
+    office.grade("--term @/term.toml");
+    office.pretend_graded("ada", 50.0);
+    let next = office.read("next/ada/report.json").replace("unfinished", "graded");
+    office
+        .write("next/ada/runs/1/report.json", next.replace("\"points\": 0.0", "\"points\": 60.0"));
+    assert!(office.run("--out @/out --table").contains("late days or points of ada in Lab 3"));
+    office.run("--out @/next --table");
+    assert!(office.read("next/term.csv").ends_with("\nada,,50.00,48.00,98.00,3\n"));
+
+    term("extensions = { ada = 3 }");
+    let printed = office.run("--out @/next --table");
+    assert!(
+        printed.contains("grade of ada. Before: 48.00 of") && printed.contains("Now: 60.00 of")
+    );
+    assert!(office.read("next/term.csv").ends_with("\nada,,50.00,60.00,110.00,2\n"));
+    assert!(office.read("next/ada/index.html").contains("<strong>60.00 of"));
+    assert!(!office.run("--out @/next --table").contains("grade of ada"));
+}
+
+#[test]
+fn results_of_an_earlier_release_follow_a_moved_deadline() {
+    let office = Office::new();
+    for (name, state) in [
+        ("ada", "commit 0123456789ab of 2040-01-20T12:00:00+00:00, branch main"),
+        ("bob", "bob.zip, sent 2040-01-20 12:00"),
+        ("eve", "eve.zip"),
+    ] {
+        let report = serde_json::json!({
+            "title": "Lab 2: Server", "name": name, "status": "graded", "state": state,
+            "points": 80, "max_points": 100, "late_days": 3, "late_cost": 0.2, "late": "5 days",
+        });
+        office.write(&format!("out/{name}/report.json"), report.to_string());
+    }
+    for (day, points) in [("15", 80.0), ("16", 90.0), ("14", 70.0)] {
+        office.term("");
+        office.write("term.toml", office.read("term.toml").replace("01-15", &format!("01-{day}")));
+        office.run("--out @/out --table --term @/term.toml");
+        let all = ["ada", "bob", "eve"].map(|name| office.report(name)["points"].clone());
+        assert_eq!(all, [points, points, 80.0]);
+    }
+    assert!(office.notes("eve").contains("without recording its time"));
+    assert!(office.read("out/ada/runs/1/report.json").contains("\"points\":80"));
+}
+
+#[test]
+fn a_submission_without_a_time_is_listed_until_it_has_one() {
+    let office = Office::new();
+    office.write(&format!("in/Ada Byron_5_assignsubmission_file/{SERVER}"), "work");
+    office.write(&format!("in/bob/{SERVER}"), "work");
+    office.write("in/LATE_anon_x7Kq_55_server.rs", "work");
+    office.write("in/kim_12_56_server.rs", "work");
+    office.grade("--term @/term.toml");
+    for name in ["Ada_Byron_5", "bob"] {
+        assert!(office.notes(name).contains("time of this submission is unknown"), "{name}");
+    }
+    assert_eq!(office.outcome("anon_x7Kq").1, 1);
+    assert!(office.list().contains("under `arrived`: kim_12\n"));
+
+    office.term("arrived = { bob = 2040-01-19T12:00:00Z }");
+    let roster = "Identifier,Full name,Grade,Last modified (submission)\n\
+                  Participant 5,Ada Byron,,2040-01-20 12:00\n";
+    office.write("roster.csv", roster);
+    office.run("--out @/out --table --roster @/roster.csv");
+    assert_eq!(["Ada_Byron_5", "bob"].map(|name| office.outcome(name).2), [20, 10]);
+    assert!(!office.list().contains("is unknown"));
+    office.term("");
+    office.run("--out @/out --table");
+    assert!(office.outcome("bob").2 == 0 && office.notes("bob").contains("is unknown"));
+}
+
+/// Runs the script with a grader that only reads.
+#[test]
+#[cfg(target_os = "linux")]
+fn the_autograder_of_gradescope_knows_the_time() {
+    use std::process::Command;
+
+    let office = Office::new();
+    office.write(&format!("submission/{SERVER}"), "work");
+    office.write(
+        "submission_metadata.json",
+        r#"{"created_at": "2040-01-21T04:00:00.365935-08:00", "users": [{"email": "ada@x"}],
+            "assignment": {"due_date": "2040-01-15T15:59:00.000000-08:00"}}"#,
+    );
+    office.write("source/grade.toml", office.read("grade.toml"));
+    office.write("source/key", "0123456789abcdef");
+    let (root, staff) = (env!("CARGO_MANIFEST_DIR"), "source/labs/target/debug/staff");
+    let program = env!("CARGO_BIN_EXE_staff");
+    office.write(
+        staff,
+        format!(
+            "#!/bin/bash\nwords=(\"${{@/#..\\//$PWD/../}}\")\ncd '{root}'\n\
+             exec '{program}' \"${{words[@]/#@..\\//@$OLDPWD/../}}\" --read-only\n"
+        ),
+    );
+    assert!(Command::new("chmod").arg("+x").arg(office.path(staff)).status().unwrap().success());
+    let run = || {
+        let mut script = Command::new(format!("{root}/../../grading/gradescope/run_autograder"));
+        script.env("AUTOGRADER", office.path("")).env("TMPDIR", office.path(""));
+        let output = script.output().unwrap();
+        assert!(output.status.success(), "{}", crate::text(&output));
+        office.read("results/results.json")
+    };
+    assert!(run().contains("Gradescope marks it as late"));
+    office.term("extensions = { 'ada@x' = 1 }");
+    office.write("source/term.toml", office.read("term.toml"));
+    assert!(run().contains("5 days late, 2 more than the 3 late days"));
+}
