@@ -26,7 +26,7 @@ use std::fmt::Write;
 use crate::budget::{Budget, Limit};
 use crate::check::{Options, Stuck, Verdict, check, check_operations_verbose};
 use crate::history::{HistoryError, Operation, unused_clients};
-use crate::model::{Model, Step};
+use crate::model::{Model, Step, Written};
 use crate::search::Detail;
 use crate::text::short_line;
 use crate::timeline::sort_by_times;
@@ -39,6 +39,10 @@ pub struct Explanation {
     /// Operations that cannot be ordered, even if the answers of all others are ignored. Positions
     /// in the history, in the order of their calls.
     pub operations: Vec<usize>,
+    /// Other operations that write the values in question, such as a transaction that one of
+    /// `operations` sees and another one misses. Their own answers play no part. At most 8
+    /// positions in the history, in the order of their calls; only the built-in models name any.
+    pub writers: Vec<usize>,
     /// Whether this set is known to be smallest: if the answer of any of these operations is
     /// ignored, the rest is linearizable. `false` if the budget was used up before this was
     /// certain.
@@ -60,6 +64,9 @@ const STEPS_EACH: u64 = 400_000;
 /// If that was not enough, only so many of the last operations are loosened, fewer and fewer.
 const WINDOWS: [usize; 3] = [400, 100, 25];
 
+/// The largest number of writers that an explanation lists, and of failed ones.
+const MAX_WRITERS: usize = 8;
+
 /// Explains the first illegal partition. `None` if no partition is known to be illegal.
 ///
 /// This may cost more than the check. After some ten million steps, answers from long before the
@@ -74,6 +81,17 @@ pub fn explain<M: Model<Input: Clone, Output: Clone>>(
     history: &[Operation<M::Input, M::Output>],
     options: &Options<'_>,
 ) -> Result<Option<Explanation>, HistoryError> {
+    explain_with_failed(model, history, &[], options)
+}
+
+/// Like [`explain`]. `failed` has the operations that were reported not to have happened, and so
+/// are not in the history. The text names those whose values were read nevertheless.
+pub fn explain_with_failed<M: Model<Input: Clone, Output: Clone>>(
+    model: &M,
+    history: &[Operation<M::Input, M::Output>],
+    failed: &[Operation<M::Input, M::Output>],
+    options: &Options<'_>,
+) -> Result<Option<Explanation>, HistoryError> {
     let report = check_operations_verbose(model, history, options)?;
     let Some(part) = report.first_illegal() else { return Ok(None) };
     let Some(stuck) = part.stuck else { return Ok(None) };
@@ -82,7 +100,14 @@ pub fn explain<M: Model<Input: Clone, Output: Clone>>(
     let smallest = !shrink.gave_up;
     sort_by_times(&mut operations, |at| (history[at].call, 0));
     let order = part.linearizations.first().cloned().unwrap_or_default();
+    let found: Vec<_> = operations.iter().map(|at| &history[*at]).collect();
+    let others = part.operations.iter().copied().filter(|at| !operations.contains(at));
+    let writers = find_writers(model, &found, history, others, false);
+    let in_part = (0..failed.len()).filter(|at| model.partition(&failed[*at].input) == *part.name);
+    let failed_writers = find_writers(model, &found, failed, in_part, true);
+    let failed: Vec<_> = failed_writers.into_iter().map(|at| &failed[at]).collect();
     let mut explanation = Explanation {
+        writers,
         partition: part.name.clone(),
         operations,
         smallest,
@@ -92,8 +117,44 @@ pub fn explain<M: Model<Input: Clone, Output: Clone>>(
         text: String::new(),
     };
     let ends: Vec<&[usize]> = part.linearizations.iter().map(|order| &**order).collect();
-    explanation.text = tell(model, history, &explanation, &ends, &part.operations);
+    explanation.text = tell(model, history, &explanation, &ends, &part.operations, &failed);
     Ok(Some(explanation))
+}
+
+/// Those of the `candidates` in `all` that write a value in question, in the order of their calls.
+/// If values repeat and there are too many, the ones nearest in time to `found` are kept.
+fn find_writers<M: Model>(
+    model: &M,
+    found: &[&Operation<M::Input, M::Output>],
+    all: &[Operation<M::Input, M::Output>],
+    candidates: impl Iterator<Item = usize>,
+    have_failed: bool,
+) -> Vec<usize> {
+    let answers: Vec<_> = found.iter().filter_map(|it| Some((&it.input, it.output()?))).collect();
+    let (mut writers, mut seen) = (Vec::new(), Vec::new());
+    for at in candidates {
+        let Operation { input, call, .. } = &all[at];
+        let is_read_before_call = || {
+            let earlier = found.iter().filter(|read| read.return_time() < Some(*call));
+            let earlier: Vec<_> =
+                earlier.filter_map(|it| Some((&it.input, it.output()?))).collect();
+            model.written(input, &earlier) != Written::Unseen
+        };
+        match model.written(input, &answers) {
+            Written::Unseen => {}
+            Written::Seen if !have_failed && !is_read_before_call() => seen.push(at),
+            _ => writers.push(at),
+        }
+    }
+    // The writers of all members of a large collection would explain nothing.
+    if writers.is_empty() && seen.len() <= MAX_WRITERS {
+        writers = seen;
+    }
+    let last = found.last().map_or(0, |last| last.call);
+    sort_by_times(&mut writers, |at| (all[at].call.abs_diff(last), 0));
+    writers.truncate(MAX_WRITERS);
+    sort_by_times(&mut writers, |at| (all[at].call, 0));
+    writers
 }
 
 /// A partition in which operations can be loosened. All positions are those in the history.
@@ -224,6 +285,7 @@ fn tell<M: Model>(
     explanation: &Explanation,
     ends: &[&[usize]],
     partition: &[usize],
+    failed: &[&Operation<M::Input, M::Output>],
 ) -> String {
     let of = partition.len();
     let mut text = String::new();
@@ -263,6 +325,18 @@ fn tell<M: Model>(
         } else {
             "There may be a smaller set; the budget ended the search for it.\n"
         };
+    }
+    if !explanation.writers.is_empty() || !failed.is_empty() {
+        text += "The values in question are written by:\n";
+    }
+    for at in &explanation.writers {
+        let _ = writeln!(text, "  {}", line(*at));
+    }
+    for Operation { call, client, input, .. } in failed {
+        let what = model.describe_operation(input, None);
+        let what =
+            short_line(what.trim_end_matches("no answer").trim_end_matches([' ', ':', '-', '>']));
+        let _ = writeln!(text, "  [{call}, failed] client {client}: {what}");
     }
     let part = short_line(&explanation.partition);
     let of_part = if part.is_empty() { "" } else { " of " };

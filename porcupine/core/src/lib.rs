@@ -65,6 +65,7 @@ mod online;
 mod picture;
 mod progress;
 mod recorder;
+mod relaxed;
 mod search;
 mod sequential;
 mod split;
@@ -77,10 +78,14 @@ pub use check::{
     check_operations, check_operations_verbose, check_partitions,
 };
 pub use decide::{Interval, Partition};
+#[doc(hidden)] // for the command
+pub use explain::explain_with_failed;
 pub use explain::{Explanation, explain, is_smallest};
 #[doc(hidden)] // for porcupine::formats
 pub use history::unused_clients;
 pub use history::{Event, EventKind, HistoryError, Operation, Returned, operations_from_events};
+#[doc(hidden)] // for the models of porcupine::workloads
+pub use model::Written;
 pub use model::{Model, Outlook, Step};
 pub use nondeterministic::{NondeterministicModel, PowerSet};
 pub use online::{Online, Violation};

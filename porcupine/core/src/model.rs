@@ -106,6 +106,17 @@ pub trait Model: Sync {
         false
     }
 
+    /// Whether this operation is a read as well as a write: it may change the state, and its answer
+    /// returns data. Examples are a dequeue, and a transaction that reads one key and writes
+    /// another. A mere acknowledgement, even that of a compare-and-set, returns no data.
+    ///
+    /// Only the session guarantees ([`check_read_your_writes`](crate::check_read_your_writes) and
+    /// [`check_monotonic_reads`](crate::check_monotonic_reads)) use this method. The default is
+    /// `false`, so that only [read-only](Model::read_only) operations count as reads.
+    fn reads_and_writes(&self, input: &Self::Input, output: &Self::Output) -> bool {
+        false
+    }
+
     /// What the search can know about an open operation in `state` and all later states, without
     /// executing it.
     ///
@@ -214,6 +225,40 @@ pub trait Model: Sync {
         all: &[&Self::Input],
     ) -> Option<String> {
         None
+    }
+
+    /// Whether the answers in `found` contain a value that `input` writes. An explanation lists
+    /// such operations, because a contradiction between reads makes no sense without them.
+    #[doc(hidden)]
+    fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
+        Written::Unseen
+    }
+}
+
+/// How the answers of an explanation relate to a write. See `Model::written`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Written {
+    Unseen,
+    /// Its value is in a collection that was read, like many others.
+    Seen,
+    /// Its value is the answer of a read, or the reads disagree about it.
+    InQuestion,
+}
+
+impl Written {
+    /// For answers that consist of one value.
+    pub fn if_returned(is_returned: bool) -> Written {
+        if is_returned { Written::InQuestion } else { Written::Unseen }
+    }
+
+    /// For answers that are collections: whether each one that should contain the value does.
+    pub(crate) fn if_contained(contained: impl Iterator<Item = bool> + Clone) -> Written {
+        match (contained.clone().any(|it| it), contained.clone().all(|it| it)) {
+            (false, _) => Written::Unseen,
+            (true, true) => Written::Seen,
+            (true, false) => Written::InQuestion,
+        }
     }
 }
 

@@ -21,6 +21,7 @@ use crate::check::{Options, Verdict, check};
 use crate::hash::Set;
 use crate::history::{HistoryError, Operation};
 use crate::model::{Model, Outlook};
+use crate::relaxed::{Demand, Relaxed};
 use crate::search::Detail;
 use crate::search::space::{Space, StateSpace};
 use crate::split::{Times, split};
@@ -227,9 +228,14 @@ impl Orders<'_> {
 /// changes of its client in the partition, in their order, together with any changes of other
 /// clients, in any order.
 ///
-/// A read is an operation that is [read-only](Model::read_only); all others are writes. For a model
-/// without read-only operations, the verdict is [`Verdict::Ok`]. The budget applies to the whole
-/// check.
+/// A read is an operation that is [read-only](Model::read_only), or that
+/// [reads and writes](Model::reads_and_writes); every operation that is not read-only is a write.
+/// For a model without reads, the verdict is [`Verdict::Ok`].
+///
+/// If an operation reads and writes, a contradiction may be due to either half. The verdict is then
+/// [`Verdict::Ok`] only if the guarantee holds with both halves, [`Verdict::Illegal`] only if it is
+/// violated by the half that it is about, and otherwise [`Verdict::Unknown`]. The budget applies to
+/// the whole check.
 pub fn check_read_your_writes<M: Model<Input: Clone, Output: Clone>>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
@@ -249,7 +255,7 @@ pub fn check_monotonic_reads<M: Model<Input: Clone, Output: Clone>>(
     options: &Options<'_>,
 ) -> Result<Verdict, HistoryError> {
     let mut sessions = Sessions::new(model, history, options)?;
-    worst(sessions.each().iter().map(|(_, reads)| sessions.explained(reads)))
+    worst(sessions.each().iter().map(|(_, reads)| sessions.never_goes_back(reads)))
 }
 
 /// Illegal if one verdict is illegal, otherwise unknown if one is unknown.
@@ -275,6 +281,8 @@ struct Sessions<'a, M: Model> {
     part_of: Vec<usize>,
     /// For each operation whether it is a read that was answered.
     reads: Vec<bool>,
+    /// For each operation whether it is such a read and also a write.
+    mixed: Vec<bool>,
     /// The operations of each partition that may change it.
     changes: Vec<Vec<usize>>,
     /// Steps left for all searches. To copy an operation is a step, too.
@@ -289,16 +297,21 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Sessions<'a, M> {
     ) -> Result<Self, HistoryError> {
         let (clients, part_of) = sorted(model, history)?;
         let mut reads = vec![false; history.len()];
+        let mut mixed = reads.clone();
         let mut changes = vec![Vec::new(); history.len()];
         for (at, operation) in history.iter().enumerate() {
             if !model.read_only(&operation.input, operation.output()) {
                 changes[part_of[at]].push(at);
+                mixed[at] = operation
+                    .output()
+                    .is_some_and(|output| model.reads_and_writes(&operation.input, output));
+                reads[at] = mixed[at];
             } else {
                 reads[at] = operation.returned.is_some();
             }
         }
         let left = options.budget.steps.unwrap_or(u64::MAX);
-        Ok(Sessions { model, history, options, clients, part_of, reads, changes, left })
+        Ok(Sessions { model, history, options, clients, part_of, reads, mixed, changes, left })
     }
 
     /// The answered operations of each client in each partition, in order, and the reads among
@@ -325,15 +338,20 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Sessions<'a, M> {
             if due.peek().is_none() {
                 break;
             }
-            if due.next_if_eq(&at).is_some() || !self.reads[*at] {
+            if due.next_if_eq(&at).is_some() || !self.reads[*at] || self.mixed[*at] {
                 needed.push(*at);
             }
         }
         let found = self.explained(&needed)?;
         // One order with several reads is more than is asked for, and mostly exists. If it does
         // not, the reads are halved.
-        if found == Verdict::Ok || reads.len() < 2 {
+        if found == Verdict::Ok {
             return Ok(found);
+        }
+        if let [read] = *reads {
+            let demand = |at| if at == read { Demand::Answer } else { Demand::Effect };
+            let is_exact = needed.iter().all(|at| *at == read || !self.mixed[*at]);
+            return if is_exact { Ok(found) } else { self.violated(found, &needed, demand) };
         }
         if self.left == 0 {
             return Ok(Verdict::Unknown);
@@ -342,16 +360,61 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Sessions<'a, M> {
         worst([first, second].into_iter().map(|reads| self.sees_writes(own, reads)))
     }
 
+    /// Whether these reads of one client are explained by one growing sequence of changes.
+    fn never_goes_back(&mut self, reads: &[usize]) -> Result<Verdict, HistoryError> {
+        let found = self.explained(reads)?;
+        let is_exact = reads.iter().all(|at| !self.mixed[*at]);
+        if is_exact { Ok(found) } else { self.violated(found, reads, |_| Demand::Answer) }
+    }
+
+    /// Confirms an illegal `verdict` of [`Sessions::explained`]: it stands only if `needed` has no
+    /// order even if just `demand` is asked of the operations that both read and write.
+    fn violated(
+        &mut self,
+        verdict: Verdict,
+        needed: &[usize],
+        demand: impl Fn(usize) -> Demand,
+    ) -> Result<Verdict, HistoryError> {
+        if verdict != Verdict::Illegal {
+            return Ok(verdict);
+        }
+        let Some(whole) = self.trial(needed) else { return Ok(Verdict::Unknown) };
+        let (mut trial, mut effects) = (Vec::new(), Vec::new());
+        for (place, Operation { client, call, input, returned, meta }) in
+            whole.into_iter().enumerate()
+        {
+            let mixed = needed.get(place).filter(|at| self.mixed[**at]);
+            let demand = mixed.map_or(Demand::Both, |at| demand(*at));
+            if demand == Demand::Answer {
+                // Its write may take effect at any time after its read, or never.
+                let client = -1 - place as i64;
+                effects.push(Operation::pending(client, call + 6, (Demand::Effect, input.clone())));
+            }
+            trial.push(Operation { client, call, input: (demand, input), returned, meta });
+        }
+        trial.append(&mut effects);
+        let found = self.search(&Relaxed(self.model), &trial)?;
+        Ok(if found == Verdict::Illegal { found } else { Verdict::Unknown })
+    }
+
     /// Whether these operations of one client happened in this order, each as it was answered, with
     /// any of the other changes to the partition in between. That is a question of linearizability:
     /// the operations follow each other, and the other changes are calls that never returned.
     fn explained(&mut self, needed: &[usize]) -> Result<Verdict, HistoryError> {
-        let Some(first) = needed.first() else { return Ok(Verdict::Ok) };
-        let changes = &self.changes[self.part_of[*first]];
+        if needed.is_empty() {
+            return Ok(Verdict::Ok);
+        }
+        self.trial(needed).map_or(Ok(Verdict::Unknown), |trial| self.search(self.model, &trial))
+    }
+
+    /// The history for [`Sessions::explained`], which begins with `needed`. `None` if the budget is
+    /// used up.
+    fn trial(&mut self, needed: &[usize]) -> Option<Vec<Operation<M::Input, M::Output>>> {
+        let changes = &self.changes[self.part_of[*needed.first()?]];
         self.left = self.left.saturating_sub((needed.len() + changes.len()) as u64);
         if self.left == 0 || self.options.budget.stop.is_some_and(|stop| stop()) {
             self.left = 0;
-            return Ok(Verdict::Unknown);
+            return None;
         }
         let answered = (1u64..).zip(needed).filter_map(|(place, at)| {
             let Operation { input, .. } = &self.history[*at];
@@ -364,10 +427,17 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Sessions<'a, M> {
             .iter()
             .filter(|at| own.binary_search(at).is_err())
             .map(|at| Operation::pending(1 + *at as i64, 0, self.history[*at].input.clone()));
-        let trial: Vec<_> = answered.chain(others).collect();
+        Some(answered.chain(others).collect())
+    }
+
+    fn search<N: Model>(
+        &mut self,
+        model: &N,
+        trial: &[Operation<N::Input, N::Output>],
+    ) -> Result<Verdict, HistoryError> {
         let budget = Budget { steps: Some(self.left), ..self.options.budget };
         let options = Options { budget, ..*self.options };
-        let report = check(self.model, &trial, &options, Detail::Verdict)?;
+        let report = check(model, trial, &options, Detail::Verdict)?;
         self.left = self.left.saturating_sub(report.steps());
         Ok(report.verdict())
     }

@@ -155,6 +155,11 @@ pub(super) fn transaction(value: &Value) -> Result<Vec<Step<'_>>, Problem> {
         .map(|step| {
             let parts = match step.as_seq() {
                 Some([function, key, value]) => function.as_name().map(|name| (name, key, value)),
+                // Elle allows a call to leave out the result that a read does not have yet.
+                Some([function, key]) => function
+                    .as_name()
+                    .filter(|name| is_read(name))
+                    .map(|name| (name, key, &Value::Nil)),
                 _ => None,
             };
             parts.ok_or_else(|| wrong("a step", step, "[function key value]"))

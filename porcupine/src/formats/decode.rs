@@ -117,7 +117,7 @@ pub fn history_with_notes<M: Readable>(
     rules: &Rules,
     notes: &mut Notes,
 ) -> Result<History<M::Input, M::Output>, Error> {
-    read(model, records, rules, notes, false, |_, input| input)
+    read(model, records, rules, notes, Part::Single, |_, input| input)
 }
 
 /// Converts the records of a file about many objects, each with a key, to operations for
@@ -139,7 +139,27 @@ pub fn keyed_history_with_notes<M: Readable>(
     rules: &Rules,
     notes: &mut Notes,
 ) -> Result<KeyedHistory<M::Input, M::Output>, Error> {
-    read(model, records, rules, notes, true, |key, input| keyed::Input { key, input })
+    read(model, records, rules, notes, Part::Keyed, |key, input| keyed::Input { key, input })
+}
+
+/// The operations that [`keyed_history`] and [`history`] leave out because they did not happen, as
+/// calls without a return. An explanation needs them if their values were read nevertheless.
+pub fn failed_calls<M: Readable>(
+    model: &M,
+    records: &Records,
+    rules: &Rules,
+) -> Result<KeyedHistory<M::Input, M::Output>, Error> {
+    let notes = &mut Notes::default();
+    read(model, records, rules, notes, Part::Failed, |key, input| keyed::Input { key, input })
+}
+
+/// Which operations of a file are read.
+#[derive(Clone, Copy, PartialEq)]
+enum Part {
+    /// Those that may have happened, to a single object or to objects with keys.
+    Single,
+    Keyed,
+    Failed,
 }
 
 /// Whether the values of all calls are pairs of a key and an argument. This is the case if all
@@ -156,13 +176,13 @@ pub fn keys_are_inside<M: Readable>(records: &Records) -> bool {
             .all(|record| record.value.as_pair().is_some_and(|(_, value)| fits(record, value)))
 }
 
-/// Converts all records. `with_key` gets the name of each key, and uses it if `is_keyed`.
+/// Converts all records. `with_key` gets the name of each key, and may ignore it.
 fn read<M: Readable, I>(
     model: &M,
     records: &Records,
     rules: &Rules,
     notes: &mut Notes,
-    is_keyed: bool,
+    part: Part,
     mut with_key: impl FnMut(Arc<str>, M::Input) -> I,
 ) -> Result<History<I, M::Output>, Error> {
     let all = &records.records;
@@ -170,7 +190,7 @@ fn read<M: Readable, I>(
         model,
         rules,
         notes,
-        is_keyed,
+        is_keyed: part != Part::Single,
         has_keys: all.iter().any(|record| record.key.is_some()),
         answers_have_keys: rules.keys_inside && all.iter().any(repeats_its_key),
         keys: BTreeMap::new(),
@@ -179,7 +199,12 @@ fn read<M: Readable, I>(
     };
     let mut history = History { operations: Vec::new(), lines: Vec::new(), unit: records.unit };
     for record in all {
-        let Some((key, operation)) = reader.operation(record)? else { continue };
+        let (key, operation) = reader.operation(record)?;
+        let has_failed =
+            matches!(record.outcome, Outcome::Failed { .. }) && operation.returned.is_none();
+        if has_failed != (part == Part::Failed) {
+            continue;
+        }
         let Operation { client, call, input, returned, meta } = operation;
         history.lines.push(record.line);
         history.operations.push(Operation {
@@ -191,7 +216,9 @@ fn read<M: Readable, I>(
         });
     }
     reader.types.check()?;
-    renumber(&mut history.operations, notes);
+    if part != Part::Failed {
+        renumber(&mut history.operations, notes);
+    }
     Ok(history)
 }
 
@@ -220,8 +247,8 @@ struct Reader<'a, 'r, M> {
 type Named<M> = (Arc<str>, Operation<<M as Model>::Input, <M as Model>::Output>);
 
 impl<'r, M: Readable> Reader<'_, 'r, M> {
-    /// `None` if the operation did not happen.
-    fn operation(&mut self, record: &'r Record) -> Result<Option<Named<M>>, Error> {
+    /// An operation that did not happen has no return.
+    fn operation(&mut self, record: &'r Record) -> Result<Named<M>, Error> {
         let at = |problem| Error::at(record.line, problem);
         let (key, value) = self.key_and_value(record).map_err(at)?;
         let function = &*record.function;
@@ -240,7 +267,7 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
                 Some(output) => Some(Returned { time: *time, output }),
                 None => {
                     self.notes.add("operations that did not happen", record.line);
-                    return Ok(None);
+                    None
                 }
             },
             Outcome::Ok { time, .. } => {
@@ -263,7 +290,7 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
             }
         };
         let Record { process: client, call, .. } = *record;
-        Ok(Some((name, Operation { client, call, input, returned, meta: record.meta.clone() })))
+        Ok((name, Operation { client, call, input, returned, meta: record.meta.clone() }))
     }
 
     fn key_and_value(

@@ -271,9 +271,7 @@ fn note_own_fields(fields: &[(Value, Value)], line: u32, notes: &mut Notes) -> R
 }
 
 fn is_transaction(value: &Value) -> bool {
-    let is_step =
-        |step: &Value| matches!(step.as_seq(), Some([name, _, _]) if name.as_name().is_some());
-    value.as_seq().is_some_and(|steps| steps.iter().all(is_step))
+    super::answers::transaction(value).is_ok()
 }
 
 /// Whether the value with which a call failed or timed out is the argument of another call. A name

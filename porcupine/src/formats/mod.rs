@@ -51,6 +51,8 @@ use crate::models::{AppendKv, VersionedKv, append_kv, versioned_kv};
 use packed::plain;
 
 pub use annotations::annotations;
+#[doc(hidden)] // for the command
+pub use decode::failed_calls;
 pub use decode::{
     Call, Readable, Rules, history, history_with_notes, keyed_history, keyed_history_with_notes,
     keys_are_inside,

@@ -23,10 +23,17 @@ fn found<'a, A: PartialEq>(
     }
     let mut found = Vec::new();
     for (at, (called, step)) in called.iter().zip(steps).enumerate() {
+        let written = answer.as_seq().map_or(answer, |steps| &steps[at]);
+        let what = || format!("step {} of the answer", at + 1);
         if access(step).as_ref() != Ok(called) {
-            let step = answer.as_seq().map_or(answer, |steps| &steps[at]);
-            let what = format!("step {} of the answer", at + 1);
-            return Err(wrong(what, step, "the function and the key of the call"));
+            return Err(wrong(what(), written, "the function and the key of the call"));
+        }
+        if written.as_pair().is_some() {
+            return Err(wrong(
+                what(),
+                written,
+                "[function key value], with the result of the read",
+            ));
         }
         found.extend(is_read(step.0).then_some(step.2));
     }

@@ -6,7 +6,7 @@ use std::hash::Hash;
 use std::marker::PhantomData;
 
 use porcupine_core::models::register::{self, Register};
-use porcupine_core::{Model, Partition, Step};
+use porcupine_core::{Model, Partition, Step, Written};
 
 /// The model. The key has no value at first.
 #[derive(Clone, Copy, Debug, Default)]
@@ -99,6 +99,21 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for KeyValue<V> {
             operations.push((input, output));
         }
         partition.translated(&operations, |register| Register::starting_at(None).decide(register))
+    }
+
+    fn reads_and_writes(&self, _input: &Self::Input, output: &Self::Output) -> bool {
+        matches!(output, Output::Found(true))
+    }
+
+    fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
+        let (Input::Put(value) | Input::Cas(_, Some(value))) = input else {
+            return Written::Unseen;
+        };
+        Written::if_returned(
+            found
+                .iter()
+                .any(|(_, answer)| matches!(answer, Output::Value(Some(seen)) if seen == value)),
+        )
     }
 
     fn describe_operation(&self, input: &Input<V>, output: Option<&Output<V>>) -> String {

@@ -128,6 +128,10 @@ impl Model for LeaseWithGaps {
         }
     }
 
+    fn reads_and_writes(&self, input: &Self::Input, output: &Self::Output) -> bool {
+        Lease.reads_and_writes(input, output)
+    }
+
     fn describe_operation(&self, input: &Input, output: Option<&Output>) -> String {
         Lease.describe_operation(input, output)
     }

@@ -16,7 +16,7 @@ use std::fmt::Debug;
 use std::hash::Hash;
 
 use porcupine_core::models::{Counter, ListAppend, MultiRegister};
-use porcupine_core::{Model, Partition, Step};
+use porcupine_core::{Model, Partition, Step, Written};
 
 pub use key_value::KeyValue;
 pub use lease_with_gaps::LeaseWithGaps;
@@ -69,6 +69,14 @@ macro_rules! as_the_model {
 
         fn read_only(&self, input: &Self::Input, output: Option<&Self::Output>) -> bool {
             self.0.read_only(input, output)
+        }
+
+        fn reads_and_writes(&self, input: &Self::Input, output: &Self::Output) -> bool {
+            self.0.reads_and_writes(input, output)
+        }
+
+        fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
+            self.0.written(input, found)
         }
 
         fn independent(&self, one: &Self::Input, other: &Self::Input) -> bool {

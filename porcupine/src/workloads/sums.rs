@@ -7,6 +7,9 @@
 //!
 //! Before that, each read is compared with the least and the greatest sum that is possible at its
 //! time. This finds a lost or a doubled add at once, unless the reserve can make up for it.
+//!
+//! The search gives up on a counter with adds of both signs and some twenty concurrent operations.
+//! There a read can be explained in thousands of ways, and a wrong choice shows only much later.
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::rc::Rc;
@@ -19,6 +22,8 @@ use super::open::{Open, Span};
 /// The orders that the search tries, for each operation and in addition. Then it gives up.
 const TRIES_EACH: usize = 64;
 const TRIES: usize = 100_000;
+/// The largest total of a reserve that is divided into adds of 1.
+const MAX_UNITS: i128 = 100_000;
 
 /// An operation that returned.
 #[derive(Clone, Copy, PartialEq)]
@@ -29,7 +34,7 @@ struct Change {
 }
 
 /// The operations of a partition.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Sums {
     changes: Vec<Change>,
     spans: Vec<Span>,
@@ -78,6 +83,11 @@ pub(super) fn decide(initial: i64, partition: &Partition<'_, Input, Output>) -> 
     if !sums.are_within_bounds(initial.into(), partition.positions() as usize) {
         return Some(false);
     }
+    if let Some(coarse) = sums.with_divisible_reserve()
+        && coarse.search(initial.into(), partition) == Some(false)
+    {
+        return Some(false);
+    }
     sums.search(initial.into(), partition)
 }
 
@@ -91,6 +101,23 @@ struct Order {
 }
 
 impl Sums {
+    /// The same history, except that any part of an add in the reserve may take effect. That allows
+    /// more orders, so a violation here is one of the real history. It is found much sooner,
+    /// because the many ways to take one total from the reserve become one. `None` if the counter
+    /// can shrink, or if there is nothing to gain.
+    fn with_divisible_reserve(&self) -> Option<Sums> {
+        let total: i128 = self.reserve.iter().map(|(by, spans)| by * spans.len() as i128).sum();
+        if !self.grows || self.reserve.len() < 2 || total > MAX_UNITS {
+            return None;
+        }
+        let mut units: Vec<Span> = Vec::new();
+        for (amount, spans) in &self.reserve {
+            (0..*amount).for_each(|_| units.extend(spans));
+        }
+        units.sort_by_key(|span| span.call);
+        Some(Sums { reserve: vec![(1, units)], ..self.clone() })
+    }
+
     /// Whether every sum that was found lies between the least and the greatest possible one.
     fn are_within_bounds(&self, initial: i128, positions: usize) -> bool {
         // Sums up to each position: of the positive and of the negative amounts that were called,

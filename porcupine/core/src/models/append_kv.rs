@@ -27,7 +27,7 @@ use std::sync::Arc;
 use super::clusters::{Clusters, Span};
 use crate::decide::Partition;
 use crate::history::Operation;
-use crate::model::{Model, Step};
+use crate::model::{Model, Step, Written};
 
 /// The model. By default a history is split by key.
 #[derive(Clone, Debug, Default)]
@@ -280,6 +280,16 @@ impl Model for AppendKv {
         // The other values are shared with the states before.
         let longest = state.0.values().flatten().map(|value| value.len()).max();
         state.0.len() * 2 * size_of::<(Arc<str>, Option<Arc<str>>)>() + longest.unwrap_or(0)
+    }
+
+    fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
+        let (Input::Put { value, .. } | Input::Append { value, .. }) = input else {
+            return Written::Unseen;
+        };
+        Written::if_contained(found.iter().filter_map(|(_, answer)| match answer {
+            Output::Value(seen) => Some(!value.is_empty() && seen.contains(&**value)),
+            Output::Done => None,
+        }))
     }
 
     fn describe_operation(&self, input: &Input, output: Option<&Output>) -> String {

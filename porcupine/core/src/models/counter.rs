@@ -72,6 +72,10 @@ impl Model for Counter {
         matches!((one, other), (Input::Add(_), Input::Add(_)) | (Input::Read, Input::Read))
     }
 
+    fn reads_and_writes(&self, input: &Self::Input, _output: &Self::Output) -> bool {
+        matches!(input, Input::AddAndGet(_))
+    }
+
     fn describe_operation(&self, input: &Input, output: Option<&Output>) -> String {
         let call = match input {
             Input::Add(n) => format!("add {n}"),

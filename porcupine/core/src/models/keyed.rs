@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use crate::decide::Partition;
-use crate::model::{Model, Outlook, Step};
+use crate::model::{Model, Outlook, Step, Written};
 
 /// One copy of a model for each key, all with the same initial state. Histories are checked key by
 /// key.
@@ -79,6 +79,16 @@ impl<M: Model> Model for Keyed<M> {
 
     fn state_bytes(&self, state: &M::State) -> usize {
         self.0.state_bytes(state)
+    }
+
+    fn reads_and_writes(&self, input: &Self::Input, output: &Self::Output) -> bool {
+        self.0.reads_and_writes(&input.input, output)
+    }
+
+    fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
+        let same = found.iter().filter(|(other, _)| other.key == input.key);
+        let found: Vec<_> = same.map(|(other, output)| (&other.input, *output)).collect();
+        self.0.written(&input.input, &found)
     }
 
     fn describe_operation(&self, input: &Input<M::Input>, output: Option<&M::Output>) -> String {

@@ -88,6 +88,10 @@ impl Model for Lease {
         )
     }
 
+    fn reads_and_writes(&self, _input: &Self::Input, output: &Self::Output) -> bool {
+        matches!(output, Output::Granted(_))
+    }
+
     fn describe_operation(&self, input: &Input, output: Option<&Output>) -> String {
         let call = match input {
             Input::Acquire => "acquire".into(),

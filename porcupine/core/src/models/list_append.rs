@@ -11,7 +11,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::transaction;
-use crate::model::{Model, Step};
+use crate::model::{Model, Step, Written};
 
 /// The model. All lists are empty at first.
 #[derive(Clone, Copy, Debug)]
@@ -119,6 +119,23 @@ where
     /// An upper bound: states share the lists in which they do not differ.
     fn state_bytes(&self, state: &State<K, V>) -> usize {
         state.values().map(|list| size_of::<(K, Vec<V>)>() + list.len() * size_of::<V>()).sum()
+    }
+
+    fn reads_and_writes(&self, input: &Self::Input, _output: &Self::Output) -> bool {
+        transaction::reads_and_writes(input)
+    }
+
+    fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
+        // For each of its appends: where each read of that list has the value.
+        let places = transaction::seen_by(input, found, |value, list: &Vec<V>| {
+            (list.iter().position(|it| it == value), list.iter().rposition(|it| it == value))
+        });
+        let is_odd =
+            |places: &Vec<(_, _)>| places.iter().any(|it| *it != places[0] || it.0 != it.1);
+        match Written::if_contained(places.iter().flatten().map(|(first, _)| first.is_some())) {
+            Written::Seen if places.iter().any(is_odd) => Written::InQuestion,
+            written => written,
+        }
     }
 
     fn describe_operation(&self, input: &Input<K, V>, output: Option<&Output<V>>) -> String {

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::hash::Hash;
 
 use super::transaction;
-use crate::model::{Model, Step};
+use crate::model::{Model, Step, Written};
 
 /// The model. A register is empty before its first write, unless [`MultiRegister::starting_at`]
 /// gives it a value.
@@ -93,6 +93,15 @@ where
 
     fn state_bytes(&self, state: &BTreeMap<K, V>) -> usize {
         state.len() * (size_of::<(K, V)>() + size_of::<usize>())
+    }
+
+    fn reads_and_writes(&self, input: &Self::Input, _output: &Self::Output) -> bool {
+        transaction::reads_and_writes(input)
+    }
+
+    fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
+        let is_it = |value: &V, seen: &Option<V>| seen.as_ref() == Some(value);
+        Written::if_returned(transaction::seen_by(input, found, is_it).concat().contains(&true))
     }
 
     fn describe_operation(&self, input: &Input<K, V>, output: Option<&Output<V>>) -> String {

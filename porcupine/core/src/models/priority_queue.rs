@@ -7,7 +7,7 @@ use std::hash::Hash;
 use std::marker::PhantomData;
 
 pub use super::queue::Output;
-use crate::model::{Model, Step};
+use crate::model::{Model, Step, Written};
 
 /// The model. Empty at first. A value that was inserted several times is in the queue several
 /// times.
@@ -72,6 +72,17 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for PriorityQueue<V> {
 
     fn state_bytes(&self, state: &Vec<V>) -> usize {
         state.len() * size_of::<V>()
+    }
+
+    fn reads_and_writes(&self, input: &Self::Input, output: &Self::Output) -> bool {
+        matches!((input, output), (Input::RemoveMin, Output::Value(_)))
+    }
+
+    fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
+        let Input::Insert(value) = input else { return Written::Unseen };
+        Written::if_returned(
+            found.iter().any(|(_, answer)| matches!(answer, Output::Value(seen) if seen == value)),
+        )
     }
 
     fn describe_operation(&self, input: &Input<V>, output: Option<&Output<V>>) -> String {

@@ -7,7 +7,7 @@ use std::marker::PhantomData;
 
 use crate::decide::Partition;
 use crate::hash::Map;
-use crate::model::{Model, Step};
+use crate::model::{Model, Step, Written};
 use crate::timeline::NONE;
 
 /// The model. A queue of any length, empty at first.
@@ -243,6 +243,17 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for Queue<V> {
 
     fn state_bytes(&self, state: &VecDeque<V>) -> usize {
         state.capacity() * size_of::<V>()
+    }
+
+    fn reads_and_writes(&self, _input: &Self::Input, output: &Self::Output) -> bool {
+        matches!(output, Output::Value(_))
+    }
+
+    fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
+        let Input::Enqueue(value) = input else { return Written::Unseen };
+        Written::if_returned(
+            found.iter().any(|(_, answer)| matches!(answer, Output::Value(seen) if seen == value)),
+        )
     }
 
     fn describe_operation(&self, input: &Input<V>, output: Option<&Output<V>>) -> String {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::clusters::{Clusters, NOBODY, Span};
 use crate::decide::Partition;
 use crate::hash::Map;
-use crate::model::{Model, Outlook, Step};
+use crate::model::{Model, Outlook, Step, Written};
 
 /// The model. A register is empty before the first write, unless [`Register::starting_at`] gives it
 /// a value.
@@ -150,6 +150,15 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for Register<V> {
             }
         }
         clusters.decide(partition)
+    }
+
+    fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
+        let (Input::Write(value) | Input::Cas(_, value)) = input else { return Written::Unseen };
+        Written::if_returned(
+            found
+                .iter()
+                .any(|(_, answer)| matches!(answer, Output::Value(Some(seen)) if seen == value)),
+        )
     }
 
     fn describe_operation(&self, input: &Input<V>, output: Option<&Output<V>>) -> String {

@@ -10,7 +10,7 @@ use std::marker::PhantomData;
 
 use crate::decide::Partition;
 use crate::history::Operation;
-use crate::model::{Model, Step};
+use crate::model::{Model, Step, Written};
 use crate::text::members;
 
 /// The model. The set is empty at first.
@@ -145,6 +145,21 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for Set<V> {
     fn read_only(&self, input: &Input<V>, output: Option<&Output<V>>) -> bool {
         matches!(input, Input::Contains(_) | Input::Members)
             || matches!(output, Some(Output::Changed(false)))
+    }
+
+    fn reads_and_writes(&self, _input: &Self::Input, output: &Self::Output) -> bool {
+        matches!(output, Output::Changed(true))
+    }
+
+    fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
+        let Input::Add(value) = input else { return Written::Unseen };
+        Written::if_contained(found.iter().filter_map(|found| match found {
+            (_, Output::Members(members)) => Some(members.contains(value)),
+            (Input::Contains(asked), Output::Is(is))
+            | (Input::Remove(asked), Output::Changed(is)) => (asked == value).then_some(*is),
+            (Input::Add(added), Output::Changed(false)) => (added == value).then_some(true),
+            _ => None,
+        }))
     }
 
     fn describe_operation(&self, input: &Input<V>, output: Option<&Output<V>>) -> String {

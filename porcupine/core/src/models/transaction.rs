@@ -52,6 +52,31 @@ pub(super) fn is_read_only(transaction: &[impl Access]) -> bool {
     transaction.iter().all(Access::is_read)
 }
 
+pub(super) fn reads_and_writes(transaction: &[impl Access]) -> bool {
+    transaction.iter().any(Access::is_read) && !is_read_only(transaction)
+}
+
+/// For each write of a transaction: the results of `compare` with its value and each answer that
+/// a read of its key has in `found`.
+pub(super) fn seen_by<A: Access, V, R>(
+    transaction: &[A],
+    found: &[(&Vec<A>, &Vec<V>)],
+    compare: impl Fn(&A::Value, &V) -> R,
+) -> Vec<Vec<R>> {
+    let reads = || {
+        found
+            .iter()
+            .flat_map(|(steps, answers)| steps.iter().filter(|it| it.is_read()).zip(*answers))
+    };
+    let writes =
+        transaction.iter().filter_map(|access| Some((access.parts().0, access.parts().1?)));
+    let seen = |(key, value)| {
+        let own = reads().filter(|(read, _)| read.parts().0 == key);
+        own.map(|(_, answer)| compare(value, answer)).collect()
+    };
+    writes.map(seen).collect()
+}
+
 /// Whether no transaction writes a key that the other one uses.
 pub(super) fn are_independent<A: Access>(one: &[A], other: &[A]) -> bool {
     let clash = |a: &A, b: &A| a.parts().0 == b.parts().0 && !(a.is_read() && b.is_read());

@@ -13,7 +13,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use crate::model::{Model, Outlook, Step};
+use crate::model::{Model, Outlook, Step, Written};
 
 /// The model. Histories are partitioned by key.
 #[derive(Clone, Copy, Debug, Default)]
@@ -138,6 +138,13 @@ impl Model for VersionedKv {
 
     fn partition<'a>(&self, input: &'a Input) -> Cow<'a, str> {
         Cow::Borrowed(input.key())
+    }
+
+    fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
+        let Input::Put { value, .. } = input else { return Written::Unseen };
+        Written::if_returned(found.iter().any(
+            |(_, answer)| matches!(answer, Output::Value { value: seen, .. } if seen == value),
+        ))
     }
 
     fn describe_operation(&self, input: &Input, output: Option<&Output>) -> String {

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use porcupine::{Model, Outlook, Partition, Step};
+use porcupine::{Model, Outlook, Partition, Step, Written};
 
 /// A model for histories as files have them: a client may go on after a call that timed out.
 ///
@@ -81,6 +81,14 @@ impl<M: Model> Model for AsRead<'_, M> {
 
     fn state_bytes(&self, state: &M::State) -> usize {
         self.model.state_bytes(state)
+    }
+
+    fn reads_and_writes(&self, input: &Self::Input, output: &Self::Output) -> bool {
+        self.model.reads_and_writes(input, output)
+    }
+
+    fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
+        self.model.written(input, found)
     }
 
     fn describe_operation(&self, input: &M::Input, output: Option<&M::Output>) -> String {

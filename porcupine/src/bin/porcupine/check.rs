@@ -7,8 +7,8 @@ use std::time::Instant;
 use anyhow::{Context, Result, bail};
 use porcupine::formats::{History, Notes};
 use porcupine::{
-    Annotation, Budget, HistoryError, Model, Options, PictureOptions, Report, Verdict,
-    check_operations, check_operations_verbose, check_partitions, explain, one_line,
+    Annotation, Budget, HistoryError, Model, Operation, Options, PictureOptions, Report, Verdict,
+    check_operations, check_operations_verbose, check_partitions, explain_with_failed, one_line,
     picture_with_names,
 };
 
@@ -54,13 +54,20 @@ impl Check<'_> {
         Ok(report.map_err(|error| with_line(error, &read.lines))?.verdict())
     }
 
-    /// Checks the history, and prints and draws all that is wanted.
+    /// Whether a violation has to be explained, as text or on a page.
+    pub(crate) fn explains(&self) -> bool {
+        self.wanted.explain || self.html.is_some()
+    }
+
+    /// Checks the history, and prints and draws everything that was requested. `failed` has the
+    /// operations that did not happen.
     #[expect(clippy::disallowed_methods, reason = "a command says how long it took")]
     pub(crate) fn run<M: Model<Input: Clone, Output: Clone> + Clone>(
         &self,
         model: M,
         name: ModelName,
         read: &History<M::Input, M::Output>,
+        failed: &[Operation<M::Input, M::Output>],
         notes: &Notes,
     ) -> Result<Exit> {
         let Check { file, wanted, watch, .. } = *self;
@@ -108,8 +115,8 @@ impl Check<'_> {
             let weaker = weaker::check(model, operations, &options.budget)?;
             (summary.weaker, reason) = (Some(weaker), weaker.text());
             tell(&output::indented(&reason), &summary)?;
-            if wanted.explain || self.html.is_some() {
-                explanation = explain(model, operations, &options)?;
+            if self.explains() {
+                explanation = explain_with_failed(model, operations, failed, &options)?;
             }
             if wanted.explain {
                 summary.explanation = explanation.as_ref();

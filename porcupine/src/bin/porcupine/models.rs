@@ -5,15 +5,16 @@ use std::io::{BufRead, Read as _};
 
 use anyhow::{Context, Result, anyhow, bail};
 use porcupine::formats::{
-    Format, History, KeyedHistory, Notes, Outcome, Readable, Records, Renames, Rules, Value,
-    balances, history_with_notes, keyed_history_with_notes, keys_are_inside, one_list_each,
+    Format, History, KeyedHistory, Notes, Outcome, Readable, Record, Records, Renames, Rules,
+    Value, balances, failed_calls, history_with_notes, keyed_history_with_notes, keys_are_inside,
+    one_list_each,
 };
 use porcupine::models::{
     AppendKv, Bank, Counter, Keyed, Lease, ListAppend, Lock, MultiRegister, Mutex, PriorityQueue,
-    Queue, ReentrantLock, Register, Set, VersionedKv,
+    Queue, ReentrantLock, Register, Set, VersionedKv, keyed,
 };
 use porcupine::workloads::{Direct, KeyValue, LeaseWithGaps};
-use porcupine::{Model, Verdict, unused_clients};
+use porcupine::{Model, Operation, Verdict, unused_clients};
 
 use crate::arguments::{FailedCas, FormatName, How, Keys, ModelName};
 use crate::check::Check;
@@ -69,6 +70,9 @@ pub(crate) fn with_history(
     }
     Input { name, records, how, notes, check }.check()
 }
+
+/// The operations of a model that did not happen, each with its key.
+type Failed<M> = Vec<Operation<keyed::Input<<M as Model>::Input>, <M as Model>::Output>>;
 
 /// What was read, and how to check it.
 struct Input<'a> {
@@ -162,6 +166,15 @@ impl Input<'_> {
         read
     }
 
+    /// The operations that did not happen, if an explanation may need them.
+    fn failed<M: Readable>(&self, model: &M) -> Result<Failed<M>> {
+        let has_failed = |record: &Record| matches!(record.outcome, Outcome::Failed { .. });
+        if !self.check.explains() || !self.records.records.iter().any(has_failed) {
+            return Ok(Vec::new());
+        }
+        Ok(failed_calls(model, &self.records, &self.rules::<M>()?)?.operations)
+    }
+
     fn read_keyed<M: Readable>(&mut self, model: &M) -> Result<KeyedHistory<M::Input, M::Output>> {
         let rules = self.rules::<M>()?;
         let read = keyed_history_with_notes(model, &self.records, &rules, &mut self.notes)?;
@@ -175,8 +188,10 @@ impl Input<'_> {
     ) -> Result<Exit> {
         let rules = self.rules::<M>()?;
         let read = history_with_notes(&model, &self.records, &rules, &mut self.notes)?;
-        let read = self.finish(read);
-        self.check.run(model, self.name, &read, &self.notes)
+        let failed = self.failed(&model)?.into_iter();
+        let failed = failed.map(|it| Operation::pending(it.client, it.call, it.input.input));
+        let (failed, read) = (Vec::from_iter(failed), self.finish(read));
+        self.check.run(model, self.name, &read, &failed, &self.notes)
     }
 
     /// Checks the history of an object of this kind, or of several objects with keys.
@@ -184,8 +199,8 @@ impl Input<'_> {
         &mut self,
         model: M,
     ) -> Result<Exit> {
-        let read = self.read_keyed(&model)?;
-        self.check.run(Keyed(model), self.name, &read, &self.notes)
+        let (failed, read) = (self.failed(&model)?, self.read_keyed(&model)?);
+        self.check.run(Keyed(model), self.name, &read, &failed, &self.notes)
     }
 
     /// Like [`Input::keyed`], with the procedure of a workload.
@@ -193,8 +208,8 @@ impl Input<'_> {
     where
         Direct<M>: Model<Input = M::Input, Output = M::Output>,
     {
-        let read = self.read_keyed(&model)?;
-        self.check.run(Keyed(Direct(model)), self.name, &read, &self.notes)
+        let (failed, read) = (self.failed(&model)?, self.read_keyed(&model)?);
+        self.check.run(Keyed(Direct(model)), self.name, &read, &failed, &self.notes)
     }
 
     /// Checks a lease. A gap between tokens is never called a violation: unless `--model` asks for
@@ -205,7 +220,13 @@ impl Input<'_> {
         match self.check.verdict(Keyed(Lease), &read)? {
             Verdict::Ok => {}
             _ if self.how.model.is_none() => {
-                return self.check.run(with_gaps, ModelName::LeaseWithGaps, &read, &self.notes);
+                return self.check.run(
+                    with_gaps,
+                    ModelName::LeaseWithGaps,
+                    &read,
+                    &[],
+                    &self.notes,
+                );
             }
             Verdict::Illegal if self.check.verdict(with_gaps, &read)? == Verdict::Ok => bail!(
                 "the tokens have gaps, and those of --model lease are 1, 2, 3; \
@@ -213,7 +234,7 @@ impl Input<'_> {
             ),
             _ => {}
         }
-        self.check.run(Keyed(Lease), self.name, &read, &self.notes)
+        self.check.run(Keyed(Lease), self.name, &read, &[], &self.notes)
     }
 
     /// Replaces the names of a lock's owners by numbers that no other owner has.

@@ -161,6 +161,7 @@ pub(crate) fn json<M: Model>(model: &M, summary: &Summary<'_, M::Input, M::Outpu
         json!({
             "partition": found.partition,
             "lines": found.operations.iter().map(|at| read.lines[*at]).collect::<Vec<_>>(),
+            "writers": found.writers.iter().map(|at| read.lines[*at]).collect::<Vec<_>>(),
             "smallest": found.smallest,
             "text": found.text,
         })

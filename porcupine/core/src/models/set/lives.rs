@@ -138,104 +138,147 @@ pub(super) fn decide<V: Ord + Hash>(
     partition: &Partition<'_, Input<V>, Output<V>>,
 ) -> Option<bool> {
     let intervals = partition.intervals()?;
-    let mut number: Map<&V, usize> = Map::default();
-    let mut lives: Vec<Life> = Vec::new();
-    for interval in &intervals {
-        partition.count(1)?;
-        let (value, adds) = match interval.input {
-            Input::Contains(_) | Input::Members => continue,
-            Input::Add(value) => (value, true),
-            Input::Remove(value) => (value, false),
-        };
-        let at = *number.entry(value).or_insert(lives.len());
-        if at == lives.len() {
-            lives.push(Life::EMPTY);
-        }
-        let changes = if adds { &mut lives[at].adds } else { &mut lives[at].removes };
-        match interval.answer {
-            None | Some(Output::Done) => changes.add(Window::of(interval), false),
-            Some(Output::Changed(true)) => changes.add(Window::of(interval), true),
-            Some(Output::Changed(false)) => {}
-            Some(_) => return Some(false),
-        }
+    let mut values = Values { number: Map::default(), lives: Vec::new() };
+    let mut reads = Vec::new();
+    if !values.add_changes(partition, &intervals)?
+        || !values.add_sightings(partition, &intervals, &mut reads)?
+    {
+        return Some(false);
     }
-    for life in &mut lives {
-        let Life { adds, removes, .. } = life;
-        if adds.count > 1 && removes.count > 0 {
-            return None; // perhaps two lives
-        }
-        if adds.claims > 1 || removes.claims > 1 {
-            return Some(false);
-        }
-        life.begin = adds.claimed.unwrap_or(adds.first);
-        life.end = removes.claimed.unwrap_or(Window::NEVER);
-    }
-
-    // Operations that show the value.
-    let mut reads: Vec<Window> = Vec::new();
-    let mut shown = 0;
-    for interval in &intervals {
-        partition.count(1)?;
-        let window = Window::of(interval);
-        let value = match (interval.input, interval.output) {
-            (Input::Members, Some(Output::Members(members))) => {
-                partition.count(members.len())?;
-                shown += members.len();
-                partition.hold(shown * size_of::<u32>())?;
-                for value in members {
-                    let Some(at) = number.get(value) else { return Some(false) };
-                    lives[*at].seen.push(reads.len() as u32);
-                    lives[*at].show(window);
-                }
-                reads.push(window);
-                continue;
-            }
-            (Input::Contains(value), Some(Output::Is(true)))
-            | (Input::Add(value), Some(Output::Changed(false) | Output::Done)) => value,
-            (Input::Contains(_), Some(Output::Is(false)) | None) | (Input::Members, None) => {
-                continue;
-            }
-            (Input::Contains(_) | Input::Members, Some(_)) => return Some(false),
-            _ => continue,
-        };
-        let Some(at) = number.get(value) else { return Some(false) };
-        // The add that inserted the value shows it, too, which adds no information.
-        lives[*at].show(window);
-    }
-
-    // Operations that do not show the value, or that end its life.
-    let mut missed: Vec<(usize, Window)> = Vec::new();
-    for interval in &intervals {
-        partition.count(1)?;
-        let (value, removes) = match (interval.input, interval.output) {
-            (Input::Contains(value), Some(Output::Is(false)))
-            | (Input::Remove(value), Some(Output::Changed(false))) => (value, false),
-            (Input::Remove(value), _) => (value, true),
-            _ => continue,
-        };
-        let Some(at) = number.get(value) else { continue };
-        let life = &mut lives[*at];
-        if life.is_left_out() {
-            continue;
-        }
-        let window = Window::of(interval);
-        match (removes, life.removes.claimed) {
-            (false, _) => missed.push((*at, window)),
-            (true, None) if interval.answer != Some(&Output::Changed(false)) => {
-                life.remove(window)?;
-            }
-            (true, Some(claimed)) if claimed != window && interval.output.is_some() => {
-                missed.push((*at, window));
-            }
-            (true, _) => {}
-        }
-    }
-
+    let missed = values.add_absences(partition, &intervals)?;
     let (windows, later, earlier, visited) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     let mut instants = Instants { partition, windows, later, earlier, visited, question: 0 };
-    match choices(&mut instants, &reads, &mut lives, &missed)? {
+    match choices(&mut instants, &reads, &mut values.lives, &missed)? {
         Some(choices) => instants.choose(choices),
         None => Some(false),
+    }
+}
+
+/// The values that operations add or remove, and what is known about the life of each.
+///
+/// The methods return `None` if the search has to decide, and `Some(false)` for a contradiction.
+struct Values<'a, V> {
+    /// The position of each value in `lives`.
+    number: Map<&'a V, usize>,
+    lives: Vec<Life>,
+}
+
+impl<'a, V: Ord + Hash> Values<'a, V> {
+    /// Finds the adds and removes that may begin and end each life.
+    fn add_changes(
+        &mut self,
+        partition: &Partition<'_, Input<V>, Output<V>>,
+        intervals: &[Interval<'a, Input<V>, Output<V>>],
+    ) -> Option<bool> {
+        let Values { number, lives } = self;
+        for interval in intervals {
+            partition.count(1)?;
+            let (value, adds) = match interval.input {
+                Input::Contains(_) | Input::Members => continue,
+                Input::Add(value) => (value, true),
+                Input::Remove(value) => (value, false),
+            };
+            let at = *number.entry(value).or_insert(lives.len());
+            if at == lives.len() {
+                lives.push(Life::EMPTY);
+            }
+            let changes = if adds { &mut lives[at].adds } else { &mut lives[at].removes };
+            match interval.answer {
+                None | Some(Output::Done) => changes.add(Window::of(interval), false),
+                Some(Output::Changed(true)) => changes.add(Window::of(interval), true),
+                Some(Output::Changed(false)) => {}
+                Some(_) => return Some(false),
+            }
+        }
+        for life in lives {
+            let Life { adds, removes, .. } = life;
+            if adds.count > 1 && removes.count > 0 {
+                return None; // perhaps two lives
+            }
+            if adds.claims > 1 || removes.claims > 1 {
+                return Some(false);
+            }
+            life.begin = adds.claimed.unwrap_or(adds.first);
+            life.end = removes.claimed.unwrap_or(Window::NEVER);
+        }
+        Some(true)
+    }
+
+    /// Narrows the lives by the operations that show a value. Collects the reads of all members.
+    fn add_sightings(
+        &mut self,
+        partition: &Partition<'_, Input<V>, Output<V>>,
+        intervals: &[Interval<'a, Input<V>, Output<V>>],
+        reads: &mut Vec<Window>,
+    ) -> Option<bool> {
+        let Values { number, lives } = self;
+        let mut shown = 0;
+        for interval in intervals {
+            partition.count(1)?;
+            let window = Window::of(interval);
+            let value = match (interval.input, interval.output) {
+                (Input::Members, Some(Output::Members(members))) => {
+                    partition.count(members.len())?;
+                    shown += members.len();
+                    partition.hold(shown * size_of::<u32>())?;
+                    for value in members {
+                        let Some(at) = number.get(value) else { return Some(false) };
+                        lives[*at].seen.push(reads.len() as u32);
+                        lives[*at].show(window);
+                    }
+                    reads.push(window);
+                    continue;
+                }
+                (Input::Contains(value), Some(Output::Is(true)))
+                | (Input::Add(value), Some(Output::Changed(false) | Output::Done)) => value,
+                (Input::Contains(_), Some(Output::Is(false)) | None) | (Input::Members, None) => {
+                    continue;
+                }
+                (Input::Contains(_) | Input::Members, Some(_)) => return Some(false),
+                _ => continue,
+            };
+            let Some(at) = number.get(value) else { return Some(false) };
+            // The add that inserted the value shows it, too, which adds no information.
+            lives[*at].show(window);
+        }
+        Some(true)
+    }
+
+    /// Narrows the lives by their removes. Returns the operations that find a value absent, each
+    /// with the position of its life.
+    fn add_absences(
+        &mut self,
+        partition: &Partition<'_, Input<V>, Output<V>>,
+        intervals: &[Interval<'a, Input<V>, Output<V>>],
+    ) -> Option<Vec<(usize, Window)>> {
+        let Values { number, lives } = self;
+        let mut missed: Vec<(usize, Window)> = Vec::new();
+        for interval in intervals {
+            partition.count(1)?;
+            let (value, removes) = match (interval.input, interval.output) {
+                (Input::Contains(value), Some(Output::Is(false)))
+                | (Input::Remove(value), Some(Output::Changed(false))) => (value, false),
+                (Input::Remove(value), _) => (value, true),
+                _ => continue,
+            };
+            let Some(at) = number.get(value) else { continue };
+            let life = &mut lives[*at];
+            if life.is_left_out() {
+                continue;
+            }
+            let window = Window::of(interval);
+            match (removes, life.removes.claimed) {
+                (false, _) => missed.push((*at, window)),
+                (true, None) if interval.answer != Some(&Output::Changed(false)) => {
+                    life.remove(window)?;
+                }
+                (true, Some(claimed)) if claimed != window && interval.output.is_some() => {
+                    missed.push((*at, window));
+                }
+                (true, _) => {}
+            }
+        }
+        Some(missed)
     }
 }
 

@@ -1,0 +1,52 @@
+//! Separates what an operation reads from what it writes, for the session guarantees.
+//!
+//! A transaction may do both. If no order explains it as a whole, it is still open whether its
+//! read or its write is at fault, and so which guarantee is violated. [`Relaxed`] lets a search
+//! demand just one of the two.
+
+use crate::model::{Model, Step};
+
+/// What is demanded of an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Demand {
+    /// Its answer and its effect.
+    Both,
+    /// Its answer must be legal; the state stays as it is.
+    Answer,
+    /// It takes effect, whatever it answered.
+    Effect,
+}
+
+/// A model whose operations say what is demanded of them.
+pub(crate) struct Relaxed<'a, M>(pub(crate) &'a M);
+
+impl<M: Model> Model for Relaxed<'_, M> {
+    type State = M::State;
+    type Input = (Demand, M::Input);
+    type Output = M::Output;
+
+    fn init(&self) -> M::State {
+        self.0.init()
+    }
+
+    fn step(
+        &self,
+        state: &M::State,
+        (demand, input): &Self::Input,
+        output: Option<&M::Output>,
+    ) -> Step<M::State> {
+        match self.0.step(state, input, output.filter(|_| *demand != Demand::Effect)) {
+            Step::To(_) if *demand == Demand::Answer => Step::Unchanged,
+            step => step,
+        }
+    }
+
+    fn read_only(&self, (demand, input): &Self::Input, output: Option<&M::Output>) -> bool {
+        *demand == Demand::Answer
+            || self.0.read_only(input, output.filter(|_| *demand != Demand::Effect))
+    }
+
+    fn state_bytes(&self, state: &M::State) -> usize {
+        self.0.state_bytes(state)
+    }
+}
