@@ -1,5 +1,5 @@
-//! Is this history linearizable? The crate [`porcupine_core`] explains the question with pictures.
-//! This crate has all of its items, and adds [`workloads`], readers for files, and a command.
+//! A linearizability checker. This crate re-exports [`porcupine_core`], whose front page introduces
+//! linearizability, and adds [`workloads`], parsers for history files, and the `porcupine` command.
 //!
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]

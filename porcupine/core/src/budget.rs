@@ -1,4 +1,4 @@
-//! How much a check may cost.
+//! Limits on the steps, memory and time of a check.
 
 use std::cell::Cell;
 use std::fmt;
@@ -47,7 +47,7 @@ impl fmt::Debug for Budget<'_> {
     }
 }
 
-/// Why a check gave no answer.
+/// The limit that ended a check without a verdict.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
@@ -94,7 +94,7 @@ impl<'a> Meter<'a> {
         Meter { stop: budget.stop, steps: Cell::new(spent), most_steps, memory, copies_left }
     }
 
-    /// The same limits, but at most so many steps more, and so many bytes of new states.
+    /// The same limits, with at most `steps` further steps and `bytes` of new states.
     pub(crate) fn with_at_most(&self, steps: u64, bytes: usize) -> Self {
         let most_steps = self.most_steps.min(self.steps().saturating_add(steps));
         Meter { most_steps, copies_left: Cell::new(bytes), ..self.clone() }
@@ -129,7 +129,7 @@ impl<'a> Meter<'a> {
         Ok(())
     }
 
-    /// Before a step of the model, which may take any time.
+    /// Polls [`Budget::stop`] before a step of the model, which may be slow.
     #[inline]
     pub(crate) fn before_model(&self) -> Result<(), Limit> {
         match self.stop {
@@ -138,7 +138,7 @@ impl<'a> Meter<'a> {
         }
     }
 
-    /// Whether something may have this size in bytes.
+    /// Fails if `bytes` exceeds the memory limit.
     #[inline]
     pub(crate) fn hold(&self, bytes: usize) -> Result<(), Limit> {
         if bytes > self.memory { Err(Limit::Memory) } else { Ok(()) }

@@ -10,7 +10,7 @@ use crate::search::{Detail, Ending, Found, Method, Solve, Task};
 use crate::split::{History, Times, split};
 use crate::timeline::Timeline;
 
-/// How to check.
+/// The options of a check.
 #[derive(Clone, Copy, Debug)]
 pub struct Options<'a> {
     /// The number of threads that check partitions. With 1, the default, no thread is started. The
@@ -32,9 +32,9 @@ impl Default for Options<'_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Ok,
-    /// No order of the operations explains the answers.
+    /// No legal order of the operations produces the recorded responses.
     Illegal,
-    /// The budget was used up before the check could decide. This is not a pass.
+    /// The budget ran out before the check could decide. Do not treat this as a pass.
     Unknown,
 }
 
@@ -128,8 +128,8 @@ impl Report {
     }
 }
 
-/// Checks whether `history` is linearizable, as fast as possible. The operations may be in any
-/// order.
+/// Checks whether `history` is linearizable, and stops at the first partition that is not. The
+/// operations may be listed in any order.
 ///
 /// # Errors
 ///
@@ -145,7 +145,7 @@ pub fn check_operations<M: Model>(
 /// Like [`check_operations`], but checks all partitions, and lists the operations of each.
 ///
 /// # Errors
-/// Those of [`check_operations`].
+/// The same as for [`check_operations`].
 pub fn check_partitions<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],

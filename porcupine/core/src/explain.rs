@@ -1,6 +1,6 @@
 //! Finds the operations that contradict each other.
 //!
-//! An illegal history of ten thousand operations explains nothing. A few of its operations do, if
+//! An illegal history of ten thousand operations is too long to debug. A few of them suffice if
 //! they cannot be ordered *whatever the others did*. To find them, operations cannot simply be
 //! deleted: without the put of a value, a get of this value would look wrong. Instead, an operation
 //! is **loosened**: its answer is ignored. It may then have taken effect at any time after its
@@ -56,12 +56,12 @@ pub struct Explanation {
     pub text: String,
 }
 
-/// Steps for all the checks it takes to find a set that needs no others. With nothing known about
+/// The total steps for finding a set that needs no other answers. With nothing known about
 /// most answers, one check may take longer than the check of the history did.
 const STEPS: u64 = 10_000_000;
-/// Steps for one of them. One that takes longer counts as "no contradiction".
+/// The steps for each of these checks. One that takes longer counts as "no contradiction".
 const STEPS_EACH: u64 = 400_000;
-/// If that was not enough, only so many of the last operations are loosened, fewer and fewer.
+/// If that is not enough, only the most recent operations are loosened, in shrinking windows.
 const WINDOWS: [usize; 3] = [400, 100, 25];
 
 /// The largest number of writers that an explanation lists, and of failed ones.

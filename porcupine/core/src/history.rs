@@ -20,14 +20,14 @@ pub struct Operation<I, O> {
     /// The time of the return and the answer. `None` if the operation never returned: it may then
     /// have taken effect at any time after the call, or not at all.
     pub returned: Option<Returned<O>>,
-    /// Anything worth seeing in a picture. Never judged.
+    /// A note that the HTML page shows. It does not affect the verdict.
     pub meta: Option<Box<str>>,
 }
 
-/// The second half of an operation.
+/// The return of an operation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Returned<O> {
-    /// When. Not before the call.
+    /// The time of the return, which must not precede the call.
     pub time: u64,
     pub output: O,
 }
@@ -43,7 +43,7 @@ impl<I, O> Operation<I, O> {
         Operation { client, call, input, returned: None, meta: None }
     }
 
-    /// Adds a note for pictures.
+    /// Attaches a note for the HTML page.
     #[must_use]
     pub fn with_meta(mut self, meta: impl Into<Box<str>>) -> Self {
         self.meta = Some(meta.into());
@@ -85,7 +85,7 @@ pub enum EventKind<I, O> {
     Return(O),
 }
 
-/// Combines calls and returns to operations. The position in `events` becomes the time.
+/// Pairs calls with their returns. The position in `events` becomes the time.
 ///
 /// A call without a return becomes a [pending](Operation::pending) operation. The result is in the
 /// order of the calls.

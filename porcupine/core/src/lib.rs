@@ -1,55 +1,57 @@
-//! Is this history linearizable?
+//! A linearizability checker.
 //!
-//! Clients call an object that lives on many machines: a store, a queue, a lock. Calls overlap,
-//! messages get lost, machines crash. You record what each client observed: the call, the answer,
-//! and the times of both. This crate decides whether a single correct object, called by one client
-//! after the other, could have given the same answers.
+//! Clients call an object that is replicated across machines, such as a key/value store, a queue
+//! or a lock, while messages get lost and machines crash. You record a *history* of what each
+//! client observed: its calls, the responses, and the times of both. This crate decides whether a
+//! single correct object, executing one operation at a time, could have given the same responses.
 //!
 //! # What "linearizable" means
 //!
-//! An operation is an interval, from its call to its return. A history is *linearizable* if each
-//! operation can be assigned a point in time inside its interval, so that the object, executing the
-//! operations in the order of these points, would have given the same answers (Herlihy and Wing
-//! 1990).
+//! An operation occupies the interval from its call to its return. A history is *linearizable* if
+//! you can choose a point inside each interval, the *linearization point*, such that executing the
+//! operations in the order of these points gives the recorded responses (Herlihy and Wing 1990).
+//! In this history, the stars mark a valid choice:
 //!
 //! ```text
 //!   client 1   ├─── put x ───*┤
-//!   client 2        ├───────────*── get → x ──┤      linearizable: put at its *, then get at its *
-//!   client 3   ├─ get → "" *─┤                        (and before both the get of the empty value)
+//!   client 2        ├───────────*── get → x ──┤      second get sees the put
+//!   client 3   ├─ get → "" *─┤                        first get precedes the put
 //! ```
 //!
-//! Operations that overlap may take effect in either order. Others may not:
+//! Concurrent operations may take effect in either order, but an operation must see every write
+//! that returned before it was called. So a stale read is a violation:
 //!
 //! ```text
 //!   client 1   ├─ put x ─┤
 //!   client 2               ├─ get → "" ─┤                not linearizable: the put had returned
 //! ```
 //!
-//! All clients must agree on one order. Each of these gets is fine without the other one:
+//! All clients must also agree on a single order. Either of these gets would be legal alone, but
+//! once one client has seen the new value, no later get may return the old one:
 //!
 //! ```text
 //!   client 1   ├────────────── put x ──────────────┤
-//!   client 2      ├─ get → x ─┤                          the put came before this
-//!   client 3                     ├─ get → "" ─┤          and after this, which began later: no
+//!   client 2      ├─ get → x ─┤                          the put precedes this get
+//!   client 3                     ├─ get → "" ─┤          so it also precedes this one
 //! ```
 //!
-//! A call that **never returned** may have taken effect at any time after it was made, or not at
-//! all:
+//! A call that **never returned**, for example because it timed out, may have taken effect at any
+//! time after it was made, or not at all:
 //!
 //! ```text
 //!   client 1   ├─ put x ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─      (client 1 crashed)
 //!   client 2      ├─ get → "" ─┤   ├─ get → x ─┤         linearizable
 //! ```
 //!
-//! # Where to begin
+//! # Getting started
 //!
-//! Describe the object as a [`Model`], or take one of [`models`]. Record the calls with a
-//! [`Recorder`], and give its history to [`check_operations`]. If the verdict is
-//! [`Verdict::Illegal`], [`explain()`] names the operations that contradict each other, and
-//! [`picture()`] draws them. The documentation of [`Model`] has a whole example.
+//! Describe your object as a [`Model`], or use one of the ready-made [`models`]. Record the calls
+//! with a [`Recorder`], and pass its history to [`check_operations`]. If the verdict is
+//! [`Verdict::Illegal`], [`explain()`] finds a minimal set of operations that contradict each
+//! other, and [`picture()`] draws them. The documentation of [`Model`] has a complete example.
 //!
-//! This crate needs the standard library only. The crate `porcupine-checker` adds readers for
-//! files, more models, and the command `porcupine`.
+//! This crate depends only on the standard library. The crate `porcupine-checker` adds parsers for
+//! history files, more models, and the `porcupine` command.
 #![forbid(unsafe_code)]
 
 mod budget;

@@ -52,7 +52,7 @@ pub struct Online<M: Model> {
 pub struct Violation {
     /// The name from [`Model::partition`].
     pub partition: String,
-    /// The id of the call whose return no order explains.
+    /// The id of the call whose response no order can explain.
     pub id: u64,
     pub client: i64,
     pub operation: String,
@@ -106,7 +106,7 @@ struct Part<M: Model> {
 
 impl<M: Model> Online<M> {
     /// Starts with an empty history. If a partition needs more than 100,000 configurations at the
-    /// same time, it is given up as unknown.
+    /// same time, its verdict becomes unknown.
     pub fn new(model: M) -> Self {
         Online {
             model,
@@ -195,7 +195,7 @@ impl<M: Model> Online<M> {
     }
 
     /// [`Verdict::Illegal`] as soon as a violation is certain; [`Verdict::Unknown`] if a partition
-    /// was given up; otherwise [`Verdict::Ok`], which means that there is no violation so far.
+    /// exceeded its limit; otherwise [`Verdict::Ok`], meaning no violation so far.
     pub fn verdict(&self) -> Verdict {
         if self.illegal.is_some() {
             Verdict::Illegal

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// while the check runs; see [`Options::progress`](crate::Options::progress).
 ///
 /// It counts the calls and returns that the search has passed, in all partitions. In most histories
-/// each of them takes about the same time. At a hard point, the progress stands still.
+/// each of them takes about the same time. Progress stalls while the search backtracks.
 #[derive(Debug, Default)]
 pub struct Progress {
     /// The number of calls and returns in the history; 0 until the check has counted them.
@@ -39,7 +39,7 @@ impl Progress {
         Duration::try_from_secs_f64(elapsed.as_secs_f64() * (1.0 - fraction) / fraction).ok()
     }
 
-    /// A check of so many calls and returns begins.
+    /// Starts a check of the given number of calls and returns.
     pub(crate) fn begin(&self, all: usize) {
         self.done.store(0, Ordering::Relaxed);
         self.all.store(all, Ordering::Relaxed);
@@ -50,7 +50,7 @@ impl Progress {
 #[derive(Debug)]
 pub(crate) struct Share<'a> {
     progress: Option<&'a Progress>,
-    /// Calls and returns that are done. Never decreases, also if a search begins anew.
+    /// Calls and returns that are done. Never decreases, even if a search restarts.
     done: AtomicUsize,
 }
 

@@ -27,7 +27,7 @@ struct Shared<I, O> {
 }
 
 struct Recording<I, O> {
-    /// In the order of the calls. What did not happen is `None`.
+    /// In the order of the calls, with `None` for operations that failed without effect.
     operations: Vec<Option<Operation<I, O>>>,
     /// The id of the first of them.
     first: u64,
@@ -37,7 +37,7 @@ struct Recording<I, O> {
 
 type Listener<I, O> = Box<dyn FnMut(Heard<'_, I, O>) + Send>;
 
-/// An event for a listener. The events come in an order in which they may have happened.
+/// An event passed to a listener. The order of the events is consistent with real time.
 #[derive(Debug)]
 pub enum Heard<'a, I, O> {
     /// A call or a return.
@@ -67,7 +67,7 @@ impl<I, O> Default for Recorder<I, O> {
 }
 
 impl<I, O> Recorder<I, O> {
-    /// A recorder with the clock of the machine: nanoseconds since now. It never goes back.
+    /// Creates a recorder that uses the system's monotonic clock, in nanoseconds from now.
     #[expect(
         clippy::disallowed_methods,
         reason = "a recorder of real clients reads the real clock"
@@ -77,8 +77,8 @@ impl<I, O> Recorder<I, O> {
         Recorder::with_clock(move || u64::try_from(begin.elapsed().as_nanos()).unwrap_or(u64::MAX))
     }
 
-    /// A recorder with a clock of the caller's, such as that of a simulation. The clock must be the
-    /// same for all clients and never go back.
+    /// Creates a recorder that uses your clock, such as that of a simulation. The clock must be the
+    /// same for all clients, and monotonic.
     pub fn with_clock(clock: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         let recording =
             Recording { operations: Vec::new(), first: 0, next_client: 0, listener: None };
@@ -87,14 +87,14 @@ impl<I, O> Recorder<I, O> {
     }
 
     /// Calls `listener` at each call and return, for [`Online`](crate::Online) checking. A call is
-    /// told before it is made and a return after it was received, so each operation lies within its
+    /// reported before it is made and a return after it arrives, so each operation lies within its
     /// events. The listener runs under the lock of the recorder: it should be fast and must not
     /// call the recorder.
     pub fn listen(&self, listener: impl FnMut(Heard<'_, I, O>) + Send + 'static) {
         self.recording().listener = Some(Box::new(listener));
     }
 
-    /// A new client, with a number that no other has.
+    /// Creates a client with a unique number.
     pub fn client(&self) -> Client<I, O> {
         let number = self.recording().new_client();
         Client { recorder: self.clone(), number }
@@ -110,7 +110,7 @@ impl<I, O> Recorder<I, O> {
         self.len() == 0
     }
 
-    /// The history so far, in the order of the calls. What is open never returned.
+    /// The history so far, in the order of the calls. Calls in progress appear as pending.
     pub fn history(&self) -> Vec<Operation<I, O>>
     where
         I: Clone,
@@ -119,8 +119,8 @@ impl<I, O> Recorder<I, O> {
         self.recording().operations.iter().flatten().cloned().collect()
     }
 
-    /// The history so far; the recording begins anew. Operations that are open are in it as never
-    /// returned, and what becomes of them is not recorded.
+    /// Removes and returns the history so far. Calls that are still in progress appear in it as
+    /// pending, and their outcomes are not recorded.
     pub fn take(&self) -> Vec<Operation<I, O>> {
         let mut recording = self.recording();
         let operations = std::mem::take(&mut recording.operations);
@@ -147,13 +147,13 @@ impl<I, O> Recording<I, O> {
         }
     }
 
-    /// The operation with this id. Not there any more after [`Recorder::take`].
+    /// The operation with this id. It is gone after [`Recorder::take`].
     fn operation(&mut self, id: u64) -> Option<&mut Option<Operation<I, O>>> {
         self.operations.get_mut(usize::try_from(id.checked_sub(self.first)?).ok()?)
     }
 }
 
-/// One client of a [`Recorder`]. Its calls follow each other.
+/// One client of a [`Recorder`]. It makes one call at a time.
 #[derive(Debug)]
 pub struct Client<I, O> {
     recorder: Recorder<I, O>,
@@ -161,13 +161,13 @@ pub struct Client<I, O> {
 }
 
 impl<I, O> Client<I, O> {
-    /// The number in the history. It changes when the outcome of a call stays unknown: that call
-    /// may still take effect, so what follows it is another client's.
+    /// The client's number in the history. It changes after a call with an unknown outcome, which
+    /// may still take effect and so is concurrent with the client's later calls.
     pub fn number(&self) -> i64 {
         self.number
     }
 
-    /// Records that a call is about to be made. Say at its end what came of it; a call that is
+    /// Records that a call is about to be made. Report its outcome on the result; a call that is
     /// dropped has an unknown outcome.
     pub fn call(&mut self, input: I) -> Call<'_, I, O> {
         let number = self.number;
@@ -184,7 +184,7 @@ impl<I, O> Client<I, O> {
     }
 }
 
-/// A call of a [`Client`] that was made.
+/// A call of a [`Client`] that is in progress.
 #[derive(Debug)]
 #[must_use = "a call that is dropped at once has an unknown outcome"]
 pub struct Call<'c, I, O> {
@@ -194,7 +194,7 @@ pub struct Call<'c, I, O> {
 }
 
 impl<I, O> Call<'_, I, O> {
-    /// It returned, with this answer. Call it as soon as the answer is there.
+    /// Records the response. Call this as soon as the response arrives.
     pub fn returned(mut self, output: O) {
         let time = (self.client.recorder.shared.clock)();
         self.open = false;
@@ -206,7 +206,7 @@ impl<I, O> Call<'_, I, O> {
         }
     }
 
-    /// It is certain that it did not happen and never will: it is not part of the history.
+    /// Records that the call definitely had no effect, which removes it from the history.
     pub fn did_not_happen(mut self) {
         self.open = false;
         let mut recording = self.client.recorder.recording();
@@ -216,8 +216,8 @@ impl<I, O> Call<'_, I, O> {
         }
     }
 
-    /// It is unknown whether the operation has happened or will happen, for example after a lost
-    /// connection or a time-out.
+    /// Records that the call may or may not take effect, for example after a lost
+    /// connection or a timeout.
     pub fn unknown(self) {}
 }
 

@@ -1,11 +1,11 @@
-//! Why a file is no history.
+//! An error in reading a history file.
 
 use porcupine_core::short_line;
 
 use super::nearest::nearest;
 use super::value::Value;
 
-/// Why a file is no history.
+/// An error in reading a history file.
 #[non_exhaustive]
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -25,7 +25,7 @@ impl Error {
 #[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
-    /// The file begins with a byte-order mark. The readers accept it, and report this no more.
+    /// The file begins with a byte-order mark. The readers accept it, and no longer report this.
     #[error("the file begins with a byte-order mark; save it as UTF-8 without one")]
     ByteOrderMark,
     /// The line is neither valid JSON nor valid EDN.

@@ -16,4 +16,5 @@ mod properties;
 mod random;
 mod reference;
 mod sequential;
+mod sessions;
 mod workloads;

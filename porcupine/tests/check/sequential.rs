@@ -15,7 +15,7 @@ use crate::random::{History, Rng, history, rng};
 use crate::reference::cases;
 
 /// Each client's operations, in order.
-fn clients<I, O>(history: &[Operation<I, O>]) -> Vec<Vec<usize>> {
+pub(crate) fn clients<I, O>(history: &[Operation<I, O>]) -> Vec<Vec<usize>> {
     let mut clients: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
     for (at, operation) in history.iter().enumerate() {
         clients.entry(operation.client).or_default().push(at);
@@ -28,7 +28,7 @@ fn clients<I, O>(history: &[Operation<I, O>]) -> Vec<Vec<usize>> {
 }
 
 /// Every order that keeps the clients' own.
-fn sequential<M: Model>(
+pub(crate) fn sequential<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
     clients: &[Vec<usize>],

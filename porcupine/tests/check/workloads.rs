@@ -37,7 +37,7 @@ fn compare<M: Model, R: Model<Input = M::Input, Output = M::Output>>(
 }
 
 /// One to `most` steps. `None` is a read; no value is written twice.
-fn steps(
+pub(crate) fn steps(
     rng: &mut Rng,
     most: usize,
     mut key: impl FnMut(&mut Rng) -> i64,
@@ -51,17 +51,17 @@ fn steps(
     (0..count).map(step).collect()
 }
 
-fn appends(steps: Vec<(i64, Option<i64>)>) -> list_append::Input {
+pub(crate) fn appends(steps: Vec<(i64, Option<i64>)>) -> list_append::Input {
     use list_append::Access::{Append, Read};
     steps.into_iter().map(|(key, value)| value.map_or(Read(key), |it| Append(key, it))).collect()
 }
 
-fn writes(steps: Vec<(i64, Option<i64>)>) -> multi_register::Input {
+pub(crate) fn writes(steps: Vec<(i64, Option<i64>)>) -> multi_register::Input {
     use multi_register::Access::{Read, Write};
     steps.into_iter().map(|(key, value)| value.map_or(Read(key), |it| Write(key, it))).collect()
 }
 
-fn append_to(
+pub(crate) fn append_to(
     lists: &mut BTreeMap<i64, Vec<i64>>,
     input: &list_append::Input,
 ) -> list_append::Output {
@@ -76,7 +76,7 @@ fn append_to(
     found
 }
 
-fn write_to(
+pub(crate) fn write_to(
     registers: &mut BTreeMap<i64, i64>,
     input: &multi_register::Input,
 ) -> multi_register::Output {
@@ -90,7 +90,7 @@ fn write_to(
     found
 }
 
-fn add_to(sum: &mut i64, input: &counter::Input) -> counter::Output {
+pub(crate) fn add_to(sum: &mut i64, input: &counter::Input) -> counter::Output {
     if let counter::Input::Add(amount) | counter::Input::AddAndGet(amount) = input {
         *sum += amount;
     }
@@ -102,7 +102,7 @@ fn add_to(sum: &mut i64, input: &counter::Input) -> counter::Output {
 }
 
 /// A history whose wrong answers are those of earlier states, so that they are plausible.
-fn with_stale_answers<M: Model>(
+pub(crate) fn with_stale_answers<M: Model>(
     model: &M,
     rng: &mut Rng,
     input: &mut dyn FnMut(&mut Rng) -> M::Input,
@@ -164,6 +164,31 @@ fn sums_agree() {
         };
         with_stale_answers(&model, rng, &mut input, |sum, input| add_to(&mut { *sum }, input))
     });
+}
+
+/// Half of the adds time out, and the last acknowledged one is lost. The bounds on the sum do not
+/// show that, and there are too many ways to choose the timed-out adds that took effect.
+#[test]
+fn a_lost_add_is_found_among_many_timeouts() {
+    use counter::{Input, Output};
+    use porcupine::Operation;
+    let (mut history, mut sum) = (Vec::new(), 0);
+    for at in 0..120_u64 {
+        let (client, call) = (at as i64, 10 * at);
+        history.push(match at % 3 {
+            0 => Operation::pending(client, call, Input::Add(1 + client / 3 % 5)),
+            1 => Operation::new(client, call, Input::Add(2), call + 5, Output::Done),
+            _ => Operation::new(client, call, Input::Read, call + 5, Output::Value(sum)),
+        });
+        sum +=
+            [5 * i64::from(at > 30 && at % 6 == 0), 2 * i64::from(at != 118), 0][at as usize % 3];
+    }
+    let options = Options {
+        budget: Budget { steps: Some(20_000), ..Budget::default() },
+        ..Options::default()
+    };
+    let report = check_operations(&Direct(Counter::new()), &history, &options).unwrap();
+    assert_eq!(report.verdict(), Verdict::Illegal);
 }
 
 #[test]

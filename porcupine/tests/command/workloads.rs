@@ -89,6 +89,69 @@ fn an_explanation_shows_the_difference() {
     }
 }
 
+/// A history in Jepsen's text format. Each call has its outcome, function, argument and answer, and
+/// a client of its own.
+fn one_by_one(calls: &[(&str, &str, &str, &str)]) -> String {
+    let events = calls.iter().enumerate().map(|(at, (outcome, function, argument, answer))| {
+        let answer = if answer.is_empty() { argument } else { answer };
+        format!("{at} :invoke :{function} {argument}\n{at} :{outcome} :{function} {answer}\n")
+    });
+    events.collect()
+}
+
+#[test]
+fn an_explanation_names_the_writer_even_if_it_failed() {
+    let mut many: Vec<String> = (10..30).map(|at| format!("[[:append :x {at}]]")).collect();
+    let seen: String = (10..30).map(|at| format!("{at} ")).collect();
+    many.extend([format!("[[:r :x [{seen} 1]]]"), "[[:append :x 1] [:append :y 77]]".to_owned()]);
+    let before = many[..20].iter().map(|append| ("ok", "txn", &**append, ""));
+    let read_x = ("ok", "txn", "[[:r :x]]", &*many[20]);
+    let read_y = ("ok", "txn", "[[:r :y] [:r :z]]", "[[:r :y []] [:r :z nil]]");
+    let lists =
+        |calls: &[_]| one_by_one(&Vec::from_iter(before.clone().chain(calls.iter().copied())));
+    let (half, failed) = (("info", "txn", &*many[21], ""), ("fail", "txn", &*many[21], ""));
+    for (history, writer) in [
+        (lists(&[half, read_x, read_y]), "never] client 20: append 1 to :x, append 77"),
+        (lists(&[failed, read_x]), "failed] client 20: append 1 to :x, append 77"),
+        (lists(&[read_x, half]), "never] client 21: append 1 to :x"),
+        (
+            one_by_one(&[
+                ("fail", "write", "4", ""),
+                ("fail", "write", "5", ""),
+                ("ok", "read", "nil", "5"),
+            ]),
+            "failed] client 1: write 5\n",
+        ),
+        (
+            one_by_one(&[("fail", "enqueue", "5", ""), ("ok", "dequeue", "nil", "5")]),
+            "failed] client 0: enqueue 5\n",
+        ),
+        (
+            one_by_one(&[
+                ("info", "add", "5", ""),
+                ("ok", "read", "nil", "#{5}"),
+                ("ok", "read", "nil", "#{}"),
+            ]),
+            "never] client 0: add 5",
+        ),
+    ] {
+        let (status, text) = porcupine(&["check", "--explain", &file("writer.txt", &history)]);
+        let listed = text.split_once("are written by:\n").map_or("", |(_, rest)| rest);
+        let listed = listed.split_once("  The history").map_or("", |(listed, _)| listed);
+        assert!(status == 1 && listed.contains(writer) && listed.lines().count() == 1, "{text}");
+    }
+}
+
+#[test]
+fn only_a_call_may_leave_out_the_result_of_a_read() {
+    let call = "[[:append :y 3] [:r :y]]";
+    let history = |answer| one_by_one(&[("ok", "txn", call, answer)]);
+    expect("short.txt", &history("[[:append :y 3] [:r :y [3]]]"), &[], 0, "of list-append");
+    expect("short2.txt", &history(call), &[], 2, "with the result of the read");
+    let write = one_by_one(&[("ok", "txn", "[[:append :y]]", "")]);
+    expect("short3.txt", &write, &[], 2, "[function key value]");
+}
+
 /// The page cannot be written before the verdict has been read: it goes into a pipe that is full.
 #[test]
 #[cfg(unix)]

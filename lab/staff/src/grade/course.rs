@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::args::GradeArgs;
 use super::class::Class;
 use super::gradebook::Answers;
-use super::report::{Report, put};
+use super::report::{Report, Status, put};
 use super::results::Results;
 use super::roster::Roster;
 use super::term::{Other, Term};
@@ -115,7 +115,7 @@ impl Course {
         let mut class = self.class_of(other.results.iter().map(|it| (&it.name, it)));
         self.complete(&mut class);
         let resolved = term.resolve_for(&other.title, earlier.into_iter(), &class);
-        for report in &mut derived.results {
+        for report in derived.results.iter_mut().filter(|it| it.status != Status::Unreadable) {
             let before = (report.points, report.late_days, report.late_cost);
             penalty::apply(report, &resolved.due(&report.name), (None, None));
             if before != (report.points, report.late_days, report.late_cost) {

@@ -149,7 +149,7 @@ impl Files<'_> {
     }
 }
 
-/// The path in the handout of a source among `files`. The labs may be in a folder of the repository.
+/// The path in the handout of a source among `files`. The labs may be in a subfolder.
 fn name_in<'a>(path: &'a str, files: &[String]) -> Option<&'a str> {
     let starts = [0].into_iter().chain(path.match_indices('/').map(|(at, _)| at + 1));
     let mut tails = starts.map(|start| &path[start..]).filter(|_| path.contains(".rs"));

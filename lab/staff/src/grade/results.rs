@@ -7,7 +7,7 @@
 //!   NAME/runs/1/versions/1/ …    the same for each version of a repository, if several compete
 //! ```
 //!
-//! A grading keeps the penalty that it had when it was made. The copy at the top has the present one.
+//! A grading keeps its original penalty, while the copy at the top follows the term file.
 //!
 //! Several commands may share the folder. Each writes only its own folders in `runs`, and holds
 //! [`Results::lock`] while it changes anything else.

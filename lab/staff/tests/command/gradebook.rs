@@ -137,7 +137,8 @@ fn authors_of_gradescope_are_matched_by_any_identifier() {
     for (at, (name, id)) in authors.iter().enumerate() {
         office.write(&format!("in/submission_{at}/{SERVER}"), at.to_string());
         metadata += &format!(
-            "submission_{at}:\n  :submitters:\n  - :name: {name}\n    :sid: {id}\n    :email: s{at}@x\n"
+            "submission_{at}:\n  :submitters:\n  - :name: {name}\n    :sid: {id}\n    \
+             :email: s{at}@x\n"
         );
     }
     office.write("in/submission_metadata.yml", metadata);

@@ -1,4 +1,4 @@
-//! Ready-made models. [`Keyed`] makes many objects of one, each with a key.
+//! Ready-made models. [`Keyed`] turns any of them into many independent objects, one per key.
 //!
 //! For an object of your own, implement [`Model`](crate::Model), or
 //! [`NondeterministicModel`](crate::NondeterministicModel) if it may answer in several ways. Both

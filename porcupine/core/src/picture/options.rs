@@ -1,6 +1,6 @@
-//! The content of a page besides the operations.
+//! Titles, annotations and other additions to a page.
 
-/// An event besides the operations: a partition of the network, a crash, a check.
+/// An event other than an operation, such as a network partition or a crash.
 ///
 /// Annotations have rows of their own, one for each tag.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -9,7 +9,7 @@ pub struct Annotation {
     pub tag: String,
     /// The start, on the time axis of the operations.
     pub start: u64,
-    /// Until when; `None` for a point in time.
+    /// The end; `None` for a point in time.
     pub end: Option<u64>,
     /// Whether to shade all rows between start and end, rather than only its own.
     pub span: bool,
@@ -21,12 +21,12 @@ pub struct Annotation {
 }
 
 impl Annotation {
-    /// A point in time.
+    /// Creates an annotation for a point in time.
     pub fn point(tag: impl Into<String>, time: u64, text: impl Into<String>) -> Annotation {
         Annotation { tag: tag.into(), start: time, text: text.into(), ..Annotation::default() }
     }
 
-    /// From one time to another.
+    /// Creates an annotation for an interval.
     pub fn interval(
         tag: impl Into<String>,
         start: u64,
@@ -43,7 +43,7 @@ impl Annotation {
         self
     }
 
-    /// With a long text.
+    /// Adds details, which the page shows on a click.
     #[must_use]
     pub fn with_details(mut self, details: impl Into<String>) -> Annotation {
         self.details = details.into();

@@ -20,16 +20,16 @@ pub(crate) enum What {
     /// Check whether histories are linearizable (exit status 0: yes, 1: no, 2: cannot be checked,
     /// 3: unknown)
     Check(Wanted),
-    /// Draw a history (exit status 0 if the page was written, whatever the verdict)
+    /// Render a history as HTML (exit status 0 if the page was written, whatever the verdict)
     Show {
-        /// The file: plain, gzip or zstd; - is standard input
+        /// The history file, optionally compressed with gzip or zstd; - reads standard input
         file: PathBuf,
         #[command(flatten)]
         how: How,
         /// The HTML file to write
         #[arg(long, value_name = "OUT")]
         html: PathBuf,
-        /// Also draw these annotations: faults, checks, notes; one JSON object in each line
+        /// Add annotations, such as injected faults, from a file with one JSON object per line
         #[arg(long, value_name = "FILE")]
         annotations: Option<PathBuf>,
     },
@@ -37,21 +37,21 @@ pub(crate) enum What {
 
 #[derive(Args)]
 pub(crate) struct Wanted {
-    /// Files, or folders of Jepsen and Maelstrom; plain, gzip or zstd; - is standard input
+    /// History files (plain, gzip or zstd) or Jepsen and Maelstrom run directories; - is stdin
     #[arg(required = true)]
     pub(crate) files: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) how: How,
-    /// Show which operations contradict each other
+    /// Print a minimal set of operations that contradict each other
     #[arg(long)]
     pub(crate) explain: bool,
     /// Print a JSON object for each file, with the verdict of each partition
     #[arg(long)]
     pub(crate) json: bool,
-    /// Draw the history into this HTML file; if there are several histories, the first one
+    /// Render the history (the first one, if there are several) into this HTML file
     #[arg(long, value_name = "OUT")]
     pub(crate) html: Option<PathBuf>,
-    /// Also draw these annotations: faults, checks, notes; one JSON object in each line
+    /// Add annotations, such as injected faults, from a file with one JSON object per line
     #[arg(long, value_name = "FILE", requires = "html")]
     pub(crate) annotations: Option<PathBuf>,
     /// Whether only a picture was requested.
@@ -70,10 +70,10 @@ pub(crate) struct How {
     /// The initial value of the object, in EDN, such as 0 or '{:x 0 :y 0}'
     #[arg(long, value_name = "VALUE", value_parser = Value::from_edn, allow_hyphen_values = true)]
     pub(crate) init: Option<Value>,
-    /// Read the operation OLD as NEW, such as debit=transfer; may be repeated
+    /// Treat the operation named OLD as NEW, such as debit=transfer; may be repeated
     #[arg(long, value_name = "OLD=NEW", value_parser = rename, value_delimiter = ',')]
     pub(crate) rename: Vec<(String, String)>,
-    /// The position of an operation's key
+    /// Where to find the key of an operation
     #[arg(long, value_enum, default_value_t = Keys::Auto)]
     pub(crate) keys: Keys,
     /// The meaning of a failed compare-and-set
@@ -82,14 +82,14 @@ pub(crate) struct How {
     /// Accept a file without operations
     #[arg(long)]
     pub(crate) allow_empty: bool,
-    /// End the whole command after this time, such as 500ms, 30s, 2m
+    /// Give up after this much time in total, such as 500ms, 30s or 2m
     #[arg(long, value_parser = duration)]
     pub(crate) timeout: Option<Duration>,
     /// Stop after this number of steps for a partition; unlike a time limit, it gives the same
     /// result on every machine
     #[arg(long)]
     pub(crate) steps: Option<u64>,
-    /// End the whole command when it needs this much memory, such as 500M, 4G
+    /// Give up when the process uses this much memory, such as 500M or 4G
     #[arg(long, value_parser = size)]
     pub(crate) memory: Option<usize>,
     /// Number of threads that check partitions [default: number of cores]
@@ -121,11 +121,11 @@ pub(crate) enum ModelName {
     ListAppend,
     /// transfer, read
     Bank,
-    /// acquire, release, by anybody
+    /// acquire, release; any client may release
     Mutex,
-    /// acquire, release, by the owner
+    /// acquire, release; only the owner may release
     Lock,
-    /// acquire, release, by the owner, several times
+    /// acquire, release; the owner may acquire repeatedly
     ReentrantLock,
     /// acquire, renew, release, with the tokens 1, 2, 3
     Lease,
@@ -149,9 +149,9 @@ pub(crate) enum FormatName {
 /// The position of the keys.
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 pub(crate) enum Keys {
-    /// Inside if all values are pairs and not all of them can be plain values
+    /// Assume `inside` if all values are pairs and some cannot be plain arguments
     Auto,
-    /// Each value is [key value], as of jepsen.independent
+    /// Each value is [key value], as jepsen.independent writes it
     Inside,
     /// In a separate field, if there are keys
     Field,
@@ -176,7 +176,7 @@ fn duration(text: &str) -> Result<Duration> {
         "h" => 3600.0,
         other => bail!("unknown unit {other:?}: use ms, s, m or h"),
     };
-    Duration::try_from_secs_f64(number * unit).context("no such time")
+    Duration::try_from_secs_f64(number * unit).context("this duration is too long")
 }
 
 fn size(text: &str) -> Result<usize> {
@@ -190,7 +190,7 @@ fn size(text: &str) -> Result<usize> {
         "G" => 30,
         other => bail!("unknown unit {other:?}: use K, M or G"),
     };
-    number.checked_mul(1 << shift).context("more memory than there can be")
+    number.checked_mul(1 << shift).context("this size is too large")
 }
 
 fn rename(text: &str) -> Result<(String, String)> {
@@ -198,6 +198,6 @@ fn rename(text: &str) -> Result<(String, String)> {
     let name = |name: &str| name.strip_prefix(':').unwrap_or(name).to_owned();
     match text.split_once('=').map(|(old, new)| (name(old), name(new))) {
         Some((old, new)) if !old.is_empty() && !new.is_empty() => Ok((old, new)),
-        _ => bail!("expected the name in the file and that of the model: write-set=write"),
+        _ => bail!("expected OLD=NEW, the name in the file and the model's name: write-set=write"),
     }
 }

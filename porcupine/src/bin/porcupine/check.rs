@@ -120,7 +120,7 @@ impl Check<'_> {
             }
             if wanted.explain {
                 summary.explanation = explanation.as_ref();
-                let none = "There is no explanation: the budget was used up.";
+                let none = "The budget ran out before an explanation was found; allow more.";
                 tell(
                     &output::indented(explanation.as_ref().map_or(none, |it| &it.text)),
                     &summary,

@@ -25,7 +25,7 @@ use crate::output;
 /// interrupt ends the program.
 pub(crate) static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
-/// The time between two looks at the clock and the memory.
+/// The time between two polls of the clock and the memory.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// How long a check may take beyond `--timeout` to stop, print its result and draw its page.
 const TIME_TO_STOP: Duration = Duration::from_secs(1);

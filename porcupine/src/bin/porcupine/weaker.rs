@@ -11,8 +11,8 @@ use porcupine::{
 
 use crate::as_read::AsRead;
 
-/// The maximum number of steps for all conditions together. These verdicts are an addition, which
-/// must not take longer than the check.
+/// The maximum number of steps for all conditions together. These verdicts are optional extras, so
+/// they must not take longer than the check itself.
 const STEPS: u64 = 150_000;
 /// For each condition: the maximum memory, and the maximum size of all states that it makes.
 const BYTES: usize = 32 << 20;
