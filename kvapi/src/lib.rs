@@ -1,7 +1,10 @@
-//! API types and rules of the key/value services.
+//! The API that the key/value services share: requests, versions, errors and the clerk's interface.
 //!
-//! Every service of the labs stores strings under keys and counts how often each key was written.
-//! This count is the key's [`Version`]. It makes a write safe to repeat:
+//! A client that gets no reply cannot tell whether its request or only the reply was lost, so it
+//! has to retry. With a plain Put that is dangerous, because a second execution could overwrite
+//! what another client has written in between. The services of the labs therefore store a
+//! [`Version`] with each string value, which counts how often the key has been written. A Put names
+//! the version that it expects, and that makes it safe to retry:
 //!
 //! ```text
 //!   clerk                                server            stored
@@ -14,17 +17,19 @@
 //!     └─► the caller is told ErrMaybe: one of the two may have been executed
 //! ```
 //!
-//! The server needs no memory of past requests for this. A second copy of a Put finds a newer
-//! version and is rejected. The server cannot know whether the first copy or another client wrote
-//! that version, so the clerk must decide what to return ([`clerk::put_outcome`]).
+//! The server does not have to remember past requests, because a duplicate of a Put finds a newer
+//! version and is rejected. However, the server cannot know whether the first copy or another
+//! client wrote that version, so the clerk must decide what to return ([`clerk::put_outcome`]).
 //!
-//! | File | Content |
+//! | item | purpose |
 //! |---|---|
-//! | [`store`] | [`VersionedStore`]: the effect of Get and Put on the data. Pure; every server uses it |
-//! | [`clerk`] | [`Clerk`]: the API for applications; the rule that turns a rejection into a "maybe" |
-//! | `messages` | the RPC methods [`Get`] and [`Put`] with their arguments and replies |
-//! | [`append`] | [`append::Clerk`]: the API of the service without versions |
-//! | `version`, `error` | [`Version`], [`Error`] |
+//! | [`Clerk`] | the client interface that applications call |
+//! | [`clerk::put_outcome`] | decides when a rejected Put is reported as [`Error::Maybe`] |
+//! | [`VersionedStore`] | the effect of Get and Put on the data, without any I/O; the servers build on it |
+//! | [`Get`], [`Put`] | the RPC methods, with their arguments and replies |
+//! | [`Version`], [`Error`] | the version of a key, and the ways in which a call can fail |
+//! | [`MAX_KEY_BYTES`], [`MAX_VALUE_BYTES`] | the size limits, which [`check_sizes`] enforces |
+//! | [`append::Clerk`] | the client interface of the service that has Append instead of versions |
 //!
 //! The model for the linearizability checker is not here, on purpose: a checker that shares code
 //! with the service would share its mistakes.

@@ -1,21 +1,25 @@
-//! Replicated key/value services on [`rsm`].
+//! Linearizable key/value services, replicated with Raft through [`rsm`].
 //!
-//! [`versioned`] is the service of the 2025 labs. Every key has a version, and a Put names the
+//! Every server of a group executes the same requests in the same order, so the service keeps its
+//! data and stays available as long as a majority of the servers can communicate.
+//!
+//! [`versioned`] is the service of the 2025 labs: start a [`versioned::KvServer`] on each machine,
+//! and call the group through a [`versioned::Clerk`]. Every key has a version, and a Put names the
 //! version that it expects. If a clerk cannot know whether its Put took effect, it reports
 //! `ErrMaybe`.
-//! [`append`] is the service of the editions until 2021: Put, Append and Get. It remembers the last
-//! write of each client, so each write is executed once.
+//! [`append`] is the service that the course used until 2021, with Put, Append and Get. It
+//! remembers each client's last write, so that every write is executed exactly once.
 //!
 //! ```text
 //!   Clerk ──Get/Put──▶ KvServer ──submit──▶ rsm ──propose──▶ raft ──▶ the disks of a majority
 //!     ▲                                                        │
 //!     └──────────── reply ◀── the store ◀────── apply ────────┘
 //! ```
-//! Gets go through the log like Puts, so a server that is cut off from the majority cannot answer
-//! one from old data. With [`Reads::ReadIndex`], a leader answers them from its own state once a
-//! majority has confirmed that it leads (§8 of the paper).
+//! Gets go through the log like Puts, so a server that is cut off from the majority cannot return
+//! stale data. With [`Reads::ReadIndex`], the leader instead answers from its own state, once a
+//! majority has confirmed that it is still the leader (§8 of the paper).
 //!
-//! The API types and rules of keys and values are in [`kvapi`]; this crate replicates them.
+//! [`kvapi`] defines the API and the rules for keys and values; this crate replicates them.
 #![forbid(unsafe_code)]
 
 pub mod append;

@@ -1,7 +1,7 @@
-//! Lines of this crate that a good set of runs should reach (see [`labrt::mark`]).
+//! The coverage points of this crate, which a good set of runs should reach (see [`labrt::mark`]).
 
 labrt::marks! {
-    /// A line that runs should reach.
+    /// A coverage point.
     pub(crate) enum Mark in "kvraft" {
         PutMaybe = "clerk returns ErrMaybe",
         PutRetriedDone = "Put sent again and then found done",

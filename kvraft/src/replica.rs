@@ -5,8 +5,8 @@ use std::fmt;
 use rsm::Reads;
 use rsm::{Rsm, StateMachine};
 
-/// One server of a replicated store. Each service has its own machine `M`. Clones are handles to
-/// the same server.
+/// One server of a replicated store, running the state machine `M` of its service. Clones are
+/// handles to the same server.
 pub struct Replica<M: StateMachine> {
     rsm: Rsm<M>,
     reads: Reads,
@@ -28,7 +28,7 @@ impl<M: StateMachine> Replica<M> {
         self.reads
     }
 
-    /// The replicated state machine below.
+    /// The replicated state machine on which this server is built.
     pub fn rsm(&self) -> &Rsm<M> {
         &self.rsm
     }

@@ -1,10 +1,10 @@
-//! The calls in flight. When a server is removed, the calls that wait for it are ended.
+//! The table of calls in flight, through which removing a server fails the calls that wait for it.
 
 use slab::Slab;
 
 use crate::transport::Answer;
 
-/// Identifies one call. An id of a call that has ended has no effect.
+/// Identifies one call. Using the id after the call has completed has no effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct CallId {
     slot: usize,

@@ -14,24 +14,25 @@ const REORDERED: f64 = 600.0 / 900.0;
 /// waits are more likely than long ones.
 const REORDER_FLOOR_MS: u64 = 200;
 const REORDER_SPREAD_MS: u64 = 2000;
-/// A call that no server can answer ends within this time, in whole milliseconds …
+/// A call to an unreachable server fails within this many milliseconds.
 const UNANSWERED_MS: u64 = 100;
-/// … or this, with long delays.
+/// The same limit when long delays are enabled.
 const UNANSWERED_LONG_MS: u64 = 7000;
-/// A call to a crashed server ends within this time. Callers check their server at this interval.
+/// A call to a crashed server fails within this time, as if callers polled at this interval.
 const POLL: Duration = Duration::from_millis(100);
 
-/// Faults of one end, in addition to those of the network. The default is no faults.
+/// Faults on the link of one client end, in addition to those of the whole network. The default has
+/// none.
 ///
-/// A link has one direction for requests (from the caller) and one for replies. A cut affects
-/// messages that pass while it is active. All other settings are read when the call is made.
+/// A link carries requests in one direction and replies in the other. A cut affects any message
+/// that passes while it is in place, whereas all other settings are read when the call is made.
 #[derive(Clone, PartialEq, Debug)]
 pub struct LinkFaults {
     /// No request arrives. New calls behave as on a disabled end, but calls in flight still get
     /// their replies.
     pub cut_requests: bool,
-    /// No reply arrives. Handlers run, and callers get `NoReply` after the time that a call without
-    /// a server takes.
+    /// No reply arrives. Handlers still run, but callers get `NoReply` after the same delay as for
+    /// an unreachable server.
     pub cut_replies: bool,
     /// Added to every message, in each direction.
     pub latency: Duration,
@@ -49,9 +50,10 @@ pub struct LinkFaults {
     pub long_delay: f64,
     /// The bounds of the delay that `long_delay` causes. Default: 200 ms to 2.2 s.
     pub held_up: RangeInclusive<Duration>,
-    /// A call without an answer after this time ends with `NoReply`, although its request or reply
-    /// may still be in flight. Together with `long_delay` or a long `latency`, handlers run for
-    /// callers that have given up. Default: `None`, no limit.
+    /// The RPC timeout. A call that has no reply after this long fails with `NoReply`, even though
+    /// its request or reply may still be in flight. Combine it with `long_delay` or a high
+    /// `latency` to make handlers run after their callers have given up. Default: `None`, no
+    /// timeout.
     pub patience: Option<Duration>,
 }
 
@@ -83,7 +85,7 @@ pub(crate) struct Conditions {
 /// How one call is delivered. This is decided when the call is made.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Delivery {
-    /// From the caller to the server.
+    /// The latency from the caller to the server.
     pub(crate) request_takes: Duration,
     /// The request is lost; the caller gets `NoReply` after the same time.
     pub(crate) request_lost: bool,
@@ -93,10 +95,10 @@ pub(crate) struct Delivery {
     pub(crate) reply_damage: Option<u64>,
     /// A second copy arrives after this time.
     pub(crate) copy_takes: Option<Duration>,
-    /// From the server to the caller.
+    /// The latency from the server to the caller.
     pub(crate) reply_takes: Duration,
     pub(crate) reply_lost: bool,
-    /// The reply has come back, but reaches the caller only after this time.
+    /// An extra delay before the caller sees the reply, which reorders replies.
     pub(crate) reply_held: Option<Duration>,
 }
 
@@ -162,7 +164,7 @@ impl Delivery {
     }
 }
 
-/// The time after which a call without a server ends.
+/// The delay after which a call to an unreachable server fails.
 pub(crate) fn unanswered(long_delays: bool, word: u64) -> Duration {
     millis_below(if long_delays { UNANSWERED_LONG_MS } else { UNANSWERED_MS }, word)
 }
@@ -189,7 +191,7 @@ fn latencies((low, high): (u64, u64), rng: &mut impl FnMut() -> u64) -> (Duratio
     (Duration::from_nanos(there), Duration::from_nanos(back))
 }
 
-/// A number below `bound`, computed from 64 random bits. All numbers have the same probability.
+/// Maps 64 random bits to a uniformly distributed number below `bound`.
 fn below(bound: u64, word: u64) -> u64 {
     ((u128::from(word) * u128::from(bound)) >> 64) as u64
 }

@@ -1,8 +1,9 @@
-//! Damage of messages in flight, and the checksum with which the receiver detects it.
+//! Corruption of messages in flight, and the checksum with which the receiver detects it.
 //!
-//! Real networks flip bits: in the memory of a switch, in a network card, on a bad cable. TCP's
-//! checksum misses some of these errors, so every frame has a checksum of its own. This network
-//! checks only the messages that it has chosen to damage; all others arrive unchanged.
+//! Real networks flip bits, for example in a switch's memory, in a network card or on a bad cable.
+//! TCP's checksum misses some of these errors, so every frame has a checksum of its own. The
+//! simulated network verifies only the messages that it has chosen to corrupt, since all others
+//! arrive unchanged.
 
 /// Flips one to four bits of `bytes`, chosen by `word`. Returns whether the checksum is still
 /// correct, so that the receiver accepts the message.

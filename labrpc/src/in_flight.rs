@@ -1,4 +1,5 @@
-//! One call in flight, from its acceptance to its answer. Timers do all the waiting; no task polls.
+//! The life of one call, from the request to the reply. All waiting is done by timers, so no task
+//! has to poll.
 //!
 //! ```text
 //!   accept ──▶ InFlight::arrive ──▶ handle (a task) ──▶ deliver ──▶ answer
@@ -6,9 +7,9 @@
 //!      └──────────────┴─ every way out ───┴───────────────┴──▶ Fabric::end_call(NoReply)
 //! ```
 //!
-//! The code that removes a call from the [list](crate::calls) also answers it. So a poll, a timer
-//! or `cleanup` may end a call while its handler still runs. The reply then finds no call and is
-//! dropped.
+//! Whichever code removes a call from the [table](crate::calls) also answers it. A check of the
+//! server, a timer or `cleanup` can therefore fail a call while its handler is still running, in
+//! which case the reply finds no call and is dropped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -191,8 +192,8 @@ pub(crate) struct InFlight {
     fabric: Arc<Fabric>,
     call: CallId,
     number: u64,
-    /// `None` once the request has arrived. A server may keep calls that it answers later, and it
-    /// must not own itself.
+    /// `None` once the request has arrived. A server may hold on to calls in order to answer them
+    /// later, so keeping this reference would create a cycle.
     server: Option<Arc<Server>>,
     request: Request,
     delivery: Delivery,

@@ -1,9 +1,9 @@
-//! Names of ends and servers.
+//! The names of client ends and servers.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// The name of an end or a server: a number or a text. Numbers sort before texts.
+/// The name of a client end or a server: a number or a string. Numbers sort before strings.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Name(Repr);
 
@@ -14,7 +14,7 @@ enum Repr {
 }
 
 impl Name {
-    /// The name as a text.
+    /// The name as a shared string.
     pub(crate) fn to_shared(&self) -> Arc<str> {
         match &self.0 {
             Repr::Number(number) => number.to_string().into(),

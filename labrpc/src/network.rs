@@ -1,8 +1,9 @@
-//! The state of a network: ends, servers, their connections, and counts.
+//! The simulated network: client ends, servers, the connections between them, and statistics.
 //!
 //! One lock guards the whole state. It is held only briefly and never across a switch point, so it
-//! need not be a lock of labrt, which the simulator would watch. No user code runs while it is
-//! held: handlers and answers are taken out under the lock and dropped after its release.
+//! does not have to be one of labrt's locks, which the simulator tracks. No user code runs under
+//! it: handlers and pending answers are taken out while it is held, and dropped after it is
+//! released.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -36,8 +37,8 @@ pub struct Network {
     handle: Arc<Handle>,
 }
 
-/// The state that the clones of a network share. Ends share only the fabric. Handlers own ends, so
-/// the fabric would otherwise own itself.
+/// What the clones of a network share. Client ends hold only the fabric, and handlers own client
+/// ends, so the fabric is part of a reference cycle. Dropping this handle breaks the cycle.
 struct Handle {
     fabric: Arc<Fabric>,
 }
@@ -87,7 +88,7 @@ pub(crate) struct End {
     pub(crate) bytes: u64,
 }
 
-/// The calls of one node over a network: those made so far, and those in flight.
+/// The RPC statistics of one node: its totals so far, and its calls in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Traffic {
@@ -97,7 +98,7 @@ pub struct Traffic {
     pub bytes: u64,
     /// Calls without an answer yet.
     pub open_calls: u64,
-    /// Bytes of the arguments of these.
+    /// The size of the arguments of those open calls, in bytes.
     pub open_bytes: u64,
 }
 
@@ -118,7 +119,7 @@ impl End {
     }
 }
 
-/// A name that a server has, had, or will have.
+/// The slot for a server name, whether or not a server is currently registered under it.
 pub(crate) struct ServerSlot {
     pub(crate) name: Name,
     pub(crate) object: Option<Arc<Server>>,
@@ -145,9 +146,9 @@ impl Network {
         self.fabric().state.lock()
     }
 
-    /// Ends the network: all calls in flight and all later calls end at once with
-    /// [`CallError::NoReply`]. Running handlers may finish. The servers are dropped, but the totals
-    /// can still be read. Idempotent.
+    /// Shuts the network down. All calls in flight and all later calls fail immediately with
+    /// [`CallError::NoReply`], although running handlers may finish. The servers are dropped, but
+    /// you can still read the totals. Calling this again has no effect.
     pub fn cleanup(&self) {
         self.fabric().clean_up();
     }
@@ -187,9 +188,9 @@ impl Network {
         self.lock().long_delays
     }
 
-    /// Sets the range from which the latency of every message is chosen. Default: 0.1 to 0.5 ms in
-    /// a simulation, zero on threads. Of an empty range, the start is used. In a simulation without
-    /// latency, time stands still while a caller repeats its calls without a pause.
+    /// Sets the range from which each message's latency is drawn. If the range is empty, its start
+    /// is used. The default is 0.1 to 0.5 ms in a simulation, and zero on threads. Beware that with
+    /// zero latency, virtual time never advances while a caller retries without sleeping.
     pub fn set_latency(&self, range: RangeInclusive<Duration>) {
         let nanos = |time: &Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX / 4);
         // A bound far beyond any run keeps the arithmetic safe.
@@ -223,8 +224,8 @@ impl Network {
         Ok(ClientEnd::new(Arc::new(Port { fabric, end: index })))
     }
 
-    /// Deletes an end. Handles to it behave as if it were disabled, and its calls in flight end.
-    /// The name can be reused.
+    /// Deletes a client end. Its calls in flight fail, and remaining handles behave as if it were
+    /// disabled. The name can be reused.
     pub fn delete_end(&self, name: impl Into<Name>) -> Result<(), NetworkError> {
         let name = name.into();
         let mut state = self.lock();

@@ -1,4 +1,4 @@
-//! One start of one server: its services, its node, and the count of its requests.
+//! A running server: its services, its node and its request count.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

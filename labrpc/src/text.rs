@@ -1,11 +1,11 @@
-//! Arguments and replies as short texts, for the log and the page of a run.
+//! Formats arguments and replies as short strings, for a run's log and timeline.
 //!
 //! ```text
 //!   {term: 3, prev: 7, entries: [{term: 3, command: <9 bytes>}, …, 4 in all], leader: "S1"}
 //! ```
 //!
-//! The texts are made from the encoded bytes, and only while somebody listens to the events of
-//! calls. So they cost other runs nothing, and a type needs no `Debug`.
+//! The strings are built from the encoded bytes, and only while something is listening to RPC
+//! events. Other runs therefore pay nothing, and message types do not have to implement `Debug`.
 
 use std::fmt::{self, Write as _};
 
@@ -14,13 +14,13 @@ use serde::{Serialize, ser};
 
 use crate::{MESSAGE_LIMIT, Method};
 
-/// The elements of a list or a map that are shown.
+/// How many elements of a list or a map are shown.
 const ELEMENTS: usize = 3;
 
-/// The characters of a string that are shown.
+/// How many characters of a string are shown.
 const CHARACTERS: usize = 40;
 
-/// A text with so many bytes gets no further values.
+/// Formatting stops once the output has reached this many bytes.
 const BYTES: usize = 300;
 
 /// One of the two messages of a call.
@@ -53,7 +53,7 @@ fn text_of(value: &impl Serialize) -> String {
     text.0
 }
 
-/// A serializer that fails when its text is long enough.
+/// A serializer that stops, by returning an error, once its output is long enough.
 struct Text(String);
 
 /// A list, a map or the fields of a struct, while they are written.
@@ -204,7 +204,7 @@ impl<'a> ser::Serializer for &'a mut Text {
         self.open(variant, ['{', '}'], length)
     }
 
-    /// Types must take the form that they have on the wire, which is known to work.
+    /// Makes types serialize as they do on the wire, which is known to work.
     fn is_human_readable(&self) -> bool {
         false
     }

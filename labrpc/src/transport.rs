@@ -1,4 +1,4 @@
-//! The interface between a caller's end and a network: requests, and the right to answer them.
+//! The interface between a client end and the network that carries its requests.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ pub trait Transport: Send + Sync {
     /// timer callback. If the answer is dropped unused, the call ends with [`CallError::NoReply`].
     fn send(&self, request: Request, answer: Answer);
 
-    /// The id by which people know the server, for errors. `None` if servers have no ids.
+    /// The server's id as the operator knows it, for error messages. `None` if servers have no ids.
     fn server_id(&self) -> Option<u32> {
         None
     }
@@ -32,7 +32,7 @@ pub struct Request {
     pub(crate) describe: Describe,
 }
 
-/// The right to answer one request once.
+/// A handle for completing one call, which can be used only once.
 pub struct Answer(Option<Way>);
 
 /// How the answer reaches the caller.
@@ -45,12 +45,12 @@ enum Way {
 pub(crate) type Outcome = Result<Vec<u8>, CallError>;
 
 impl Answer {
-    /// For a caller that waits.
+    /// An answer for a caller that blocks on a channel.
     pub(crate) fn to(caller: oneshot::Sender<Outcome>) -> Answer {
         Answer(Some(Way::Channel(caller)))
     }
 
-    /// For a caller that is called.
+    /// An answer for a caller that has supplied a callback.
     pub(crate) fn call(then: Box<dyn FnOnce(Outcome) + Send>) -> Answer {
         Answer(Some(Way::Callback(then)))
     }
@@ -75,7 +75,7 @@ impl Answer {
         }
     }
 
-    /// Whether the caller waits no longer.
+    /// Whether the caller has stopped waiting.
     pub(crate) fn is_unwanted(&self) -> bool {
         matches!(&self.0, Some(Way::Channel(caller)) if caller.is_closed())
     }

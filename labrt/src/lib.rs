@@ -1,6 +1,9 @@
-//! Tasks, time, locks, channels, randomness, disk and TCP: one blocking API on two back ends.
+//! Tasks, time, locks, channels, randomness, disks and TCP, on OS threads or in a simulator.
 //!
-//! Code written against this crate looks like ordinary threaded code and runs in two ways:
+//! Bugs in distributed systems depend on timing. A test that uses real threads and a real clock may
+//! fail once in a thousand runs, and never in the same way twice. This crate therefore puts the
+//! sources of nondeterminism behind one blocking API. Code written against it looks like ordinary
+//! threaded code, but runs on either of two back ends:
 //!
 //! ```text
 //!          spawn · sleep · now · Mutex · Condvar · channel · oneshot · rng · Node · Persister
@@ -12,20 +15,43 @@
 //!   the system's entropy, crossbeam                virtual clock, one seed; every run repeatable
 //! ```
 //!
-//! A call uses the back end on which the calling code runs. There is no feature, no type parameter,
-//! and only one build. Do not move objects from one back end to the other while they are in use.
+//! The simulator derives every choice from one seed, so you can replay a failure exactly. Its clock
+//! jumps ahead whenever no task can run, so waiting for a timeout takes no real time.
+//!
+//! Code inside [`sim::run`] is simulated, and all other code uses threads. One build serves both,
+//! without a Cargo feature or a type parameter. Do not move an object from one back end to the
+//! other while it is in use.
+//!
+//! # Where to start
+//! | to | use |
+//! |---|---|
+//! | run code concurrently | [`spawn`], [`JoinHandle`] |
+//! | read the clock, or wait | [`now`], [`sleep`], [`after`] |
+//! | share state between tasks | [`Mutex`], [`Condvar`] |
+//! | pass values between tasks | [`channel`], [`oneshot`] |
+//! | draw random numbers | [`random_range`], [`Rng`] |
+//! | keep Raft's state across a crash | [`Persister`] |
+//! | use files and TCP | [`files`], [`net`] |
+//! | run a simulation | [`sim::run`], [`sim::Config`] |
+//! | crash or pause a simulated machine | [`Node`] |
+//! | record events and coverage points | [`mod@events`], [`mark`] |
 //!
 //! # Rules for tasks
-//! Everything that waits, reads the clock or uses random numbers must come from this crate. A real
-//! lock held over a wait, a real clock or the order of a `HashMap` makes a seed worthless.
-//! `docs/DETERMINISM.md` has the whole list, and the workspace's `clippy.toml` enforces it. The
-//! page also lists the switch points, at which another task may continue.
+//! The simulator controls only what goes through this crate, so use it for everything that waits,
+//! reads the clock or draws random numbers. If you hold a real lock across a wait, read the real
+//! clock or depend on the iteration order of a `HashMap`, the seed no longer reproduces the run.
+//! `docs/DETERMINISM.md` has the full rules, which the workspace's `clippy.toml` enforces. It also
+//! lists the *switch points*: the calls at which the simulator may suspend one task and run
+//! another.
 //!
-//! # Reports
-//! A simulated run that cannot continue is stopped with a [report](sim::Failure). The reasons are
-//! deadlock, livelock, a task that never yields, a panic, the time limit, and a broken invariant.
+//! # Failure reports
+//! Instead of hanging, a simulated run that cannot continue stops with a [report](sim::Failure).
+//! The simulator detects a deadlock, a livelock, a task that never yields, a panic, an exceeded
+//! time limit and a broken invariant.
 //!
 //! # Example
+//! The same function runs first on threads and then in the simulator, under seed 7:
+//!
 //! ```
 //! use std::time::Duration;
 //!
@@ -55,7 +81,8 @@
 //! ```
 //!
 //! # Left out on purpose
-//! Async, thread-locals per task, scoped tasks, read-write locks, priorities.
+//! There is no async API, and there are no task-local variables, scoped tasks, read-write locks or
+//! task priorities.
 #![deny(unsafe_code)] // allowed in sim/coroutine.rs only
 
 pub mod channel;

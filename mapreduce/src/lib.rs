@@ -1,4 +1,9 @@
-//! MapReduce (lab 1): workers count the words of many files at the same time, and may crash.
+//! MapReduce (lab 1): workers process many files in parallel, and any of them may crash.
+//!
+//! An application supplies just two functions. *Map* turns one input file into key/value pairs, and
+//! *reduce* combines all the values of one key into a result. To count words, for example, map
+//! emits a pair for each word and reduce counts the pairs. The framework does the rest: a
+//! coordinator hands out the tasks to workers, which exchange their results through files.
 //!
 //! ```text
 //!   input files        intermediate files             output: a line for each key
@@ -8,16 +13,17 @@
 //!                       │       └───────── reduce 1 ─▶ mr-out-1
 //!                       └───────────────── reduce 0 ─▶ mr-out-0
 //! ```
-//! Files in reading order:
 //!
-//! 1. `app.rs`: the two functions of an application, [`WordCount`] and [`Indexer`]
-//! 2. `rpc.rs`: the messages between workers and coordinator
-//! 3. `coordinator.rs`: the state of each task, and who gets the next one
-//! 4. `worker.rs`: executes one task after the other
-//! 5. `files.rs`: the folder that all workers share
-//! 6. `main.rs`, `job.rs`, `socket.rs`: the same job as real processes
+//! Read the source in this order:
 //!
-//! If the coordinator itself crashes, start the job again.
+//! 1. `app.rs` defines an application ([`App`]), with [`WordCount`] and [`Indexer`] as examples.
+//! 2. `rpc.rs` has the messages between the workers and the coordinator.
+//! 3. `coordinator.rs` has the [`Coordinator`], which tracks the tasks and assigns them to workers.
+//! 4. `worker.rs` has [`work`], which executes one task after another.
+//! 5. `files.rs` has the storage that all workers share ([`Files`], [`Directory`]).
+//! 6. `main.rs`, `job.rs` and `socket.rs` run the same job as real processes.
+//!
+//! A crash of the coordinator itself is not tolerated: you have to start the job again.
 #![forbid(unsafe_code)]
 
 mod app;

@@ -75,7 +75,7 @@ fn position(position: LogPosition) -> Position {
     Position { index: position.index.get(), term: position.term.get() }
 }
 
-/// Servers are counted in 32 bits.
+/// Converts a server id to the 32-bit number that events use.
 fn number(server: ServerId) -> u32 {
     server.get() as u32
 }
@@ -92,7 +92,7 @@ pub(crate) fn received(home: &labrt::Node, me: ServerId, from: ServerId, reply: 
     emit(home, me, || What::Received { from: number(from), reply: content(reply) });
 }
 
-/// The service was handed everything up to `index`.
+/// Reports that everything up to `index` has been delivered to the service.
 pub(crate) fn applied(home: &labrt::Node, me: ServerId, index: Index) {
     emit(home, me, || What::Applied { index: index.get() });
 }
@@ -102,7 +102,7 @@ pub(crate) fn dropped_torn_record(home: &labrt::Node, me: ServerId) {
     emit(home, me, || What::DroppedTornRecord);
 }
 
-/// Other members count for the server now.
+/// Reports that the server's view of the membership has changed.
 pub(crate) fn members(home: &labrt::Node, node: &Node) {
     let consensus::Members { voters, learners } = node.members();
     let numbers = |set: consensus::Servers| set.iter().map(number).collect();

@@ -1,26 +1,47 @@
-//! Raft: a group of servers that agree on one sequence of commands as long as a majority of them
-//! runs.
+//! Raft: a group of servers agrees on one sequence of commands, as long as a majority is running.
 //!
-//! Written from the extended version of Ongaro and Ousterhout's *In Search of an Understandable
-//! Consensus Algorithm*; section and figure numbers in the comments are that paper's.
+//! A service survives the loss of a machine if several servers keep copies of its state. The copies
+//! stay identical provided that every server executes the same commands in the same order, and Raft
+//! establishes that order despite crashes, partitions and lost messages.
+//!
+//! The code follows the extended version of Ongaro and Ousterhout's *In Search of an Understandable
+//! Consensus Algorithm*. Section and figure numbers in the comments refer to that paper.
 //!
 //! # The idea, in the paper's order
 //!
 //! - **Terms** (§5.1). Time is divided into numbered terms. A server that learns of a later term
-//!   enters it and becomes a follower. Messages of an earlier term are rejected.
-//! - **Election** (§5.2). A server that receives nothing from a leader for a random time starts a
-//!   new term and asks for votes. Each server has one vote in each term, and saves it before it
-//!   answers. So a term has at most one leader.
+//!   adopts it and becomes a follower, and messages from an earlier term are rejected.
+//! - **Election** (§5.2). A server that has not heard from a leader for a random timeout starts a
+//!   new term and asks for votes. Each server votes once per term and saves its vote before it
+//!   replies, so a term has at most one leader.
 //! - **Replication** (§5.3). Only the leader accepts commands. It makes each follower's log equal
-//!   to its own, entry by entry, and checks that the preceding entries match. An entry on a
-//!   majority of the servers is committed.
+//!   to its own, checking with every request that the preceding entries match. An entry is
+//!   committed once the leader that created it has stored it on a majority of the servers.
 //! - **Safety** (§5.4). A server votes only for a candidate whose log is at least as up to date as
-//!   its own, so a leader has every committed entry. A leader counts copies only of entries of its
-//!   own term; earlier entries are committed with them.
-//! - **Snapshots** (§7). The service's state replaces the beginning of the log. A follower that
-//!   lacks entries from before the snapshot receives the whole state.
+//!   its own, so a leader has every committed entry. A leader counts replicas only for entries of
+//!   its own term; earlier entries are committed along with those.
+//! - **Snapshots** (§7). A snapshot of the service's state replaces the start of the log. A
+//!   follower that needs the discarded entries receives the snapshot instead.
 //!
-//! # The two halves
+//! # Using a server
+//!
+//! 1. Call [`Raft::start`] with [`Options`], and register [`Raft::service`] with the RPC server.
+//! 2. Submit commands to the leader with [`Raft::propose`]. They are bytes that Raft does not
+//!    interpret. [`Raft::state`] tells you whether a server believes that it is the leader.
+//! 3. On every server, execute each [`ApplyMsg`] that arrives on the apply channel.
+//! 4. Call [`Raft::snapshot`] from time to time, so that the log does not grow without bound.
+//! 5. Stop with [`Raft::shutdown`], which transfers leadership first, or with [`Raft::kill`], which
+//!    acts like a crash.
+//!
+//! An accepted command can still be lost, because another server may become leader before a
+//! majority has stored it. The proposer must therefore watch for it on the apply channel, at the
+//! index and with the term that `propose` returned.
+//!
+//! [`Raft::read_index`] supports linearizable reads without a log entry (§8), and [`Tuning`] sets
+//! timeouts and limits. The membership is fixed unless you start with [`Raft::start_changing`]
+//! (§6).
+//!
+//! # The core and the driver
 //!
 //! ```text
 //!   service above          rsm, or a test: propose(command), snapshot(index, bytes), apply channel
@@ -33,18 +54,8 @@
 //!   labrpc, labrt below    messages to other servers; tasks, time, disk
 //! ```
 //!
-//! Read [`consensus`] to learn Raft, and `raft/core/tests/figure2` next to it: one small test for
-//! every rule. Both halves share [`types`], [`messages`], [`timing`] and
-//! [`apply_msg`].
-//!
-//! # What to know before use
-//!
-//! - An accepted command may still be lost: another server may become leader before a majority has
-//!   the command. The proposer must look for it on the apply channel, at its index and with its
-//!   term.
-//! - The members of a group are fixed, unless it is started with [`Raft::start_changing`] (§6).
-//! - Commands are bytes that Raft does not interpret.
-//! - [`Raft::shutdown`] transfers leadership first; [`Raft::kill`] acts like a crash.
+//! To learn Raft, read [`consensus`] alongside `raft/core/tests/figure2`, which has one small test
+//! for every rule. The two halves share [`types`], [`messages`], [`timing`] and [`apply_msg`].
 
 #![forbid(unsafe_code)]
 

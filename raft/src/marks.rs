@@ -1,4 +1,4 @@
-//! Marks for Raft's rules and for the state of its disk, counted by labrt (see [`labrt::mark`]).
+//! Coverage points for Raft's rules and for the state of its disk (see [`labrt::mark`]).
 
 use std::sync::atomic::AtomicU64;
 

@@ -28,7 +28,7 @@ pub trait Observer: Send {
     }
 }
 
-/// A server that starts.
+/// Describes a server that is starting.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Start<'a> {
@@ -42,7 +42,7 @@ pub struct Start<'a> {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Released<'a> {
-    /// The server's numbers after the step. The server may have taken further steps since.
+    /// The server's view after the step. It may have taken further steps since.
     pub view: &'a View,
     /// The last index that the step's answer acknowledges; 0 if it acknowledges none.
     pub acknowledged: Index,
@@ -57,12 +57,12 @@ pub struct Step<'a> {
     pub home: &'a labrt::Node,
     /// The state after the step.
     pub node: &'a Node,
-    /// The server's numbers before the step.
+    /// The server's view before the step.
     pub before: &'a View,
     pub request: Option<Received>,
     pub effects: &'a Effects,
-    /// Whether the disk holds everything that the step shows. If not, the step's answer and its
-    /// requests leave later ([`Observer::released`]), except for a leader's AppendEntries.
+    /// Whether all the state that the step reveals is durable. If not, its reply and its requests
+    /// are sent later ([`Observer::released`]), except for a leader's AppendEntries.
     pub saved: bool,
     pub persister: &'a Persister,
 }
@@ -98,7 +98,7 @@ impl Received {
 
 type Observe = Arc<dyn Fn(&Start<'_>) -> Box<dyn Observer> + Send + Sync>;
 
-/// What a run has registered.
+/// The observer factories that the current run has registered.
 #[derive(Default)]
 struct Registered(Mutex<Vec<Observe>>);
 

@@ -31,8 +31,8 @@ impl Observers {
             .then(|| Before { view: node.view(), request: Received::of(event) })
     }
 
-    /// Passes on a step. Returns the numbers after it if an observer will compare them with the
-    /// disk later.
+    /// Reports a step. Returns the resulting view if an observer will compare it with the disk
+    /// later.
     pub(crate) fn stepped(
         &mut self,
         before: Option<Before>,

@@ -14,14 +14,14 @@ pub struct Status {
 pub enum Role {
     Follower,
     Candidate,
-    /// This server believes that it leads. Another server may lead in a later term.
+    /// This server believes that it is the leader, although a later term may already have another.
     Leader,
     /// The server was killed, or its disk failed. It never takes another step.
     Stopped,
 }
 
 impl Status {
-    /// Whether this server believes that it leads.
+    /// Whether this server believes that it is the leader.
     pub fn is_leader(self) -> bool {
         self.role == Role::Leader
     }

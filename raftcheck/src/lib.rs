@@ -1,32 +1,38 @@
-//! Checks the invariants of Raft over all servers of a simulated run.
+//! Checks Raft's safety invariants across all the servers of a simulated run.
 //!
-//! The checker reads plain values, so it works for any implementation. A server that implements
-//! [`RaftState`] is checked after every step. A server that implements nothing is checked by the
-//! commands that it applies, the terms that it reports and the messages that it shows.
+//! A bug in Raft usually becomes visible long after it strikes, if at all. A server that votes
+//! twice in one term, for example, may cause a lost write many elections later. This checker sees
+//! the whole group at once, so it can stop the run at the first step that breaks an invariant
+//! ([`labrt::sim::broken`]).
+//!
+//! The checker reads plain values, so it works with any implementation of Raft. If a server
+//! implements [`RaftState`], its state is checked after every step. Otherwise the checker relies on
+//! what is visible from outside: the commands that the server applies, the terms that it reports
+//! and the messages that it sends.
+//!
+//! # The invariants
 //!
 //! | name in the report | property |
 //! |---|---|
-//! | election safety | a term has at most one leader, elected by the recorded votes of a majority; a server votes once a term, but may then record the leader as its vote (§5.2) |
-//! | leader append-only | a leader never removes or changes an entry of its own log (§5.3) |
-//! | log matching | entries with the same index and term hold the same command and follow the same entry (§5.3) |
-//! | leader completeness | a new leader's log has every entry that any server has committed (§5.4) |
-//! | state machine safety | what is committed or applied at an index is the same on all servers, and never changes (§5.4.3) |
-//! | commit rule | a leader commits by counting only in its own term (§5.4.2) |
-//! | monotonic state | term, commit and applied index of a server never fall; entries are applied in order |
-//! | acknowledged entries | an entry reported as matched in a term stays in the log for that term |
-//! | match index | a leader counts on another server only what that server has acknowledged; within a term the count does not fall |
-//! | saved before shown | a message shows nothing that the disk does not hold (Figure 2, "Updated on stable storage …") |
-//! | reads see what is committed | a confirmed read includes everything that any server had committed when it came (§8) |
-//! | snapshot within applied | a snapshot ends at an entry that the service was given (§7) |
+//! | election safety | A term has at most one leader, elected by the recorded votes of a majority. A server votes once per term, but may later record the leader as its vote (§5.2). |
+//! | leader append-only | A leader never removes or changes an entry of its own log (§5.3). |
+//! | log matching | Entries with the same index and term hold the same command and follow the same entry (§5.3). |
+//! | leader completeness | A new leader's log contains every entry that any server has committed (§5.4). |
+//! | state machine safety | The entry committed or applied at an index is the same on all servers, and never changes (§5.4.3). |
+//! | commit rule | A leader commits by counting replicas only for entries of its own term (§5.4.2). |
+//! | monotonic state | A server's term, commit index and applied index never decrease, and it applies entries in order. |
+//! | acknowledged entries | An entry that a server has acknowledged in a term stays in its log for the rest of that term. |
+//! | match index | A leader credits another server only with entries that it has acknowledged, and the match index never decreases within a term. |
+//! | saved before shown | A message reveals no state that is not yet on disk (Figure 2, "Updated on stable storage …"). |
+//! | reads see what is committed | A confirmed read includes everything that any server had committed when the read arrived (§8). |
+//! | snapshot within applied | A snapshot ends at an entry that has been delivered to the service (§7). |
 //!
-//! The first violation stops the run ([`labrt::sim::broken`]).
+//! # Usage
 //!
-//! # Use
-//!
-//! Each run has one [`Checker`]. The code that creates a cluster adds its groups
-//! ([`Checker::add_group`]) and assigns each new life of a server to its node
-//! ([`Checker::assign`]). The crate `tester` does both. At its start, a server gets its handle and
-//! shows its state:
+//! Each run has one [`Checker`]. The code that creates a cluster registers its groups
+//! ([`Checker::add_group`]) and, whenever a server starts or restarts, assigns the server to its
+//! node ([`Checker::assign`]). The `tester` crate does both for you. A starting server calls
+//! [`here`] to get its [`Server`] handle, and reports its state through that:
 //!
 //! ```text
 //!   let check = raftcheck::here();             // on the server's node; does nothing outside a simulation
@@ -34,12 +40,12 @@
 //!   check.observe(&*state);                    // after each save, before the messages of the step leave
 //! ```
 //!
-//! Without [`RaftState`], call [`Server::applied`] and [`Server::reports`] from the test, and
-//! [`Server::sends`] for the messages that the server shows.
+//! If the server does not implement [`RaftState`], have the test call [`Server::applied`] and
+//! [`Server::reports`], and [`Server::sends`] for the server's messages.
 //!
-//! The cost of checking a step depends on its changes, not on the length of the log, if the server
-//! describes its changes ([`Server::observe_changes`]). Otherwise the checker compares the whole
-//! log with the last one.
+//! By default, the checker compares the whole log with the previous one at every step. If the
+//! server describes what has changed ([`Server::observe_changes`]), the cost depends only on the
+//! size of the change.
 
 #![forbid(unsafe_code)]
 

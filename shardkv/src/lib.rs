@@ -1,4 +1,10 @@
-//! A key/value service in shards that move between replicated groups (2025 lab 5).
+//! A sharded key/value service whose shards move between Raft groups (lab 5 of 2025).
+//!
+//! In a single Raft group, every write passes through one leader, so adding servers does not add
+//! capacity. This service splits the keys into [`SHARDS`] shards and spreads them over several
+//! groups. A numbered *configuration* says which group owns which shard. The hard part is to move a
+//! shard when a group joins or leaves, without losing a write and without two groups serving the
+//! shard at the same time.
 //!
 //! ```text
 //!               ┌────────────────────────────────┐        ┌───────────────┐
@@ -12,9 +18,18 @@
 //!              └───────┘   └───────┘   └───────┘
 //! ```
 //!
-//! # The life of a moving shard
-//! Configuration *n* gives a shard of group 1 to group 2. At every moment at most one group serves
-//! it:
+//! # Where to start
+//! | item | purpose | source |
+//! |---|---|---|
+//! | [`ShardClerk`] | the client for applications, which sends each request to the key's group | `clerk.rs` |
+//! | [`ShardConfig`], [`ShardId`], [`Gid`], [`ConfigNum`] | configurations, and how shards are balanced over groups (no I/O) | `config.rs`, `shard.rs`, `rebalance.rs` |
+//! | [`ShardController`] | changes the configuration and moves the shards | `controller/`: the steps in `mod.rs`, the stored record (no I/O) in `record.rs` |
+//! | [`group`] | one replicated group, built on `rsm` | `group/`: the rules in `shard_state.rs`, then `machine.rs`, `server.rs` and `clerk.rs` |
+//! | [`messages`] | the requests that a group accepts | `messages.rs` |
+//!
+//! # How a shard moves
+//! Suppose that configuration *n* moves a shard from group 1 to group 2. The controller records its
+//! progress in `kvsrv`, and at every moment at most one group serves the shard:
 //! ```text
 //!              record in kvsrv            group 1                group 2
 //!              current n-1                serves (num < n)       absent
@@ -28,34 +43,31 @@
 //!   5. Delete  n                          absent                 serves
 //!   6. Put     current n                  absent                 serves
 //! ```
-//! Freeze, Copy, Install and Delete are executed for each shard that moves. If a controller
-//! crashes, the next one continues from the record ([`ShardController::init_controller`]). Each
-//! step may be executed twice, or by two controllers at once. A controller that was cut off and
-//! returns late does no harm: its Puts are rejected for their version, and its shard requests for
-//! their number (see the table in `group/shard_state.rs`). No lease and no clock is needed.
+//! The controller sends Freeze, Copy, Install and Delete for each shard that moves. All other
+//! shards are served without interruption.
 //!
-//! Until step 3 a change can be withdrawn ([`ShardController::withdraw`]). Frozen shards are then
-//! served again under a number after *n*, so late requests of the withdrawn change are rejected.
+//! # When a controller fails
+//! If a controller crashes, the next one resumes from the record
+//! ([`ShardController::init_controller`]). Every step is idempotent, so it may be executed twice,
+//! or by two controllers concurrently. A controller that returns after a partition does no harm
+//! either, because its Puts carry a stale version and its shard requests a stale configuration
+//! number (see the table in `group/shard_state.rs`). The protocol therefore needs neither leases
+//! nor clocks.
 //!
-//! A group serves only shards that were installed. The first group gets its shards when the first
-//! configuration is stored. So a group that has lost its disks serves nothing, and may join again.
-//! It rejects requests to hand over its lost shards until the operator withdraws the change or
-//! accepts the loss ([`ShardController::accept_loss`]). After an accepted loss, these shards start
-//! empty.
+//! Until step 3, you can cancel a change with [`ShardController::withdraw`]. The frozen shards are
+//! then served again under a number greater than *n*, so that delayed requests of the cancelled
+//! change are rejected.
 //!
-//! Shards that do not move are served without interruption.
-//!
-//! # Files
-//! | File | Content |
-//! |---|---|
-//! | `shard`, `config`, `rebalance` | shards, configurations and the distribution of shards: pure |
-//! | `group/` | one group: `shard_state` (the rules), `machine` (on `rsm`), `server`, `clerk` |
-//! | `controller/` | `record` (the stored state and its changes: pure), `mod` (the steps above) |
-//! | `clerk` | the client for applications |
+//! # When a group loses its data
+//! A group serves only shards that were explicitly installed on it; even the first group receives
+//! its shards when the first configuration is stored. A group that has lost its disks therefore
+//! serves nothing, and may join again. It refuses to hand over the lost shards until the operator
+//! withdraws the change or accepts the loss ([`ShardController::accept_loss`]), in which case those
+//! shards start empty.
 //!
 //! # Left out on purpose
-//! A replicated store for the configuration. As in the course, one server keeps it. All access goes
-//! through the two calls of [`kvapi::Clerk`].
+//! The configuration store is not replicated: as in the course, a single server keeps it. It is
+//! accessed only through the Get and Put of [`kvapi::Clerk`].
 #![forbid(unsafe_code)]
 
 mod clerk;

@@ -1,4 +1,4 @@
-//! The client's side: finds the leader, repeats requests, and numbers the writes.
+//! The client library, which finds the leader, retries requests and numbers the writes.
 
 use kvapi::clerk::decisive;
 use kvapi::{Error, check_sizes};

@@ -10,11 +10,11 @@ use rsm::{Query, RestoreError, Snapshot};
 use super::messages::{Change, GetArgs, PutAppendArgs, PutAppendError};
 use crate::marks::Mark;
 
-/// The sessions of the service. The reply of a session is whether its last write fitted the limit
-/// ([`MAX_VALUE_BYTES`]).
+/// The client sessions. Each one remembers whether its last write stayed within
+/// [`MAX_VALUE_BYTES`], so that a duplicate gets the same reply.
 pub type Sessions = rsm::sessions::Sessions<bool>;
 
-/// The machine that every server runs.
+/// The state machine that every server runs.
 #[derive(Debug, Default)]
 pub struct Machine {
     /// Shared with the replies of Gets.
@@ -23,7 +23,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// No keys, and these sessions.
+    /// Creates a machine that has the given sessions and no keys.
     pub fn new(sessions: Sessions) -> Machine {
         Machine { sessions, ..Machine::default() }
     }
@@ -45,7 +45,8 @@ impl Machine {
             Admission::Execute => {}
             Admission::Duplicate(fitted) => {
                 Mark::DuplicateWrite.reach();
-                // No client waits for the reply to a write before its last one.
+                // Only the last write's result is kept, as no client still waits for an earlier
+                // one.
                 return done(fitted.unwrap_or(true));
             }
             Admission::Ended { now } => {

@@ -29,7 +29,7 @@ pub enum Change {
 /// Asks for a write.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PutAppendArgs {
-    /// Identifies the write. Repetitions have the same id.
+    /// Identifies the write. Retries carry the same id.
     pub write: RequestId,
     pub key: String,
     pub change: Change,
@@ -38,11 +38,11 @@ pub struct PutAppendArgs {
 /// Answers [`PutAppendArgs`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PutAppendReply {
-    /// Done, now or before; or not.
+    /// `Ok` if the write was executed, whether by this request or by an earlier copy of it.
     pub outcome: Result<(), PutAppendError>,
 }
 
-/// Asks for the present time, counted in writes.
+/// Asks for the service's logical time, which counts writes. A clerk needs it to open a session.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TimeArgs {}
 
@@ -53,21 +53,21 @@ pub struct TimeReply {
     pub outcome: Result<Stamp, kvapi::Error>,
 }
 
-/// Why a write was not done.
+/// Why a write failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum PutAppendError {
-    /// This server does not lead, has stopped leading, or did not reach a majority in time. Ask
-    /// another server.
+    /// This server is not the leader, has lost its leadership, or did not reach a majority in time.
+    /// Try another server.
     #[error("ErrWrongLeader")]
     WrongLeader,
     /// The key's value would be longer than [`kvapi::MAX_VALUE_BYTES`]. Nothing has changed.
     #[error("ErrTooLarge")]
     TooLarge,
-    /// The session has ended. This copy was not executed; another copy may have been.
+    /// The session has expired. This copy of the write was not executed, but another may have been.
     #[error("the session has ended")]
     SessionEnded {
-        /// Present time, in writes.
+        /// The current logical time, counted in writes.
         now: Stamp,
     },
 }

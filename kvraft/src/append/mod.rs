@@ -1,9 +1,8 @@
-//! Put, Append and Get, each write exactly once (labs 3A and 3B of 2018 to 2021).
+//! Put, Append and Get, with each write executed exactly once (labs 3A and 3B of 2018 to 2021).
 //!
-//! A second execution of an Append would change the value again, so the service must recognise
-//! writes that it has executed. Every write carries the client's session and a number, which is one
-//! higher with each write. For each session, the replicated state contains the number of the last
-//! write.
+//! An Append is not idempotent, so the service must recognise a write that it has already executed.
+//! Every write carries the client's session and a sequence number, and the replicated state records
+//! the number of each session's last write.
 //!
 //! ```text
 //!   clerk                          leader                     on every server, in log order
@@ -14,18 +13,18 @@
 //!     │ ───────────────────────────▶ │
 //!     │ ◀──────────────────── done   │
 //! ```
-//! The check runs when the entry is applied, so all servers decide in the same way, whatever the
-//! terms of the copies. The sessions are part of every snapshot. One number for each client is
-//! enough, because a client sends its next write only after the answer to the last one.
-//! [`rsm::sessions`] describes when a session ends, and why late copies are rejected then.
+//! Duplicates are detected when an entry is applied, so all servers reach the same decision, even
+//! if the copies were proposed in different terms. Every snapshot includes the sessions. One number
+//! per client is enough, because a client sends its next write only after the previous one has been
+//! answered. [`rsm::sessions`] explains when a session expires, and why delayed copies are rejected
+//! after that.
 //!
-//! A Get changes nothing and may be executed any number of times. By default it goes through the
-//! log like a write, so a server that is cut off from the majority cannot answer it from old data.
-//! [`Reads::ReadIndex`](crate::Reads::ReadIndex) answers Gets without a log entry.
+//! A Get changes nothing, so it may be executed any number of times. By default it goes through the
+//! log like a write, which keeps a server that is cut off from the majority from returning stale
+//! data. [`Reads::ReadIndex`](crate::Reads::ReadIndex) answers Gets without a log entry.
 //!
 //! # Left out on purpose
-//! Concurrent writes of one clerk: the clerk makes them one after the other. For concurrent writes,
-//! use several clerks.
+//! A clerk sends its writes one at a time. To write concurrently, use several clerks.
 
 mod clerk;
 mod machine;

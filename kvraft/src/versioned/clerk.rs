@@ -1,4 +1,4 @@
-//! The client's side: finds the leader, repeats requests, and reports `ErrMaybe`.
+//! The client library, which finds the leader, retries requests and reports `ErrMaybe`.
 
 use kvapi::clerk::{ask_get, ask_put, put_outcome};
 use kvapi::{Error, Version};

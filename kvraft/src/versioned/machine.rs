@@ -4,7 +4,7 @@ use kvapi::{Error, GetArgs, PutArgs, Version, VersionedStore};
 use rsm::Query;
 use serde::{Deserialize, Serialize};
 
-/// The machine that every server runs.
+/// The state machine that every server runs.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Machine {
     store: VersionedStore,

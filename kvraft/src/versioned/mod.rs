@@ -1,10 +1,10 @@
 //! Get and Put with versions, at most once (2025 labs 4B and 4C).
 //!
-//! A Put takes effect only if the key has the version that the Put names, and it raises this
-//! version. So a second execution of the same Put changes nothing. The service needs no other
-//! protection against duplicates: no table of clients, and snapshots contain only data. The price:
-//! if a clerk has sent a Put twice and gets `ErrVersion`, its own first copy or another client may
-//! have raised the version. It then reports `ErrMaybe`.
+//! A Put takes effect only if the key has the version that the Put names, and it increments that
+//! version. Executing the same Put again therefore changes nothing, so the service needs no table
+//! of clients to detect duplicates, and its snapshots contain only the data. The price is some
+//! uncertainty: when a clerk has retried a Put and gets `ErrVersion`, either its own first attempt
+//! or another client may have changed the version, so it reports `ErrMaybe`.
 
 mod clerk;
 mod machine;

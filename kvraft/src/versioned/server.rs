@@ -1,4 +1,4 @@
-//! The server: two RPCs, each of which is a request to the machine.
+//! The server, whose two RPC handlers pass their requests to the replicated state machine.
 
 use kvapi::{Error, Get, GetReply, Put, PutReply};
 use labrpc::{Method, Service};
@@ -14,7 +14,7 @@ use rsm::SubmitError;
 pub type KvServer = Replica<Machine>;
 
 impl Replica<Machine> {
-    /// Starts this server from its disk. Returns quickly.
+    /// Starts the server from the state on its disk, and returns without waiting for a leader.
     ///
     /// # Errors
     /// [`rsm::Error`] if the saved state cannot be read.

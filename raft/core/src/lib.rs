@@ -3,14 +3,15 @@
 //! The code follows the extended version of Ongaro and Ousterhout's *In Search of an Understandable
 //! Consensus Algorithm*. Section and figure numbers in the comments refer to that paper.
 //!
-//! [`consensus::Node`] is one server. An event goes in: a message, a tick, a command. One
-//! [`consensus::Effects`] value comes out: what to save, what to send, what to apply. The core has
-//! no clock, threads, I/O, locks or randomness, so it runs anywhere. A node is `Clone`, `Eq` and
-//! `Hash`, so a search can store and compare states.
+//! [`consensus::Node`] is one server. You feed it an event, such as a message, a tick or a command,
+//! and it returns [`consensus::Effects`] that say what to save, send and apply. Because the core
+//! has no clock, threads, I/O, locks or randomness of its own, it runs anywhere, and a test can put
+//! it into any situation directly. A node is also `Clone`, `Eq` and `Hash`, so a model checker can
+//! store and compare its states.
 //!
-//! Start with [`consensus`]. It uses the types of [`types`], [`messages`] and [`timing`]. [`marks`]
-//! lists rare steps that tests should reach. The crate `raft` runs a node with tasks, RPCs and a
-//! disk.
+//! Start with [`consensus`], which builds on [`types`], [`messages`] and [`timing`]. [`marks`]
+//! lists the coverage points: rare steps that tests should reach. The `raft` crate connects a node
+//! to tasks, RPCs and a disk.
 
 #![forbid(unsafe_code)]
 

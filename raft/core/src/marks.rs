@@ -1,7 +1,7 @@
-//! The marks of Raft's rules: steps that a good set of tests should reach.
+//! Coverage points (*marks*) in Raft's rules: steps that a good set of tests should reach.
 //!
-//! A step records the marks that it reaches in its [`Effects`](crate::consensus::Effects). The
-//! driver counts them, so a sweep can list the marks that no run has reached.
+//! A step lists the points that it reached in its [`Effects`](crate::consensus::Effects). The
+//! driver counts them, so that a sweep over many seeds can report those that no run reached.
 
 macro_rules! marks {
     ($($mark:ident = $text:literal,)+) => {

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::consensus::Refill;
 use crate::types::{Entry, Index, LogPosition, ServerId, Snapshot, Term};
 
-/// A candidate gathers votes (§5.2, Figure 2).
+/// A candidate's request for a vote (§5.2, Figure 2).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RequestVoteArgs {
     /// The candidate's term. In a pre-vote request: the term that the candidate would enter.
@@ -72,7 +72,7 @@ pub struct AppendEntriesReply {
     /// The term of the follower. The leader adopts it if it is later than its own.
     pub term: Term,
     pub outcome: AppendOutcome,
-    /// The nonce of a follower that has lost its disk and is not refilled yet.
+    /// The nonce of a follower that has lost its disk and has not recovered yet.
     pub recovering: Option<u64>,
 }
 
@@ -82,19 +82,19 @@ pub struct AppendEntriesReply {
 pub enum AppendOutcome {
     /// The follower's log equals the leader's up to the last entry of the request.
     Matched,
-    /// Refused: the follower's log ends before `prev`.
+    /// Rejected: the follower's log ends before `prev`.
     TooShort {
         /// The last index of the follower's log.
         last: Index,
     },
-    /// Rejected: the follower has another entry at `prev`.
+    /// Rejected: the follower's entry at `prev` has a different term.
     Conflict {
         /// The term of that entry.
         term: Term,
         /// The first index with that term in the follower's log, but not below its commit index.
         first: Index,
     },
-    /// Rejected: the sender's term is over. The reply contains the current term.
+    /// Rejected: the sender's term is out of date. The reply contains the current term.
     StaleTerm,
 }
 

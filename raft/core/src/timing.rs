@@ -68,42 +68,43 @@ impl<F: FnMut(u64, u64) -> u64> Rng for F {
     }
 }
 
-/// The intervals of a group, in ticks. All servers of a group should use the same ones.
+/// The timeouts and intervals of a group, in ticks of one millisecond. All servers of a group
+/// should use the same values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Timing {
-    /// The longest time between two messages of a leader to a follower. Also the time after which a
-    /// candidate asks servers again that have not answered.
+    /// The longest that a leader goes without sending to a follower. A candidate repeats unanswered
+    /// vote requests at the same interval. Default: 100.
     pub heartbeat: u64,
-    /// The shortest election timeout. At least two heartbeats, so that one lost heartbeat does not
-    /// start an election.
+    /// The minimum election timeout. It must be at least twice `heartbeat`, so that one lost
+    /// heartbeat does not start an election. Default: 300.
     pub election_min: u64,
-    /// The longest election timeout. It must be larger than `election_min`: if all timeouts are
-    /// equal, votes split forever (§5.2).
+    /// The maximum election timeout. It must be larger than `election_min`, because with equal
+    /// timeouts the vote could split forever (§5.2). Default: 600.
     pub election_max: u64,
-    /// The time that a leader waits for the answer to entries before it may send them again. It
-    /// sends them with the next heartbeat, so at least one empty heartbeat goes out in between.
+    /// How long a leader waits for the reply to entries before it may resend them. The timeout is
+    /// checked at heartbeats, so at least one empty heartbeat goes out in between. Default: 150.
     ///
-    /// The wait is at least twice the measured round-trip time. It doubles after each failed
-    /// attempt, up to `election_max`.
+    /// The actual timeout is at least twice the measured round-trip time, and doubles after each
+    /// failed attempt, up to `election_max`.
     pub resend: u64,
-    /// The same for a snapshot, which takes longer. It doubles up to `resend_max`.
+    /// Like `resend`, but for snapshots, which take longer. Doubles up to `resend_max`. Default:
+    /// 450.
     pub resend_snapshot: u64,
-    /// The longest wait before a snapshot is sent again.
+    /// The limit of the backoff for resending a snapshot. Default: 30,000.
     pub resend_max: u64,
-    /// If a save takes this long, the disk counts as stuck. A leader then steps down, and another
-    /// server starts no election, because it could not save its vote.
+    /// The disk counts as stuck once a save has taken this long. A leader then steps down, and
+    /// other servers start no election, because they could not save their vote. Default: 3,000.
     pub disk_patience: u64,
-    /// From this round-trip time on, a leader sends new commands while earlier ones are still in
-    /// flight, so a command needs only one round trip. On faster links, commands are collected into
-    /// batches.
+    /// The round-trip time from which a leader pipelines: it sends new commands while earlier ones
+    /// are still in flight, so that each needs only one round trip. On faster links it batches them
+    /// instead. Default: 40.
     pub pipeline_above: u64,
-    /// The time that an otherwise idle leader waits before it sends a new commit index to its
-    /// followers. Under load, the next entries carry the commit index, and no extra message is
-    /// sent.
+    /// How long an idle leader waits before it announces a new commit index to its followers. Under
+    /// load, the next entries carry the commit index and no extra message is needed. Default: 10.
     pub spread_commit: u64,
-    /// After a round has confirmed reads, the next round waits this long for half as many reads as
-    /// the last one had. A round also waits this long for the servers that it has asked first,
-    /// before it asks all others.
+    /// How long a leader waits to batch reads: after one round of confirmation, the next waits up
+    /// to this long for half as many reads to arrive. A round also gives the servers that it asked
+    /// first this long to reply before it asks the rest. Default: 2.
     pub gather_reads: u64,
 }
 
@@ -127,11 +128,11 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// Checks that the intervals fit together.
+    /// Checks that the heartbeat interval and the election timeouts are consistent.
     ///
     /// # Errors
     ///
-    /// The first rule that is broken. The error names the number to change.
+    /// The first constraint that is violated. The error names the value to change.
     pub fn validate(&self) -> Result<(), TimingError> {
         if self.heartbeat == 0 {
             return Err(TimingError::NoHeartbeat);
@@ -156,7 +157,7 @@ impl Timing {
     }
 }
 
-/// Intervals that do not fit together.
+/// An inconsistency in a [`Timing`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum TimingError {

@@ -1,9 +1,9 @@
-//! The nouns of the paper as types: terms, indexes, servers, log entries, snapshots.
+//! The paper's basic concepts as types: terms, indexes, servers, log entries and snapshots.
 //!
-//! Each number has its own type with the few operations that the paper needs. So a term cannot be
-//! compared with an index, and arithmetic without meaning does not compile. The bytes of a
-//! [`Command`] or a [`Snapshot`] are shared: cloning one for a message costs a reference count.
-//! serde sees them as one byte string, which a codec copies in one piece.
+//! Each kind of number has its own type with only the operations that the paper needs, so comparing
+//! a term with an index, or other meaningless arithmetic, does not compile. The bytes of a
+//! [`Command`] or a [`Snapshot`] are reference-counted, which makes them cheap to clone into a
+//! message. serde sees them as one byte string, which a codec can copy in one piece.
 
 use std::fmt;
 use std::ops::{Add, Deref};
@@ -11,8 +11,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// A term, Raft's logical clock (§5.1). Starts at 0, in which there is no election, and never
-/// decreases.
+/// A term, Raft's logical clock (§5.1). It starts at 0, which has no election, and never decreases.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -71,7 +70,7 @@ impl Index {
         Index(self.0.saturating_add(1))
     }
 
-    /// The index before, and 0 before 0.
+    /// The previous index, or 0 if this is already 0.
     #[must_use]
     pub const fn prev(self) -> Index {
         Index(self.0.saturating_sub(1))
@@ -97,8 +96,8 @@ impl fmt::Display for Index {
     }
 }
 
-/// A server of the group: its position in the list of peers that every server has in the same
-/// order, counted from 0.
+/// Identifies a server by its position in the list of peers, counted from 0. Every server has that
+/// list in the same order.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -156,7 +155,7 @@ impl IntoIterator for IndexRange {
 /// a position identifies the whole log before it. The default, `0@T0`, stands for the empty log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LogPosition {
-    /// Where.
+    /// The index of the entry.
     pub index: Index,
     /// The term of the entry; 0 at index 0.
     pub term: Term,
@@ -268,9 +267,9 @@ pub struct Snapshot {
     /// The checksum of `data`, which the driver computes when the service hands over its state. It
     /// stays with the snapshot on disks and in messages. The core never reads it.
     pub checksum: u32,
-    /// The last log entry with members that the snapshot includes (§6). `None` if the members have
-    /// never changed. The driver saves and sends it separately, so that groups without changes keep
-    /// their formats.
+    /// The last membership entry that the snapshot covers (§6), or `None` if the membership has
+    /// never changed. The driver saves and sends it separately, so that the disk and wire formats
+    /// stay the same for groups that never change.
     #[serde(skip)]
     pub members: Option<Command>,
 }

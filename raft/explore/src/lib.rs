@@ -1,8 +1,9 @@
-//! Visits **all** runs of a small Raft group: every order of deliveries, losses, repetitions,
-//! timeouts and crashes, up to a given number of elections, commands and crashes.
+//! A model checker for Raft, which visits **every** run of a small group.
 //!
-//! Tests under random seeds find most bugs quickly but prove nothing about other runs. This search
-//! proves that a small group has no bad run, or returns one with the fewest changes of servers.
+//! Tests under random seeds find most bugs quickly, but they prove nothing about the runs that they
+//! did not try. This crate tries every order of deliveries, losses, duplicates, timeouts and
+//! crashes, up to a given number of elections, commands and crashes. It either proves that no such
+//! run violates safety, or returns a counterexample with the fewest changes to the servers' states.
 //!
 //! ```text
 //!   servers as values ──▶ locals: each state of one server once, with what every event makes of it
@@ -14,19 +15,26 @@
 //!                         complete, or a short trace to a violation
 //! ```
 //!
-//! # Covered
+//! To keep the search small, states are merged if no later event can distinguish them, or if they
+//! differ only in how the servers are numbered ([`Limits::forget`]).
+//!
+//! # Where to start
+//! - [`explore_core`] checks this project's Raft. [`explore_changes`] adds membership changes, and
+//!   [`explore_conflicts`] starts from conflicting logs.
+//! - [`explore`] checks any implementation of the [`Server`] trait, for one to five servers.
+//! - [`Limits`] bounds the search, and [`Outcome`] is its result. A counterexample is a [`Trace`].
+//!
+//! # The faults that are covered
 //! - A message may arrive late, out of order, any number of times, or never. Losses and duplicates
 //!   therefore need no limit.
 //! - A server may crash between any two steps, and between the two writes of a save. It restarts
-//!   from its disk, which has only what was saved.
-//! - A timer may elapse at any moment. There is no other notion of time, except for one assumption
-//!   in [`explore_forgotten_vote`].
-//!
-//! States are merged if no later event can distinguish them, or if they differ only in the numbers
-//! of the servers ([`Limits::forget`]).
+//!   from its disk, which holds only what was saved.
+//! - A timer may fire at any moment. There is no other notion of time, except for one assumption in
+//!   [`explore_forgotten_vote`].
 //!
 //! # Left out on purpose
-//! Reads. Liveness: a run without progress is not a violation here.
+//! The search covers neither reads nor liveness, so a run that makes no progress is not a
+//! violation.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! Takes a step of the core and executes its effects. Their order is what makes the server safe.
+//! Takes a step of the core and carries out its effects, in the order that safety requires.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,7 +25,7 @@ pub(super) enum Answer {
     None,
     /// The answer may be sent.
     Now(Reply),
-    /// The answer is sent once the disk holds the state that it shows. See
+    /// The reply must wait until the state that it reveals is durable. See
     /// [`Saving::answer_later`](super::saving::Saving::answer_later).
     Later,
 }
@@ -41,13 +41,13 @@ pub(super) struct Outcome {
     pub(super) read: Option<Result<ReadId, ReadError>>,
     /// The reads that may be answered now.
     pub(super) confirmed: Option<ConfirmedReads>,
-    /// The reads that this step has ended, and the new term if the step has entered one. Their
-    /// callbacks run after the lock is released.
+    /// The callbacks for the reads that this step has completed, and for the new term if there is
+    /// one. They run after the lock is released.
     pub(super) ended: Ended,
 }
 
 impl State {
-    /// Whether everything that an answer shows is on the disk. `asked` is the last index that the
+    /// Whether all the state that a reply reveals is durable. `asked` is the last index that the
     /// AppendEntries request covers.
     fn shows_only_saved(&self, reply: &Reply, asked: Index) -> bool {
         let durable = match reply {
@@ -130,8 +130,8 @@ impl Shared {
         Outcome { reply, proposed, rejected, transfer, read, confirmed, ended }
     }
 
-    /// Shows a step to the status, to observers and to the operator, before any of its messages
-    /// leaves. Returns the numbers after it if an observer will compare them with the disk later.
+    /// Reports a step to the status, the observers and the operator before any of its messages is
+    /// sent. Returns the resulting view if an observer will compare it with the disk later.
     #[inline(always)] // a part of `take_step`
     fn report(
         &self,
@@ -164,8 +164,9 @@ impl Shared {
         let (first, held): (Vec<_>, Vec<_>) = if saved {
             (messages, Vec::new())
         } else if state.node.members().voters.is_single() && !state.saving.has_saved_header() {
-            // The only voter leads without waiting for a vote. After a crash it could lead the same
-            // term again, and its learners would have other entries of this term.
+            // A sole voter becomes leader without waiting for votes. If it crashed before saving
+            // its term, it could lead the same term again, and its learners would hold conflicting
+            // entries of that term.
             (Vec::new(), messages)
         } else {
             messages.into_iter().partition(Outgoing::may_precede_save)
@@ -208,9 +209,9 @@ impl Shared {
         }
     }
 
-    /// Wakes those who wait for the result of a step, and takes the steps that follow from it at
-    /// once. `term` is the term before the step. Returns the reads that may be answered now, and
-    /// the callbacks that are due.
+    /// Wakes the tasks that wait for a step's result, and takes any steps that follow from it
+    /// immediately. `term` is the term before the step. Returns the reads that may now be answered,
+    /// and the callbacks that are due.
     #[inline(always)] // a part of `take_step`
     fn after_step(
         self: &Arc<Shared>,
@@ -235,8 +236,8 @@ impl Shared {
         {
             ended.add_term(Arc::clone(then), state.node.term());
         }
-        // In a group of one, the server's own copy commits an entry. In larger groups, the answer
-        // of a follower that has a copy does.
+        // With a single voter, the server's own copy commits an entry. In larger groups, the commit
+        // is triggered by a follower's reply.
         if saved && !effects.save.is_empty() && state.node.members().voters.is_single() {
             let number = effects.save_number;
             ended.append(self.step_locked(state, Event::Saved { number }).ended);
@@ -369,9 +370,8 @@ impl Shared {
         peer::start(Arc::clone(self), (to, end.clone()), request, encoded, sent, open);
     }
 
-    /// Informs the operator that this server may have lost its disk, and later that it has
-    /// recovered. The text contains no [`ServerId`], because the operator may use other numbers for
-    /// the servers.
+    /// Logs that this server may have lost its disk, and later that it has recovered. The text
+    /// contains no [`ServerId`], because the operator may number the servers differently.
     fn report_recovery(&self, recovery: Option<Recovery>) {
         match recovery {
             None => {}

@@ -1,8 +1,8 @@
-//! The open calls to one peer, and their limits.
+//! Limits on the outstanding calls to one peer.
 //!
-//! The core sends a request again if it gets no answer in time, but a call ends only when the
-//! network ends it. While a peer is down this may take many seconds, so the number of calls needs a
-//! limit.
+//! The core resends a request when its reply is overdue, but the original call stays open until the
+//! network fails it. While a peer is down that can take many seconds, so calls would pile up
+//! without a limit.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ const MAX_CALLS: u32 = 64;
 /// lost call is still open; otherwise a restarted peer would have to wait for the end of that call.
 const MAX_SNAPSHOT_BYTES: usize = 256 << 10;
 
-/// The size that a snapshot counts in addition to its data, in bytes.
+/// The bytes charged for each snapshot in addition to its data.
 const SNAPSHOT_OVERHEAD: usize = 4 << 10;
 
 #[derive(Clone, Copy, Default)]
@@ -30,7 +30,7 @@ pub(super) struct Calls {
     others: u32,
 }
 
-/// An open call. [`Calls::end`] takes it back.
+/// An open call, to be passed to [`Calls::end`] when it completes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Open {
     /// A snapshot that counts this many bytes.
@@ -74,8 +74,8 @@ impl Calls {
     }
 }
 
-/// The last AppendEntries request in its encoded form. Most followers get the same requests, and
-/// each of these is encoded once.
+/// Caches the encoding of the last AppendEntries. Followers are usually sent identical requests,
+/// which then need to be encoded only once.
 #[derive(Default)]
 pub(super) struct LastAppend(Option<(AppendKey, Arc<Encoded<AppendEntries>>)>);
 

@@ -1,9 +1,9 @@
-//! Leaders that contradict a committed entry.
+//! Detects a leader that contradicts a committed entry.
 //!
-//! Raft rules this out (§5.4), unless a disk has forgotten what it had saved, for example because
-//! an operator has put an old copy in its place. The server that notices may have the last copy of
-//! acknowledged entries. The core panics there, which suits tests. A real server stops instead, and
-//! reports the entry, so that its program can protect the disk.
+//! Raft rules this out (§5.4) unless a disk has lost data that it had saved, for example because an
+//! operator restored a stale data directory. The core panics in that case, which suits tests. A
+//! real server stops instead and reports the entry, so that its program can protect the disk: it
+//! may hold the last copy of acknowledged entries.
 
 use log::error;
 
@@ -13,7 +13,8 @@ use crate::messages::Request;
 use crate::types::{Index, LogPosition};
 
 impl State {
-    /// Whether this request of a present leader contradicts a committed entry. Records the entry.
+    /// Whether this request from a current leader contradicts a committed entry. If so, records the
+    /// entry's index.
     #[inline]
     pub(super) fn is_contradicted_by(&mut self, request: &Request) -> bool {
         let Some(before) = self.contradictions.committed else { return false };
@@ -44,17 +45,18 @@ impl State {
 }
 
 impl Raft {
-    /// From now on, this server stops if a leader contradicts a committed entry, and leaves its log
-    /// as it is. `committed` is the last entry of the saved log that is known to be committed from
-    /// an earlier run, or 0. Call this before the server gets requests.
+    /// Makes this server stop, with its log untouched, if a leader ever contradicts a committed
+    /// entry. `committed` is the last index of the saved log that an earlier run knew to be
+    /// committed, or 0. Call this before the server receives requests.
     ///
-    /// Not noticed: a leader whose snapshot ends after all entries that are committed here.
+    /// The check cannot detect a leader whose snapshot ends beyond all the entries committed here.
     pub fn stop_at_contradictions(&self, committed: Index) {
         self.shared.state.lock().contradictions.committed = Some(committed);
     }
 
-    /// The entry at which this server has [stopped](Raft::stop_at_contradictions). Do not start it
-    /// from this disk again: it would forget what is committed, and the leader would replace it.
+    /// The index of the contradicted entry, if this server has
+    /// [stopped](Raft::stop_at_contradictions) for that reason. Do not restart it from this disk,
+    /// because it would forget what was committed and let the leader overwrite it.
     pub fn contradiction(&self) -> Option<Index> {
         self.shared.state.lock().contradictions.found
     }

@@ -11,14 +11,14 @@ use crate::types::Command;
 /// Returns a client end to each of these servers, in the same order.
 pub type Connect = Arc<dyn Fn(&[Member]) -> Vec<ClientEnd> + Send + Sync>;
 
-/// How a server finds the others if the members of its group can change.
+/// Tells a server how to reach the others in a group whose membership can change.
 #[derive(Clone)]
 pub struct Directory {
-    /// The members at the beginning of the log. They count until the first change. Empty on a
-    /// server that joins an existing group.
+    /// The initial membership, which applies until the first change. Leave it empty on a server
+    /// that joins an existing group.
     pub first: Vec<Member>,
-    /// Called at the start and after each change, with all members and all former ones. Raft's lock
-    /// is held, so it must not block.
+    /// Called at startup and after each change, with all current and former members. It runs under
+    /// Raft's lock, so it must not block.
     pub connect: Connect,
 }
 
@@ -28,10 +28,10 @@ impl fmt::Debug for Directory {
     }
 }
 
-/// The members that the client ends belong to.
+/// The membership for which the current client ends were created.
 pub(super) struct Known {
     pub(super) directory: Directory,
-    /// The entry with them. `None`: there was no change yet.
+    /// The entry that defines that membership, or `None` before the first change.
     pub(super) entry: Option<Command>,
 }
 

@@ -23,11 +23,11 @@ use crate::messages::{
 };
 use crate::types::Term;
 
-/// A killed server answers like a server without state: such an answer promises nothing. The
-/// callers do not get the reply anyway.
+/// The term in the replies of a killed server. Replying like a server without state promises
+/// nothing, and callers do not receive the reply anyway.
 const DEAD: Term = Term::ZERO;
 
-/// The longest wait for a change of the members. The deadlines of calls are longer.
+/// How long the RPC handler waits for a membership change. This is shorter than the RPC deadline.
 const CHANGE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 pub(super) fn service(shared: &Arc<Shared>) -> Service {
@@ -85,8 +85,8 @@ fn install(shared: &Arc<Shared>, mut args: InstallSnapshotArgs) -> InstallSnapsh
     }
 }
 
-/// Adds a method whose request needs a task only while another task holds Raft's lock. While a disk
-/// hangs, waiting requests need no task either.
+/// Registers a method whose handler spawns a task only if Raft's lock is contended. Requests that
+/// are waiting for a stalled disk do not occupy a task either.
 fn without_task<M: Method>(
     service: Service,
     shared: &Arc<Shared>,
@@ -110,11 +110,11 @@ fn without_task<M: Method>(
     )
 }
 
-/// Takes the step for a request, and calls `then` with the answer once the disk holds the state
-/// that the answer shows. The answer is `None` if the server was stopped or cannot handle the
-/// request now. `then` must not block. If the server is stopped in the meantime, `then` is dropped.
+/// Takes the step for a request, and calls `then` with the reply once the state that it reveals is
+/// durable. The reply is `None` if the server has stopped or cannot handle the request now. `then`
+/// must not block, and is dropped if the server stops in the meantime.
 ///
-/// The caller completes the reads that have ended.
+/// The caller must run the returned callbacks of completed reads.
 fn answer(
     shared: &Arc<Shared>,
     mut state: MutexGuard<'_, State>,
@@ -152,9 +152,9 @@ fn answer(
     outcome.ended
 }
 
-/// Whether the disk has no room for the entries or the snapshot in a request. The write would wait
-/// for room, and all votes and answers to heartbeats behind it, too. So the request is dropped, and
-/// the leader repeats it.
+/// Whether the disk has too little free space for the entries or the snapshot in a request. Such a
+/// write would block, and hold up every vote and heartbeat reply queued behind it, so the request
+/// is dropped and the leader retries it.
 fn lacks_room(shared: &Shared, state: &mut State, request: &Request) -> bool {
     if shared.persister.is_instant() {
         return false;

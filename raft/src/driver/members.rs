@@ -1,4 +1,4 @@
-//! Members that come and go (§6): the client ends to them, and changes on request.
+//! Membership changes in the driver (§6): connecting to members, and carrying out a change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,41 +14,42 @@ use super::shared::State;
 use crate::consensus::{ChangeRejected, Event, Member, MemberKind, Members, Node, Servers};
 use crate::types::{Index, LogPosition, ServerId};
 
-/// A change of the members of a group.
+/// A change to the membership of a group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Change {
-    /// A new server gets the log. It does not vote yet.
+    /// Adds a server as a learner, which receives the log but does not vote.
     Add {
         id: ServerId,
         address: String,
     },
-    /// A server that has the log gets a vote.
+    /// Makes a learner a voter, once it has caught up with the log.
     Promote(ServerId),
     Remove(ServerId),
-    /// A member has another address.
+    /// Changes the address of a member.
     Move {
         id: ServerId,
         address: String,
     },
 }
 
-/// Why the members were not changed.
+/// Why a membership change failed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
     /// The leader does not accept the change. Nothing has changed.
     #[error(transparent)]
     Rejected(#[from] ChangeRejected),
-    /// Nothing has changed.
+    /// The server is not a member. Nothing has changed.
     #[error("{0} is not a member")]
     NoMember(ServerId),
-    /// Nothing has changed.
+    /// The id belongs to a member with a different address. Nothing has changed.
     #[error("{0} is a member already")]
     Exists(ServerId),
-    /// Nothing has changed.
+    /// This member does not support membership changes. Nothing has changed.
     #[error("{0} runs an older build, which does not understand changes: upgrade it first")]
     OlderBuild(ServerId),
-    /// The change may take effect later, or never. List the members to find out.
+    /// The change was not confirmed in time, and may or may not take effect later. List the members
+    /// to find out.
     #[error("the change was not committed in time: look at the members before you repeat it")]
     TimedOut,
 }
@@ -61,7 +62,7 @@ impl Change {
         }
     }
 
-    /// The members after the change. They are the same ones if it was made before.
+    /// Returns the membership after the change. Applying a change again has no further effect.
     fn apply(&self, mut list: Vec<Member>) -> Result<Vec<Member>, ChangeError> {
         let id = self.id();
         let known = list.iter_mut().find(|member| member.id == id);
@@ -128,15 +129,16 @@ impl State {
     }
 }
 
-/// The interval at which a change looks whether it can go on.
+/// How often a pending change polls for progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The longest wait for a member that is asked for its build.
+/// The timeout for asking a member whether it supports membership changes.
 const BUILD_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The entry that a leader has appended for a change.
 enum Proposal {
-    /// It repeats the present members, and shows whether the next `voters` store entries.
+    /// An entry that repeats the current membership, to test whether the future `voters` can store
+    /// entries.
     Probe {
         at: LogPosition,
         voters: Servers,
@@ -159,17 +161,17 @@ impl Raft {
         others.filter_map(|(id, end)| Some((id, end.clone()?))).collect()
     }
 
-    /// Changes the members (§6), and waits until the change is committed. A change that was made
-    /// before has no effect. If the leader shall be removed, it transfers its leadership instead:
-    /// ask the next one.
+    /// Changes the membership (§6), and waits up to `patience` for the change to commit. Repeating
+    /// a change has no further effect. A leader that is asked to remove itself transfers its
+    /// leadership instead, so repeat the request on the new leader.
     ///
-    /// Before a change of the voters, the leader repeats the present members as an entry. A
-    /// majority of the new voters must store it, and so must a server that gets a vote. Answers
-    /// alone prove too little: a server with a full disk answers, too, and the group would stop.
+    /// Before it changes the voters, the leader appends the current membership again as a probe. A
+    /// majority of the new voters must store the probe, and so must a server that is being
+    /// promoted. Checking that they reply would not be enough, because a server with a full disk
+    /// still replies, and the group would stall.
     ///
     /// # Errors
-    /// [`ChangeError`]. The errors of servers that are not reachable or behind may end by
-    /// themselves.
+    /// See [`ChangeError`]. If a server is unreachable or behind, a later retry may succeed.
     #[track_caller]
     pub fn change_members(&self, change: &Change, patience: Duration) -> Result<(), ChangeError> {
         let until = labrt::now() + patience;
@@ -202,8 +204,8 @@ impl Raft {
         }
     }
 
-    /// Asks the core for the change, or for the probe before it. If the leader has no entry of its
-    /// term, repeats the present members: this entry is the first one.
+    /// Proposes the change, or the probe that precedes it. A leader that has not committed an entry
+    /// of its own term proposes the current membership to get one.
     fn propose_change(
         &self,
         change: &Change,
@@ -216,7 +218,7 @@ impl Raft {
         if state.known.is_none() {
             return Err(ChangeRejected::Fixed.into());
         }
-        // Only the leader judges a change: the members of another server may be outdated.
+        // Only the leader can validate a change, because other servers' memberships may be stale.
         if !state.node.is_leader() {
             return Err(ChangeRejected::NotLeader.into());
         }
@@ -244,7 +246,7 @@ impl Raft {
         Ok(outcome)
     }
 
-    /// Takes the step that appends an entry with these members. It is no [`Event`], so observers
+    /// Takes the step that appends a membership entry. There is no [`Event`] for it, so observers
     /// see a tick.
     fn propose_members(
         &self,
@@ -261,8 +263,8 @@ impl Raft {
         (step.ended, outcome)
     }
 
-    /// Waits until a majority of `voters` has stored the entry at `at`, and each of them that has
-    /// no vote yet.
+    /// Waits until the entry at `at` is stored by a majority of `voters`, and by each of them that
+    /// is not a voter yet.
     fn wait_for_copies(
         &self,
         at: LogPosition,
@@ -317,7 +319,7 @@ impl Raft {
         }
     }
 
-    /// Before the first change: checks that all members that answer understand changes.
+    /// Before the first change, checks that every reachable member supports membership changes.
     fn check_builds(&self) -> Result<(), ChangeError> {
         let state = self.shared.state.lock();
         let is_changed = state.node.members_entry(Index::new(u64::MAX)).is_some();

@@ -38,9 +38,9 @@ methods! {
     /// The RPC `Raft.InstallSnapshot` (Figure 13).
     pub InstallSnapshot = "InstallSnapshot"(InstallSnapshotArgs) -> InstallSnapshotReply;
 
-    /// The RPC `Raft.InstallSnapshotAndMembers`: a snapshot with the last entry with members that
-    /// it includes. Groups whose members have never changed do not use it, so older builds
-    /// understand them.
+    /// The RPC `Raft.InstallSnapshotAndMembers`: a snapshot together with the last membership entry
+    /// that it covers. A group whose membership has never changed does not use it, and so remains
+    /// compatible with older builds.
     pub(super) InstallSnapshotAndMembers =
         "InstallSnapshotAndMembers"((InstallSnapshotArgs, Command)) -> InstallSnapshotReply;
 
@@ -53,7 +53,7 @@ methods! {
     pub ListMembers = "Members"(()) -> Command;
 
     /// The RPC `Raft.ChangeMembers`: calls [`Raft::change_members`](crate::Raft::change_members) on
-    /// a server, which must lead.
+    /// the receiver, which must be the leader.
     pub ChangeMembers = "ChangeMembers"(Change) -> Result<(), ChangeError>;
 
     /// The RPC `Raft.TimeoutNow` (Ongaro's dissertation §3.10).
@@ -65,8 +65,8 @@ methods! {
 pub(super) struct Part {
     /// Position and checksum of the whole snapshot, and the data of this part.
     pub(super) part: Snapshot,
-    /// Bytes before this part.
+    /// The offset of this part within the snapshot, in bytes.
     pub(super) offset: u64,
-    /// Bytes of the whole snapshot.
+    /// The size of the whole snapshot, in bytes.
     pub(super) length: u64,
 }

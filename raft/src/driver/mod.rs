@@ -1,5 +1,5 @@
-//! The part of Raft that blocks: RPCs, the clock, the disk and the service, around the pure
-//! [`consensus`](crate::consensus).
+//! The driver, which connects the pure [`consensus`](crate::consensus) core to RPCs, the clock, the
+//! disk and the service.
 //!
 //! ```text
 //!   propose()   snapshot()      RPC handlers       replies to our calls      ticker
@@ -13,11 +13,13 @@
 //!                                                           ▼
 //!                                                        the service
 //! ```
-//! If the disk writes without delay, the step writes to it while it holds the lock. Any other disk
-//! is written by a separate task without the lock (`saving`). In both cases the state that a
-//! message shows is saved before the message is sent. Entries are delivered in the order in which
-//! they were committed. The apply channel has no capacity limit, so Raft never waits for the
-//! service. The service may call every method from the task that receives from the channel.
+//! If writes complete instantly, as on an in-memory disk, a step saves while it holds the lock.
+//! Writing to a real disk under the lock would stall every RPC, so a background task does it (see
+//! `saving`). Either way, state is durable before a message reveals it.
+//!
+//! Entries are delivered in the order in which they were committed. The apply channel is unbounded,
+//! so Raft never waits for the service, and the task that reads the channel may call any of Raft's
+//! methods without deadlocking.
 
 mod apply_effects;
 mod calls;
@@ -75,34 +77,35 @@ use shared::{Contradictions, OwnSnapshots, Shared, State, rng};
 use status::{AtomicStatus, status_of};
 pub use stopped::{begin_era, begin_group, begin_group_with, is_settled, replace_members};
 
-/// The parts of a Raft server.
+/// What a Raft server needs in order to start.
 #[derive(Debug)]
 pub struct Options {
-    /// Ends to all servers of the group, this one included, in the same order everywhere.
+    /// Client ends to all servers of the group, including this one, in the same order on every
+    /// server.
     pub peers: Vec<ClientEnd>,
     /// This server's index in `peers`.
     pub me: usize,
     pub persister: Persister,
-    /// Intervals, rules and limits. All servers of the group need the same ones.
+    /// Timing, optional rules and limits. All servers of the group need the same values.
     pub tuning: Tuning,
 }
 
-/// The settings that may differ between groups: intervals, rules and limits.
+/// The settings that may differ between groups: timing, optional rules and limits.
 ///
-/// With the default, an election starts after 300 to 600 ms without a message from the leader, and
-/// the rules keep a group available while some of its servers are cut off or slow. The default
-/// suits servers whose messages to each other take up to 250 ms. On longer links there is never a
-/// leader: use [`for_links_of`](Tuning::for_links_of).
+/// By default, an election starts after 300 to 600 ms without a message from the leader, and the
+/// optional rules keep the group available while some of its servers are partitioned or slow. The
+/// defaults suit a one-way latency of up to 250 ms. On slower links the group never gets a leader,
+/// so use [`for_links_of`](Tuning::for_links_of) there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Tuning {
-    /// The intervals. [`Raft::start`] rejects intervals that do not fit together.
+    /// The timeouts and intervals. [`Raft::start`] rejects inconsistent values.
     pub timing: Timing,
-    /// The rules in force that go beyond the paper.
+    /// Which extensions to the paper's rules are enabled.
     pub rules: Rules,
-    /// A leader rejects proposals while this many of its entries are not committed…
+    /// A leader rejects proposals while it has this many uncommitted entries.
     pub max_uncommitted_entries: usize,
-    /// … or while its uncommitted commands have this many bytes. A single command is accepted
-    /// whatever its size.
+    /// A leader also rejects proposals when its uncommitted commands reach this many bytes,
+    /// although it accepts a single command of any size.
     pub max_uncommitted_bytes: usize,
 }
 
@@ -112,11 +115,11 @@ impl Tuning {
         Tuning { rules: Rules::PAPER, ..Tuning::default() }
     }
 
-    /// Intervals for links on which a message takes up to `one_way`. A heartbeat and its answer
-    /// need this time each, and a lost heartbeat must not start an election.
+    /// Timing for a network whose one-way latency is at most `one_way`. It allows that long for a
+    /// heartbeat and again for the reply, and one lost heartbeat does not start an election.
     ///
-    /// `one_way` must be less than a second: the clerks of the services wait 2 s for one server,
-    /// and a write takes two messages.
+    /// `one_way` must be less than a second, because the services' clerks wait 2 s for a server and
+    /// a write takes two messages.
     pub fn for_links_of(one_way: Duration) -> Tuning {
         let millis = u64::try_from(one_way.as_millis()).unwrap_or(u64::MAX / 64);
         let standard = Timing::default();
@@ -158,8 +161,8 @@ impl Default for Tuning {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The disk does not contain the state of a Raft server, or not a state that this server can
-    /// have saved. Nothing was overwritten.
+    /// The saved state is not that of a Raft server, or cannot have been written by this one.
+    /// Nothing was overwritten.
     #[error("{0}")]
     Corrupt(#[from] CorruptState),
     /// The saved state is valid, but the disk cannot be written.
@@ -173,7 +176,8 @@ pub enum Error {
     NotAMember { me: usize, peers: usize },
 }
 
-/// The position of a proposal. Another command may be committed there instead.
+/// Where a proposal was appended to the leader's log. If the leader changes, a different command
+/// may be committed at that index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Proposed {
     /// The index of the command, if it is ever committed.
@@ -192,15 +196,17 @@ pub enum ProposeError {
     #[error("this server was shut down: ask another one")]
     ShutDown,
     /// This leader has as many uncommitted entries as its limits allow
-    /// ([`Config::max_uncommitted_entries`](crate::consensus::Config::max_uncommitted_entries)).
-    /// Try again later, or ask another server: this one may have lost its majority.
+    /// ([`Config::max_uncommitted_entries`](crate::consensus::Config::max_uncommitted_entries)),
+    /// or too much is waiting for its disk. Try again later, or ask another server, because this
+    /// one may have lost its majority.
     #[error("the leader has too many uncommitted entries: try again later")]
     Overloaded,
-    /// This leader transfers its leadership. Ask another server, or this one again if the transfer
-    /// fails.
+    /// This leader is transferring its leadership. Try another server, or this one again if the
+    /// transfer fails.
     #[error("the leader is transferring its leadership: ask another server")]
     Transferring,
-    /// The command begins like an entry that changes the members. No encoded value does.
+    /// The command starts with the prefix that is reserved for membership entries. No encoded value
+    /// starts that way.
     #[error("the command begins like a change of the members: it cannot be proposed")]
     Reserved,
 }
@@ -209,7 +215,7 @@ pub enum ProposeError {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransferError {
-    /// Nothing was tried.
+    /// The transfer was rejected before it began.
     #[error(transparent)]
     Rejected(#[from] TransferRejected),
     /// No other server has become leader in time. If this server still leads, it accepts proposals
@@ -225,26 +231,27 @@ pub struct Raft {
 }
 
 impl Raft {
-    /// Starts a server from the state on its disk. Returns quickly; the work is done by tasks of
-    /// the caller's node.
+    /// Starts a server from the state on its disk. The call returns quickly, and the server runs in
+    /// background tasks on the caller's node.
     ///
-    /// The receiver gets committed commands and installed snapshots, in the order of the log. It
-    /// may be slow: Raft does not wait for it. It disconnects when the server is killed.
+    /// The returned receiver is the *apply channel*, which yields committed commands and installed
+    /// snapshots in log order. Raft never waits for you to read it. It disconnects when the server
+    /// is killed.
     ///
-    /// After a restart, all entries from index 1 are delivered again. If there is a snapshot on the
-    /// disk, the service loads it itself, and only the entries after it are delivered. If a power
-    /// cut has interrupted the write of the last log record, the record is dropped: its write never
+    /// After a restart, all entries are delivered again from index 1. If the disk holds a snapshot,
+    /// the service must load that itself, and only the later entries are delivered. A final log
+    /// record that was torn by a power failure is dropped, which is safe because its write never
     /// returned.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if the saved state is damaged. The server never starts with an empty
-    /// state instead. The other variants of [`Error`] describe their own causes.
+    /// [`Error::Corrupt`] if the saved state is damaged; the server never falls back to an empty
+    /// state. See [`Error`] for the other causes.
     pub fn start(options: Options) -> Result<(Raft, Receiver<ApplyMsg>), Error> {
         Raft::start_if(options, |_| Ok(()))
     }
 
-    /// [`start`](Raft::start), if the service can read the commands in its log. `check` gets them
-    /// in order, before anything is written.
+    /// Like [`start`](Raft::start), but first lets the service verify that it can read the commands
+    /// in the log. `check` receives them in order, before anything is written.
     ///
     /// # Errors
     /// [`Error::Unreadable`] with the error of `check`, and those of [`start`](Raft::start).
@@ -255,11 +262,10 @@ impl Raft {
         Raft::start_with(options, None, check)
     }
 
-    /// [`start_if`](Raft::start_if) for a group whose members can change (§6). `me` is the id of
-    /// this server, and `peers` stays empty: `directory` returns the client ends.
+    /// Like [`start_if`](Raft::start_if), for a group whose membership can change (§6). Set `me` to
+    /// this server's id and leave `peers` empty, because `directory` supplies the client ends.
     ///
-    /// Entries that change the members are not delivered, so the indexes on the apply channel have
-    /// gaps.
+    /// Membership entries are not delivered, so the indexes on the apply channel have gaps.
     ///
     /// # Errors
     /// Those of [`start_if`](Raft::start_if).
@@ -282,7 +288,7 @@ impl Raft {
         })
     }
 
-    /// Compiled once for all services.
+    /// The non-generic part of starting a server, so that it is compiled only once.
     fn launch(
         options: Options,
         directory: Option<Directory>,
@@ -362,15 +368,16 @@ impl Raft {
         Ok((Raft { shared }, applied))
     }
 
-    /// Proposes a command (§5.3). `Ok` means that the command is in this leader's log, and on its
-    /// way to the disk and to the followers. It may still never be committed. Does not wait for the
-    /// disk.
+    /// Proposes a command (§5.3), without waiting for the disk or the followers. `Ok` means only
+    /// that the command is in this leader's log and is being saved and replicated. It may never be
+    /// committed, so watch for it on the apply channel.
     ///
     /// # Errors
-    /// - [`ProposeError::NotLeader`] if this server does not lead
+    /// - [`ProposeError::NotLeader`] if this server is not the leader
     /// - [`ProposeError::ShutDown`] after [`kill`](Raft::kill)
-    /// - [`ProposeError::Overloaded`] if a majority does not keep up
-    /// - [`ProposeError::Transferring`] while this leader transfers its leadership
+    /// - [`ProposeError::Overloaded`] if a majority or the disk is not keeping up
+    /// - [`ProposeError::Transferring`] during a leadership transfer
+    /// - [`ProposeError::Reserved`] if the command could be mistaken for a membership entry
     pub fn propose(&self, command: impl Into<Command>) -> Result<Proposed, ProposeError> {
         let state = self.shared.state.lock();
         if state.killed {
@@ -392,13 +399,13 @@ impl Raft {
         }
     }
 
-    /// Prepares a read without a log entry (§8). Waits until a majority has confirmed that this
-    /// server still leads, and returns an index. The service may answer the read once its state
-    /// includes this index. The answer then shows everything that any server committed before this
-    /// call.
+    /// Prepares a linearizable read without a log entry (ReadIndex, §8). Waits until a majority has
+    /// confirmed that this server is still the leader, and returns an index. Once the service has
+    /// applied that index it may answer the read, which then reflects everything that any server
+    /// had committed before this call. `patience` is the timeout.
     ///
     /// # Errors
-    /// [`ReadError`] if this server cannot confirm that it leads. Ask another server, or send the
+    /// [`ReadError`] if this server cannot confirm its leadership. Try another server, or send the
     /// read through the log.
     #[track_caller]
     pub fn read_index(&self, patience: Duration) -> Result<Index, ReadError> {
@@ -414,10 +421,10 @@ impl Raft {
         }
     }
 
-    /// Like [`read_index`](Raft::read_index), but does not wait: `then` is called with `carried`
-    /// and with the index or the error. It runs without a lock on the task that completes the read.
-    /// It must not block, because other reads complete on the same task. The time limit is checked
-    /// only at heartbeats.
+    /// Like [`read_index`](Raft::read_index), but returns immediately and later calls `then` with
+    /// `carried` and the result. The callback runs on whichever task completes the read, with no
+    /// lock held. It must not block, because that task completes other reads too. The timeout may
+    /// be noticed only at the next heartbeat.
     ///
     /// If this server crashes, or is dropped while reads wait, `then` is dropped without being
     /// called.
@@ -452,8 +459,8 @@ impl Raft {
         rejected.map_or(Ok(()), Err)
     }
 
-    /// The term and role of this server after its last step. Takes no lock and is no switch point,
-    /// so a loop that waits for a leader must sleep.
+    /// The term and role of this server after its last step. This takes no lock and is not a switch
+    /// point, so a loop that polls it must sleep to let other tasks run.
     pub fn state(&self) -> Status {
         self.shared.status.get()
     }
@@ -478,24 +485,26 @@ impl Raft {
         self.shared.take_snapshot(index, data.into());
     }
 
-    /// Whether a snapshot is on its way to the disk. Until it is there, the log stays, and a
-    /// further snapshot would only take memory.
+    /// Whether a snapshot is still being written to disk. The log is not compacted until that
+    /// finishes, and taking another snapshot in the meantime would only use memory.
     pub fn saves_snapshot(&self) -> bool {
         self.shared.saves_snapshot.load(Ordering::Acquire)
     }
 
-    /// Whether this follower has dropped the last entries or snapshot from its leader, because its
-    /// disk has no room for them.
+    /// Whether this follower dropped the latest entries or snapshot from its leader for lack of
+    /// free disk space.
     pub fn lacks_room(&self) -> bool {
         let state = self.shared.state.lock();
         state.lacks_room && !state.node.is_leader()
     }
 
-    /// Transfers leadership to `target`, or to the server with the most up-to-date log if there is
-    /// no `target`, and waits until the new leader leads (Ongaro's dissertation §3.10). The leader
-    /// first sends the entries that the target lacks; then the target starts an election. Meanwhile
-    /// the leader rejects proposals. If no other server becomes leader within the longest election
-    /// timeout, the transfer ends. This server then still leads, unless it was deposed.
+    /// Transfers leadership to `target`, or with `None` to the server with the most up-to-date log,
+    /// and waits until the new leader has taken over (Ongaro's dissertation §3.10).
+    ///
+    /// The leader sends the target any entries that it lacks, and then tells it to start an
+    /// election. It rejects proposals in the meantime. If no other server becomes leader within the
+    /// maximum election timeout, the transfer is abandoned, and this server remains the leader
+    /// unless it has been deposed.
     ///
     /// # Errors
     /// [`TransferError`] if leadership was not transferred.
@@ -509,7 +518,7 @@ impl Raft {
         let outcome = self.shared.step_locked(&mut state, Event::TransferLeadership { to: target });
         let target = outcome.transfer.unwrap_or(Err(TransferRejected::NotLeader));
         if target.is_ok() {
-            // An earlier caller's wait ends.
+            // Replacing the sender wakes any earlier caller that is still waiting.
             state.handover = Some(caller);
         }
         let patience = state.node.config().timing.election_max.saturating_mul(2);
@@ -522,9 +531,9 @@ impl Raft {
         }
     }
 
-    /// Stops the server in an orderly way: a leader first transfers its leadership, which takes at
-    /// most two election timeouts. [`kill`](Raft::kill) acts like a crash instead: the other
-    /// servers notice it only after an election timeout.
+    /// Stops the server gracefully. A leader first transfers its leadership, which takes at most
+    /// two election timeouts. In contrast, [`kill`](Raft::kill) acts like a crash, which the other
+    /// servers notice only after an election timeout.
     #[track_caller]
     pub fn shutdown(&self) {
         let _ = self.transfer_leadership(None); // it may not lead, or be the last one
@@ -543,7 +552,8 @@ impl Raft {
         handlers::service(&self.shared)
     }
 
-    /// Stops the server at once. It sends, saves and delivers nothing more.
+    /// Stops the server immediately, as if it had crashed. It sends, saves and delivers nothing
+    /// more.
     pub fn kill(&self) {
         let ended = self.shared.stop(&mut self.shared.state.lock());
         ended.call();

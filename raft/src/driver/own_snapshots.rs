@@ -1,18 +1,18 @@
-//! Snapshots that the service takes, on a disk that takes time.
+//! Saves the service's own snapshots in the background.
 //!
-//! A snapshot can be large, and the log must not wait for it. A separate task therefore writes the
-//! snapshot first, while the log continues to be written:
+//! Writing a large snapshot to a real disk takes a while, and appends to the log must not wait for
+//! it. A separate task therefore writes the snapshot while the log keeps growing:
 //!
 //! ```text
 //!   snapshot() ─▶ task: write the snapshot ─────────────▶ step: discard the log up to there
 //!   steps      ─▶ writer: log ─▶ log ─▶ log ─▶ log ─▶ log ─▶ trimmed log ─▶ log
 //! ```
-//! The core learns of the snapshot only when it is durable. A crash before that leaves a log that
-//! overlaps its snapshot, which every start can handle.
+//! The core learns of the snapshot only once it is durable. A crash before that can leave a log
+//! that overlaps its snapshot, which the next start handles.
 //!
-//! Snapshots reach the disk in the order of their indexes: while one is being written, the server
-//! does not answer InstallSnapshot, and the leader sends that request again. A snapshot for which
-//! the disk has no room is discarded, and the log stays until the next one.
+//! Snapshots must reach the disk in index order, so while one is being written the server does not
+//! answer InstallSnapshot, and the leader retries. If there is not enough free disk space, the
+//! snapshot is discarded and the log is kept until the next one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,12 +1,13 @@
-//! Large snapshots travel in parts (Figure 13: offset, data, done).
+//! Sends large snapshots in chunks (Figure 13: offset, data, done).
 //!
 //! ```text
 //!   leader                          follower
 //!   SnapshotPart 0, 1, 2, … ──────▶ collects the bytes
 //!   InstallSnapshot without data ─▶ takes them
 //! ```
-//! So no message is limited by the size of the state, and neither server has the state in memory a
-//! further time. A follower of an older build gets the whole snapshot in one message.
+//! This keeps the size of a message independent of the size of the state, and spares both servers
+//! an extra copy of the state in memory. A follower that runs an older build is sent the whole
+//! snapshot in one message.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +19,13 @@ use super::methods::{Part, SnapshotPart};
 use crate::messages::InstallSnapshotArgs;
 use crate::types::Snapshot;
 
-/// Snapshots up to this size travel in one message.
+/// The largest snapshot that is sent in a single message, in bytes.
 const LARGE: usize = 16 << 20;
 
-/// Bytes in one part.
+/// The size of one chunk, in bytes.
 const PART: usize = 4 << 20;
 
-/// Collected bytes are dropped if no further part arrives for this time.
+/// A partly received snapshot is dropped if no chunk arrives for this long.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sends the data of a large snapshot. Returns the request that follows, or `None` if the follower

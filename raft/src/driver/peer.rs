@@ -1,4 +1,4 @@
-//! Makes a call to another server. The reply is an event.
+//! Outgoing RPCs. Each reply is fed back into the core as an event.
 
 use std::sync::Arc;
 
@@ -138,7 +138,7 @@ fn ended(
     });
 }
 
-/// Takes the step for the end of a call.
+/// Takes the step for a call that has returned or failed.
 fn on_end(
     shared: &Arc<Shared>,
     state: &mut State,

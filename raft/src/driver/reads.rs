@@ -11,11 +11,11 @@ type Verdict = Result<Index, ReadError>;
 pub(super) type Reader = Box<dyn FnOnce(Verdict) + Send>;
 pub(super) type OnNewTerm = Arc<dyn Fn(Term) + Send + Sync>;
 
-/// The unconfirmed reads of this leadership, in the order of their ids.
+/// This leader's unconfirmed reads, in the order of their ids.
 #[derive(Default)]
 pub(super) struct Reads {
     waiting: Vec<Waiting>,
-    /// A lower bound of the earliest time limit among them.
+    /// A lower bound on their earliest deadline.
     look_at: Time,
 }
 
@@ -31,9 +31,9 @@ impl Reads {
         self.waiting.push(Waiting { id, until, reader });
     }
 
-    /// Removes the reads that a step ends. No read outlives the leadership for which it waits. A
-    /// read whose time limit has passed is removed by the next step; a leader takes at least one
-    /// step at every heartbeat.
+    /// Removes the reads that a step has confirmed or failed. All reads fail when the leader steps
+    /// down. A read whose deadline has passed is removed by the next step, and a leader takes at
+    /// least one step per heartbeat.
     pub(super) fn end(
         &mut self,
         confirmed: Option<ConfirmedReads>,

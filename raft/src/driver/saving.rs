@@ -1,9 +1,8 @@
-//! Saves that wait for the disk, and the messages that wait for these saves.
+//! The queue of pending saves, and the messages that wait for them.
 //!
-//! If the disk writes without delay, the step writes to it itself. If the disk takes time, a
-//! separate task writes to it without holding Raft's lock, and steps continue in the meantime. All
-//! saves that have gathered during one write go to the disk together, as the next write (group
-//! commit).
+//! If writes complete instantly, a step saves its own changes. A real disk would stall every RPC
+//! that way, so a background task writes without holding Raft's lock while further steps continue.
+//! All the saves that accumulate during one write are batched into the next (group commit).
 //!
 //! ```text
 //!   step ─▶ save ─▶ queue ──────────▶ writer task: one write for all that waits
@@ -39,7 +38,7 @@ pub(super) struct Saving {
     queue: Vec<Write>,
     /// The number of bytes in `queue` and in the present write.
     bytes: usize,
-    /// Those of them that make the saved log longer, without snapshots.
+    /// How many of those bytes extend the saved log, excluding snapshots.
     log_bytes: usize,
     /// The number of the last save in `queue`.
     last: u64,
@@ -63,8 +62,8 @@ pub(super) struct Waiting {
     /// The caller of the request: see [`Saving::answer_later`].
     pub(super) caller: Option<AnswerCaller>,
     pub(super) messages: Vec<Outgoing>,
-    /// The server's numbers after the step, and the last index that its answer acknowledges.
-    /// Present only if an observer compares them with the disk.
+    /// The server's view after the step, and the last index that its reply acknowledges. Present
+    /// only if an observer compares them with the disk.
     pub(super) shown: Option<(View, Index)>,
 }
 
@@ -74,7 +73,7 @@ impl Saving {
         !self.writing && self.queue.is_empty()
     }
 
-    /// Whether no more may be taken in.
+    /// Whether the queue has reached one of its limits, so that new work must be refused.
     pub(super) fn is_full(&self) -> bool {
         self.waiting.len() >= MAX_WAITING_STEPS || self.bytes >= MAX_WAITING_BYTES
     }
@@ -98,7 +97,7 @@ impl Saving {
         self.last_snapshot > self.durable
     }
 
-    /// Save `number` was written by the step itself.
+    /// Records that the step itself has written save `number`.
     pub(super) fn written_at_once(&mut self, number: u64) {
         self.durable = number;
     }

@@ -52,7 +52,7 @@ pub(super) struct Shared {
 
 pub(super) struct State {
     pub(super) node: Node,
-    /// No further step is taken.
+    /// Once set, the server takes no further steps.
     pub(super) killed: bool,
     /// When the ticker will wake next.
     pub(super) ticker_wakes: Time,
@@ -64,14 +64,14 @@ pub(super) struct State {
     pub(super) handover: Option<oneshot::Sender<bool>>,
     pub(super) saving: Saving,
     pub(super) own_snapshots: OwnSnapshots,
-    /// Whether the disk had no room for what the leader has sent last.
+    /// Whether the leader's latest entries or snapshot were dropped for lack of disk space.
     pub(super) lacks_room: bool,
     pub(super) contradictions: Contradictions,
     /// Client ends to the members, by id.
     pub(super) peers: Vec<Option<ClientEnd>>,
     /// `None` if the members are fixed.
     pub(super) known: Option<Known>,
-    /// By peer.
+    /// The open calls, indexed by peer.
     pub(super) calls: Vec<Calls>,
     pub(super) last_append: LastAppend,
     /// Calls that the last step could not start.
@@ -137,7 +137,7 @@ pub(super) struct OwnSnapshots {
     pub(super) writing: bool,
     /// The newest snapshot that no task is writing yet, with its checksum.
     pub(super) next: Option<(Index, Arc<Vec<u8>>, u32)>,
-    /// Whether the disk had no room for the last snapshot.
+    /// Whether the last snapshot was discarded for lack of disk space.
     pub(super) lacks_room: bool,
     /// Whether the snapshot of the present step is already on the disk.
     pub(super) on_disk: bool,

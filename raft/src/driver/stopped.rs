@@ -1,15 +1,16 @@
-//! Changes to the disk of a stopped server, for operators who change the members of a group.
+//! Offline changes to a stopped server's disk, for operators who change a group's membership.
 //!
-//! A saved vote names the position of a server in the group, and majorities depend on the number of
-//! servers. So nothing that was decided in the old group may count in the new one. The terms of a
-//! group with other members therefore begin at the next multiple of [`ERA`]:
+//! A saved vote identifies a server by its position in the group, and what counts as a majority
+//! depends on the group's size, so no vote or election of the old group may count in the new one.
+//! Each membership therefore gets its own range of terms, called an *era*, which starts at the next
+//! multiple of [`ERA`]:
 //!
 //! ```text
 //!   terms    1 … 7        1,048,576 …      2,097,152 …
 //!   members  S1 S2 S3     S1 S2 S3 S4      S1 S2 S4
 //! ```
-//! A log with an entry of the present era contains everything that the group had committed before:
-//! the entry comes from a leader that a majority of the new group has elected.
+//! A log with an entry from the current era contains everything that the group had committed
+//! before, because that entry came from a leader elected by a majority of the new group.
 
 use std::sync::Arc;
 
@@ -20,11 +21,12 @@ use super::persistence::{Loaded, SavedHeader, checksum, load, sealed, snapshot_w
 use crate::consensus::{Member, Past};
 use crate::types::{Entry, Index, LogPosition, Snapshot, Term};
 
-/// The number of terms of one group. No group has as many elections.
+/// The number of terms in an era, which is far more than a group has elections.
 const ERA: u64 = 1 << 20;
 
-/// Whether the log has an entry of the present era. Otherwise the server may lack entries that were
-/// committed before the last change of the members. Takes the records of the disk.
+/// Whether the log has an entry from the current era, that is, from after the last [`begin_era`].
+/// If not, the server may lack entries that were committed before the membership changed. This
+/// consumes the log records that `persister` has loaded.
 ///
 /// # Errors
 /// [`Error`] if the state is damaged.
@@ -35,8 +37,8 @@ pub fn is_settled(persister: &Persister) -> Result<bool, Error> {
     Ok(last.get() / ERA >= saved.term.get() / ERA)
 }
 
-/// Begins the next era, in which the server has not voted. Call it before a start with other
-/// members.
+/// Advances the saved term to the start of the next era (a multiple of 2²⁰), in which the server
+/// has not voted. Call this before you start the server with a different membership.
 ///
 /// # Errors
 /// [`Error`] if the state is damaged or the disk cannot be written.
@@ -47,18 +49,18 @@ pub fn begin_era(persister: &Persister) -> Result<(), Error> {
     })
 }
 
-/// Makes the server a member of a new group, in which all servers begin with a copy of this disk.
+/// Prepares the disk for bootstrapping a new group, in which every server starts from a copy of it.
 ///
 /// # Errors
 /// As [`begin_era`].
 pub fn begin_group(persister: &Persister) -> Result<(), Error> {
     begin_era(persister)?;
-    // The copy may come from a server that was being refilled.
+    // The copy may come from a server that was still recovering.
     change_header(persister, |header| header.past = Past::Member)
 }
 
-/// Gives a new group other members than the log lists. All its servers need the same ones. Takes
-/// the records of the disk.
+/// Replaces the membership that the log records, for a new group. All its servers must be given the
+/// same list. This consumes the log records that `persister` has loaded.
 ///
 /// # Errors
 /// As [`begin_era`].
@@ -72,7 +74,8 @@ pub fn replace_members(persister: &Persister, list: &[Member]) -> Result<(), Err
     Ok(())
 }
 
-/// Fills an empty disk for a new group, in which all servers begin with this state of the service.
+/// Initializes an empty disk for a new group, in which every server starts from the given snapshot
+/// of the service.
 ///
 /// # Errors
 /// As [`begin_era`].

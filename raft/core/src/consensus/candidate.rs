@@ -9,17 +9,18 @@
 //!                                                                               later term: follower
 //! ```
 //!
-//! A server that cannot win should not raise its term, because that would depose a working leader.
-//! It cannot win if it is cut off from the majority, if its log is behind, or if the others have a
-//! live leader. The pre-vote (dissertation §9.6) finds this out first. With the rules of the paper
-//! alone ([`Rules::PAPER`](super::Rules::PAPER)), an election begins with the next term at once.
+//! A server cannot win an election if it is cut off from the majority, if its log is behind, or if
+//! the others still have a live leader. Raising its term would then only depose a working leader,
+//! so it first finds out with a pre-vote (dissertation §9.6) whether it could win. Under the
+//! paper's rules alone ([`Rules::PAPER`](super::Rules::PAPER)), it enters the next term
+//! immediately.
 //!
-//! Votes split if several servers start elections at about the same time, that is, within the time
-//! of one message. Through the pre-vote they learn of each other, and all but one give way.
+//! The vote splits when several servers start elections within one message delay of each other. The
+//! pre-vote helps here too, because the rivals learn of each other and all but one yield.
 //!
-//! Servers that do not answer are asked again after every heartbeat interval, so a lost vote does
-//! not cost a whole election. A server that has rejected a pre-vote is asked again, too: the leader
-//! from which it has heard may be dead, and it will notice that a little later.
+//! A candidate repeats unanswered requests after every heartbeat interval, so that one lost message
+//! does not cost a whole election. It also asks again after a rejected pre-vote, because the voter
+//! may not have noticed yet that its leader is dead.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +37,7 @@ pub(super) struct Candidate {
     /// The answers in this term, including the server's own vote. A vote is never taken back, so a
     /// second answer changes nothing.
     answers: BTreeMap<ServerId, bool>,
-    /// When to ask the servers again that have not answered.
+    /// When to repeat the requests that have not been answered.
     pub(super) ask_again_at: Time,
     pub(super) kind: VoteKind,
     /// Answers to requests with a smaller number belong to an earlier attempt in this term.
@@ -49,9 +50,9 @@ pub(super) struct Candidate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Rival {
     None,
-    /// This server must give way to it.
+    /// This server must yield to the rival.
     GoesFirst,
-    /// This server has already given way once.
+    /// This server has already yielded once.
     HadItsChance,
 }
 
@@ -111,7 +112,7 @@ impl Node {
         }
     }
 
-    /// Asks the servers again that have not answered, if the time for it has come.
+    /// Repeats the unanswered vote requests, if that is due.
     pub(super) fn ask_for_votes_again(&mut self, effects: &mut Effects) {
         let again_at = self.now + self.config.timing.heartbeat;
         let Role::Candidate(candidate) = &mut self.role else { return };
@@ -175,10 +176,9 @@ impl Node {
         }
     }
 
-    /// Called when a majority would vote for this server. If another server goes first, this one
-    /// waits and asks again a little later; on slow links, both would otherwise vote for
-    /// themselves. It gives way only once, because the other server may be unable to win. Returns
-    /// whether it gives way.
+    /// Decides whether to yield to a rival after winning a pre-vote, and returns `true` if so. On
+    /// slow links, both servers would otherwise vote for themselves. The one that yields repeats
+    /// its pre-vote a little later. It yields only once, because the rival may be unable to win.
     fn gives_way(&mut self) -> bool {
         let (me, now, next_number) = (self.config.id, self.now, self.next_number);
         let heartbeat = self.config.timing.heartbeat;
@@ -189,8 +189,7 @@ impl Node {
         candidate.rival = Rival::HadItsChance;
         candidate.answers = BTreeMap::from([(me, true)]);
         candidate.first_number = next_number;
-        // If the intervals suit the links, the vote request of the other server arrives before this
-        // time.
+        // If the timing suits the network, the rival's vote request arrives before this.
         candidate.ask_again_at = now + 2 * heartbeat;
         self.marks.insert(Mark::PreVoteGivesWay);
         true

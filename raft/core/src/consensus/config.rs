@@ -1,4 +1,4 @@
-//! What a server is told at its start: its group, intervals, rules and limits.
+//! The configuration of a server: its group, timing, optional rules and limits.
 
 use super::Members;
 use crate::timing::Timing;
@@ -8,46 +8,48 @@ use crate::types::ServerId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
     pub id: ServerId,
-    /// The number of servers in the group, including this one. Their ids start at 0.
+    /// The number of servers in the group, including this one; at most 128. Their ids start at 0.
     pub servers: u32,
-    /// The members at the beginning of the log, if they can change (§6). `None`: the `servers`
-    /// are the members for good.
+    /// The initial membership, if the membership can change (§6). With `None`, the group consists
+    /// of the same `servers` forever.
     pub members: Option<Members>,
     pub timing: Timing,
-    /// The rules beyond the paper that are in force.
+    /// Which extensions to the paper's rules are enabled.
     pub rules: Rules,
-    /// Whether saves become durable later than the step that requests them. The driver then reports
-    /// them with `Event::Saved`. Otherwise every save counts as durable when its step ends.
+    /// Whether the driver saves asynchronously, and reports each completed save with
+    /// `Event::Saved`. If `false`, a save counts as durable as soon as its step ends.
     pub delayed_saves: bool,
-    /// A leader rejects commands when this many of its entries are not committed …
+    /// A leader rejects commands while it has this many uncommitted entries. Default: 100,000.
     pub max_uncommitted_entries: usize,
-    /// … or when their commands have this many bytes. A single command is accepted whatever its
-    /// size.
+    /// A leader also rejects commands when its uncommitted ones reach this many bytes, although it
+    /// accepts a single command of any size. Default: 64 MiB.
     pub max_uncommitted_bytes: usize,
-    /// The largest number of entries in one message …
+    /// The maximum number of entries in one AppendEntries. Default: 1,024.
     pub batch_entries: usize,
-    /// … and the largest number of bytes of their commands, unless a single command is larger.
-    /// These limits keep messages small while a follower catches up after a long absence.
+    /// The maximum size of the commands in one AppendEntries, in bytes, unless a single command is
+    /// larger. Together with `batch_entries`, this keeps messages small while a follower catches up
+    /// after a long absence. Default: 64 KiB.
     pub batch_bytes: usize,
-    /// The largest number of bytes of entries that a leader retains although its snapshot includes
-    /// them. They are for followers that answer and have not acknowledged them. For a follower that
-    /// catches up from a snapshot, the limit is the size of the snapshot if that is larger. With 0,
-    /// nothing is retained, and these followers need the snapshot.
+    /// How many bytes of compacted entries a leader may keep in memory for responsive followers
+    /// that have not acknowledged them yet. While a follower catches up from a snapshot, the limit
+    /// is the size of the snapshot if that is larger. With 0, nothing is retained and such
+    /// followers are sent the snapshot. Default: 1 MiB.
     pub retained_bytes: usize,
 }
 
-/// Rules of Ongaro's dissertation that go beyond the paper. They are on by default. Without them, a
-/// group can stop serving although a majority is healthy and connected.
+/// Extensions to the paper's rules, all enabled by default. The first two come from Ongaro's
+/// dissertation; without them, a group can become unavailable even though a majority is healthy and
+/// connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Rules {
-    /// A server enters a new term only if a majority would vote for it (§9.6). So a server that
-    /// cannot win does not depose a working leader.
+    /// A server starts a new term only if a majority would vote for it, so that a server which
+    /// cannot win does not depose a working leader (dissertation §9.6).
     pub pre_vote: bool,
-    /// A leader that has not heard from a majority for the longest election timeout steps down. A
-    /// server that hears from a leader rejects vote requests of others (§4.2.3, §6.2).
+    /// A leader steps down if it has not heard from a majority for the maximum election timeout,
+    /// and a server that hears from a leader rejects vote requests (dissertation §4.2.3, §6.2).
     pub check_quorum: bool,
-    /// A server with an empty disk in a group with a history does not vote until a leader has
-    /// refilled it.
+    /// A server that starts with an empty disk in an established group does not vote until it has
+    /// recovered the log from a leader.
     pub recovery: bool,
 }
 
@@ -63,13 +65,13 @@ impl Default for Rules {
 }
 
 impl Config {
-    /// The usual intervals and limits, with the rules of the paper alone. Entries are removed as
-    /// soon as a snapshot includes them.
+    /// The default timing and limits, with the paper's rules alone. Entries are discarded as soon
+    /// as a snapshot covers them.
     pub fn paper(id: ServerId, servers: u32) -> Config {
         Config { rules: Rules::PAPER, retained_bytes: 0, ..Config::new(id, servers) }
     }
 
-    /// The usual intervals, limits and rules.
+    /// The default timing, limits and rules.
     pub fn new(id: ServerId, servers: u32) -> Config {
         Config {
             id,

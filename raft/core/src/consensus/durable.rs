@@ -1,8 +1,8 @@
 //! The state that survives a crash: term, vote, log and snapshot (Figure 2, "Persistent state").
 //!
-//! Only the methods in this file change this state, and each of them records what must be saved. At
-//! the end of a step, these records become the [`Save`] of its effects. So no change can be
-//! forgotten.
+//! Only the methods in this file modify that state, and each of them records what needs saving. At
+//! the end of a step, the records become the [`Save`] in its effects, so no rule can forget to
+//! persist a change.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -41,9 +41,10 @@ pub(super) struct Durable {
     log: Log,
     /// Its last position is the base of the log.
     snapshot: Option<Snapshot>,
-    /// The size of its data, also after [`release_snapshot`](Durable::release_snapshot).
+    /// The size of the snapshot's data in bytes, which stays known after
+    /// [`release_snapshot`](Durable::release_snapshot).
     snapshot_bytes: usize,
-    /// The members by snapshot and log.
+    /// The membership history, as recorded in the snapshot and the log.
     members: History,
     unsaved: Unsaved,
     /// The number of saves that were passed to the driver.
@@ -118,8 +119,8 @@ impl Durable {
         if ahead && !log.rebase(covered) {
             agreed = saved_base;
         }
-        // The term in which the snapshot arrived was to be saved after it. The server had not voted
-        // in that term.
+        // The crash also lost the term in which the snapshot arrived, because the term is saved
+        // second. The server cannot have voted in that term.
         let lifted = covered.term > term;
         if lifted {
             term = covered.term;
@@ -164,7 +165,7 @@ impl Durable {
         self.past
     }
 
-    /// Changes nothing if that is known.
+    /// Sets the server's past, and schedules a save only if it has changed.
     pub(super) fn set_past(&mut self, past: Past) {
         if past == self.past {
             return;
@@ -185,7 +186,7 @@ impl Durable {
         self.snapshot_bytes
     }
 
-    /// Gives the data of the snapshot away.
+    /// Moves the snapshot's data out, leaving an empty snapshot at the same position.
     pub(super) fn release_snapshot(&mut self) -> Arc<Vec<u8>> {
         self.snapshot
             .as_mut()
@@ -321,13 +322,14 @@ impl Durable {
     }
 }
 
-/// A saved state that no correct run can produce. The disk is damaged, or another program has
-/// written to it. The server must not start with an empty state either: it would break promises to
-/// other servers (a vote, §5.2; an entry, §5.3).
+/// Why a server cannot start: its configuration is invalid, or its saved state is one that no
+/// correct run can produce. In the latter case, the disk is damaged or another program has written
+/// to it. Do not simply fall back to an empty state, because forgetting a vote (§5.2) or an entry
+/// (§5.3) breaks promises made to other servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum RestoreError {
-    /// The terms of the saved log fall.
+    /// The terms in the saved log decrease.
     #[error("{CORRUPT}: log entry {index} has {term} after one of {before}")]
     TermsFall {
         /// The entry whose term is too small.
@@ -336,7 +338,7 @@ pub enum RestoreError {
         /// The term of the entry before it.
         before: Term,
     },
-    /// The log has an entry of a term that this server never saved.
+    /// The log has an entry whose term is later than the saved current term.
     #[error("{CORRUPT}: the saved term is {term} but the log reaches {log}")]
     TermBehindLog { term: Term, log: Term },
     /// Entries between the snapshot and the log are missing.
@@ -356,7 +358,7 @@ pub enum RestoreError {
     /// The configuration is wrong: this server is not in the group.
     #[error("{id} is not one of {servers} servers: number them from 0")]
     NotAMember { id: ServerId, servers: u32 },
-    /// The intervals do not fit together.
+    /// The configured timeouts are inconsistent.
     #[error(transparent)]
     Timing(crate::timing::TimingError),
 }

@@ -9,35 +9,35 @@ use crate::marks::Marks;
 use crate::messages::{Reply, Request};
 use crate::types::{IndexRange, LogPosition, ServerId, Snapshot};
 
-/// Everything that a step requests. The driver applies the fields from top to bottom. **This order
-/// is the safety argument**:
+/// Everything that a step asks the driver to do. The driver carries out the fields from top to
+/// bottom, and **safety depends on this order**:
 ///
-/// 1. `save` reaches the disk. Before that, the vote and the entries that the messages refer to do
-///    not exist (Figure 2: "Updated on stable storage before responding to RPCs").
-/// 2. `reply` and `messages` leave. They may promise only what was saved.
-/// 3. `install`, then `committed`, go to the service: in index order, each index once (§5.3, §7).
+/// 1. Write `save` to disk. Until then, a crash would erase the vote and the entries that the
+///    messages refer to (Figure 2: "Updated on stable storage before responding to RPCs").
+/// 2. Send `reply` and `messages`, which may promise only what has been saved.
+/// 3. Deliver `install` and then `committed` to the service, in index order and each index once
+///    (§5.3, §7).
 ///
-/// The effects of one step are applied before those of the next.
+/// The effects of one step are carried out before those of the next.
 ///
-/// A driver can also save without waiting
-/// ([`Config::delayed_saves`](super::Config::delayed_saves)). It may then take further steps while
-/// it saves. It delays 2 and 3 of a step until the step's save and all earlier saves are durable,
-/// with one exception: [`Outgoing::may_precede_save`]. Several saves can share one write, see
-/// [`Save`]. Point 3 keeps the order of the steps.
+/// A driver may also save asynchronously ([`Config::delayed_saves`](super::Config::delayed_saves))
+/// and take further steps in the meantime. It must then postpone 2 and 3 until the step's own save
+/// and all earlier ones are durable, except for messages marked [`Outgoing::may_precede_save`].
+/// Deliveries still follow the order of the steps. Several saves can share one write; see [`Save`].
 #[must_use = "an effect that is dropped is a lost message or a forgotten vote"]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Effects {
     /// The changes that must reach the disk before anything else happens.
     pub save: Save,
-    /// The number of the last save, including the one of this step. Counts from 1. Everything that
-    /// this step shows is on the disk once this save is.
+    /// The sequence number of the latest save, including this step's, counted from 1. Once that
+    /// save is durable, so is all the state that this step reveals.
     pub save_number: u64,
-    /// The answer, if the event of this step was a request. Every request has an answer.
+    /// The reply, if the event was a request. Every request gets one.
     pub reply: Option<Reply>,
-    /// Calls to other servers. Each call ends with one `Event::Reply` or `Event::Failed`. A call
-    /// that never ends does no harm.
+    /// RPCs to send to other servers. Report the outcome of each with one `Event::Reply` or
+    /// `Event::Failed`. A call that never completes does no harm.
     pub messages: Vec<Outgoing>,
-    /// A snapshot from the leader. The service replaces its whole state by it.
+    /// A snapshot from the leader, which replaces the service's whole state.
     pub install: Option<Snapshot>,
     /// The entries that the service must apply next. Read them with
     /// [`Node::entry`](super::Node::entry) before the next step.
@@ -53,12 +53,12 @@ pub struct Effects {
     pub read: Option<Result<ReadId, ReadError>>,
     /// The reads that may be answered now.
     pub confirmed: Option<ConfirmedReads>,
-    /// Set when this server detects that it has lost its disk, and again when it has been refilled.
+    /// Set when this server detects that it has lost its disk, and again when it has recovered.
     pub recovery: Option<Recovery>,
-    /// The new role of this server, if the step has changed it, for the log. Also set when a
-    /// candidate starts another election.
+    /// The server's new role if this step changed it, for logging. Also set when a candidate starts
+    /// another election.
     pub new_role: Option<super::RoleKind>,
-    /// The marks that this step has reached, for the statistics of test runs.
+    /// The coverage points that this step reached, for the statistics of test runs.
     pub marks: Marks,
 }
 
@@ -67,17 +67,17 @@ pub struct Effects {
 pub struct Outgoing {
     pub to: ServerId,
     pub request: Request,
-    /// To be handed back with the outcome, unchanged.
+    /// Pass this back unchanged with the outcome of the call.
     pub sent: Sent,
 }
 
 impl Outgoing {
-    /// Whether this request may leave before its step is saved. This holds for a leader's
-    /// AppendEntries: the leader's term has been durable since it requested votes, and its own copy
-    /// of the entries does not count before it is durable (dissertation §10.2.1).
+    /// Whether this request may be sent before its step's save is durable. That is true of a
+    /// leader's AppendEntries, because the leader saved its term before it requested votes, and its
+    /// own copy of an entry does not count until it is durable (dissertation §10.2.1).
     ///
-    /// The only voter of a group requests no votes. Its requests to learners must wait until its
-    /// term is saved, whatever this function returns.
+    /// The exception is a group's only voter, which never requests votes. Its requests to learners
+    /// must wait until its term is saved, whatever this function returns.
     pub fn may_precede_save(&self) -> bool {
         matches!(self.request, Request::Append(_))
     }
@@ -96,7 +96,7 @@ impl Outgoing {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Save {
     pub snapshot: bool,
-    /// Term, vote or base changed.
+    /// Whether the header has changed: the term, the vote, the server's past or the log's base.
     pub header: bool,
     pub log: Option<LogWrite>,
 }
@@ -108,13 +108,13 @@ impl Save {
     }
 }
 
-/// The changes of the log records on the disk; there is one record for each entry. Apply the fields
-/// in their order, after all earlier `LogWrite`s.
+/// How to update the log on disk, which has one record per entry. Apply the fields in order, after
+/// all earlier `LogWrite`s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LogWrite {
-    /// Cut the tail: keep this many records.
+    /// First truncate the log to this many records.
     pub keep: usize,
-    /// Then trim this many at the front.
+    /// Then remove this many records from the front.
     pub drop_front: usize,
     /// Then append these entries, up to the last one of the log.
     pub append: IndexRange,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use crate::messages::{Reply, Request};
 use crate::types::{Command, Index, LogPosition, ServerId, Term};
 
-/// An event. Events may come at any time, late, twice or never. The core ignores events that no
-/// longer matter.
+/// An input to [`Node::step`](super::Node::step). An event may arrive late, twice or never, and the
+/// core ignores those that no longer matter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
     /// Time has passed. Due at [`Node::wake_at`](super::Node::wake_at), and harmless at any other
@@ -53,7 +53,8 @@ pub enum Event {
     },
 }
 
-/// The data about a request that the core needs to evaluate the answer, however late it arrives.
+/// What the core needs to know about a request in order to interpret its reply, however late that
+/// arrives.
 ///
 /// Only the core creates these values. The driver returns them unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

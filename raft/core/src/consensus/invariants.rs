@@ -13,8 +13,8 @@ impl Node {
             return;
         }
         let now = self.view();
-        // Decreasing values are checked first, because they may also break the order of the
-        // numbers.
+        // Check monotonicity first: a value that has decreased may also fail the comparisons below,
+        // whose messages would hide the cause.
         assert!(now.term >= before.term, "term falls: {before:?} to {now:?}");
         assert!(now.commit >= before.commit, "commit falls: {before:?} to {now:?}");
         assert!(now.applied >= before.applied, "applied falls: {before:?} to {now:?}");
@@ -52,7 +52,8 @@ impl Node {
         self.check_last_change();
     }
 
-    /// The entry from which this server has its members is still in its log or its snapshot (§6).
+    /// Checks that the entry which defines the current membership is still in the log or the
+    /// snapshot (§6).
     fn check_last_change(&self) {
         let at = self.durable.members().changed_at();
         let saved = match self.entry(at) {

@@ -33,7 +33,7 @@ pub(super) struct Log {
     retained_after: LogPosition,
     /// The entries `retained_after.index + 1 ..= base.index`.
     retained: VecDeque<Entry>,
-    /// Bytes of memory that they take.
+    /// The approximate memory used by the retained entries, in bytes.
     retained_bytes: usize,
 }
 
@@ -202,7 +202,7 @@ impl Log {
     }
 }
 
-/// Bytes of memory that an entry takes, about.
+/// The approximate memory used by an entry, in bytes.
 fn memory_of(entry: &Entry) -> usize {
     size_of::<Entry>() + entry.command.len()
 }

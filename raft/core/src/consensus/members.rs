@@ -1,4 +1,4 @@
-//! The members of a group, and how they change (§6; dissertation §4).
+//! Membership changes (§6; dissertation §4).
 //!
 //! ```text
 //!   learner ── has the log ──▶ voter ── is removed ──▶ (stops)
@@ -6,23 +6,25 @@
 //!   towards no majority        towards majorities
 //! ```
 //!
-//! The members are a log entry. A server uses the latest such entry in its log, whether the entry is
-//! committed or not. If a leader replaces the entry, the members before it hold again.
+//! The membership is stored in log entries. A server uses the latest such entry in its log, whether
+//! or not it is committed. If a leader overwrites that entry, the previous membership applies
+//! again.
 //!
-//! One voter comes or goes at a time, so each majority before a change shares a server with each
+//! Voters are added or removed one at a time, so that every majority before a change overlaps every
 //! majority after it. That alone is not safe: two leaders of different terms could each begin a
-//! change, and the majorities of their two groups need not share a server. So a leader changes the
-//! voters only after it has committed an entry of its own term, which is also the condition for
-//! reads (§8). After that, no server with an older change in its log can be elected.
+//! change, and the majorities of the two resulting groups need not overlap. A leader therefore
+//! changes the voters only after it has committed an entry of its own term, the same condition as
+//! for reads (§8). From then on, no server with an older, competing change in its log can be
+//! elected.
 //!
-//! A server answers every candidate, because it may not know all members yet. The candidate and the
-//! leader count only the voters that they know. Pre-votes and check-quorum keep a removed server
-//! from deposing the leader (§6, last paragraph).
+//! A server replies to every candidate, because its own view of the membership may be out of date.
+//! Candidates and leaders, however, count only the voters that they know. Pre-vote and check-quorum
+//! keep a removed server from deposing the leader (§6, last paragraph).
 //!
-//! If the members are fixed, the same code runs with a constant.
+//! A group with fixed membership runs the same code, with a membership that never changes.
 //!
-//! This file has the rules. `set` has the sets and their majorities, `entry` the format of the
-//! entry, and `history` the members at each index.
+//! This file contains the rules. `set` implements sets of servers and their majorities, `entry` the
+//! format of a membership entry, and `history` the membership at each index.
 
 mod entry;
 mod history;
@@ -39,7 +41,7 @@ use super::{Effects, Node, Role};
 use crate::timing::Time;
 use crate::types::{Command, Index, LogPosition, ServerId};
 
-/// The reason why a leader does not change the members. Nothing has changed.
+/// Why a leader rejected a membership change. The membership is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeRejected {
@@ -47,7 +49,8 @@ pub enum ChangeRejected {
     NotLeader,
     #[error("the members of this group are fixed")]
     Fixed,
-    /// Repeat the present members: the leader accepts such an entry at any time.
+    /// The leader has not committed an entry of its own term yet. To commit one, propose the
+    /// current membership again, which does not have to meet this condition.
     #[error("the leader has committed nothing in its term yet: try again")]
     NothingCommitted,
     #[error("the last change is not committed yet: try again")]
@@ -60,10 +63,10 @@ pub enum ChangeRejected {
     Unreachable(ServerId),
     #[error("{id} does not have the whole log yet{}: try again later", missing(*entries))]
     Behind { id: ServerId, entries: usize },
-    /// The change would stop the group.
+    /// Too few of the new voters are reachable to form a majority, so the group would stall.
     #[error("too few of the remaining voters store entries: start them, or give them room")]
     NoMajority,
-    /// The leader accepts no entries at present.
+    /// The leader is not accepting any entries at the moment.
     #[error("the leader is busy: try again")]
     Busy(ProposeRejected),
     #[error("{0} is not a possible id: a group has at most {most} in its life", most = Servers::MOST)]
@@ -75,19 +78,19 @@ fn missing(entries: usize) -> String {
 }
 
 impl Node {
-    /// The members in force: the latest in the log, committed or not.
+    /// The current membership: the latest one in the log, whether committed or not.
     #[inline]
     pub fn members(&self) -> Members {
         self.durable.members().latest()
     }
 
-    /// The last entry with members up to `index`, for [`Member::decode`]. `None` if there was no
-    /// change.
+    /// The last membership entry at or before `index`, for [`Member::decode`]. `None` if the
+    /// membership had not changed by then.
     pub fn members_entry(&self, index: Index) -> Option<&Command> {
         self.durable.members().entry_at(index)
     }
 
-    /// Whether the entry at `index` contains members, and no command of the service.
+    /// Whether the entry at `index` is a membership entry rather than a command of the service.
     #[inline]
     pub fn is_change(&self, index: Index) -> bool {
         let members = self.durable.members();
@@ -96,8 +99,8 @@ impl Node {
             && self.entry(index).is_some_and(|entry| members.reserves(&entry.command))
     }
 
-    /// The last index up to `index` that the service receives. Entries with members are not for the
-    /// service.
+    /// The last index at or before `index` that is delivered to the service, which never sees
+    /// membership entries.
     pub fn last_delivered(&self, mut index: Index) -> Index {
         while self.is_change(index) {
             index = index.prev();
@@ -111,11 +114,11 @@ impl Node {
         self.term_at(self.commit) == Some(self.term())
     }
 
-    /// Asks this leader to make `to` the members (§6). Returns the position of the entry, or an
-    /// error. The effects must be applied in both cases.
+    /// Asks this leader to change the membership to `to` (§6). Returns the position of the new
+    /// entry, or an error. In both cases, the driver must carry out the effects.
     ///
-    /// A change of voters adds or removes one. An entry with the same voters is accepted at any
-    /// time.
+    /// A change may add or remove at most one voter. The conditions for changing the voters do not
+    /// apply to an entry that leaves them as they are.
     pub fn change_members(
         &mut self,
         now: Time,
@@ -143,7 +146,8 @@ impl Node {
         if let Role::Leader(leader) = &mut self.role {
             leader.follow(&self.config, Members::of(to), at.index.prev(), self.now);
         }
-        // The servers for which a read waits may have left. No further answer would end its round.
+        // A read may be waiting for servers that have just left, so no reply would ever complete
+        // its round.
         self.finish_round(effects);
         Ok(at)
     }
@@ -188,14 +192,16 @@ impl Node {
             return Err(ChangeRejected::InProgress);
         }
         let Role::Leader(leader) = &self.role else { return Err(ChangeRejected::NotLeader) };
-        // A server that has died in a quiet time has the whole log, and is not silent.
+        // A server that crashed while the group was idle has the whole log and does not count as
+        // silent, so also check when it last replied.
         let is_alive = |peer: &&Progress| {
             let is_recent = self.now.since(peer.heard) < self.config.timing.election_max;
             peer.answered > 0 && !peer.is_silent() && is_recent
         };
         let answers = |id| leader.follower(id).filter(is_alive);
         if next.voters.contains(voter) {
-            // A voter without the log makes majorities larger and does not help them.
+            // A voter that lacks the log can raise the size of a majority without helping to form
+            // one.
             let peer = answers(voter).ok_or(ChangeRejected::Unreachable(voter))?;
             let entries = self.commit.distance_from(peer.matched());
             if peer.recovering.is_some() || entries > self.config.batch_entries {

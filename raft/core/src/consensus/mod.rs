@@ -120,7 +120,7 @@ pub struct Node {
     /// The election timeout of this role, in ticks. It is random and chosen when the role begins
     /// (§5.2).
     election_timeout: u64,
-    /// When this server last heard from the leader of its current term at that time. Not meaningful
+    /// When this server last heard from a leader of what was then the current term. Not meaningful
     /// on a leader.
     leader_heard: Time,
     /// When this server was started.
@@ -128,14 +128,14 @@ pub struct Node {
     /// A random number that identifies this start. Set when the server begins to recover from the
     /// loss of its disk.
     nonce: Option<u64>,
-    /// The time of the last step. Never falls.
+    /// The time of the last step. Never decreases.
     now: Time,
     next_number: u64,
-    /// The marks that this step has reached. Empty between steps.
+    /// The coverage points that this step has reached. Empty between steps.
     marks: Marks,
 }
 
-// A node is a plain value: a search over all states copies, compares and hashes nodes.
+// A node must be a plain value, because the model checker copies, compares and hashes nodes.
 const _: fn() = || {
     fn is_value<T: Clone + Eq + std::hash::Hash>() {}
     is_value::<Node>();
@@ -149,7 +149,7 @@ enum Role {
     Leader(Leader),
 }
 
-/// A role's name.
+/// A server's role, without the state that belongs to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RoleKind {
     /// Answers requests. Starts an election if it hears from no leader.
@@ -254,10 +254,9 @@ impl Node {
         effects
     }
 
-    /// Records that save `number` and all earlier ones are on the disk. A driver that has just
-    /// written the save of a step can call this instead of taking a step with [`Event::Saved`],
-    /// because a server that does not lead has nothing else to do then. Returns whether that step
-    /// is needed after all.
+    /// Records that save `number` and all earlier ones are durable. Only a leader has anything else
+    /// to do at that point, so a driver that has just completed a save can call this instead of
+    /// taking a step. Returns `true` if it must still take a step with [`Event::Saved`].
     pub fn note_saved(&mut self, number: u64) -> bool {
         self.durable.saved(number);
         self.is_leader()
@@ -402,7 +401,8 @@ impl Node {
                 self.take_match(from, last.index, effects);
                 self.note_answer(from, sent.number, effects);
             }
-            // The answer does not match the request. No server of ours sends such an answer.
+            // The reply is of a different kind than the request, which a correct server never
+            // sends.
             _ => {}
         }
     }

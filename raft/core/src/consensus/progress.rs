@@ -1,4 +1,4 @@
-//! The leader's knowledge about one follower's log, and its requests in flight (§5.3).
+//! What the leader knows about one follower's log, and the requests in flight to it (§5.3).
 //!
 //! ```text
 //!   1 …… matched │ matched+1 …… next-1 │ next …… last
@@ -6,16 +6,16 @@
 //!                │ or sent, no answer  │
 //! ```
 //!
-//! Requests with entries, probes and snapshots without an answer are *in flight*. Their answers
-//! decide what the leader sends next. On a fast link there is at most one such request, and
-//! commands that arrive meanwhile wait for the next one. On a slow link there are several
-//! ([`Timing::pipeline_above`](crate::timing::Timing::pipeline_above)). Heartbeats do not count as
-//! in flight. They refer to the last entry that is in flight, and replace its answer if that was
-//! lost.
+//! A request that carries entries, a probe or a snapshot is *in flight* until it is answered, and
+//! its reply decides what the leader sends next. A fast link has at most one such request, and
+//! commands that arrive in the meantime are batched into the next. On a slow link the leader
+//! pipelines several ([`Timing::pipeline_above`](crate::timing::Timing::pipeline_above)).
+//! Heartbeats do not count as in flight. They refer to the last entry in flight, so their reply can
+//! stand in for one that was lost.
 //!
-//! A follower that does not answer is *silent*. It gets only empty AppendEntries until it answers
-//! one of them. So a dead follower does not cost a copy of the log or a snapshot with every
-//! heartbeat.
+//! A follower that has stopped replying is called *silent*. It is sent only empty AppendEntries
+//! until it replies again, so that a dead follower does not cost the leader a copy of the log or a
+//! snapshot at every heartbeat.
 
 mod catch_up;
 
@@ -43,23 +43,23 @@ pub(super) struct Progress {
     next: Index,
     /// The requests in flight, oldest first. At most `WINDOW`. A snapshot is always alone.
     in_flight: VecDeque<InFlight>,
-    /// The lowest index to which rejections have led since `matched` last increased. Another
-    /// rejection does not move `next` above it.
+    /// The lowest index that the leader has backed up to since `matched` last increased. Further
+    /// rejections cannot move `next` above it.
     ///
-    /// Requests overtake each other, so a late rejection may describe the follower's log as it was
-    /// before earlier rejections, with the first and highest hint again. Following that hint would
-    /// undo the progress. On a network that delays most answers, the leader would never find the
-    /// common part.
+    /// Requests can be reordered, so a late rejection may describe an older state of the follower's
+    /// log and repeat the first, highest hint. Following that hint would undo the progress made
+    /// since, and on a network that delays most replies the leader would never find the point where
+    /// the logs agree.
     retreat: Index,
-    /// A rejection of a request with a smaller number was sent before `next` last decreased, so it
-    /// is ignored. Never decreases.
+    /// Requests with a smaller number were sent before `next` last decreased, so their rejections
+    /// are stale and are ignored. Never decreases.
     rejections_from: u64,
-    /// Failed calls in a row. From the second one on, the follower counts as silent.
+    /// The number of consecutive failed calls. After two, the follower counts as silent.
     pub(super) failures: u32,
-    /// Whether entries or a snapshot got no answer in time, and no other answer has arrived since.
+    /// Whether a request with entries or a snapshot has timed out, with no reply of any kind since.
     unanswered: bool,
-    /// The number of times that entries or a snapshot were given up since `matched` last increased.
-    /// Each time, the wait before the next attempt doubles.
+    /// How often entries or a snapshot have timed out since `matched` last increased. Each time
+    /// doubles the timeout of the next attempt (exponential backoff).
     attempts: u32,
     pub(super) heartbeat_due: Time,
     /// The highest commit index that was sent to this follower. Never decreases.
@@ -71,11 +71,11 @@ pub(super) struct Progress {
     pub(super) heard: Time,
     /// Smoothed time between a request and its answer, in ticks; 0 before the first answer.
     round_trip: u64,
-    /// The first request with entries that was given up: its number and the time at which it was
-    /// sent. On a slow link its answer still arrives, and then measures the round trip.
+    /// The number and send time of the first request with entries that timed out. On a slow link
+    /// its reply still arrives, and provides a sample of the round-trip time.
     ///
-    /// `None` after a later request was answered, or after the longest election timeout. No leader
-    /// can last on a link that is slower than that, so the delay then comes from the follower.
+    /// Cleared when a later request is answered, or after the maximum election timeout. No leader
+    /// could stay in office over a link that slow, so a longer delay must be the follower's own.
     overdue: Option<(u64, Time)>,
     /// Set when a rejection has shown that the follower's log is shorter than `matched`. A
     /// rejection of this request or a later one that shows the same proves that the follower has
@@ -84,10 +84,10 @@ pub(super) struct Progress {
     /// The nonce of a follower that recovers from the loss of its disk
     /// ([`recovery`](super::recovery)).
     pub(super) recovering: Option<u64>,
-    /// Answers to requests with a smaller number are from before the loss.
+    /// Replies to requests with a smaller number predate the loss of the follower's disk.
     pub(super) valid_from: u64,
-    /// From the sending of a snapshot until the follower has the entries in the leader's latest
-    /// one.
+    /// Set from the time that a snapshot is sent until the follower has all the entries that the
+    /// leader's latest snapshot covers.
     catch_up: Option<CatchUp>,
 }
 
@@ -104,7 +104,7 @@ pub(super) struct InFlight {
     pub(super) is_snapshot: bool,
 }
 
-/// Nothing was rejected since `matched` last moved.
+/// The value of `retreat` when nothing has been rejected since `matched` last increased.
 const NO_RETREAT: Index = Index::new(u64::MAX);
 
 impl Progress {
@@ -143,7 +143,7 @@ impl Progress {
         self.matched
     }
 
-    /// The index that counts for commits. It is 0 for a follower that is not refilled yet.
+    /// The match index that counts towards commits, which is 0 while the follower is recovering.
     pub(super) fn counted(&self) -> Index {
         if self.recovering.is_some() { Index::ZERO } else { self.matched }
     }
@@ -176,7 +176,7 @@ impl Progress {
         self.in_flight.back()
     }
 
-    /// Notes that a request up to `request.last` leaves.
+    /// Records that `request` has been sent, and advances `next` past it.
     pub(super) fn send(&mut self, request: InFlight) {
         self.next = request.last.index.next();
         self.in_flight.push_back(request);
@@ -204,8 +204,9 @@ impl Progress {
         true
     }
 
-    /// Records that request `number` was answered at `now`, whatever the answer. The follower is
-    /// not silent any more. If the request is in flight or overdue, it measures the round trip.
+    /// Records that request `number` was answered at `now`. Any reply shows that the follower is no
+    /// longer silent. If the request is in flight or overdue, this also updates the round-trip
+    /// time.
     pub(super) fn answered_at(&mut self, number: u64, now: Time) {
         self.heard = now;
         self.failures = 0;
@@ -237,13 +238,13 @@ impl Progress {
         self.check();
     }
 
-    /// Handles the answer to request `number` that the follower's log ends at `last`. Returns
-    /// whether the follower has lost entries that it had acknowledged, because its disk was
-    /// emptied. The leader must then send everything again.
+    /// Handles a reply to request `number` which says that the follower's log ends at `last`.
+    /// Returns whether the follower has lost entries that it had acknowledged, which means that its
+    /// disk was wiped and the leader must resend everything.
     ///
-    /// Requests overtake each other, so a single answer proves nothing. Two answers do, if the
-    /// second request was sent after the first answer had arrived: no request in flight could have
-    /// made the log longer in between.
+    /// Requests can be reordered, so a single reply proves nothing. Two replies do, provided that
+    /// the second request was sent after the first reply had arrived: no request in flight could
+    /// have made the log longer in between.
     pub(super) fn lost_entries(&mut self, number: u64, last: Index, next_number: u64) -> bool {
         if last >= self.matched || number < self.answered {
             return false;
@@ -268,7 +269,7 @@ impl Progress {
         }
     }
 
-    /// Gives up request `number` and all later ones, so their entries are sent again. Returns
+    /// Abandons request `number` and all later ones, so that their entries will be resent. Returns
     /// whether the request was in flight.
     pub(super) fn give_up(&mut self, number: u64) -> bool {
         let Some(at) = self.in_flight.iter().position(|request| request.number == number) else {
@@ -280,8 +281,8 @@ impl Progress {
         true
     }
 
-    /// If the oldest request in flight is overdue at `now`, gives up all of them. The follower is
-    /// then silent.
+    /// Abandons all requests in flight if the oldest has timed out by `now`. The follower then
+    /// counts as silent.
     pub(super) fn give_up_overdue(&mut self, now: Time, timing: &Timing) {
         self.overdue = self.overdue.filter(|&(_, at)| now.since(at) < timing.election_max);
         let Some(&oldest) = self.in_flight.front() else { return };
@@ -295,7 +296,7 @@ impl Progress {
         }
     }
 
-    /// The time to wait for the answer to a request before it is sent again, in ticks.
+    /// The retransmission timeout of a request, in ticks.
     fn patience(&self, request: &InFlight, timing: &Timing) -> u64 {
         let (base, limit) = if request.is_snapshot {
             (timing.resend_snapshot, timing.resend_max)

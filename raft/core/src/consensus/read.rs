@@ -1,6 +1,7 @@
-//! Reads without log entries (§8, last paragraph).
+//! Linearizable reads without a log entry, known as ReadIndex (§8, last paragraph).
 //!
-//! A leader that answers a read from its own state can be wrong for two reasons. Each has a remedy:
+//! A leader that simply answers from its own state can return stale data for two reasons. The table
+//! shows each with its remedy:
 //!
 //! ```text
 //!   it does not know yet what is         no read before an entry of its own term is committed:
@@ -10,19 +11,19 @@
 //!   deposed (one that was cut off)       sent after the read arrived: at that moment no later
 //!                                        leader can have committed anything
 //! ```
-//! The read must be answered from a state that includes the commit index at the time when these
-//! requests were sent.
+//! The read must then be answered from a state that has applied everything which was committed when
+//! those requests were sent.
 //!
-//! A *round* sends requests to a majority, for all reads that have arrived before it. Reads that
-//! arrive during a round wait for the next one, so the number of messages does not grow with the
-//! number of reads.
+//! To keep the number of messages independent of the number of reads, reads are confirmed in
+//! batches. A *round* contacts a majority on behalf of all reads that arrived before it began, and
+//! reads that arrive during a round wait for the next one.
 //!
-//! The next round starts when half as many reads wait as the last round has confirmed, and after
-//! `gather_reads` ticks at the latest. A single client therefore never waits. With many clients,
-//! two groups of them alternate.
+//! The next round starts as soon as half as many reads are waiting as the last round confirmed, or
+//! after `gather_reads` ticks at the latest. A single client therefore never waits, while many
+//! clients settle into two batches that alternate.
 //!
-//! Every request that was sent during the round counts, whatever its content, and so does every
-//! answer: an answer in this term shows that its sender knows no later term.
+//! Any request sent during the round counts, whatever it contains, and so does any reply to it,
+//! because a reply in this term shows that its sender knows of no later term.
 
 use std::fmt;
 
@@ -76,8 +77,8 @@ struct Round {
     others: Vec<ServerId>,
 }
 
-/// Identifies a read within one leadership. Ids count from 1. A read that is not confirmed when the
-/// leadership ends is never confirmed.
+/// Identifies a read within one leader's term, counting from 1. A read that is still unconfirmed
+/// when the leader steps down is never confirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(u64);
 
@@ -108,21 +109,21 @@ pub struct ConfirmedReads {
     pub index: Index,
 }
 
-/// The reason why a read without a log entry has no answer. The core returns the first two errors,
-/// the layers above it all four.
+/// Why a read without a log entry failed. The core returns only the first two errors; the layers
+/// above it can return all four.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// This server does not lead, or stopped leading before the read was confirmed. Ask another
+    /// This server is not the leader, or stepped down before the read was confirmed. Try another
     /// server.
     #[error("this server is not the leader: ask another one")]
     NotLeader,
-    /// This leader has committed nothing in its term, so it may not know all committed entries
-    /// (§8). Submit the read as a command. This also ends the condition.
+    /// This leader has not committed an entry in its term, so its commit index may be out of date
+    /// (§8). Submit the read as a command instead; once that commits, later reads are accepted.
     #[error("the leader has committed nothing in its term yet: read through the log")]
     NothingCommitted,
-    /// No majority has confirmed in time that this server leads, or the service has not applied the
-    /// required entries in time. Ask another server.
+    /// A majority did not confirm this server's leadership in time, or the service did not apply
+    /// the required entries in time. Try another server.
     #[error("the read was not confirmed in time: ask another server")]
     TimedOut,
     /// This server was killed. Ask another server.
@@ -174,8 +175,8 @@ impl Node {
         self.finish_round(effects);
     }
 
-    /// Starts a round. Asks as many servers as a majority needs, beginning with those that have
-    /// answered last. The others are asked later if these were not enough.
+    /// Starts a round. At first it asks only as many servers as a majority needs, preferring those
+    /// that replied most recently. The others are asked later if that is not enough.
     fn start_round(&mut self, effects: &mut Effects) {
         let (first_number, index) = (self.next_number, self.commit);
         let mut ask: Vec<_> = self.other_voters().collect();

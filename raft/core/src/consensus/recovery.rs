@@ -1,14 +1,15 @@
-//! Recovery of a server whose disk was emptied. The paper assumes that disks keep everything that
-//! was saved.
+//! Recovery of a server that has lost its disk. The paper does not cover this case, because it
+//! assumes that stable storage never fails.
 //!
-//! Such a server has forgotten its term, votes and entries, but other servers rely on them. Its
-//! vote could elect a server that lacks committed entries, and acknowledged writes would be lost.
-//! So it neither votes nor starts elections until a leader has refilled it, and the leader does not
-//! count its answers before that.
+//! Such a server has forgotten its term, its votes and its entries, but the other servers still
+//! rely on them. Its vote could elect a leader that lacks committed entries, and acknowledged
+//! writes would be lost. It therefore neither votes nor starts elections until it has recovered the
+//! log from a leader, and until then the leader does not count its replies.
 //!
-//! **New or emptied?** A new server has an empty disk, too, and a new group must be able to elect a
-//! leader. What distinguishes the two cases is the history of the group. A leader exists only if a
-//! majority has voted, and a server saves its vote before it grants it:
+//! # Telling a wiped server from a new one
+//! A new server also has an empty disk, and a new group must be able to elect its first leader. The
+//! difference is whether the group has a history. A leader exists only if a majority has voted, and
+//! a server saves its vote before granting it, so each server tracks its [`Past`]:
 //!
 //! ```text
 //!   Empty ── votes, no leader known so far ─▶ Voted ── follows a leader, or becomes one ─▶ Member
@@ -16,34 +17,38 @@
 //!     └─ hears a leader with entries, or a candidate that is a member ─▶ Recovering ─ refilled ┘
 //! ```
 //!
-//! A member rejects vote requests of a candidate that is not a member. Otherwise two servers
-//! without entries could elect each other after one of them has lost its disk.
+//! A server in state `Member` rejects vote requests from a candidate that is not. Otherwise, two
+//! servers without entries could form a majority after one of them has lost its disk.
 //!
-//! **When is it refilled?** Three conditions must hold, as in Viewstamped Replication Revisited
-//! (§4.3):
+//! # When recovery is complete
+//! Three conditions must hold, as in Viewstamped Replication Revisited (§4.3):
 //!
-//! 1. Its log equals the leader's, up to the last entry that the leader had when it sent the
-//!    message.
-//! 2. The leader is not deposed. The emptied server may have helped to elect a later leader and
-//!    have forgotten it. So enough *other* servers must have answered the leader since it learned
-//!    of the loss: at least one of every majority to which the emptied server can have belonged. If
-//!    the members can change, the leader knows these majorities only after it has committed an entry
-//!    of its term. Before that, all other members must have answered.
-//! 3. The longest election timeout had passed since its start *before* the leader asked these other
-//!    servers. Candidates for which it may have voted had then won or given up, so the answers show
-//!    a winner. Earlier answers do not: among five servers, one can confirm the leader and then
-//!    complete a candidate's majority, in which the forgotten vote counts.
+//! 1. The server's log matches the leader's, up to the last entry that the leader had when it sent
+//!    the message.
+//! 2. The leader has not been deposed. The server may have helped to elect a later leader and then
+//!    forgotten it, so enough *other* servers must have replied to the leader since it learned of
+//!    the loss: at least one from every majority that the server could have been part of. If the
+//!    membership can change, the leader knows those majorities only once it has committed an entry
+//!    of its own term. Until then, all other members must have replied.
+//! 3. The maximum election timeout had passed since the server's start *before* the leader asked
+//!    those other servers. By then, any candidate that it voted for has won or given up, so the
+//!    replies reveal a winner. Earlier replies would not: in a group of five, a server can confirm
+//!    the leader and afterwards complete a candidate's majority, which includes the forgotten vote.
 //!
-//! Messages from before the loss prove nothing. So the server chooses a random nonce when the
-//! recovery begins and includes it in its answers. The leader returns the nonce once the second
-//! condition holds. If the server has chosen the nonce before the timeout had passed, it changes
-//! the nonce afterwards, and the leader asks the others again.
+//! Messages from before the loss prove nothing, so the server picks a random nonce when recovery
+//! begins and includes it in its replies. The leader echoes the nonce once the second condition
+//! holds. If the server picked the nonce before the timeout had passed, it then changes the nonce,
+//! which makes the leader ask the others again.
 //!
-//! **Limits.** A server that starts for the first time in a group with a history is treated like an
-//! emptied one, because the two cannot be distinguished. If a majority loses its disks at once, its
-//! entries are lost, and no server can detect it. In a group of three, the second condition needs
-//! both other servers. A heartbeat that was sent before the group's first entry must not reach the
-//! server after the loss, or it becomes a member at once. TCP delivers none to a new process.
+//! # Limitations
+//! - A server that starts for the first time in an established group is treated as if it had lost
+//!   its disk, because the two cases look the same.
+//! - If a majority lose their disks at the same time, their entries are lost and no server can
+//!   detect it.
+//! - In a group of three, the second condition requires both of the other servers.
+//! - A heartbeat sent before the group's first entry must not reach the server after the loss, or
+//!   the server would become a `Member` immediately. TCP never delivers such an old message to a
+//!   new process.
 
 use serde::{Deserialize, Serialize};
 
@@ -53,40 +58,42 @@ use crate::messages::RequestVoteArgs;
 use crate::timing::Rng;
 use crate::types::{Index, ServerId};
 
-/// The bit of a nonce that was chosen when the server's forgotten votes were too old to count.
+/// Set in a nonce that was chosen after any forgotten votes had become too old to matter.
 const LATE: u64 = 1 << 63;
 
 /// A server's knowledge about its own past in the group. Saved with term and vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Past {
-    /// It has neither voted nor heard from a leader. It is new, or its disk was emptied.
+    /// The server has neither voted nor heard from a leader. It is new, or its disk was wiped.
     #[default]
     Empty,
-    /// It has voted but has never heard from a leader. The group may be new.
+    /// The server has voted but has never heard from a leader, so the group may be new.
     Voted,
-    /// It has followed a leader or has led.
+    /// The server has followed a leader, or has been one.
     Member,
-    /// Its disk was empty, but its group has a history. It does not vote until it is refilled.
+    /// The server started with an empty disk in an established group. It does not vote until it has
+    /// recovered from a leader.
     Recovering,
 }
 
-/// A change that an operator should know of.
+/// The start or the end of a recovery, which the operator should be told about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Recovery {
-    /// This server has detected an empty disk in a group with a history. It does not vote from now
-    /// on.
+    /// This server has found that its disk is empty although the group has a history, and has
+    /// stopped voting.
     Begun,
-    /// A leader has refilled this server. It votes again.
+    /// This server has recovered the log from a leader, and votes again.
     Ended {
         /// The last index of its log.
         last: Index,
     },
 }
 
-/// The leader's message to a recovering server that ends the recovery.
+/// The leader's permission for a recovering server to complete its recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Refill {
-    /// From the server's answer.
+    /// The nonce from the server's reply, which shows that this message is not from before the
+    /// loss.
     pub nonce: u64,
     /// The last index of the leader's log.
     pub last: Index,
@@ -103,7 +110,7 @@ impl Node {
         self.durable.past()
     }
 
-    /// Whether this server has lost its disk and is not refilled yet.
+    /// Whether this server has lost its disk and has not recovered yet.
     pub(super) fn is_recovering(&self) -> bool {
         self.checks_past() && self.past() == Past::Recovering
     }
@@ -214,7 +221,8 @@ impl Node {
         {
             return;
         }
-        // Only now, because a new nonce makes the leader forget what it has in flight.
+        // Change the nonce only now, because a new one makes the leader drop its requests in
+        // flight.
         if refill.nonce & LATE == 0 {
             self.nonce = Some(refill.nonce | LATE);
             return;

@@ -1,9 +1,9 @@
-//! Support for a search over all states. Besides `Clone`, `Eq` and `Hash`, such a search needs
-//! equal states to be equal values.
+//! Support for the model checker. Besides `Clone`, `Eq` and `Hash`, it needs equivalent states to
+//! compare equal.
 //!
-//! Requests are numbered in the order of sending. If a leader has sent the same requests to the
-//! same servers in two different orders, the states differ only in these numbers. So a search
-//! renumbers the requests by receiver after each step.
+//! Requests are numbered in the order in which they are sent. If a leader sends the same requests
+//! to the same servers in two different orders, the resulting states differ only in those numbers,
+//! so the model checker renumbers the requests per receiver after each step.
 
 use super::event::SentWhat;
 use super::{Node, Role, Sent};
@@ -16,13 +16,13 @@ impl Sent {
         self.number
     }
 
-    /// The data about any request of `term`.
+    /// A placeholder for any request of `term`, with all other details erased.
     #[must_use]
     pub fn only_term(self, term: Term) -> Sent {
         Sent { term, number: 0, what: SentWhat::Vote }
     }
 
-    /// The same search with another number.
+    /// The same request with another number.
     #[must_use]
     pub fn with_number(self, number: u64) -> Sent {
         Sent { number, ..self }

@@ -8,10 +8,10 @@
 //!   votes for S1 ◀── RequestVote (transfer) ──────────────────────────▶ vote, although S0 is alive
 //! ```
 //!
-//! The target's vote request says that the present leader wants this election, so the other servers
-//! accept it although a leader is alive. If no server takes over within the longest election
-//! timeout, the leader continues. A target that has not won by its own election timeout continues
-//! with a pre-vote, like any other server.
+//! The target's vote request says that the current leader asked for this election, so the other
+//! servers consider it even though they have a live leader. If no server takes over within the
+//! maximum election timeout, the leader resumes accepting commands. A target that has not won by
+//! its own election timeout falls back to a pre-vote, like any other server.
 
 use super::event::SentWhat;
 use super::{Effects, Node, Role};
@@ -34,16 +34,16 @@ pub(super) struct Transfer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransferRejected {
-    /// This server does not lead. Ask the leader.
+    /// This server is not the leader. Ask the leader instead.
     #[error("this server is not the leader: ask another one")]
     NotLeader,
-    /// The target is this leader itself, or it is not in the group.
+    /// The target is the leader itself, or is not a voting member of the group.
     #[error("{0} is not another server of the group")]
     NotAPeer(ServerId),
     /// No other server answers this leader, so none could take over.
     #[error("no other server answers the leader")]
     NoTarget,
-    /// A transfer to this server is in progress. Wait for its end.
+    /// A transfer to the given server is already in progress. Wait for it to finish.
     #[error("the leader already transfers its leadership to {0}: wait for the end")]
     InProgress(ServerId),
 }
@@ -69,7 +69,8 @@ impl Node {
             }
             Some(to) => to,
             None => {
-                // A server that has died in a quiet time has the whole log, and is not silent.
+                // A server that crashed while the group was idle has the whole log and does not
+                // count as silent, so prefer those that have replied recently.
                 let rank = |peer: &ServerId| {
                     let progress = &leader.progress[peer.get()];
                     let is_alive = self.now.since(progress.heard) < self.config.timing.election_min;

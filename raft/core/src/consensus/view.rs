@@ -1,4 +1,4 @@
-//! What drivers, tests and checkers can see of a server. No rule of Raft is here.
+//! Read access to a server's state for drivers, tests and checkers. This file has no rules of Raft.
 
 use std::sync::Arc;
 
@@ -9,26 +9,26 @@ use crate::types::{Entry, Index, LogPosition, ServerId, Snapshot, Term};
 /// The leader's knowledge about one follower: Figure 2's volatile state on leaders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ProgressView {
-    /// "matchIndex".
+    /// The highest index known to be replicated on the follower (`matchIndex`).
     pub matched: Index,
-    /// "nextIndex".
+    /// The index of the next entry to send to the follower (`nextIndex`).
     pub next: Index,
     /// Whether entries, a probe or a snapshot are in flight.
     pub outstanding: bool,
 }
 
-/// The state of one server in numbers, for logs, tests and checkers.
+/// A summary of one server's state, for logs, tests and checkers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct View {
     pub id: ServerId,
     pub role: RoleKind,
-    /// "currentTerm".
+    /// The latest term that the server has seen (`currentTerm` in Figure 2).
     pub term: Term,
-    /// "votedFor".
+    /// The candidate that it voted for in this term (`votedFor`).
     pub voted_for: Option<ServerId>,
-    /// "commitIndex".
+    /// The highest index known to be committed (`commitIndex`).
     pub commit: Index,
-    /// "lastApplied".
+    /// The highest index delivered to the service (`lastApplied`).
     pub applied: Index,
     pub base: LogPosition,
     /// The end of the log.
@@ -36,13 +36,13 @@ pub struct View {
 }
 
 impl Node {
-    /// This server.
+    /// This server's id.
     #[inline]
     pub fn id(&self) -> ServerId {
         self.config.id
     }
 
-    /// The configuration from the start of the server.
+    /// The configuration with which the server was started.
     #[inline]
     pub fn config(&self) -> &Config {
         &self.config
@@ -61,7 +61,7 @@ impl Node {
         }
     }
 
-    /// Whether this server believes that it leads.
+    /// Whether this server believes that it is the leader.
     #[inline]
     pub fn is_leader(&self) -> bool {
         self.role() == RoleKind::Leader
@@ -77,25 +77,25 @@ impl Node {
         }
     }
 
-    /// "currentTerm".
+    /// The latest term that this server has seen (`currentTerm` in Figure 2).
     #[inline]
     pub fn term(&self) -> Term {
         self.durable.term()
     }
 
-    /// "votedFor".
+    /// The candidate that this server voted for in the current term (`votedFor` in Figure 2).
     #[inline]
     pub fn voted_for(&self) -> Option<ServerId> {
         self.durable.voted_for()
     }
 
-    /// "commitIndex".
+    /// The highest index known to be committed (`commitIndex` in Figure 2).
     #[inline]
     pub fn commit(&self) -> Index {
         self.commit
     }
 
-    /// "lastApplied": the highest index handed out in [`Effects`](super::Effects).
+    /// The highest index delivered through [`Effects`](super::Effects) (`lastApplied` in Figure 2).
     #[inline]
     pub fn applied(&self) -> Index {
         self.applied
@@ -136,8 +136,9 @@ impl Node {
         self.durable.snapshot()
     }
 
-    /// Gives the data of the snapshot away, for a driver that can read it from its disk again. From
-    /// then on, the snapshot has no data, also in requests: the driver adds the data to them.
+    /// Moves the snapshot's data out of the node, to save memory when the driver can reread it from
+    /// disk. From then on the snapshot is empty, even in outgoing requests, so the driver must fill
+    /// in the data before it sends them.
     pub fn release_snapshot(&mut self) -> Arc<Vec<u8>> {
         self.durable.release_snapshot()
     }
@@ -159,7 +160,7 @@ impl Node {
         })
     }
 
-    /// The state of this server in numbers.
+    /// A summary of this server's state.
     pub fn view(&self) -> View {
         View {
             id: self.config.id,

@@ -22,7 +22,7 @@ use crate::timing::Time;
 use crate::types::{Entry, Index, LogPosition, ServerId};
 
 impl Node {
-    /// Sends entries that a follower lacks, unless requests in flight forbid it.
+    /// Sends a follower the entries that it lacks, unless it must wait for requests in flight.
     pub(super) fn send_if_ready(&mut self, peer: ServerId, effects: &mut Effects) {
         let last = self.last().index;
         let (now, timing) = (self.now, self.config.timing);
@@ -77,10 +77,10 @@ impl Node {
 
     /// Sends an empty AppendEntries.
     ///
-    /// If a request is in flight and not overdue, the heartbeat refers to the last entry of that
-    /// request. If the answer to the request was lost, the heartbeat's answer replaces it. If the
-    /// request itself was lost, the follower rejects the heartbeat, and the leader sends the
-    /// entries again.
+    /// While a request is in flight and has not timed out, the heartbeat names that request's last
+    /// entry as its previous entry. This repairs either kind of loss: if the reply was lost, the
+    /// heartbeat's reply stands in for it, and if the request was lost, the follower rejects the
+    /// heartbeat and the leader resends the entries.
     ///
     /// For a silent follower, the heartbeat refers to the entry before `next`, or to the end of the
     /// snapshot if the log does not contain that entry.
@@ -99,7 +99,7 @@ impl Node {
         self.send_append(peer, prev, Vec::new(), effects);
     }
 
-    /// Sends the commit index to followers that have committed entries without knowing it.
+    /// Sends the commit index to followers that hold committed entries but have not been told so.
     pub(super) fn spread_commit(&mut self, effects: &mut Effects) {
         let commit = self.commit;
         let (now, timing) = (self.now, self.config.timing);

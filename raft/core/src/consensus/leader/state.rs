@@ -1,5 +1,5 @@
-//! What a leader remembers: the progress of each follower, and its timers (Figure 2, "Volatile
-//! state on leaders"). It is made anew after each election.
+//! A leader's timers and the progress of each follower (Figure 2, "Volatile state on leaders").
+//! This state is reinitialized after each election.
 
 use crate::consensus::progress::Progress;
 use crate::consensus::read::Reads;
@@ -11,16 +11,16 @@ use crate::types::{Index, ServerId};
 /// The state of a leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::consensus) struct Leader {
-    /// By server. Those that do not follow this leader are not used.
+    /// Indexed by server id. The slots of servers that are not followers are unused.
     pub(in crate::consensus) progress: Vec<Progress>,
     /// When to send the commit index to followers that have not received it with another message.
     pub(super) spread_at: Time,
     /// Bytes of the commands after the commit index.
     pub(super) uncommitted_bytes: usize,
-    /// When to send entries that wait because a slow link has too many requests in flight.
+    /// When to send the entries that are being held back to pace the requests on a slow link.
     pub(super) pipeline_at: Time,
-    /// When to check whether a majority still answers (check-quorum). Not later than the time at
-    /// which an election timeout without such answers elapses.
+    /// When to check next that a majority is still replying (check-quorum). This is never later
+    /// than the time at which the leader would have to step down.
     pub(super) quorum_check_at: Time,
     pub(in crate::consensus) reads: Reads,
     pub(in crate::consensus) transfer: Option<Transfer>,
@@ -42,7 +42,7 @@ impl Leader {
         self.progress.iter().filter(|progress| progress.follows)
     }
 
-    /// Adjusts the followers to the members. New ones start without progress.
+    /// Updates the set of followers to match the membership. Nothing is known yet about new ones.
     pub(in crate::consensus) fn follow(
         &mut self,
         config: &Config,

@@ -1,36 +1,36 @@
-//! The list of members as a log entry.
+//! The encoding of a membership entry.
 //!
 //! ```text
 //!   MARK (16 bytes), then for each member: id (4), kind (1), length (4), address
 //! ```
-//! Numbers are little-endian. Entries have no field for their type, because the log's format is
-//! older than changes of the members. So the mark tells this entry from a command of the service.
+//! Numbers are little-endian. Log entries have no type field, because the log's format predates
+//! membership changes, so a magic prefix distinguishes this entry from a command of the service.
 
 use crate::types::{Command, ServerId};
 
-/// The first bytes of an entry with members. The last byte is the version of the format.
+/// The magic prefix of a membership entry. Its last byte is the version of the format.
 pub(super) const MARK: [u8; 16] = *b"\0raft members\xf5\x9e\x01";
 
-/// A server in the list that a log entry contains.
+/// One server in a membership entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Member {
     pub id: ServerId,
     pub kind: MemberKind,
-    /// For the driver, which finds the server by it. The core does not read it.
+    /// The address at which the driver reaches the server. The core does not interpret it.
     pub address: String,
 }
 
-/// The part that a server has in its group.
+/// Whether a server is a voter, a learner or a former member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MemberKind {
     Voter,
     Learner,
-    /// A former member. It stays in the list, so that nobody uses its id for another server.
+    /// A former member. It stays in the list so that its id is not given to another server.
     Removed,
 }
 
 impl Member {
-    /// The log entry that makes these the members.
+    /// Encodes a membership as the command of a log entry.
     pub fn encode(list: &[Member]) -> Command {
         let mut bytes = MARK.to_vec();
         for Member { id, kind, address } in list {
@@ -42,7 +42,8 @@ impl Member {
         bytes.into()
     }
 
-    /// The members in a log entry. `None` if it is a command of the service.
+    /// Decodes a membership entry. Returns `None` for anything else, such as a command of the
+    /// service.
     pub fn decode(command: &[u8]) -> Option<Vec<Member>> {
         let mut rest = command.strip_prefix(&MARK)?;
         let mut list = Vec::new();

@@ -1,17 +1,17 @@
-//! The members at each index of the log. When entries are replaced, earlier members hold again.
+//! The membership at each log index. Overwriting a membership entry restores the previous one.
 
 use super::entry::{MARK, Member};
 use super::set::Members;
 use crate::consensus::Config;
 use crate::types::{Command, Index};
 
-/// The members by the log.
+/// The membership changes that the snapshot and the log record.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::consensus) struct History {
     first: Members,
     latest: Members,
-    /// The entries with members, with their indexes: the last one in the snapshot, which counts
-    /// with the last index of the snapshot, and all after it. `None` if the members are fixed.
+    /// The membership entries with their indexes: the last one that the snapshot covers, listed
+    /// under the snapshot's last index, and all later ones. `None` if the membership is fixed.
     changes: Option<Vec<(Index, Command)>>,
 }
 
@@ -31,13 +31,13 @@ impl History {
         self.changes.iter().flatten().next_back().map_or(Index::ZERO, |(at, _)| *at)
     }
 
-    /// The last entry with members up to `index`.
+    /// The last membership entry at or before `index`.
     pub(in crate::consensus) fn entry_at(&self, index: Index) -> Option<&Command> {
         let mut changes = self.changes.iter().flatten().rev();
         changes.find(|(at, _)| *at <= index).map(|(_, command)| command)
     }
 
-    /// Whether a command of a service may not begin like this one.
+    /// Whether the command starts with the prefix that is reserved for membership entries.
     pub(in crate::consensus) fn reserves(&self, command: &Command) -> bool {
         self.changes.is_some() && command.starts_with(&MARK)
     }
@@ -55,8 +55,8 @@ impl History {
         }
     }
 
-    /// A snapshot has replaced the log up to `last`. `entry` is the last entry with members that it
-    /// includes. If `connected`, the log goes on after it.
+    /// Records that a snapshot has replaced the log up to `last`. `entry` is the last membership
+    /// entry that it covers, and `connected` says whether the entries after it were kept.
     pub(in crate::consensus) fn rebased(
         &mut self,
         last: Index,

@@ -9,7 +9,7 @@ use crate::types::{Index, ServerId};
 pub struct Servers(u128);
 
 impl Servers {
-    /// The number of ids.
+    /// The number of possible server ids: 128.
     pub const MOST: u32 = u128::BITS;
 
     /// The servers 0 to `count - 1`.
@@ -42,7 +42,7 @@ impl Servers {
     /// The servers in the order of their ids.
     #[inline]
     pub fn iter(self) -> impl Iterator<Item = ServerId> {
-        // In halves, because a processor handles 64 bits at once.
+        // Work on two 64-bit halves, which is the processor's word size.
         let (mut rest, mut upper, mut first) = (self.0 as u64, (self.0 >> 64) as u64, 0);
         std::iter::from_fn(move || {
             if rest == 0 {
@@ -67,7 +67,7 @@ impl Servers {
 }
 
 impl FromIterator<ServerId> for Servers {
-    /// Ids from [`MOST`](Servers::MOST) on are left out.
+    /// Ignores ids of [`MOST`](Servers::MOST) and above.
     fn from_iter<I: IntoIterator<Item = ServerId>>(ids: I) -> Servers {
         let bit = |id: ServerId| 1u128.checked_shl(id.get() as u32).unwrap_or(0);
         Servers(ids.into_iter().fold(0, |set, id| set | bit(id)))
@@ -97,7 +97,7 @@ impl Members {
     /// Whether the servers that agree are a majority of the voters.
     #[inline]
     pub fn are_majority(self, agrees: impl Fn(ServerId) -> bool) -> bool {
-        // One pass: counting the bits of a set takes as long as a pass.
+        // Count both in one pass, because a separate bit count would take as long as the pass.
         let count = |(all, agree), id| (all + 1, agree + usize::from(agrees(id)));
         let (all, agree) = self.voters.iter().fold((0, 0), count);
         agree >= majority(all)

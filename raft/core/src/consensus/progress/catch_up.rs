@@ -1,9 +1,9 @@
 //! Followers that catch up from a snapshot.
 //!
-//! Behind a slow link, a snapshot takes so long that the leader takes the next one meanwhile.
-//! Without the entries in between, each snapshot would be outdated when it arrives, and the
-//! follower would never catch up. So the leader retains them, up to the size of its snapshot,
-//! although such a follower often counts as silent.
+//! Over a slow link, sending a snapshot can take so long that the leader takes another in the
+//! meantime. If it discarded the entries between the two, every snapshot would be out of date on
+//! arrival and the follower would never catch up. The leader therefore retains those entries, up to
+//! the size of its snapshot, even though such a follower often counts as silent.
 
 use crate::consensus::{Node, Role, Sent};
 use crate::types::{Index, ServerId};
