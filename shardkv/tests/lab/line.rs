@@ -84,6 +84,8 @@ struct State {
     stop_after: Option<usize>,
     is_closed: bool,
     held: VecDeque<(Call, Answer)>,
+    /// Each of these servers receives all calls to its group.
+    redirected: Vec<ServerName>,
 }
 
 /// Clones are handles to the same line.
@@ -144,6 +146,12 @@ impl Line {
         self.state.lock().is_closed = true;
     }
 
+    /// From now on, each of these servers receives all calls that are meant for its group, so that
+    /// a test can decide which server the caller reaches first. An empty list ends this.
+    pub fn redirect(&self, servers: Vec<ServerName>) {
+        self.state.lock().redirected = servers;
+    }
+
     /// Sends the held calls, and lets all further calls pass.
     pub fn open(&self) {
         for (call, answer) in self.take_held(false) {
@@ -173,6 +181,8 @@ impl Line {
 
     fn send(&self, Call { server, request }: Call, answer: Answer) {
         let (state, method) = (Arc::clone(&self.state), request.method);
+        let instead = state.lock().redirected.iter().find(|it| it.group == server.group).copied();
+        let server = instead.unwrap_or(server);
         if server != STORE_SERVER {
             state.lock().trail.asked = Some((server, method));
         }

@@ -1,4 +1,5 @@
 //! Tests beyond those of the course. Each creates a situation that the others meet only by chance.
 
+mod pace_4b;
 mod repeated_4b;
 mod restored_4c;

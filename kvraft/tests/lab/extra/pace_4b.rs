@@ -1,0 +1,128 @@
+//! Part 4B: how long a clerk waits while it gets no answer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvapi::{Clerk as _, Error, Version};
+use kvraft::versioned::Clerk;
+use labrpc::{Answer, ClientEnd, LinkFaults, Request, Transport};
+use labrt::Instant;
+use parking_lot::Mutex;
+use tester::{TestOptions, assert_eq, fatal, lab_test};
+
+use crate::harness::Servers;
+
+/// The guide's limit for a pause is 100 ms. This leaves room for a clerk that sleeps in two places,
+/// and is still well below the 500 ms for which a clerk waits for one server.
+const SLACK: Duration = Duration::from_millis(200);
+
+/// Makes a Get and a Put that get no answer, and calls `check` after each with the method's name
+/// and the time that it took.
+fn time_out(clerk: &impl kvapi::Clerk, limit: Duration, check: impl Fn(&str, Duration)) {
+    let timed = |name, call: &dyn Fn(Instant) -> Result<(), Error>| {
+        let begun = labrt::now();
+        assert_eq!(call(begun + limit), Err(Error::TimedOut), "`{name}` while no leader answers");
+        check(name, begun.elapsed());
+    };
+    timed("get_until", &|deadline| clerk.get_until(deadline, "k").map(drop));
+    timed("put_until", &|deadline| clerk.put_until(deadline, "k", "v", Version::ZERO));
+}
+
+/// Every reply takes ten seconds. Catches: a clerk that looks at its deadline only between RPCs.
+#[test]
+fn a_call_returns_at_its_deadline_4b() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let (h, _) = Servers::new(3).set_up_versioned("Test: silent servers (4B)", false);
+        let clerk = h.make_clerk();
+        let _ = h.get(&clerk, "k");
+        let latency = Duration::from_secs(5);
+        clerk.client().set_links(&LinkFaults { latency, ..LinkFaults::default() });
+        // A loaded machine can delay a thread for much longer.
+        let slack = if labrt::is_simulated() { SLACK } else { latency };
+        for limit in [100, 1100].map(Duration::from_millis) {
+            time_out(&clerk, limit, |name, took| {
+                if took.abs_diff(limit) > slack {
+                    fatal!(
+                        "a call returns at its deadline: `{name}` was given {} ms while no server \
+                         replied, and returned after {} ms",
+                        limit.as_millis(),
+                        took.as_millis()
+                    );
+                }
+            });
+        }
+        h.cleanup();
+    });
+}
+
+/// A clerk's requests, and its pauses: the times in which it has no request in flight.
+#[derive(Default)]
+struct Pace {
+    requests: usize,
+    in_flight: usize,
+    idle_since: Option<Instant>,
+    pauses: Vec<Duration>,
+}
+
+/// A client end that records the [`Pace`] of its clerk.
+struct Metered {
+    end: ClientEnd,
+    /// Unknown to the simulator, so never held while a request or a reply is passed on.
+    pace: Arc<Mutex<Pace>>,
+}
+
+impl Transport for Metered {
+    fn send(&self, request: Request, answer: Answer) {
+        let (now, shared) = (labrt::now(), Arc::clone(&self.pace));
+        let mut pace = self.pace.lock();
+        let pause = pace.idle_since.take().map(|since| now - since);
+        pace.pauses.extend(pause.filter(|pause| !pause.is_zero()));
+        pace.requests += 1;
+        pace.in_flight += 1;
+        drop(pace);
+        let record = move |outcome| {
+            let now = labrt::now();
+            let mut pace = shared.lock();
+            pace.in_flight = pace.in_flight.saturating_sub(1);
+            pace.idle_since = (pace.in_flight == 0).then_some(now);
+            drop(pace);
+            answer.give(outcome);
+        };
+        self.end.forward(request, Answer::from_fn(record));
+    }
+}
+
+/// No server can be elected, so all of them reply `WrongLeader` immediately. Catches: a clerk that
+/// floods them with requests, and one that pauses for so long that it would miss a new leader.
+#[test]
+fn a_clerk_pauses_between_rounds_4b() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let (h, _) = Servers::new(3).set_up_versioned("Test: a group without a leader (4B)", false);
+        let group = h.cluster().group(0);
+        (0..3).for_each(|i| group.disconnect_all(i)); // before the first election
+        let pace = Arc::<Mutex<Pace>>::default();
+        let metered = |end| ClientEnd::new(Arc::new(Metered { end, pace: Arc::clone(&pace) }));
+        let ends = h.cluster().make_client().ends_to(&group.server_names());
+        let clerk = Clerk::new(ends.into_iter().map(metered).collect()).expect("there are servers");
+        time_out(&clerk, Duration::from_secs(2), |name, took| {
+            let Pace { requests, pauses, .. } = std::mem::take(&mut *pace.lock());
+            // A round has three requests, or four if the last leader is also asked out of turn.
+            if requests > 10 * (pauses.len() + 1) {
+                fatal!(
+                    "a clerk pauses after trying every server: `{name}` sent {requests} requests \
+                     to 3 servers in {} ms, and paused {} times",
+                    took.as_millis(),
+                    pauses.len()
+                );
+            }
+            let longest = pauses.into_iter().max().unwrap_or_default();
+            if longest > SLACK && labrt::is_simulated() {
+                fatal!(
+                    "a clerk pauses for at most 100 ms: `{name}` had no request in flight for {} ms",
+                    longest.as_millis()
+                );
+            }
+        });
+        h.cleanup();
+    });
+}

@@ -1,0 +1,73 @@
+//! Part 3D: a snapshot arrives at a server whose log is longer than the snapshot, but conflicts.
+
+use tester::lab_test;
+
+use crate::causes::has_saved;
+use crate::harness::{Fixture, ms, random_command};
+use crate::servers::SNAPSHOT_INTERVAL;
+
+/// A deposed leader has an entry at the snapshot's last index, but of another term, so it must
+/// discard its whole log (Figure 13, steps 6 and 7). It is then as up to date as the others, and can
+/// be elected. Catches: entries that are kept after a snapshot without comparing terms, and an
+/// InstallSnapshot handler that does not adopt a later term.
+///
+/// ```text
+///   index     1   2  …  9  10  …  21
+///   deposed   T1  T1 …  T1 T1  …  T1
+///   others    [ snapshot, T2 ]
+/// ```
+#[test]
+fn a_snapshot_replaces_a_conflicting_log_3d() {
+    lab_test!(|| {
+        let f = Fixture::with_snapshots("Test (3D): a snapshot over a wrong log", 3, true, true);
+        f.attempts(2, round);
+        f.finish();
+    });
+}
+
+/// One attempt. `None` if a different server than planned leads.
+fn round(f: &Fixture) -> Option<()> {
+    let deposed = f.leader();
+    f.cut(deposed);
+    let stale = random_command();
+    let proposed = (0..2 * SNAPSHOT_INTERVAL).filter_map(|_| f.start(deposed, &stale));
+    let stale_end = proposed.last().map_or(0, |(index, _)| index);
+    // No entry follows the snapshot, because it would conflict and so remove the stale ones.
+    let ends_with_snapshot = |index: &u64| (index + 1).is_multiple_of(SNAPSHOT_INTERVAL);
+    let last = (0..).map(|_| f.one(&random_command(), 2, true)).find(ends_with_snapshot)?;
+    labrt::sleep(ms(200)); // for the services to take their snapshots
+
+    // The deposed leader gets no reply, so only the snapshot can tell it about the new term.
+    (1..3).for_each(|i| f.set_requests(deposed, deposed + i, false));
+    f.join(deposed);
+    f.wait(last, 3, None);
+
+    // From now on, it is the only server that can ask for votes.
+    f.split(&[&[0], &[1], &[2]]);
+    (1..3).for_each(|i| f.set_requests(deposed, deposed + i, true));
+    f.set_clock_rate(deposed, 250);
+    let leads = || f.peers.state(deposed).is_some_and(|(_, leads)| leads);
+    let elected = (0..10).find_map(|_| f.soon(leads));
+    f.set_clock_rate(deposed, 100);
+    let rule = "unless the log contains a snapshot's last entry with the same term, all of it is \
+                discarded (Figure 13, steps 6 and 7)";
+    if elected.is_none() && stale_end > last && has_saved(&f.disk(deposed), &stale.encode()) {
+        panic!(
+            "S{deposed} has installed a snapshot up to {last} and kept its conflicting entries up \
+             to {stale_end}, so nobody votes for it: {rule}"
+        );
+    }
+    assert!(
+        elected.is_some(),
+        "S{deposed} has applied all {last} entries and is the only server that can ask for votes, \
+         but is not elected within 10 s\n\
+         hint: does its log end with the index and the term of the snapshot's last entry?"
+    );
+    let (next, _) = f.start(deposed, &random_command())?;
+    assert!(
+        next <= last + 1 || next != stale_end + 1,
+        "S{deposed} has installed a snapshot up to {last} and kept its conflicting entries, so its \
+         next entry gets index {next}: {rule}"
+    );
+    Some(())
+}

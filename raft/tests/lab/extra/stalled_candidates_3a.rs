@@ -1,0 +1,144 @@
+//! Part 3A: a candidate's term changes while one of its tasks is stalled between two locks.
+//!
+//! Both tests let one of four servers run for election again and again. It reaches two voters, and
+//! a server that is always some terms ahead, whose reply ends each candidacy:
+//!
+//! ```text
+//!   voter ◀── candidate ──▶ ahead (fast clock)
+//!   voter ◀───╯
+//! ```
+//!
+//! No other request arrives anywhere, so only the candidate can tell the voters about a term.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use labrpc::LinkFaults;
+use labrt::sim::{self, Pauses};
+use raft::{Role, Tuning};
+use tester::{ClusterOptions, lab_test, stall_tasks};
+
+use crate::harness::{Fixture, ms};
+
+/// The longest stall that the guide announces.
+const STALL: Duration = ms(30);
+
+struct Scene {
+    f: Fixture,
+    candidate: usize,
+    ahead: usize,
+    voters: [usize; 2],
+}
+
+impl Scene {
+    /// Starts the servers, and cuts all links once they have a leader.
+    fn new(title: &str) -> Scene {
+        // With pre-vote, an isolated server would not get ahead.
+        let options = ClusterOptions::new(4).tuning(Tuning::paper());
+        let f = Fixture::with_options(title, options, 4, false);
+        let leader = f.leader();
+        let [candidate, ahead, voter] = [1, 2, 3].map(|i| (leader + i) % 4);
+        f.cluster.set_long_delays(false); // otherwise thousands of calls would be blocked
+        f.split(&[&[0], &[1], &[2], &[3]]);
+        Scene { f, candidate, ahead, voters: [leader, voter] }
+    }
+
+    fn term(&self, i: usize) -> u64 {
+        self.f.peers.state(i).map_or(0, |(term, _)| term)
+    }
+
+    /// The term of a server, if it is a follower.
+    fn follows_in(&self, i: usize) -> Option<u64> {
+        let status = self.f.peers.raft(i)?.state();
+        (status.role == Role::Follower).then(|| status.term.get())
+    }
+
+    fn finish(&self) {
+        (0..4).for_each(|i| self.f.set_clock_rate(i, 100));
+        self.f.split(&[&[0, 1, 2, 3]]);
+        self.f.leader();
+        self.f.finish();
+    }
+}
+
+/// Calls `look` at this interval for `time`. Threads do not stall on demand, so they get a second.
+fn watch(time: Duration, interval: Duration, mut look: impl FnMut()) {
+    let end = labrt::now() + if labrt::is_simulated() { time } else { ms(1000) };
+    while labrt::now() < end {
+        labrt::sleep(interval);
+        look();
+    }
+}
+
+/// The last vote arrives just before the candidate's term ends, by a reply or by its own timer. The
+/// votes do not count in the next term (Figure 2, Candidates). Whoever votes in a term has reached
+/// it, so a leader is never ahead of a majority. Catches: a candidate that counts its votes,
+/// releases the lock, and becomes leader without checking its term again.
+#[test]
+fn a_candidate_leads_only_the_term_that_it_won_3a() {
+    lab_test!(|| {
+        let scene = Scene::new("Test (3A): a term ends while its winner stalls");
+        let Scene { f, candidate, ahead, voters } = &scene;
+        let link = |to, latency| {
+            f.set_link(*candidate, to, LinkFaults { latency, ..LinkFaults::default() });
+        };
+        // The latency lets the test see a leader before the voters hear from it.
+        voters.iter().for_each(|&voter| link(voter, ms(5)));
+        link(*ahead, ms(9));
+        f.set_clock_rate(*candidate, 1500); // an election times out after about one stall
+        f.set_clock_rate(*ahead, 6000);
+        sim::set_pauses(Some(Pauses { one_in: 2, longest: STALL }));
+        watch(ms(10_000), ms(2), || {
+            let Some((term, true)) = f.peers.state(*candidate) else { return };
+            let [a, b] = *voters;
+            assert!(
+                scene.term(a) >= term || scene.term(b) >= term,
+                "S{candidate} leads T{term} without the votes of a majority: S{a} and S{b}, half \
+                 of the group, have not reached that term (§5.2)\n\
+                 hint: are the votes counted and the role changed without releasing the lock in \
+                 between?"
+            );
+        });
+        sim::set_pauses(None);
+        scene.finish();
+    });
+}
+
+/// The candidate steps down before one of its tasks has sent its RequestVote. That request may
+/// still go out with the term of the election, but not with the new term, in which the server is a
+/// follower (Figure 2, Candidates). Catches: arguments that are built by the task that sends them.
+#[test]
+fn a_follower_asks_for_no_votes_3a() {
+    lab_test!(|| {
+        let scene = Scene::new("Test (3A): a term ends while a request stalls");
+        let Scene { f, candidate, ahead, voters } = &scene;
+        voters.iter().for_each(|&voter| f.lose_answers(*candidate, voter));
+        f.set_requests(*candidate, *ahead, true);
+        f.set_clock_rate(*candidate, 200);
+        f.set_clock_rate(*ahead, 1000);
+        // The terms that the candidate has entered as a follower.
+        let (mut adopted, mut last) = (BTreeSet::new(), scene.term(*candidate));
+        let stalling = stall_tasks("raft/src", 2, STALL);
+        watch(ms(10_000), ms(2), || {
+            let before = std::mem::replace(&mut last, scene.term(*candidate));
+            // A server that is close to a term could get there by its own elections.
+            let is_far = |from: u64| last > from + 2;
+            let is_jump = is_far(before) && voters.iter().all(|&voter| is_far(scene.term(voter)));
+            if is_jump && scene.follows_in(*candidate) == Some(last) {
+                adopted.insert(last);
+            }
+            for &voter in voters {
+                let Some(term) = scene.follows_in(voter) else { continue };
+                assert!(
+                    !adopted.contains(&term),
+                    "S{candidate} has sent S{voter} a request of T{term}, although it is only a \
+                     follower in that term (Figure 2, Candidates)\n\
+                     hint: are the arguments of a request built under the same lock as the role \
+                     is checked?"
+                );
+            }
+        });
+        drop(stalling);
+        scene.finish();
+    });
+}

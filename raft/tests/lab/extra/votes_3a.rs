@@ -1,0 +1,106 @@
+//! Part 3A: a server's vote is cleared when its term changes, and at no other time.
+
+use labrpc::LinkFaults;
+use raft::{Role, Tuning};
+use tester::{ClusterOptions, TestOptions, lab_test};
+
+use crate::harness::{Fixture, ms};
+
+/// Three servers without pre-vote, which would keep an isolated server from changing its term.
+fn three_servers(title: &str) -> Fixture {
+    Fixture::with_options(title, ClusterOptions::new(3).tuning(Tuning::paper()), 3, false)
+}
+
+/// A server that has voted for itself learns of a later term from a reply, and is then asked for
+/// its vote in that term. It has not voted there yet (Figure 2, All Servers), whether it was a
+/// leader or a candidate. Catches: a vote that is cleared only in the RPC handlers.
+///
+/// ```text
+///   candidate   T9 ── RequestVote, delayed ────────────────╮   ╭─▶ leader of T9
+///   voter       T2 ── request ─▶ reply of T9 ─▶ follower ──┴───╯ vote
+/// ```
+#[test]
+fn a_reply_of_a_later_term_frees_the_vote_3a() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let f = three_servers("Test (3A): a vote after stepping down");
+        // The scenario depends on the rates of the clocks, which only the simulator can set.
+        let rounds = if labrt::is_simulated() { 2 } else { 0 };
+        for role in [Role::Leader, Role::Candidate].repeat(rounds) {
+            let _ = ask_after_a_reply(&f, role);
+            (0..3).for_each(|i| f.set_clock_rate(i, 100));
+            f.split(&[&[0, 1, 2]]);
+            labrt::sleep(ms(1500)); // until most sleeps that began on a slow clock have ended
+        }
+        f.leader();
+        f.finish();
+    });
+}
+
+/// One attempt, in which the voter has this role at first. `None` if the terms are not as planned.
+fn ask_after_a_reply(f: &Fixture, role: Role) -> Option<()> {
+    let status = |i| f.peers.raft(i).expect("no server is shut down").state();
+    let term = |i| status(i).term.get();
+    let leader = f.leader();
+    let (candidate, follower) = ((leader + 1) % 3, (leader + 2) % 3);
+    let voter = if role == Role::Leader { leader } else { follower };
+
+    f.split(&[&[leader, follower], &[candidate]]);
+    f.set_clock_rate(candidate, 400);
+    (0..4).find_map(|_| f.soon(|| term(candidate) >= term(voter) + 10))?;
+    f.split(&[&[0], &[1], &[2]]);
+    if role == Role::Candidate {
+        f.set_clock_rate(voter, 400);
+    }
+    f.soon(|| status(voter).role == role)?;
+
+    // The candidate starts one more election, on a clock so slow that neither the election nor its
+    // calls time out before the delayed request is answered.
+    f.set_clock_rate(candidate, 20);
+    let delayed = LinkFaults { long_delay: 1.0, held_up: ms(280)..=ms(280), ..Default::default() };
+    f.set_link(candidate, voter, delayed);
+    let before = term(candidate);
+    f.group().node(candidate).jump_clock(ms(1000));
+    f.soon(|| term(candidate) > before)?;
+    let asked = status(candidate);
+
+    f.set_requests(voter, candidate, true);
+    f.soon(|| term(voter) >= asked.term.get())?;
+    f.set_clock_rate(voter, 20);
+    labrt::sleep(ms(600));
+    let stepped_down = status(voter).term == asked.term && status(voter).role == Role::Follower;
+    assert!(
+        !stepped_down || asked.role != Role::Candidate || status(candidate) != asked,
+        "S{candidate} is not elected in T{}, although it has asked S{voter}, which has not voted \
+         in that term: a server that learns of a later term from a reply must clear its vote \
+         (Figure 2, All Servers)",
+        asked.term.get()
+    );
+    Some(())
+}
+
+/// A server votes, and receives heartbeats from the winner. A second candidate of the same term
+/// then asks for its vote. The tester reports it if that term gets a second leader (§5.2). Catches:
+/// a vote that is cleared whenever the server becomes a follower.
+#[test]
+fn a_heartbeat_does_not_free_the_vote_3a() {
+    lab_test!(|| {
+        let f = three_servers("Test (3A): a second candidate after a heartbeat");
+        for _ in 0..3 {
+            let voter = f.leader();
+            let (first, second) = ((voter + 1) % 3, (voter + 2) % 3);
+            let before = f.peers.state(second);
+            f.set_clock_rate(second, 20); // so that it starts its election after the first one
+            let elected = f.elect(first, &[first, voter]);
+            labrt::sleep(ms(200)); // two heartbeats
+            f.set_requests(second, voter, true);
+            f.set_clock_rate(second, 100);
+            if elected.is_some() {
+                (0..3).find_map(|_| f.soon(|| f.peers.state(second) != before));
+                labrt::sleep(ms(100)); // for the reply
+            }
+            f.split(&[&[0, 1, 2]]);
+        }
+        f.leader();
+        f.finish();
+    });
+}

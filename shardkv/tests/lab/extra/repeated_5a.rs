@@ -1,0 +1,67 @@
+//! Part 5A: the first copy of a Put takes effect, and its clerk gets `ErrVersion` for the second.
+//! The clerk must return `ErrMaybe`, which the witness checks.
+
+use std::time::Duration;
+
+use labrpc::LinkFaults;
+use tester::lab_test;
+
+use super::stage::{A_WHILE, MOVING, Stage, options};
+use crate::harness::SERVERS;
+
+/// The old group executes a Put, its reply is lost, and the shard moves. The clerk's next request
+/// gets `WrongGroup` or, in every other round, is lost as well. The first server that the clerk
+/// then asks in the new group is its leader, so only the clerk's memory of the old group can tell it
+/// that this is a retry. Catches: a clerk that starts afresh with each group.
+#[test]
+fn a_clerk_remembers_its_put_at_the_next_group_5a() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5A): a Put is retried at the next group ...");
+        for is_retry_lost in [false, true, false, true] {
+            let (put, new) = (stage.held_put(1), stage.back_or_forth());
+            put.line.lose_replies();
+            labrt::sleep(A_WHILE / 6);
+            stage.change(&stage.sck, &new);
+            let gids = if is_retry_lost { vec![stage.owner(MOVING)] } else { vec![1, 2] };
+            put.line.redirect(gids.into_iter().map(|gid| stage.leader(gid)).collect());
+            if is_retry_lost {
+                put.line.open_and_lose();
+            } else {
+                put.line.open();
+            }
+            put.run_for(5 * A_WHILE);
+            put.line.redirect(Vec::new()); // in case another server leads by now
+            stage.wait(put);
+            stage.check();
+        }
+        stage.s.finish();
+    });
+}
+
+/// The leader replicates a Put to one follower, but gets no reply. The other follower returns with a
+/// later term, so the clerk gets `WrongLeader` before it would time out, and the next leader commits
+/// the Put. Catches: a clerk that takes `WrongLeader` to mean "not executed".
+#[test]
+fn a_put_outlives_its_leader_5a() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5A): a Put outlives its leader ...");
+        let gid = stage.owner(MOVING);
+        let group = stage.s.kv.cluster().group(gid);
+        for _ in 0..3 {
+            let leader = stage.leader(gid).index;
+            let (near, away) = ((leader + 1) % SERVERS, (leader + 2) % SERVERS);
+            group.disconnect_all(away);
+            labrt::sleep(Duration::from_millis(1200)); // longer than any election timeout
+            let put = stage.held_put(1);
+            group.set_link(leader, near, LinkFaults { cut_replies: true, ..LinkFaults::default() });
+            put.line.open();
+            labrt::sleep(A_WHILE / 3);
+            group.connect_one(away);
+            labrt::sleep(A_WHILE);
+            group.set_link(leader, near, LinkFaults::default());
+            stage.wait(put);
+            stage.check();
+        }
+        stage.s.finish();
+    });
+}
