@@ -39,7 +39,16 @@ fn round(f: &Fixture) -> Option<()> {
 
     // The deposed leader gets no reply, so only the snapshot can tell it about the new term.
     (1..3).for_each(|i| f.set_requests(deposed, deposed + i, false));
+    let term = |i: usize| f.peers.state(i % 3).map_or(0, |(term, _)| term);
+    let (new_term, requests) = (term(deposed + 1), f.group().rpc_count(deposed));
     f.join(deposed);
+    let adopted = (0..3).find_map(|_| f.soon(|| term(deposed) >= new_term));
+    assert!(
+        adopted.is_some() || f.group().rpc_count(deposed) == requests,
+        "S{deposed} stays in T{}, although it gets requests from the leader of T{new_term}: a later \
+         term counts in any message, including InstallSnapshot (Figure 2, All Servers)",
+        term(deposed)
+    );
     f.wait(last, 3, None);
 
     // From now on, it is the only server that can ask for votes.

@@ -8,7 +8,10 @@ use crate::harness::{Fixture, ms};
 
 /// Three servers without pre-vote, which would keep an isolated server from changing its term.
 fn three_servers(title: &str) -> Fixture {
-    Fixture::with_options(title, ClusterOptions::new(3).tuning(Tuning::paper()), 3, false)
+    let f = Fixture::with_options(title, ClusterOptions::new(3).tuning(Tuning::paper()), 3, false);
+    // Calls over a cut link fail soon, so that a limit on open calls holds up no request.
+    f.cluster.set_long_delays(false);
+    f
 }
 
 /// A server that has voted for itself learns of a later term from a reply, and is then asked for
@@ -58,7 +61,7 @@ fn ask_after_a_reply(f: &Fixture, role: Role) -> Option<()> {
     f.set_clock_rate(candidate, 20);
     let delayed = LinkFaults { long_delay: 1.0, held_up: ms(280)..=ms(280), ..Default::default() };
     f.set_link(candidate, voter, delayed);
-    let before = term(candidate);
+    let (before, requests) = (term(candidate), f.group().rpc_count(voter));
     f.group().node(candidate).jump_clock(ms(1000));
     f.soon(|| term(candidate) > before)?;
     let asked = status(candidate);
@@ -66,7 +69,8 @@ fn ask_after_a_reply(f: &Fixture, role: Role) -> Option<()> {
     f.set_requests(voter, candidate, true);
     f.soon(|| term(voter) >= asked.term.get())?;
     f.set_clock_rate(voter, 20);
-    labrt::sleep(ms(600));
+    f.soon(|| f.group().rpc_count(voter) > requests)?;
+    labrt::sleep(ms(300)); // for the candidate to count the vote on its slow clock
     let stepped_down = status(voter).term == asked.term && status(voter).role == Role::Follower;
     assert!(
         !stepped_down || asked.role != Role::Candidate || status(candidate) != asked,
@@ -90,7 +94,10 @@ fn a_heartbeat_does_not_free_the_vote_3a() {
             let (first, second) = ((voter + 1) % 3, (voter + 2) % 3);
             let before = f.peers.state(second);
             f.set_clock_rate(second, 20); // so that it starts its election after the first one
-            let elected = f.elect(first, &[first, voter]);
+            f.split(&[&[0], &[1], &[2]]);
+            f.set_requests(first, voter, true);
+            let leads = || f.peers.state(first).is_some_and(|(_, leads)| leads);
+            let elected = (0..2).find_map(|_| f.soon(leads));
             labrt::sleep(ms(200)); // two heartbeats
             f.set_requests(second, voter, true);
             f.set_clock_rate(second, 100);
