@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvapi::{Clerk as _, Error, Version};
+use kvapi::{Error, Version};
 use kvraft::versioned::Clerk;
 use labrpc::{Answer, ClientEnd, LinkFaults, Request, Transport};
 use labrt::Instant;

@@ -37,8 +37,12 @@ fn round(f: &Fixture) -> Option<()> {
     let last = (0..).map(|_| f.one(&random_command(), 2, true)).find(ends_with_snapshot)?;
     labrt::sleep(ms(200)); // for the services to take their snapshots
 
-    // The deposed leader gets no reply, so only the snapshot can tell it about the new term.
-    (1..3).for_each(|i| f.set_requests(deposed, deposed + i, false));
+    // Nothing from the deposed leader arrives at first, so the new one keeps sending its snapshot,
+    // and no other message tells the deposed one about the new term.
+    for other in [deposed + 1, deposed + 2] {
+        f.set_requests(deposed, other, false);
+        f.lose_answers(other, deposed);
+    }
     let term = |i: usize| f.peers.state(i % 3).map_or(0, |(term, _)| term);
     let (new_term, requests) = (term(deposed + 1), f.group().rpc_count(deposed));
     f.join(deposed);
@@ -49,6 +53,7 @@ fn round(f: &Fixture) -> Option<()> {
          term counts in any message, including InstallSnapshot (Figure 2, All Servers)",
         term(deposed)
     );
+    (1..3).for_each(|i| f.set_requests(deposed + i, deposed, true));
     f.wait(last, 3, None);
 
     // From now on, it is the only server that can ask for votes.
