@@ -118,7 +118,7 @@ fn a_clerk_pauses_between_rounds_4b() {
             let longest = pauses.into_iter().max().unwrap_or_default();
             if longest > SLACK && labrt::is_simulated() {
                 fatal!(
-                    "a clerk pauses for at most 100 ms: `{name}` had no request in flight for {} ms",
+                    "a clerk pauses for at most 100 ms: `{name}` was idle for {} ms",
                     longest.as_millis()
                 );
             }

@@ -7,8 +7,8 @@ use crate::harness::{Fixture, ms, random_command};
 use crate::servers::SNAPSHOT_INTERVAL;
 
 /// A deposed leader has an entry at the snapshot's last index, but of another term, so it must
-/// discard its whole log (Figure 13, steps 6 and 7). It is then as up to date as the others, and can
-/// be elected. Catches: entries that are kept after a snapshot without comparing terms, and an
+/// discard its whole log (Figure 13, steps 6 and 7). It is then as up to date as the others, and
+/// can be elected. Catches: entries that are kept after a snapshot without comparing terms, and an
 /// InstallSnapshot handler that does not adopt a later term.
 ///
 /// ```text
@@ -49,8 +49,8 @@ fn round(f: &Fixture) -> Option<()> {
     let adopted = (0..3).find_map(|_| f.soon(|| term(deposed) >= new_term));
     assert!(
         adopted.is_some() || f.group().rpc_count(deposed) == requests,
-        "S{deposed} stays in T{}, although it gets requests from the leader of T{new_term}: a later \
-         term counts in any message, including InstallSnapshot (Figure 2, All Servers)",
+        "S{deposed} stays in T{}, although it gets requests from the leader of T{new_term}: a \
+         later term counts in any message, including InstallSnapshot (Figure 2, All Servers)",
         term(deposed)
     );
     (1..3).for_each(|i| f.set_requests(deposed + i, deposed, true));

@@ -11,8 +11,8 @@ use crate::harness::SERVERS;
 
 /// The old group executes a Put, its reply is lost, and the shard moves. The clerk's next request
 /// gets `WrongGroup` or, in every other round, is lost as well. The first server that the clerk
-/// then asks in the new group is its leader, so only the clerk's memory of the old group can tell it
-/// that this is a retry. Catches: a clerk that starts afresh with each group.
+/// then asks in the new group is its leader, so only the clerk's memory of the old group can tell
+/// it that this is a retry. Catches: a clerk that starts afresh with each group.
 #[test]
 fn a_clerk_remembers_its_put_at_the_next_group_5a() {
     lab_test!(options(), || {
@@ -38,9 +38,9 @@ fn a_clerk_remembers_its_put_at_the_next_group_5a() {
     });
 }
 
-/// The leader replicates a Put to one follower, but gets no reply. The other follower returns with a
-/// later term, so the clerk gets `WrongLeader` before it would time out, and the next leader commits
-/// the Put. Catches: a clerk that takes `WrongLeader` to mean "not executed".
+/// The leader replicates a Put to one follower, but gets no reply. The other follower returns with
+/// a later term, so the clerk gets `WrongLeader` before it would time out, and the next leader
+/// commits the Put. Catches: a clerk that takes `WrongLeader` to mean "not executed".
 #[test]
 fn a_put_outlives_its_leader_5a() {
     lab_test!(options(), || {
