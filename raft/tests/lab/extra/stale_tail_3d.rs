@@ -31,7 +31,7 @@ fn round(f: &Fixture) -> Option<()> {
     f.cut(deposed);
     let stale = random_command();
     let proposed = (0..2 * SNAPSHOT_INTERVAL).filter_map(|_| f.start(deposed, &stale));
-    let stale_end = proposed.last().map_or(0, |(index, _)| index);
+    let stale_end = proposed.max().map_or(0, |(index, _)| index);
     // No entry follows the snapshot, because it would conflict and so remove the stale ones.
     let ends_with_snapshot = |index: &u64| (index + 1).is_multiple_of(SNAPSHOT_INTERVAL);
     let last = (0..).map(|_| f.one(&random_command(), 2, true)).find(ends_with_snapshot)?;
