@@ -109,7 +109,9 @@ impl<'de> Reading<'de> {
         if let Some(trail) = self.trail() {
             trail.begin_struct(definition);
         }
+        self.past.iter_mut().for_each(|past| past.open.push(definition));
         let value = visitor.visit_seq(Fixed { reading: self, left: kept + new, new });
+        self.past.as_mut().and_then(|past| past.open.pop());
         let bytes = start..self.position();
         if let Some(trail) = self.trail() {
             trail.end_struct(definition, bytes, value.as_ref().err());
@@ -285,7 +287,7 @@ impl<'de> SeqAccess<'de> for Fixed<'_, 'de> {
         if self.left < self.new
             && let Some(past) = &mut self.reading.past
         {
-            past.cut(start..self.reading.source.position());
+            past.cut(self.left, start..self.reading.source.position());
         }
         part.map(Some)
     }

@@ -14,16 +14,16 @@ use crate::evolution::Definition;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The next value has another type. Decode it as the type with which it was encoded. If you do
-    /// that already, a newer build has encoded it, or the definition of the type has changed in
-    /// another way than by growing at its end.
+    /// The next value has a different type. If you are decoding it as the type that was encoded,
+    /// then either a newer build wrote it, or the type has changed other than by growing at its
+    /// end.
     // Callers find the fingerprint after "expected" in the text from servers of other builds.
     #[error(
         "byte {offset}: found a value of another type ({found}), expected {name} ({expected}): \
          a newer build has written it, or {name} has lost, moved or changed a part since"
     )]
     WrongType { offset: usize, expected: Fingerprint, found: Fingerprint, name: String },
-    /// The input ends before the value does. The number of missing bytes is the least possible one.
+    /// The input ends before the value does. `missing` is a lower bound.
     #[error("byte {offset}: the input ends here, at least {missing} more bytes are needed")]
     Truncated { offset: usize, missing: u64 },
     /// The value is larger than the encoder accepts; a decoder with the same limit would reject it.
@@ -48,13 +48,14 @@ pub enum Error {
          give the field `#[serde(default)]`"
     )]
     NoDefault { offset: usize, name: &'static str, field: &'static str },
-    /// An early release has written the value without the definition of the struct `name`
-    /// ([types that check their input](crate#types-that-check-their-input)). The bytes fit several
-    /// numbers of its fields, or there are too many to try. The data is sound.
+    /// Release 0.1.4 or older wrote the value without recording the definition of the struct `name`
+    /// ([types that check their input](crate#types-that-check-their-input)), and the struct has
+    /// grown since. The bytes fit several older definitions, or there are too many to try. The data
+    /// is intact.
     #[error(
-        "byte {offset}: an early release has written this value, which does not show how many \
-         fields {name} had: read and write it once with a build in which {name} has exactly the \
-         fields of that time, without `#[serde(default)]`"
+        "byte {offset}: {name} has gained `#[serde(default)]` fields since release 0.1.4 or older \
+         wrote this value, and it is unclear how many: remove the new fields, let this release \
+         rewrite the data (take a snapshot), and then add them again"
     )]
     Ambiguous { offset: usize, name: &'static str },
     /// The value cannot be encoded with an older definition of its type, because it uses a newer
@@ -73,6 +74,7 @@ pub enum Error {
     /// self-describing format.
     #[error("values of type {name} cannot be encoded: {what}")]
     Unsupported { name: String, what: &'static str },
+    /// The value's own `Serialize` has failed, or the value does not survive a round trip.
     #[error("the value cannot be encoded: {what}")]
     Refused { what: String },
 }
@@ -92,9 +94,10 @@ pub(crate) type Result<T> = std::result::Result<T, Stop>;
 pub(crate) struct Stop(Box<Cause>);
 
 /// serde's `custom` errors are `Corrupt`, too. When encoding, such an error means that the value
-/// refuses to be encoded. `Length`: a visitor got this number of parts, and needs more. `NoDefault`,
-/// `New`: an older definition lacks a field that has no default, or a variant. `Changed`: the type
-/// does not fit the witness of the value. `Ambiguous`: see [`Error::Ambiguous`].
+/// refuses to be encoded. `Length`: a visitor got this number of parts, and needs more.
+/// `NoDefault`, `New`: an older definition lacks a field that has no default, or a variant.
+/// `Changed`: the type does not fit the witness of the value. `Ambiguous`: see
+/// [`Error::Ambiguous`].
 #[derive(Debug)]
 pub(crate) enum Cause {
     Corrupt(String),

@@ -7,14 +7,15 @@ use std::fmt;
 use std::hash::{Hash as _, Hasher};
 use std::num::ParseIntError;
 use std::str::FromStr;
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{OnceLock, PoisonError};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::bytes::SINGLE_BYTE_END;
 use crate::evolution::Search;
+use crate::round_trip::{Coverage, Flaw};
 use crate::trace::{Walk, trace, walk};
 
 /// Four bytes that identify a type: a hash over its name, fields and variants, and over their
@@ -111,6 +112,8 @@ pub(crate) struct Known {
     pub(crate) walk: Walk,
     /// The older definitions of the type that were found so far.
     pub(crate) search: Search,
+    /// The result of [`check_type`](crate::check_type), once it was called.
+    pub(crate) verdict: OnceLock<Result<Coverage, Flaw>>,
 }
 
 /// The reason why values of a type are not encoded in the usual way.
@@ -194,10 +197,10 @@ fn recall(id: TypeId, walk: Walk) -> &'static Known {
     known
 }
 
-/// Forgets all types, for a test whose types change their definitions.
+/// Forgets `T`, for a test in which it changes its definition.
 #[cfg(test)]
-pub(crate) fn forget_types() {
-    KNOWN.lock().unwrap().clear();
+pub(crate) fn forget_type<T: 'static>() {
+    KNOWN.lock().unwrap().remove(&TypeId::of::<T>());
     RECENT.with(|recent| recent.iter().for_each(|known| known.set(None)));
 }
 
@@ -215,6 +218,7 @@ fn find_out(walk: Walk) -> Known {
         room: AtomicUsize::new(0),
         walk,
         search: Search::default(),
+        verdict: OnceLock::new(),
     }
 }
 

@@ -1,7 +1,6 @@
-//! The codec of the labs. It encodes streams of values, each with its type and length.
+//! Converts serde values to bytes and back, like the package of the same name in MIT's labs.
 //!
-//! All messages between servers and all data on disks are encoded by this crate. Types need only
-//! serde's derives:
+//! RPCs, log entries and snapshots all use this encoding. A type needs only serde's derives:
 //!
 //! ```
 //! use serde::{Deserialize, Serialize};
@@ -13,7 +12,7 @@
 //! assert_eq!(bytes.len(), 4 + 1 + 2); // fingerprint, length, body
 //! assert_eq!(labgob::decode::<Vote>(&bytes)?, Vote { term: 7, granted: true });
 //!
-//! // Another type is an error, even if the bytes would fit.
+//! // Decoding it as another type fails, even though the bytes would fit.
 //! #[derive(Debug, Serialize, Deserialize)]
 //! struct Lease { term: u64, granted: bool }
 //! assert!(matches!(labgob::decode::<Lease>(&bytes), Err(labgob::Error::WrongType { .. })));
@@ -23,12 +22,15 @@
 //! Use [`encode`] and [`decode`] for a single value, and [`encode_into`] and [`Decoder`] for
 //! several values in a row.
 //!
-//! # The size of values
+//! That is all you need for the labs. The rest of this page matters once you keep data across
+//! builds of a program.
 //!
-//! [`encode`] writes and [`decode`] reads values of up to [`LIMIT`] encoded bytes. The limit is
-//! checked while encoding, so every accepted value can be decoded. For larger values, such as the
-//! snapshot of a large state machine, use [`encode_with_limit`] and [`decode_with_limit`].
-//! [`NO_LIMIT`] is the largest limit.
+//! # Size limits
+//!
+//! [`encode`] and [`decode`] handle values of up to [`LIMIT`] encoded bytes. The encoder enforces
+//! the limit too, so you find out about an oversized value before you have stored it. For larger
+//! values, such as snapshots, pass a higher limit or [`NO_LIMIT`] to [`encode_with_limit`] and
+//! [`decode_with_limit`].
 //!
 //! # The format
 //!
@@ -41,10 +43,10 @@
 //!   └─────────────┴───────────────────┴───────────────┴─────────────┴────
 //! ```
 //!
-//! The **fingerprint** identifies the type ([`Fingerprint`]). Without it, an `AppendEntries` could
-//! be read as any other type. The **length** keeps a damaged value from affecting the next one, and
-//! reveals truncated input before anything is decoded. The **body** has the format of bincode 2 in
-//! its standard configuration:
+//! The **fingerprint** is a hash of the type's definition ([`Fingerprint`]). It catches the mistake
+//! of decoding a value as the wrong type with high probability, but not with certainty. The
+//! **length** keeps a damaged value from affecting the next one, and reveals truncated input before
+//! anything is decoded. The **body** uses the standard configuration of bincode 2:
 //!
 //! | value | bytes |
 //! |---|---|
@@ -62,8 +64,8 @@
 //!
 //! # Equal types
 //!
-//! Two types are equal if serde describes them in the same way: the same name and kind, the same
-//! names and types of the fields, the same names and contents of the variants, in the same order.
+//! Two types have the same fingerprint if serde describes them identically: they have the same name
+//! and kind, and their fields or variants have the same names, types and order.
 //!
 //! * Different: structs with equal fields but other names; `u32` and `u64`; `Option<T>` and
 //!   `Vec<T>`; `(T, T)` and `Vec<T>`.
@@ -78,9 +80,9 @@
 //!
 //! # Types that grow
 //!
-//! A type may get new parts **at its end**: an enum further variants, and a struct or a variant with
-//! named fields further fields with `#[serde(default)]`. Values that were encoded before are decoded
-//! as before, and the new fields get their defaults:
+//! You can extend a type **at its end**: append variants to an enum, or append fields with
+//! `#[serde(default)]` to a struct or to a variant with named fields. Old values remain readable,
+//! and their new fields get the defaults:
 //!
 //! ```
 //! # use serde::{Deserialize, Serialize};
@@ -95,36 +97,39 @@
 //! # Ok::<(), labgob::Error>(())
 //! ```
 //!
-//! All other changes make it another type: to remove, move or rename a part, to change its type, or
-//! to add a part elsewhere. Tuple structs and tuple variants cannot grow. An alias counts as a
-//! part, so none may be added. An older build does not read values of the newer definition, even if
-//! they do not use its new parts; [`encode_as`] writes values for older builds.
+//! Any other change creates a different type: removing, moving or renaming a field or variant,
+//! changing its type, or inserting one in the middle. Tuple structs and tuple variants cannot grow,
+//! and you cannot add an alias, because serde lists aliases among the fields. Compatibility is
+//! one-way: an older build cannot read values of the newer definition, even if they use nothing
+//! new. Use [`encode_as`] to write values for older builds.
 //!
-//! A fingerprint does not show what has grown. A program that keeps a [`Description`] with its
-//! data, as `rsm` does, reads any growth after [`Description::check`]. Without one, the decoder
-//! searches. It finds any growth of one struct or enum, and tries 10,000 combinations of several,
-//! the small ones first. That covers all growth of four enums with ten variants each. A value of
-//! another type is mistaken for one of these combinations with a probability of at most 1 in
-//! 200,000, and must then still fit its frame.
+//! A fingerprint does not reveal what has grown. If you store a [`Description`] with your data, as
+//! `rsm` does, [`Description::check`] finds any amount of growth. Otherwise the decoder searches
+//! for an older definition with a matching fingerprint. It tries all growth of a single struct or
+//! enum, and then 10,000 combinations, smallest first, which covers four enums of ten variants
+//! each. The search mistakes an unrelated type for an older definition with a probability of at
+//! most 1 in 200,000, and the value is then misread if its bytes also happen to fit.
 //!
 //! # Types that check their input
 //!
-//! The structure of a type is found by decoding made-up values. Common ids, dates, addresses and
-//! URLs accept one of them. A type that accepts none hides the rest of a tuple: `T` in `(Id, T)`.
-//! Each value of such a type then carries a hash of its own structure, which takes 9 bytes and 4
-//! for each kind of struct, and a second pass when it is encoded and decoded. The rules above hold,
-//! with two differences: a change of `T` shows only when a value with a `T` is decoded, and
-//! [`encode_as`] cannot undo growth of `T`. Named fields hide nothing, so prefer them.
+//! labgob discovers the structure of a type by running its `Deserialize` on made-up input. Common
+//! ids, dates, addresses and URLs accept one of the made-up values. A type that accepts none hides
+//! whatever follows it in a tuple, such as `T` in `(Id, T)`. Each value of such a tuple therefore
+//! carries a hash of its own structure, which costs 9 bytes, 4 more for each kind of struct, and a
+//! second pass during encoding and decoding. The rules above still apply, except that a change of
+//! `T` is detected only when a value containing a `T` is decoded, and that [`encode_as`] cannot
+//! undo growth of `T`. Named fields hide nothing, so prefer them.
 //!
-//! Early releases of this crate left out of the fingerprint whatever followed a rejected value,
-//! such as `T` in `BTreeMap<Uuid, T>`. Builds of those releases read only such *shallow*
-//! fingerprints: write for them with [`Fingerprint::shallow_of`] and [`encode_as`]. They cannot
-//! notice a grown `T`, and may misread it. So `T` must stay as it is while such builds run.
+//! Releases up to 0.1.4 left everything after a rejected value out of the fingerprint, such as `T`
+//! in `BTreeMap<Uuid, T>`. Their builds read only these *shallow* fingerprints, which you can write
+//! with [`Fingerprint::shallow_of`] and [`encode_as`]. They cannot notice that `T` has changed, so
+//! leave `T` alone while such builds are running or their data is still on a disk.
 //!
-//! A value with a shallow fingerprint is read with each number of fields that the structs in `T`
-//! may have had. It is [`Error::Ambiguous`] if two of these readings fit and differ, or if they
-//! would take more than 100 passes and 1 MiB. That needs a last field with `#[serde(default)]`.
-//! Changes of `T` other than growth cannot be noticed in such a value.
+//! A value with a shallow fingerprint is read with today's definition if that fits, so data whose
+//! types have not changed is always read correctly. If `T` has grown regardless, old bytes can fit
+//! the new definition by chance and are then misread. If they do not fit, the decoder tries every
+//! number of fields that the structs in `T` may have had. It returns [`Error::Ambiguous`] if two of
+//! these readings fit and differ, or if trying them would take more than 100 passes plus 1 MiB.
 //!
 //! # Guarantees of the decoder
 //!
@@ -132,16 +137,21 @@
 //! panic, loop forever or overflow the stack ([`MAX_DEPTH`] has the limit and its exceptions), and
 //! it allocates no memory for elements whose bytes are missing ([`Decoder::with_limit`]).
 //!
-//! There is no checksum: a flipped bit inside a string or number gives another string or number.
+//! There is no checksum, so a flipped bit inside a string or number yields another string or
+//! number.
 //!
 //! # Unsupported types
 //!
-//! Types that need a self-describing format (`untagged`, internally tagged, `flatten`,
-//! `skip_serializing_if`) return [`Error::Unsupported`] when they are encoded. Use an enum for a
-//! set of commands. Behind a type that checks its input, in a map or a tuple, only decoding fails.
+//! Because the format has no field names, it cannot read types that need a self-describing format
+//! (`serde_json::Value`, `untagged`, `tag`, `flatten`), or whose `Serialize` and `Deserialize`
+//! disagree (`skip_serializing`, `skip_serializing_if`, a skipped variant). Some of these fail with
+//! [`Error::Unsupported`] when you encode them, but others fail only when you decode them, or come
+//! back as a different value. Call [`check_type`] to find out before you store anything, and use
+//! the crate `labgob-json` to store such a field as JSON. `docs/stored-types.md` has the full
+//! table.
 //!
-//! Maps without a fixed order (`HashMap`) work, but equal maps may have different bytes. Use a
-//! `BTreeMap` if the bytes must be the same in every run.
+//! `HashMap` works, but equal maps may be encoded in different orders. Use a `BTreeMap` if the
+//! bytes must be the same in every run.
 
 #![forbid(unsafe_code)]
 
@@ -152,14 +162,16 @@ mod encoder;
 mod error;
 mod evolution;
 mod fingerprint;
+mod round_trip;
 mod serialize;
 mod trace;
 
 pub use decoder::{Decoder, decode, decode_with_limit};
 pub use encoder::{encode, encode_into, encode_with_limit};
 pub use error::Error;
-pub use evolution::{Change, Description, NewFields, encode_as};
+pub use evolution::{Change, Description, NewFields, encode_as, is_ambiguous};
 pub use fingerprint::Fingerprint;
+pub use round_trip::{Coverage, Flaw, RoundTrip, check_type};
 
 /// The largest encoded value, in bytes, without its fingerprint, its length and any hash of its
 /// structure: 64 MiB. It is also the limit for the number of elements that take no bytes.
@@ -171,10 +183,17 @@ pub const DEFAULT_LIMIT: usize = LIMIT;
 /// The limit for values that may be as large as memory allows.
 pub const NO_LIMIT: usize = usize::MAX;
 
-/// The largest depth of nested values. Every struct, tuple, sequence, map, enum and `Some` around a
-/// value counts as one level. Decoding a recursive type must fit the stack of a simulated task, so
-/// the limit is lower for recursive types whose values have more than 100 bytes. For values above
-/// 4 KiB, a build without optimisation may need more than this stack. So it may for smaller values
-/// that follow a [type that checks its input](crate#types-that-check-their-input) in a map or a
-/// tuple, because their size does not lower the limit.
+/// The maximum nesting depth of a value. Every struct, tuple, sequence, map, enum and `Some` around
+/// a value counts as one level.
+///
+/// Decoding must fit the 256 KiB stack of a simulated task, so the limit is lower for recursive
+/// types whose values take more than 100 bytes. An unoptimised build can still need a larger stack
+/// (`labrt::sim::Config::stack_size`) in three cases:
+///
+/// * A value takes more than 4 KiB.
+/// * A large recursive value follows a [type that checks its
+///   input](crate#types-that-check-their-input) in a map or a tuple, where its size does not lower
+///   the limit.
+/// * A value carries a hash of its structure, as described there. That takes up to 5 KiB of stack
+///   for each level, so about 50 levels fit.
 pub const MAX_DEPTH: usize = 128;

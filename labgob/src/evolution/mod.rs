@@ -13,6 +13,7 @@ mod random_types;
 mod search;
 mod shallow;
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -30,6 +31,7 @@ pub use description::{Change, Description};
 pub(crate) use search::Search;
 use shallow::Shallow;
 pub(crate) use shallow::Trail;
+pub use shallow::is_ambiguous;
 
 /// A struct, an enum, or a variant with named fields, as serde describes it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -104,8 +106,8 @@ impl Older {
     }
 
     /// Removes from a body of today's definition the parts that the older definition lacks. Also
-    /// returns whether there were any.
-    fn shorten(&self, known: &Known, read: Read, body: &[u8]) -> Result<(Vec<u8>, bool), Stop> {
+    /// returns these parts.
+    fn shorten(&self, known: &Known, read: Read, body: &[u8]) -> Result<(Vec<u8>, Removed), Stop> {
         let mut source = Source::new(body, 0);
         if known.peculiarity == Some(Peculiarity::HiddenParts) {
             witness::take(&mut source)?;
@@ -119,19 +121,26 @@ impl Older {
             return Err(new.into());
         }
         let (mut shorter, mut from) = (Vec::with_capacity(body.len()), 0);
-        for cut in past.cuts.into_iter().flatten() {
+        let mut removed = Removed::new();
+        for (field, cut) in past.cuts.into_iter().flatten() {
             shorter.extend_from_slice(&body[from..cut.start]);
             from = cut.end;
+            removed.insert((field, body[cut].to_vec()));
         }
         shorter.extend_from_slice(&body[from..]);
-        let is_cut = shorter.len() < body.len();
         if self.has_witness {
             let witness = witness::of(known.walk, self, &shorter, known.depth_max);
             shorter.splice(0..0, witness);
         }
-        Ok((shorter, is_cut))
+        Ok((shorter, removed))
     }
 }
+
+/// A struct, and the number of fields that follow one of its fields.
+type Field = (Definition, usize);
+
+/// The distinct encoded values of the fields that an older definition lacks.
+type Removed = BTreeSet<(Field, Vec<u8>)>;
 
 /// Reads a value of one type and drops it.
 type Read = fn(&mut Reading<'_>) -> Result<(), Stop>;
@@ -141,7 +150,9 @@ pub(crate) struct Past {
     older: Older,
     /// Set if the value has all parts of today's definition: the positions of the parts that the
     /// older definition lacks, in order.
-    cuts: Option<Vec<Range<usize>>>,
+    cuts: Option<Vec<(Field, Range<usize>)>>,
+    /// The structs that are being read, outermost first.
+    pub(crate) open: Vec<Definition>,
     /// With `cuts`: the variants outside of them that the older definition lacks, each with the
     /// position after its index.
     new_variants: Vec<(usize, Cause)>,
@@ -151,7 +162,7 @@ pub(crate) struct Past {
 
 impl Past {
     fn new(older: Older) -> Past {
-        Past { older, cuts: None, new_variants: Vec::new(), trail: None }
+        Past { older, cuts: None, open: Vec::new(), new_variants: Vec::new(), trail: None }
     }
 
     /// Reads a value. Also returns the position at which it ends, or at which the error was found.
@@ -192,12 +203,13 @@ impl Past {
         Ok(())
     }
 
-    /// Records the position of a part that the older definition lacks.
-    pub(crate) fn cut(&mut self, part: Range<usize>) {
-        if let Some(cuts) = &mut self.cuts {
-            while cuts.pop_if(|inner| inner.start >= part.start).is_some() {}
+    /// Records the position of a field that the older definition of the current struct lacks.
+    /// `following` fields come after it.
+    pub(crate) fn cut(&mut self, following: usize, part: Range<usize>) {
+        if let (Some(cuts), Some(of)) = (&mut self.cuts, self.open.last()) {
+            while cuts.pop_if(|(_, inner)| inner.start >= part.start).is_some() {}
             while self.new_variants.pop_if(|(at, _)| *at > part.start).is_some() {}
-            cuts.push(part);
+            cuts.push(((*of, following), part));
         }
     }
 }
@@ -247,12 +259,13 @@ pub fn encode_as<T: Serialize + DeserializeOwned + 'static>(
         return Ok(bytes);
     }
     let read: Read = |reading| T::deserialize(reading).map(drop);
-    let (older, is_cut) = known.shorten(read, &bytes, definition)?;
-    if is_cut && new_fields == NewFields::Refuse {
+    let (older, removed) = known.shorten(read, &bytes, definition)?;
+    if !removed.is_empty() && new_fields == NewFields::Refuse {
         // A value with a shallow fingerprint may be ambiguous.
         let (in_full, _) = known.shorten(read, &bytes, known.in_full(definition))?;
-        let read: T = decode_with_limit(&in_full, limit)?;
-        if encode_with_limit(&read, limit)? != bytes {
+        let with_defaults = encode_with_limit(&decode_with_limit::<T>(&in_full, limit)?, NO_LIMIT)?;
+        // Only the removed fields are compared: a `HashMap` elsewhere may have changed its order.
+        if known.shorten(read, &with_defaults, definition)?.1 != removed {
             let name = known.name.clone();
             return Err(Error::New { name, part: "the value of a field".to_owned() });
         }
@@ -268,8 +281,13 @@ impl Known {
     }
 
     /// Encodes a value of this type, given in today's definition, with an older one. Also returns
-    /// whether parts were left out.
-    fn shorten(&self, read: Read, value: &[u8], to: Fingerprint) -> Result<(Vec<u8>, bool), Error> {
+    /// the parts that were left out.
+    fn shorten(
+        &self,
+        read: Read,
+        value: &[u8],
+        to: Fingerprint,
+    ) -> Result<(Vec<u8>, Removed), Error> {
         let Some(older) = self.older(to) else {
             let (expected, name) = (self.fingerprint, self.name.clone());
             return Err(Error::WrongType { offset: 0, expected, found: to, name });
@@ -281,11 +299,11 @@ impl Known {
             }
             _ => Error::Refused { what: "its Deserialize rejects it".to_owned() },
         };
-        let (body, is_cut) = older.shorten(self, read, &value[body..]).map_err(error)?;
+        let (body, removed) = older.shorten(self, read, &value[body..]).map_err(error)?;
         let mut shorter = to.to_bytes().to_vec();
         let (length, width) = length_prefix(body.len());
         shorter.extend_from_slice(&length[..width]);
         shorter.extend_from_slice(&body);
-        Ok((shorter, is_cut))
+        Ok((shorter, removed))
     }
 }

@@ -15,7 +15,7 @@ use serde::ser::{SerializeTuple as _, Serializer};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Name, Names};
-use crate::fingerprint::{Peculiarity, forget_types, known};
+use crate::fingerprint::{Peculiarity, forget_type, known};
 use crate::{Description, NO_LIMIT, NewFields, decode, encode, encode_as};
 
 #[derive(Clone, Debug)]
@@ -309,7 +309,8 @@ fn try_pair(seed: u64) {
     }
     let new: &[Named] = new.leak();
     PROGRAMS.set([old, new]);
-    forget_types();
+    forget_type::<Root<0>>();
+    forget_type::<Root<1>>();
     super::search::forget_descriptions();
 
     let context = format!("seed {seed}:\n{old:?}\n{new:?}");

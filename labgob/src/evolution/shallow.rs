@@ -1,8 +1,9 @@
 //! Reads values whose fingerprint does not cover all their structs.
 //!
 //! Early releases gave `BTreeMap<Uuid, T>` the same fingerprint for every `T`. So such a value does
-//! not show how many fields `T` had. It is read once for each number that the rules of growth
-//! allow, for all uncovered structs that it contains:
+//! not show how many fields `T` had. If today's definition fits, that is the value: data whose
+//! types have not changed must be read as the early release read it. Otherwise `T` has grown, and
+//! the value is read once for each number of fields that the uncovered structs may have had:
 //!
 //! | readings that end with the frame | result |
 //! |---|---|
@@ -19,8 +20,9 @@ use serde::de::DeserializeOwned;
 use super::{Definition, Older, Past};
 use crate::bytes::Source;
 use crate::error::{Cause, Stop};
-use crate::fingerprint::{Fingerprint, Known};
+use crate::fingerprint::{self, Fingerprint, Known};
 use crate::trace::Hash;
+use crate::{Decoder, NO_LIMIT};
 
 /// All readings together may take the bytes of the value this many times, …
 const PASSES_MAX: usize = 100;
@@ -105,6 +107,24 @@ impl Guess {
     }
 }
 
+/// Whether `encoded` has a shallow fingerprint and also fits a definition of `T` with fewer fields.
+/// Release 0.1.5 refuses such a value even if today's definition fits, so avoid sending it one.
+#[doc(hidden)]
+pub fn is_ambiguous<T: DeserializeOwned + 'static>(encoded: &[u8]) -> bool {
+    let known = fingerprint::known::<T>();
+    let open_struct = || {
+        let found = Fingerprint::of_value(encoded).filter(|found| *found != known.fingerprint)?;
+        let older = known.older(found)?;
+        let (start, end) = Decoder::with_limit(encoded, NO_LIMIT).frame(Fingerprint::BYTES).ok()?;
+        older.try_readings(older.shallow.as_ref()?, start..end, &mut |past| {
+            let body = Source::new(&encoded[..end], start);
+            let (value, offset) = past.read::<T>(known, body, EMPTY_ELEMENTS_MAX);
+            Some((value.is_ok() && offset == end, offset))
+        })
+    };
+    open_struct().is_some()
+}
+
 impl Older {
     /// [`read`](Older::read) for a shallow fingerprint.
     pub(super) fn read_shallow<T: DeserializeOwned>(
@@ -117,13 +137,14 @@ impl Older {
         let (start, end) = (body.position(), body.position() + body.left());
         let mut outcome = None;
         let ambiguous = self.try_readings(shallow, start..end, &mut |past| {
-            let limit = if outcome.is_none() { limit } else { limit.min(EMPTY_ELEMENTS_MAX) };
+            let is_todays = outcome.is_none();
+            let limit = if is_todays { limit } else { limit.min(EMPTY_ELEMENTS_MAX) };
             let (value, offset) = past.read::<T>(known, body.clone(), limit);
             let fits = value.is_ok() && offset == end;
-            if fits || outcome.is_none() {
+            if fits || is_todays {
                 outcome = Some((value, offset));
             }
-            (fits, offset)
+            (!(fits && is_todays)).then_some((fits, offset))
         });
         match ambiguous {
             Some(definition) => (Err(Cause::Ambiguous(definition.name).into()), start),
@@ -131,13 +152,14 @@ impl Older {
         }
     }
 
-    /// Calls `read` for each guess. It returns whether the value fits, and where it has stopped.
-    /// Returns a struct whose number of fields stays open, if there is one.
+    /// Calls `read` for each guess, beginning with today's definition. `read` returns whether the
+    /// value fits and where the reading has stopped, or `None` to end the search. Returns a struct
+    /// whose number of fields stays open, if there is one.
     fn try_readings(
         &self,
         shallow: &Arc<Shallow>,
         body: Range<usize>,
-        read: &mut dyn FnMut(&mut Past) -> (bool, usize),
+        read: &mut dyn FnMut(&mut Past) -> Option<(bool, usize)>,
     ) -> Option<Definition> {
         let mut bytes_left = body.len().saturating_mul(PASSES_MAX).saturating_add(SPARE_BYTES);
         let mut guess = Guess::default();
@@ -152,7 +174,7 @@ impl Older {
                 is_short: false,
                 lacks_default: None,
             });
-            let (fits, offset) = read(&mut past);
+            let (fits, offset) = read(&mut past)?;
             let trail = past.trail.expect("a reading keeps its trail");
             guess.learn(&trail);
             if fits {

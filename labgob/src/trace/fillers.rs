@@ -3,10 +3,10 @@
 //! They decide which parts enter a fingerprint, so these lists must never change.
 
 /// The number of fillers for one position.
-pub(super) const COUNT: usize = TEXTS.len();
+pub(crate) const COUNT: usize = TEXTS.len();
 
 /// The first one is not empty, not zero, and a valid number.
-const TEXTS: [&str; 16] = [
+pub(crate) const TEXTS: [&str; 16] = [
     "1",
     "a",
     "2001-01-01T01:01:01Z",
@@ -34,6 +34,6 @@ pub(super) fn text(number: usize) -> &'static [u8] {
 }
 
 /// The bytes with this number.
-pub(super) fn bytes(number: usize) -> &'static [u8] {
+pub(crate) fn bytes(number: usize) -> &'static [u8] {
     &[1; 64][..LENGTHS[number % LENGTHS.len()]]
 }

@@ -19,7 +19,7 @@ impl Hash {
     }
 
     /// Adds a text with its length, so that ("ab", "c") and ("a", "bc") differ.
-    pub(super) fn text(self, text: &str) -> Hash {
+    pub(crate) fn text(self, text: &str) -> Hash {
         text.bytes().fold(self.number(text.len() as u64), Hash::byte)
     }
 

@@ -34,7 +34,7 @@
 //!
 //! A type can also be described as if some of its definitions had fewer parts ([`Older`]).
 
-mod fillers;
+pub(crate) mod fillers;
 mod hash;
 mod notes;
 mod walker;
@@ -85,6 +85,8 @@ pub(crate) struct Traced {
     pub(crate) name: String,
     /// Set if the type needs a self-describing format.
     pub(crate) unsupported: Option<&'static str>,
+    /// Whether any part does, even one that only the thorough round has reached.
+    pub(crate) needs_self_description: bool,
     /// The largest depth of its values.
     pub(crate) depth_max: usize,
     /// The structs, enums and variants with named fields in it, each with the types of its parts.
@@ -145,6 +147,7 @@ pub(crate) fn trace_older(walk: Walk, older: Older) -> Traced {
         has_hidden_parts,
         name: notes.name.unwrap_or_else(|| "unknown".into()),
         unsupported,
+        needs_self_description: notes.unsupported.is_some(),
         definitions,
         aliases,
         lacks_default: notes.lacks_default,

@@ -55,6 +55,9 @@ account!(moved { pub debt: u64, pub balance: u64 });
 account!(signed { pub balance: i64, pub debt: u64 });
 account!(shrunk { pub balance: u64 });
 account!(grown { pub balance: u64, pub debt: u64, #[serde(default)] pub limit: u64 });
+account!(grown_twice {
+    pub balance: u64, pub debt: u64, #[serde(default)] pub limit: u64, #[serde(default)] pub fee: u8
+});
 
 const FIRST: first::Account = first::Account { balance: 101, debt: 7 };
 const GROWN: grown::Account = grown::Account { balance: 101, debt: 7, limit: 0 };
@@ -176,11 +179,17 @@ fn read_early<T: serde::de::DeserializeOwned + 'static>(value: &[u8]) -> [Result
 }
 
 #[test]
-fn a_shallow_value_that_fits_two_definitions_is_refused() {
+fn a_shallow_value_is_read_with_todays_definition_if_that_fits() {
     type Ledger<A> = (Vec<A>, Vec<u8>);
     // One account, and the list [0]. With a third field, it is an account and an empty list.
     let bytes = [1, 101, 7, 1, 0];
     for read in read_early::<Ledger<grown::Account>>(&bytes) {
+        assert_eq!(read, Ok((vec![grown::Account { limit: 1, ..GROWN }], vec![])));
+    }
+    let is_ambiguous = labgob::is_ambiguous::<BTreeMap<Name, Ledger<grown::Account>>>;
+    assert!(is_ambiguous(&early(&bytes)[0]) && !is_ambiguous(&early(&[1, 101, 7, 1, 9])[0]));
+    // Today's definition does not fit, and two older ones do.
+    for read in read_early::<Ledger<grown_twice::Account>>(&bytes) {
         let error = read.expect_err("the value is misread").to_string();
         assert!(error.contains("Account") && error.contains("serde(default)"), "{error}");
     }
@@ -222,7 +231,9 @@ fn many_structs_behind_a_shallow_fingerprint_grow_at_once() {
     for read in read_early::<(A, B, C, D, E, F, G, H)>(&[0; 8]) {
         assert_eq!(read, Ok(Default::default()));
     }
-    for read in read_early::<(A, B, C, D, E, F, G, H, I, J, K, L, M, N, O)>(&[0; 30]) {
+    type Many = (A, B, C, D, E, F, G, H, I, J, K, L, M, N, O);
+    assert!(read_early::<Many>(&[0; 30]).iter().all(Result::is_ok), "no struct has grown");
+    for read in read_early::<Many>(&[0; 31]) {
         let error = read.map(drop).expect_err("32,768 definitions are too many").to_string();
         assert!(error.contains("serde(default)"), "{error}");
     }
@@ -260,19 +271,23 @@ fn a_value_without_a_fixed_order_can_be_written_for_early_releases() {
 }
 
 /// Wraps `leaf` until the value behind the key has `MAX_DEPTH` levels. It must pass the codec on
-/// the stack of a simulated task, in a map and in a tuple, and one more level must not.
+/// the stack that `MAX_DEPTH` documents, in a map and in a tuple, and one more level must not.
 fn check_deepest<T>(levels: usize, leaf: fn() -> T, wrap: fn(T) -> T)
 where
     T: PartialEq + Serialize + serde::de::DeserializeOwned + 'static,
 {
-    let check = move || {
-        let of = |wraps| (0..wraps).fold(leaf(), |inner, _| wrap(inner));
-        let wraps = (MAX_DEPTH - 1) / levels - 1;
-        assert!(decode(&encode(&(anna(), of(wraps))).unwrap()) == Ok((anna(), of(wraps))));
+    let of = move |wraps| (0..wraps).fold(leaf(), |inner, _| wrap(inner));
+    let wraps = (MAX_DEPTH - 1) / levels - 1;
+    let in_map = move || {
         assert!(decode(&encode(&map(anna(), of(wraps))).unwrap()) == Ok(map(anna(), of(wraps))));
+    };
+    let in_tuple = move || {
+        assert!(decode(&encode(&(anna(), of(wraps))).unwrap()) == Ok((anna(), of(wraps))));
         assert_eq!(encode(&(anna(), of(wraps + 2))), Err(Error::TooDeep { limit: MAX_DEPTH }));
     };
-    std::thread::Builder::new().stack_size(256 << 10).spawn(check).unwrap().join().unwrap();
+    let with_stack = |bytes| std::thread::Builder::new().stack_size(bytes);
+    with_stack(256 << 10).spawn(in_map).unwrap().join().unwrap();
+    with_stack(MAX_DEPTH * (5 << 10)).spawn(in_tuple).unwrap().join().unwrap();
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod checked;
 mod fingerprints;
+mod flaws;
 mod known_bytes;
 mod limits;
 mod malformed;

@@ -438,3 +438,37 @@ fn types_with_aliases_grow() {
     assert_eq!(encode(Shape::Square).as_ref(), Ok(&bytes));
     assert!(matches!(encode(Shape::Star), Err(Error::New { .. })));
 }
+
+#[test]
+#[expect(clippy::disallowed_types, reason = "the order must not matter")]
+fn only_the_new_fields_decide_whether_a_value_fits_an_older_definition() {
+    use std::collections::HashMap;
+    mod old {
+        #[derive(PartialEq, Debug, serde::Deserialize)]
+        pub struct Item {
+            pub count: u8,
+        }
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Item {
+        count: u8,
+        #[serde(default)]
+        zero: u8,
+        #[serde(default = "one")]
+        one: u8,
+    }
+    fn one() -> u8 {
+        1
+    }
+    let write = |last: Item| {
+        let items = (0..50).map(|count| Item { count, zero: 0, one: 1 }).chain([last]);
+        let items: HashMap<u8, Item> = items.map(|item| (item.count, item)).collect();
+        encode_as(&items, Fingerprint::of::<HashMap<u8, old::Item>>(), NewFields::Refuse, 1000)
+    };
+    let written = write(Item { count: 50, zero: 0, one: 1 }).unwrap();
+    let old: HashMap<u8, old::Item> = (0..=50).map(|count| (count, old::Item { count })).collect();
+    assert_eq!(decode(&written), Ok(old));
+    for (zero, one) in [(1, 1), (0, 0), (1, 0)] {
+        assert!(matches!(write(Item { count: 50, zero, one }), Err(Error::New { .. })));
+    }
+}

@@ -1,0 +1,211 @@
+//! Names the part of a type that does not round-trip, by comparing what was read and written.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use crate::error::Name;
+use crate::trace::{Hash, Traced};
+
+const USE_JSON: &str = "store it as JSON by marking the field that holds it \
+     `#[serde(with = \"labgob_json\")]`";
+
+/// The reason why values of a type cannot be stored. Its text names the field or variant and the
+/// remedy.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("`{place}` {problem}")]
+pub struct Flaw {
+    place: String,
+    problem: String,
+}
+
+/// A struct, a variant, or one of their fields. The default is the checked type itself.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    pub(super) of: Name,
+    pub(super) variant: Option<Name>,
+    pub(super) field: Option<Name>,
+}
+
+impl Place {
+    pub(super) fn of(name: Name, variant: Option<Name>) -> Place {
+        Place { of: name, variant, field: None }
+    }
+
+    pub(super) fn field(self, name: Name) -> Place {
+        Place { field: Some(name), ..self }
+    }
+
+    fn has(self, problem: impl Into<String>) -> Flaw {
+        Flaw { place: self.to_string(), problem: problem.into() }
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.of)?;
+        self.variant.map_or(Ok(()), |variant| write!(f, "::{variant}"))?;
+        self.field.map_or(Ok(()), |field| write!(f, ".{field}"))
+    }
+}
+
+/// What one value has read or written, in order.
+#[derive(Default)]
+pub(super) struct Log {
+    pub(super) items: Vec<Item>,
+    pub(super) structs: Vec<Fields>,
+    /// Something that the value has tried and that the format cannot do.
+    pub(super) flaw: Option<Flaw>,
+}
+
+/// Anything that takes bytes: a number, a string, a length, or the tag of an option or enum.
+pub(super) struct Item {
+    pub(super) place: Place,
+    pub(super) kind: Name,
+    /// The index of a variant. For other kinds, only equality on the same side has a meaning.
+    pub(super) value: u64,
+}
+
+pub(super) const VARIANT: Name = "an enum";
+
+/// One value of a struct, or of a variant with named fields.
+pub(super) struct Fields {
+    pub(super) owner: Place,
+    /// On the side of `Deserialize`, this includes aliases.
+    pub(super) names: Vec<Name>,
+    /// For each field, the result of [`Log::hash_since`].
+    pub(super) values: Vec<Option<u64>>,
+}
+
+impl Log {
+    /// A hash of the items from position `start` on, or `None` if there are none.
+    pub(super) fn hash_since(&self, start: usize) -> Option<u64> {
+        let items = &self.items[start..];
+        let hash = items.iter().fold(Hash::new(), |hash, item| hash.number(item.value));
+        (!items.is_empty()).then(|| hash.finish())
+    }
+
+    /// Pairs the n-th value of each struct in this log with its n-th value in the other one.
+    fn pairs<'l>(&'l self, written: &'l Log) -> impl Iterator<Item = (&'l Fields, &'l Fields)> {
+        let mut unpaired: Vec<&Fields> = written.structs.iter().collect();
+        self.structs.iter().filter_map(move |read| {
+            let partner = unpaired.iter().position(|written| written.owner == read.owner)?;
+            Some((read, unpaired.remove(partner)))
+        })
+    }
+}
+
+impl Flaw {
+    /// Names the checked type as the place, if no part of it is named.
+    pub(super) fn or_in(mut self, name: &str) -> Flaw {
+        if self.place.is_empty() {
+            self.place = name.to_owned();
+        }
+        self
+    }
+
+    pub(super) fn self_describing(place: Place) -> Flaw {
+        place.has(format!(
+            "needs a self-describing format, as `serde_json::Value`, `Decimal` and serde's \
+             `untagged`, `tag` and `flatten` do; use a plain struct or enum, or {USE_JSON}"
+        ))
+    }
+
+    pub(super) fn unknown_length(place: Place) -> Flaw {
+        place.has(format!(
+            "is written as a map or sequence of unknown length, as with serde's `flatten`; use a \
+             plain struct or collection, or {USE_JSON}"
+        ))
+    }
+
+    pub(super) fn left_out(place: Place) -> Flaw {
+        place.has(
+            "is left out of some values, which the decoder cannot notice; remove its \
+             `skip_serializing_if`",
+        )
+    }
+
+    fn never_read(place: Place) -> Flaw {
+        place.has("is written but never read; replace its `skip_deserializing` with `skip`")
+    }
+
+    /// A part that needs a self-describing format, if the tracer has met one.
+    pub(super) fn in_trace(traced: &Traced) -> Option<Flaw> {
+        let named = traced.definitions.iter().find_map(|(definition, types)| {
+            let part = definition.parts[types.iter().position(|of| of.contains("anything"))?];
+            Some(match definition.is_enum {
+                true => Place::of(definition.name, Some(part)),
+                false => Place::of(definition.name, definition.variant).field(part),
+            })
+        });
+        let flaw = || Flaw::self_describing(named.unwrap_or_default()).or_in(&traced.name);
+        traced.needs_self_description.then(flaw)
+    }
+
+    /// Explains why a value that was made from `read` and has `written` did not come back.
+    pub(super) fn explain(read: &Log, written: &Log) -> Flaw {
+        let in_fields = read.pairs(written).find_map(|(read, written)| {
+            let only_in = |one: &Fields, other: &Fields| {
+                let has_more =
+                    one.values.iter().flatten().count() > other.values.iter().flatten().count();
+                let name = one.names.iter().find(|name| !other.names.contains(name));
+                name.filter(|_| has_more).map(|name| one.owner.field(name))
+            };
+            let never_written =
+                "is read but never written; replace its `skip_serializing` with `skip`";
+            let never_written = only_in(read, written).map(|place| place.has(never_written));
+            never_written.or_else(|| only_in(written, read).map(Flaw::never_read))
+        });
+        let in_items = || read.items.iter().zip(&written.items).find_map(Flaw::between);
+        in_fields.or_else(in_items).unwrap_or_else(|| {
+            let surplus =
+                read.items.get(written.items.len()).or(written.items.get(read.items.len()));
+            surplus.map_or_else(Place::default, |item| item.place).has(format!(
+                "is not read in the way it is written; make its `Serialize` and `Deserialize` \
+                 agree, or {USE_JSON}"
+            ))
+        })
+    }
+
+    fn between((read, written): (&Item, &Item)) -> Option<Flaw> {
+        if read.kind != written.kind {
+            return Some(written.place.has(format!(
+                "is written as {} but read as {}; make its `Serialize` and `Deserialize` agree, \
+                 or {USE_JSON}",
+                written.kind, read.kind
+            )));
+        }
+        (read.kind == VARIANT && read.value != written.value).then(|| {
+            written.place.has(format!(
+                "is written as variant {} but read as variant {}, which happens after a variant \
+                 with `skip` or `skip_deserializing`; move that variant to the end of the enum",
+                written.value, read.value
+            ))
+        })
+    }
+}
+
+/// Finds a field that is never read although the bytes fit, because the struct also has a field
+/// that is never written. Such a field has a name that `Deserialize` does not know, and stays
+/// constant while the input at its position varies. A field that is merely renamed varies with it.
+#[derive(Default)]
+pub(super) struct UnreadFields(BTreeMap<Place, [BTreeSet<u64>; 2]>);
+
+impl UnreadFields {
+    pub(super) fn note(&mut self, read: &Log, written: &Log) {
+        for (read, written) in read.pairs(written) {
+            for (at, name) in written.names.iter().enumerate() {
+                if !read.names.contains(name) {
+                    let [inputs, outputs] = self.0.entry(written.owner.field(name)).or_default();
+                    inputs.extend(read.values.get(at).copied().flatten());
+                    outputs.extend(written.values[at]);
+                }
+            }
+        }
+    }
+
+    pub(super) fn flaw(&self) -> Option<Flaw> {
+        let mut fields = self.0.iter();
+        let constant = fields.find(|(_, [inputs, outputs])| inputs.len() > 1 && outputs.len() == 1);
+        constant.map(|(place, _)| Flaw::never_read(*place))
+    }
+}

@@ -1,0 +1,169 @@
+//! Checks that what a type writes can be read back.
+//!
+//! The format has no field names, so it relies on `Serialize` and `Deserialize` agreeing about
+//! every part. A fingerprint cannot show a disagreement, because it describes `Deserialize` alone.
+//! For example, `Serialize` counts a `#[serde(skip)]` variant and `Deserialize` does not, so each
+//! later variant comes back as its successor.
+//!
+//! [`check_type`] therefore tests real values. It obtains them by running `Deserialize` on made-up
+//! input, and sends each through the encoder and the decoder:
+//!
+//! | file | job |
+//! |---|---|
+//! | [`maker`] | a deserializer that makes up one value |
+//! | [`samples`] | steers it to every variant, option and collection of the type |
+//! | [`recorder`] | a serializer that records what a value writes |
+//! | [`flaw`] | compares the two sides, to name the field and the remedy |
+//!
+//! Nothing here affects fingerprints or encoded bytes.
+
+mod flaw;
+mod maker;
+#[cfg(test)]
+mod random_forms;
+mod recorder;
+mod samples;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::bytes::Source;
+use crate::fingerprint::{self, Fingerprint, Known, Peculiarity};
+use crate::trace::{trace, witness};
+use crate::{Decoder, Error, NO_LIMIT, decode_with_limit, encode_with_limit};
+pub use flaw::Flaw;
+use flaw::Log;
+use maker::Maker;
+
+/// How much of a type [`check_type`] was able to test.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Coverage {
+    /// Every variant, option and collection that the type can decode was tested.
+    Complete,
+    /// Some were not, usually because a type validates its input and accepts none of the made-up
+    /// values. Check real values with [`RoundTrip::check_value`].
+    Partial,
+}
+
+/// Checks that values of `T` can be encoded and come back unchanged. Call it before you store the
+/// first one; `rsm` does so for requests and states.
+///
+/// ```
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Serialize, Deserialize)]
+/// enum Status { New, #[serde(skip)] Draft, Paid, Refunded }
+///
+/// let flaw = labgob::check_type::<Vec<Status>>().unwrap_err();
+/// assert!(flaw.to_string().starts_with("`Status::Paid` is written as variant 2"));
+/// assert_eq!(labgob::check_type::<Vec<String>>(), Ok(labgob::Coverage::Complete));
+/// ```
+///
+/// The first call in a process tests a few made-up values for each field and variant, and later
+/// calls return the cached result. This is a test and not a proof: it cannot reach a variant that
+/// `Deserialize` does not know, or a value that the program has built without validating it.
+///
+/// # Errors
+/// The first [`Flaw`] that was found.
+pub fn check_type<T: Serialize + DeserializeOwned + 'static>() -> Result<Coverage, Flaw> {
+    let known = fingerprint::known::<T>();
+    if let Some(verdict) = known.verdict.get() {
+        return verdict.clone();
+    }
+    // Computed outside of the cell, because a `Deserialize` may itself use labgob.
+    let verdict = judge(known, try_sample::<T>);
+    known.verdict.get_or_init(|| verdict).clone()
+}
+
+fn judge(known: &Known, try_sample: samples::TrySample) -> Result<Coverage, Flaw> {
+    let coverage = samples::test_all(&known.name, try_sample)?;
+    if coverage == Coverage::Partial {
+        // The tracer needs no complete value, so it also sees past a key that rejects all input.
+        Flaw::in_trace(&trace(known.walk)).map_or(Ok(()), Err)?;
+    }
+    Ok(coverage)
+}
+
+/// A value whose round trip can be checked. All types with serde's two traits implement it.
+pub trait RoundTrip {
+    /// [`check_type`] for the type of this value.
+    ///
+    /// # Errors
+    /// Those of [`check_type`].
+    fn check_type(&self) -> Result<Coverage, Flaw>;
+
+    /// Encodes this value and checks that it can be decoded. Unless [`check_type`] has passed the
+    /// whole type, it also checks that the result is the same value. The check needs memory for a
+    /// second value and its encoding.
+    ///
+    /// # Errors
+    /// [`Error::TooLarge`] if the value takes more than `limit` bytes and so was not checked;
+    /// [`Error::Refused`] if it comes back as another value; any other error of the codec.
+    fn check_value(&self, limit: usize) -> Result<(), Error>;
+}
+
+impl<T: Serialize + DeserializeOwned + 'static> RoundTrip for T {
+    fn check_type(&self) -> Result<Coverage, Flaw> {
+        check_type::<T>()
+    }
+
+    fn check_value(&self, limit: usize) -> Result<(), Error> {
+        let bytes = encode_with_limit(self, limit)?;
+        let changed = match check_type::<T>() {
+            Ok(Coverage::Complete) => return decode_with_limit::<T>(&bytes, NO_LIMIT).map(drop),
+            // A type that normalises its input, for example to lower case, changes a value once.
+            Ok(_) => reread::<T>(bytes)?.map(reread::<T>).transpose()?.flatten().is_some(),
+            Err(_) => reread::<T>(bytes)?.is_some(),
+        };
+        if changed {
+            return Err(Error::Refused { what: "it is decoded as a different value".to_owned() });
+        }
+        Ok(())
+    }
+}
+
+/// Decodes a value and encodes it again. Returns the new bytes if they differ from the old ones.
+fn reread<T: Serialize + DeserializeOwned + 'static>(
+    bytes: Vec<u8>,
+) -> Result<Option<Vec<u8>>, Error> {
+    let known = fingerprint::known::<T>();
+    let (before, value) = (histogram(known, &bytes)?, decode_with_limit::<T>(&bytes, NO_LIMIT)?);
+    drop(bytes);
+    let again = encode_with_limit(&value, NO_LIMIT)?;
+    Ok((histogram(known, &again)? != before).then_some(again))
+}
+
+/// Counts how often each byte occurs in the body of a value. Unlike the bytes themselves, the
+/// counts do not depend on the order of a `HashMap`.
+fn histogram(known: &Known, encoded: &[u8]) -> Result<Vec<u64>, Error> {
+    let start = Decoder::with_limit(encoded, NO_LIMIT).frame(Fingerprint::BYTES)?.0;
+    let mut body = Source::new(encoded, start);
+    if known.peculiarity == Some(Peculiarity::HiddenParts) {
+        witness::take(&mut body).expect("the encoder has just written it");
+    }
+    let mut counts = vec![0; 256];
+    encoded[body.position()..].iter().for_each(|byte| counts[usize::from(*byte)] += 1);
+    Ok(counts)
+}
+
+/// What happened to one made-up value.
+enum Outcome {
+    Unchanged,
+    /// It came back as another value, or not at all.
+    Damaged,
+    Unwritable(Error),
+}
+
+/// Makes up one value and tests it. Also returns what its `Serialize` has written.
+fn try_sample<T: Serialize + DeserializeOwned + 'static>(
+    maker: &mut Maker<'_>,
+) -> crate::error::Result<(Outcome, Log)> {
+    let value = T::deserialize(maker)?;
+    let outcome = match encode_with_limit(&value, NO_LIMIT).map(reread::<T>) {
+        Ok(Ok(None)) => Outcome::Unchanged,
+        Ok(_) => Outcome::Damaged,
+        Err(error) => Outcome::Unwritable(error),
+    };
+    Ok((outcome, recorder::record(&value)))
+}

@@ -1,0 +1,171 @@
+//! Chooses the values with which a type is tested.
+//!
+//! The first value takes the default at every choice. Each later value repeats the choices of an
+//! earlier one up to some point, takes another option there, and continues with defaults. This goes
+//! on until each option was taken once at each [`Site`]. The values stay small, so they usually
+//! pass a type's validation, and a failure points to the one choice that is new.
+//!
+//! If the type rejects a value, the defaults inside the rejected part are changed one by one until
+//! the type accepts it. That is how a `Uuid` gets its 16 bytes and a recursive enum gets a leaf.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use super::flaw::{Flaw, Log, Place, UnreadFields};
+use super::maker::{Choice, Defaults, Maker, Site};
+use super::{Coverage, Outcome};
+use crate::Error;
+
+/// The number of choices in all values together after which the check gives up.
+const CHOICES_MAX: usize = 500_000;
+
+/// The number of attempts to make up one value.
+const ATTEMPTS_MAX: usize = 2_000;
+
+/// The number of other options that are tried for a number or a string that the type has accepted.
+const SCALAR_VARIATIONS: usize = 2;
+
+/// Makes up one value and tests it. All other code is compiled once instead of once for each type.
+pub(super) type TrySample = fn(&mut Maker<'_>) -> crate::error::Result<(Outcome, Log)>;
+
+/// Tests the type that has this name.
+pub(super) fn test_all(name: &str, try_sample: TrySample) -> Result<Coverage, Flaw> {
+    let mut search = Search {
+        try_sample,
+        targets: VecDeque::from([Target { prefix: Vec::new(), is_scalar: false }]),
+        seen: BTreeSet::new(),
+        defaults: Defaults::new(),
+        choices: 0,
+        coverage: Coverage::Complete,
+        unread: UnreadFields::default(),
+        is_unsupported: false,
+    };
+    search.run().map_err(|flaw| flaw.or_in(name))
+}
+
+/// A value that is still to be tested.
+struct Target {
+    /// See [`Maker::prefix`].
+    prefix: Vec<usize>,
+    /// Whether it only varies a number or a string. If the type rejects that, nothing is missed.
+    is_scalar: bool,
+}
+
+struct Search {
+    try_sample: TrySample,
+    targets: VecDeque<Target>,
+    /// The sites whose options have become targets.
+    seen: BTreeSet<Site>,
+    defaults: Defaults,
+    /// The number of choices so far.
+    choices: usize,
+    coverage: Coverage,
+    unread: UnreadFields,
+    /// Whether the encoder rejects the whole type. The search goes on, to find the cause.
+    is_unsupported: bool,
+}
+
+impl Search {
+    fn run(&mut self) -> Result<Coverage, Flaw> {
+        while let Some(target) = self.targets.pop_front() {
+            if !self.reach(&target)? {
+                self.coverage = Coverage::Partial;
+            }
+        }
+        if self.is_unsupported && self.coverage == Coverage::Complete {
+            return Err(Flaw::self_describing(Place::default()));
+        }
+        self.unread.flaw().map_or(Ok(self.coverage), Err)
+    }
+
+    /// Searches depth-first for defaults with which the type accepts the target, and tests that
+    /// value. Returns `false` if a part of the type remains untested.
+    fn reach(&mut self, target: &Target) -> Result<bool, Flaw> {
+        let (mut candidates, mut rejections) = (vec![self.defaults.clone()], BTreeSet::new());
+        for _ in 0..ATTEMPTS_MAX {
+            let Some(defaults) = candidates.pop().filter(|_| self.choices < CHOICES_MAX) else {
+                break;
+            };
+            let mut maker = Maker::new(&target.prefix, &defaults);
+            // A type may panic at a value that its own program would never build.
+            let tried = catch_unwind(AssertUnwindSafe(|| (self.try_sample)(&mut maker)));
+            self.choices += maker.choices.len() + 1;
+            let reason = match tried {
+                Ok(Ok((outcome, written))) => {
+                    let is_tested = self.judge(outcome, &maker.log, written)?;
+                    self.add_targets(&maker);
+                    self.defaults = defaults;
+                    return Ok(is_tested);
+                }
+                Ok(Err(stop)) => stop.to_string(),
+                Err(_) => String::new(),
+            };
+            maker.log.flaw.take().map_or(Ok(()), Err)?;
+            let is_alias = maker.chose_alias && maker.choices.len() == target.prefix.len();
+            if target.is_scalar || is_alias {
+                return Ok(true);
+            }
+            // A change that leads to a known rejection has not helped.
+            if rejections.insert((maker.frame().site(), reason)) {
+                candidates.extend(repairs(&maker, &defaults).into_iter().rev());
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns whether the value was tested. It was not if its own `Serialize` has refused it.
+    fn judge(&mut self, outcome: Outcome, read: &Log, mut written: Log) -> Result<bool, Flaw> {
+        written.flaw.take().map_or(Ok(()), Err)?;
+        match outcome {
+            Outcome::Unchanged => self.unread.note(read, &written),
+            Outcome::Damaged => return Err(Flaw::explain(read, &written)),
+            Outcome::Unwritable(Error::Unsupported { .. }) => self.is_unsupported = true,
+            Outcome::Unwritable(_) => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// Adds the other options of each site that this value is the first to reach.
+    fn add_targets(&mut self, maker: &Maker<'_>) {
+        for (at, &Choice { site, option, options, is_scalar }) in maker.choices.iter().enumerate() {
+            if !self.seen.insert(site) {
+                continue;
+            }
+            let others = match is_scalar {
+                true => option + 1..options.min(option + 1 + SCALAR_VARIATIONS),
+                false => 0..options,
+            };
+            for other in others.rev().filter(|other| *other != option) {
+                let before = maker.choices[..at].iter().map(|choice| choice.option);
+                let target = Target { prefix: before.chain([other]).collect(), is_scalar };
+                // Variants and collections come first, in case the check has to give up.
+                match is_scalar {
+                    true => self.targets.push_back(target),
+                    false => self.targets.push_front(target),
+                }
+            }
+        }
+    }
+}
+
+/// Other defaults with which the type might accept the value, the most promising first: one number
+/// or string in the rejected part changes; all of them change; one of its variants or collections
+/// changes; the rejected part is avoided.
+fn repairs(maker: &Maker<'_>, defaults: &Defaults) -> Vec<Defaults> {
+    let given = maker.prefix.len();
+    let rejected = maker.choices.iter().skip(maker.frame().start.max(given));
+    let (scalars, shapes): (Vec<&Choice>, Vec<&Choice>) = rejected.partition(|it| it.is_scalar);
+    let causes = maker.frames.iter().rev().filter_map(|frame| frame.cause);
+    let causes = causes.filter(|at| *at >= given).map(|at| &maker.choices[at]);
+
+    let with = |changes: &mut dyn Iterator<Item = (Site, usize)>| -> Defaults {
+        defaults.iter().map(|(site, option)| (*site, *option)).chain(changes).collect()
+    };
+    let later_options = |&Choice { site, option, options, .. }: &Choice| {
+        (option + 1..options).map(move |option| with(&mut [(site, option)].into_iter()))
+    };
+    let mut repairs: Vec<Defaults> = scalars.iter().copied().flat_map(later_options).collect();
+    repairs.push(with(&mut scalars.iter().map(|choice| (choice.site, choice.option.max(1)))));
+    repairs.extend(shapes.into_iter().chain(causes).flat_map(later_options));
+    repairs
+}

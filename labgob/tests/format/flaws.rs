@@ -1,0 +1,103 @@
+//! `check_type` names the part that does not round-trip, and accepts unusual types that do.
+
+#![allow(dead_code, reason = "the check makes up its own values")]
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+
+use labgob::{Coverage, Error, NO_LIMIT, RoundTrip as _, check_type};
+use labgob_json::Json;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::checked::{Name, Uuid};
+
+macro_rules! derived {
+    ($($item:item)*) => { $(#[derive(Clone, Serialize, Deserialize)] $item)* };
+}
+
+#[track_caller]
+fn assert_flaw<T: Serialize + DeserializeOwned + 'static>(place: &str, remedy: &str) {
+    let flaw = check_type::<T>().expect_err("the type is accepted").to_string();
+    assert!(flaw.starts_with(&format!("`{place}` ")) && flaw.contains(remedy), "{flaw}");
+}
+
+#[test]
+fn a_flaw_names_its_field_and_the_remedy() {
+    derived! {
+        struct Document { id: u8, body: Option<Value> }
+        struct Cached { count: u8, #[serde(default, skip_serializing)] cache: Vec<u8>, last: u8 }
+        struct Derived { #[serde(skip_deserializing)] total: u8, count: u8 }
+        struct Both { #[serde(skip_serializing)] pin: u8, #[serde(skip_deserializing)] total: u8 }
+        enum Request { Get, Put { #[serde(skip_serializing_if = "Vec::is_empty")] tags: Vec<u8> } }
+        enum Status { New, #[serde(skip)] Draft, Paid, Refunded }
+        struct Flat { #[serde(flatten)] rest: BTreeMap<String, u8> }
+        struct Outer { flat: Flat }
+        struct Price { #[serde(serialize_with = "as_text")] cents: u8 }
+    }
+    fn as_text<S: serde::Serializer>(number: &u8, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(number)
+    }
+    assert_flaw::<Document>("Document.body", "labgob_json");
+    assert_flaw::<BTreeMap<Uuid, Document>>("Document.body", "labgob_json");
+    assert_flaw::<BTreeMap<Name, Document>>("Document.body", "labgob_json");
+    assert_flaw::<Vec<Cached>>("Cached.cache", "`skip_serializing` with `skip`");
+    assert_flaw::<Derived>("Derived.total", "`skip_deserializing` with `skip`");
+    assert_flaw::<Both>("Both.total", "`skip_deserializing` with `skip`");
+    assert_flaw::<Request>("Request::Put.tags", "remove its `skip_serializing_if`");
+    assert_flaw::<(Uuid, Status)>("Status::Paid", "to the end of the enum");
+    assert_flaw::<Outer>("Outer.flat", "`flatten`");
+    assert_flaw::<Price>("Price.cents", "written as a string but read as u8");
+}
+
+#[test]
+fn unusual_types_that_round_trip_are_accepted() {
+    derived! {
+        #[serde(from = "String")]
+        struct Lower(String);
+        #[serde(from = "String")]
+        struct Initial(String);
+        #[serde(try_from = "(u8, u8)")]
+        struct Span(u8, u8);
+        #[serde(rename_all(serialize = "UPPERCASE"))]
+        struct Marked { #[serde(skip_deserializing)] mark: PhantomData<u8>, id: Lower, at: Span }
+        enum Retired { Now(u8), #[serde(skip_serializing)] Then(u8) }
+    }
+    impl From<String> for Lower {
+        fn from(text: String) -> Lower {
+            Lower(text.to_lowercase())
+        }
+    }
+    impl From<String> for Initial {
+        fn from(text: String) -> Initial {
+            Initial(text[..1].to_owned()) // panics at the first made-up value
+        }
+    }
+    impl TryFrom<(u8, u8)> for Span {
+        type Error = &'static str;
+        fn try_from((start, end): (u8, u8)) -> Result<Span, &'static str> {
+            if start < end { Ok(Span(start, end)) } else { Err("empty") }
+        }
+    }
+    assert_eq!(check_type::<(Marked, Initial, Json<Value>)>(), Ok(Coverage::Complete));
+    assert_eq!(check_type::<Retired>(), Ok(Coverage::Partial));
+    assert_eq!((None::<Name>, Lower("ANNA".into())).check_value(NO_LIMIT), Ok(()));
+}
+
+#[test]
+fn a_value_shows_what_its_type_does_not() {
+    derived! { enum Status { Paid, #[serde(skip_deserializing)] Draft } }
+    assert_eq!(check_type::<Status>(), Ok(Coverage::Complete));
+    assert_eq!(Status::Paid.check_value(NO_LIMIT), Ok(()));
+    assert!(matches!(Status::Draft.check_value(NO_LIMIT), Err(Error::Corrupt { .. })));
+    assert_eq!(vec![Status::Draft; 9].check_value(8), Err(Error::TooLarge { limit: 8 }));
+}
+
+#[test]
+fn json_is_text_only_in_a_binary_format() {
+    let value = Json(json!({"colour": "red"}));
+    assert_eq!(labgob::encode(&value), labgob::encode(&r#"{"colour":"red"}"#.to_owned()));
+    assert_eq!(serde_json::to_value(&value).unwrap(), *value);
+    assert_eq!(serde_json::from_str::<Json<Value>>(r#"{"colour":"red"}"#).unwrap(), value);
+}
