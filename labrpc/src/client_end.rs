@@ -5,10 +5,11 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+use labgob::Fingerprint;
 use labrt::oneshot;
 
 use crate::transport::{Answer, Outcome, Request, Transport};
-use crate::{CallError, MESSAGE_LIMIT, Method, text};
+use crate::{CallError, MESSAGE_LIMIT, Method, early_builds, text};
 
 /// A caller's handle to one server. Clones are cheap, and calls on different clones are independent
 /// of each other.
@@ -44,7 +45,10 @@ impl ClientEnd {
         let waiting = self.send::<M>(args)?;
         // Not a closure, so that the report of a deadlock shows the caller's line.
         let Ok(outcome) = waiting.recv() else { return Err(CallError::NoReply) };
-        decode::<M>(outcome)
+        match outcome {
+            Err(error) => self.call_early_build::<M>(None, args, error),
+            outcome => decode::<M>(outcome),
+        }
     }
 
     /// Like [`call`](ClientEnd::call), but waits for at most `patience`. The handler may still run
@@ -60,7 +64,32 @@ impl ClientEnd {
     ) -> Result<M::Reply, CallError> {
         let waiting = self.send::<M>(args)?;
         let Ok(outcome) = waiting.recv_timeout(patience) else { return Err(CallError::NoReply) };
-        decode::<M>(outcome)
+        match outcome {
+            Err(error) => self.call_early_build::<M>(Some(patience), args, error),
+            outcome => decode::<M>(outcome),
+        }
+    }
+
+    /// Repeats a call that has failed with `error`, if the server is one of the [`early_builds`].
+    /// The second attempt gets its own timeout, because the refusal took only one round trip.
+    #[cold]
+    #[track_caller]
+    fn call_early_build<M: Method>(
+        &self,
+        timeout: Option<Duration>,
+        args: &M::Args,
+        error: CallError,
+    ) -> Result<M::Reply, CallError> {
+        let shallow = early_builds::expected_by_server::<M>(&error);
+        let args = shallow.and_then(|shallow| Encoded::<M>::older(args, shallow).ok());
+        let args = args.ok_or(error)?.bytes;
+        let (answer, waiting) = oneshot::channel();
+        self.transport.send(request::<M>(args), Answer::to(answer));
+        let outcome = match timeout {
+            Some(timeout) => waiting.recv_timeout(timeout).ok(),
+            None => waiting.recv().ok(),
+        };
+        decode::<M>(outcome.ok_or(CallError::NoReply)?)
     }
 
     /// Calls the method `M` and returns at once. `then` is called once, with the result that
@@ -93,7 +122,31 @@ impl ClientEnd {
         then: impl FnOnce(Result<M::Reply, CallError>) + Send + 'static,
     ) {
         let then = Box::new(move |outcome| then(decode::<M>(outcome)));
-        self.transport.send(request::<M>(args), Answer::call(then));
+        let answer = match Fingerprint::shallow_of::<M::Args>() {
+            None => Answer::call(then),
+            Some(_) => self.repeating_for_early_build::<M>(args.clone(), then),
+        };
+        self.transport.send(request::<M>(args), answer);
+    }
+
+    /// An answer for `then` that first repeats the call if the server is one of the
+    /// [`early_builds`].
+    #[cold]
+    fn repeating_for_early_build<M: Method>(
+        &self,
+        args: Vec<u8>,
+        then: Box<dyn FnOnce(Outcome) + Send>,
+    ) -> Answer {
+        // Weak, because the transport owns this answer until the call ends.
+        let transport = Arc::downgrade(&self.transport);
+        Answer::from_fn(move |outcome| {
+            let refusal = outcome.as_ref().err();
+            let args = refusal.and_then(|error| early_builds::convert_arguments::<M>(&args, error));
+            match args.and_then(|args| Some((args, transport.upgrade()?))) {
+                Some((args, transport)) => transport.send(request::<M>(args), Answer::call(then)),
+                None => then(outcome),
+            }
+        })
     }
 
     fn send<M: Method>(&self, args: &M::Args) -> Result<oneshot::Receiver<Outcome>, CallError> {

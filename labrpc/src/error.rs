@@ -5,6 +5,7 @@ use labgob::Fingerprint;
 use crate::Name;
 
 /// Why a call has no reply.
+// Other processes parse the first words of these messages: see `Failure::from_remote_text`.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
@@ -37,21 +38,81 @@ pub enum CallError {
     Remote(String),
 }
 
+/// The step at which a call has failed, whichever process has noticed it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Failure {
+    /// The server has no such service or method. No handler ran.
+    NoHandler,
+    /// The arguments could not be encoded or decoded. No handler ran.
+    Arguments {
+        /// The definition of the arguments that the server knows, if it differs from the caller's.
+        known: Option<Fingerprint>,
+    },
+    /// The handler ran, but its reply could not be encoded or decoded.
+    Reply,
+    /// The handler may or may not have run.
+    Unknown,
+}
+
+impl Failure {
+    /// Whether this failure proves that the call was not executed.
+    pub fn precedes_handler(self) -> bool {
+        matches!(self, Failure::NoHandler | Failure::Arguments { .. })
+    }
+
+    /// Recovers the failure from the text in which a server in another process reports it.
+    ///
+    /// This is the only function that interprets such text. All releases send and expect these
+    /// words, so they are part of the protocol and must not change in [`CallError`].
+    fn from_remote_text(text: &str) -> Failure {
+        let known = || {
+            let (_, expected) = text.split_once(", expected ")?;
+            expected.split_once('(')?.1.split_once(')')?.0.parse().ok()
+        };
+        let begins = |words| text.starts_with(words);
+        if begins("cannot decode the arguments") {
+            Failure::Arguments { known: known() }
+        } else if begins("cannot encode the arguments") {
+            Failure::Arguments { known: None }
+        } else if begins("cannot encode the reply") || begins("cannot decode the reply") {
+            Failure::Reply
+        } else if begins("the server has no service ")
+            || begins("service \"") && text.contains("\" has no method \"")
+        {
+            Failure::NoHandler
+        } else {
+            Failure::Unknown
+        }
+    }
+}
+
 impl CallError {
-    /// The definition of the arguments that the server knows, if it could not decode the arguments.
-    /// No handler ran. [`Encoded::older`](crate::Encoded::older) encodes them for this server.
-    pub fn known_arguments(&self) -> Option<Fingerprint> {
+    /// The step at which the call has failed. Use this, and not the text of the error, to decide
+    /// whether a request was executed.
+    pub fn failure(&self) -> Failure {
         match self {
+            CallError::NoReply => Failure::Unknown,
+            CallError::UnknownService { .. } | CallError::UnknownMethod { .. } => {
+                Failure::NoHandler
+            }
             CallError::Decode {
                 what: "arguments",
                 source: labgob::Error::WrongType { expected, .. },
-            } => Some(*expected),
-            // The text of the same error. Servers of all builds write it in this way.
-            CallError::Remote(text) => {
-                let text = text.strip_prefix("cannot decode the arguments")?;
-                let (_, expected) = text.split_once(", expected ")?;
-                expected.split_once('(')?.1.split_once(')')?.0.parse().ok()
-            }
+            } => Failure::Arguments { known: Some(*expected) },
+            CallError::Encode { what: "arguments", .. }
+            | CallError::Decode { what: "arguments", .. }
+            | CallError::OlderServer { .. } => Failure::Arguments { known: None },
+            CallError::Encode { .. } | CallError::Decode { .. } => Failure::Reply,
+            CallError::Remote(text) => Failure::from_remote_text(text),
+        }
+    }
+
+    /// The definition of the arguments that the server knows, if it could not decode the arguments.
+    /// No handler ran. [`Encoded::older`](crate::Encoded::older) encodes them for this server.
+    pub fn known_arguments(&self) -> Option<Fingerprint> {
+        match self.failure() {
+            Failure::Arguments { known } => known,
             _ => None,
         }
     }

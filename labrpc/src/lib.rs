@@ -82,6 +82,7 @@
 mod caller;
 mod calls;
 mod client_end;
+mod early_builds;
 mod error;
 mod fault;
 mod frame;
@@ -103,7 +104,7 @@ pub const MESSAGE_LIMIT: usize = 1 << 30;
 
 pub use caller::Caller;
 pub use client_end::{ClientEnd, Encoded};
-pub use error::{CallError, NetworkError};
+pub use error::{CallError, Failure, NetworkError};
 pub use fault::LinkFaults;
 pub use name::Name;
 pub use network::{Network, Traffic};

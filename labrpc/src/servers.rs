@@ -102,8 +102,50 @@ impl Servers {
         until: Instant,
         deadline: Instant,
         args: &G::Args,
+        decide: impl FnMut(G::Reply) -> Option<R>,
+    ) -> Result<Answered<R>, Unanswered> {
+        self.ask::<G, R>(until, deadline, args, decide, |_, _| false)
+    }
+
+    /// Like [`ask_until`](Servers::ask_until), for a method that the servers may not offer. It
+    /// gives up if a majority of them lacks the method when asked twice, and no server has answered
+    /// it. Use it only for requests that change nothing, because a silent server may have run one.
+    ///
+    /// # Errors
+    /// [`Unanswered::Rejected`] if the method is missing, and those of `ask_until`.
+    pub fn ask_if_offered<G: Method, R>(
+        &self,
+        deadline: Instant,
+        args: &G::Args,
         mut decide: impl FnMut(G::Reply) -> Option<R>,
     ) -> Result<Answered<R>, Unanswered> {
+        // During a rolling upgrade, the first server that offers the method may not lead yet.
+        let is_offered = std::cell::Cell::new(false);
+        let decide = |reply| {
+            is_offered.set(true);
+            decide(reply)
+        };
+        let mut refusals = vec![0_usize; self.ends.len()];
+        let gives_up = |server: usize, error: &CallError| {
+            refusals[server] += usize::from(error.failure() == crate::Failure::NoHandler);
+            let lacking = refusals.iter().filter(|refusals| **refusals >= 2).count();
+            !is_offered.get() && lacking > refusals.len() / 2
+        };
+        self.ask::<G, R>(deadline, deadline, args, decide, gives_up)
+    }
+
+    /// The retry loop. `gives_up` gets each error that may go away, with the server's position.
+    fn ask<G: Method, R>(
+        &self,
+        until: Instant,
+        deadline: Instant,
+        args: &G::Args,
+        mut decide: impl FnMut(G::Reply) -> Option<R>,
+        mut gives_up: impl FnMut(usize, &CallError) -> bool,
+    ) -> Result<Answered<R>, Unanswered> {
+        // Every server would fail to encode or decode the same values.
+        let is_final =
+            |failure| matches!(failure, crate::Failure::Arguments { .. } | crate::Failure::Reply);
         let mut server = self.first.load(Ordering::Relaxed) % self.ends.len();
         let mut asked = 0;
         let mut pause = FIRST_PAUSE;
@@ -135,12 +177,8 @@ impl Servers {
                         Err(error) => return Err(Unanswered::Rejected(error)),
                     }
                 }
-                Err(error @ (CallError::Encode { .. } | CallError::Decode { .. })) => {
+                Err(error) if is_final(error.failure()) || gives_up(server, &error) => {
                     return Err(Unanswered::Rejected(error));
-                }
-                // The same from a server in another process. Each server would fail in this way.
-                Err(CallError::Remote(text)) if text.starts_with("cannot encode the reply") => {
-                    return Err(Unanswered::Rejected(CallError::Remote(text)));
                 }
                 // The network was set up wrongly. This may be corrected during the run, so ask
                 // again.

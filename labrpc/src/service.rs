@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::network::is_same;
-use crate::{CallError, Caller, MESSAGE_LIMIT};
+use crate::{CallError, Caller, MESSAGE_LIMIT, early_builds};
 
 /// One remote method: its name, its arguments and its reply. Callers and handlers use the same
 /// type. The type has no values; it only identifies the method.
@@ -80,7 +80,7 @@ impl Service {
         self,
         handler: impl Fn(M::Args) -> M::Reply + Send + Sync + 'static,
     ) -> Service {
-        self.add::<M>(false, move |args, call| call.answer(encode::<M>(&handler(args))))
+        self.add::<M>(false, move |args, call| respond::<M>(call, &handler(args)))
     }
 
     /// Adds a handler that may answer after it has returned, from any task. So a waiting call needs
@@ -195,6 +195,15 @@ fn decode<M: Method>(args: &[u8]) -> Result<M::Args, CallError> {
         .map_err(|source| CallError::Decode { what: "arguments", source })
 }
 
+fn respond<M: Method>(call: Box<dyn Caller>, reply: &M::Reply) {
+    if call.may_be_early_build()
+        && let Some(encoded) = early_builds::encode_reply::<M>(reply)
+    {
+        return call.answer(Ok(encoded));
+    }
+    call.answer(encode::<M>(reply));
+}
+
 fn encode<M: Method>(reply: &M::Reply) -> Result<Vec<u8>, CallError> {
     labgob::encode_with_limit(reply, MESSAGE_LIMIT)
         .map_err(|source| CallError::Encode { what: "reply", source })
@@ -217,7 +226,7 @@ impl<M: Method> Responder<M> {
 
     /// Sends the reply to the caller. Never blocks.
     pub fn respond(self, reply: &M::Reply) {
-        self.call.answer(encode::<M>(reply));
+        respond::<M>(self.call, reply);
     }
 
     /// Sends the reply to a caller of another build, which knows `definition` of the reply. Fields

@@ -14,6 +14,10 @@ pub const VERSION: u16 = 1;
 /// The sender's id in the hello of a client. No server has it.
 pub const CLIENT: u32 = 0;
 
+/// A flag in the call id of a hello frame, which older builds leave at 0 and ignore: the sender
+/// reads replies with full fingerprints (see [`labrpc::Caller::may_be_early_build`]).
+pub(crate) const READS_FULL_FINGERPRINTS: u64 = 1;
+
 /// Longest name of a cluster, in bytes.
 pub const MAX_CLUSTER_NAME: usize = 64;
 

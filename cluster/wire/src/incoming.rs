@@ -12,7 +12,7 @@ use log::{info, warn};
 
 use crate::connection::{self, Ended};
 use crate::frame::{self, FrameReader, Kind};
-use crate::hello::{CLIENT, Hello, MAGIC, Refusal};
+use crate::hello::{CLIENT, Hello, MAGIC, READS_FULL_FINGERPRINTS, Refusal};
 use crate::introduction;
 use crate::link::split_names;
 use crate::options::Options;
@@ -49,8 +49,8 @@ fn serve(shared: &Arc<Shared>, id: u64, tcp: net::Stream) {
         Err(_) => return,
     };
     let greeted = greeting(shared, &stream, &mut reader);
-    let from = match greeted {
-        Ok(from) => from,
+    let (from, flags) = match greeted {
+        Ok(greeted) => greeted,
         Err(None) => return, // silent, or no peer of ours: a port gets many visitors
         Err(Some(refusal)) => return refuse(stream, &refusal.to_string()),
     };
@@ -64,7 +64,7 @@ fn serve(shared: &Arc<Shared>, id: u64, tcp: net::Stream) {
         return;
     }
     reader.set_patience(connection::SILENCE);
-    let ended = converse(shared, id, from, &stream, reader);
+    let ended = converse(shared, id, from, flags, &stream, reader);
     if let (true, Some(ended)) = (from != CLIENT, ended) {
         info!(target: "wire", "the connection of server {from} has ended: {ended}");
     }
@@ -97,12 +97,12 @@ fn secured(options: &Options, tcp: net::Stream) -> Option<Stream> {
     }
 }
 
-/// Reads the hello. Returns `None` if it does not arrive in time.
+/// Reads the hello, and returns the sender's id and flags. The error is `None` if no hello arrives.
 fn greeting(
     shared: &Shared,
     stream: &Stream,
     reader: &mut FrameReader<Stream>,
-) -> Result<u32, Option<Refusal>> {
+) -> Result<(u32, u64), Option<Refusal>> {
     let options = &shared.options;
     if !matches!(reader.begins_with(&MAGIC), Ok(true)) {
         return Err(None);
@@ -129,7 +129,7 @@ fn greeting(
     if options.tls.is_some() && !stream.certificate().as_ref().is_some_and(is_certified) {
         return Err(Some(Refusal::Certificate(hello.from)));
     }
-    Ok(hello.from)
+    Ok((hello.from, frame.call))
 }
 
 fn peer(tcp: &net::Stream) -> String {
@@ -167,6 +167,7 @@ fn converse(
     shared: &Arc<Shared>,
     id: u64,
     from: u32,
+    flags: u64,
     stream: &Stream,
     mut reader: FrameReader<Stream>,
 ) -> Option<Ended> {
@@ -225,7 +226,7 @@ fn converse(
         let fits = load.add(bytes, limits.handled_calls, limits.handled_bytes);
         let (outbox, load) = (Arc::clone(&outbox), Arc::clone(&load));
         let answer = (Kind::NoReply, Vec::new());
-        let caller = Box::new(Remote { way, call, bytes, outbox, load, answer });
+        let caller = Box::new(Remote { way, flags, call, bytes, outbox, load, answer });
         let Some((service, method, args)) = split_names(body) else {
             return Err(Ended::Unexpected(Kind::Request));
         };
@@ -266,6 +267,8 @@ impl Load {
 /// that every call ends.
 struct Remote {
     way: Way,
+    /// Of the connection's hello.
+    flags: u64,
     call: u64,
     /// Of the request.
     bytes: usize,
@@ -277,6 +280,10 @@ struct Remote {
 impl Caller for Remote {
     fn is_awaited(&self) -> bool {
         !self.outbox.is_closed()
+    }
+
+    fn may_be_early_build(&self) -> bool {
+        self.flags & READS_FULL_FINGERPRINTS == 0
     }
 
     fn answer(mut self: Box<Self>, outcome: Result<Vec<u8>, CallError>) {

@@ -20,7 +20,7 @@ use log::{info, warn};
 use crate::calls::Calls;
 use crate::connection::{self, Ended};
 use crate::frame::{self, CHUNK, FrameReader, Kind};
-use crate::hello::{Hello, MAGIC, VERSION};
+use crate::hello::{Hello, MAGIC, READS_FULL_FINGERPRINTS, VERSION};
 use crate::introduction::{self, Introduction};
 use crate::options::Options;
 use crate::outbox::{Message, Outbox};
@@ -257,7 +257,7 @@ impl Link {
         };
         let hello = Hello { version: VERSION, from: *me, to: self.to, cluster: cluster.clone() };
         let mut bytes = MAGIC.to_vec();
-        frame::write(&mut bytes, Kind::Hello, false, 0, &hello.encode());
+        frame::write(&mut bytes, Kind::Hello, false, READS_FULL_FINGERPRINTS, &hello.encode());
         stream.write_all(&bytes).map_err(text)?;
         let mut reader = FrameReader::new(stream.try_clone().map_err(text)?, CONNECT);
         let answer = reader.next().map_err(|error| format!("no answer to the hello: {error}"))?;

@@ -8,6 +8,7 @@ mod concurrent;
 mod counts;
 mod crash;
 mod deferred;
+mod early_builds;
 mod faults;
 mod junk;
 mod killed;
