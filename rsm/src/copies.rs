@@ -41,11 +41,13 @@ impl Copies {
 pub(crate) fn save<M: StateMachine>(shared: &Arc<Shared<M>>, index: Index, copy: M) {
     shared.copies.are_used.store(true, Ordering::Relaxed);
     shared.copies.is_writing.store(true, Ordering::Release);
-    let write = shared.format.snapshot_later(copy);
+    let write = shared.format.snapshot_later();
     let to_raft = Arc::clone(shared);
     shared.node.spawn_detached("rsm-snapshot", move || {
-        match guarded(write) {
-            Ok(snapshot) => {
+        let read_back = &to_raft.read_back;
+        match guarded(move || read_back.allows_snapshot(&copy, true).then(|| write(&copy))) {
+            Ok(None) => {}
+            Ok(Some(snapshot)) => {
                 debug!(target: "rsm", "snapshot of {} bytes up to {index}", snapshot.len());
                 to_raft.raft.snapshot(index, snapshot);
             }

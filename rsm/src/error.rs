@@ -12,34 +12,38 @@ pub enum Error {
     /// The machine rejected the saved snapshot.
     #[error("the saved snapshot cannot be used: {0}")]
     Snapshot(#[from] RestoreError),
+    /// The group is new, and could not read back the requests or the state of this machine.
+    #[error("a type of this service cannot be stored: {0}. See docs/stored-types.md")]
+    Type(labgob::Flaw),
 }
 
 /// The reason why a request has no reply.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SubmitError {
-    /// This server does not lead, or has stopped leading. Ask another server. If this one had
-    /// accepted the request, it may still take effect.
+    /// This server is not the leader, or has lost leadership. Retry on another server. If this one
+    /// had already accepted the request, it may still take effect.
     #[error("this server is not the leader: ask another one")]
     WrongLeader,
-    /// The request was not executed within the caller's limit. It may still take effect. This
-    /// server may lead without reaching a majority, so ask another server.
+    /// The request was not executed before the timeout, but may still take effect. This server may
+    /// be a partitioned leader, so retry on another one.
     #[error("the request was not executed in time: ask another server")]
     TimedOut,
-    /// This server leads, but a majority cannot keep up with the requests. Nothing has changed.
-    /// Submit the request again later, or ask another server.
+    /// This server is the leader, but the majority cannot keep up. The request was not proposed.
+    /// Retry later, or on another server.
     #[error("the leader has too many uncommitted requests: submit it again later")]
     Overloaded,
-    /// This server is transferring its leadership. Nothing has changed. Ask another server.
+    /// This server is transferring its leadership, and did not propose the request. Retry
+    /// elsewhere.
     #[error("the leader is transferring its leadership: ask another server")]
     Transferring,
     /// This server was killed. If the request had been accepted, it may still take effect.
     #[error("this server was shut down: ask another one")]
     ShutDown,
-    /// The request has more bytes than `limit`. Nothing has changed. Do not repeat the request.
+    /// The request has more bytes than `limit` and was not proposed. Retrying will not help.
     #[error("a request of {bytes} bytes is too large: at most {limit} are accepted")]
     TooLarge { bytes: usize, limit: usize },
-    /// A member may not know such a request, because it runs an older build. Nothing has changed.
+    /// A member may run an older build that cannot execute this request, which was not proposed.
     /// Upgrade the server, then submit the request again.
     #[error("server {server} cannot execute this request yet: {why}")]
     NotYet {
@@ -49,7 +53,7 @@ pub enum SubmitError {
         /// The build of the server.
         why: String,
     },
-    /// The request cannot be encoded. Do not repeat it.
+    /// The request cannot be encoded, or could not be decoded again. Retrying will not help.
     #[error("the request cannot be encoded: {0}")]
     Encode(String),
 }

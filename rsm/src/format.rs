@@ -1,6 +1,6 @@
 //! The bytes of log entries and of snapshots.
 //!
-//! This is the only place where the rest of the crate meets [`upgrade`](crate::upgrade).
+//! [`upgrade`](crate::upgrade) adds the methods of [`Format`] that exist only for rolling upgrades.
 
 use std::marker::PhantomData;
 use std::sync::Arc;

@@ -14,46 +14,47 @@
 //!     │     reply       │◀───────────────────────┼──────────────────────────┤ the waiter at `index`, if the
 //!     │◀────────────────┤                        │                          │   id is the one it waits for
 //! ```
-//! A waiting caller is found by the log index of its operation and checked by the operation's id.
-//! Ids are never used twice, not even after a restart. The wait ends with
-//! [`SubmitError::WrongLeader`] as soon as the entry may be lost: when another operation is
-//! executed at its index, when this server enters a newer term, or when a snapshot covers the
-//! index. It ends with [`SubmitError::ShutDown`] when the server is killed. A leader that is cut
-//! off learns of no newer term. Its callers keep waiting, because their entries may still commit.
+//! The reader finds the waiting caller by log index. Because another leader may have overwritten
+//! that index, it also compares the operation's id, which is never reused, not even after a
+//! restart. The wait fails with [`SubmitError::WrongLeader`] as soon as the entry may be lost: when
+//! another operation is executed at its index, when this server enters a newer term, or when a
+//! snapshot covers the index. It fails with [`SubmitError::ShutDown`] when the server is killed. A
+//! partitioned leader hears of no newer term, so its callers keep waiting; their entries may still
+//! commit.
 //!
-//! After a wait, `WrongLeader` does not say whether the operation takes effect: its entry may be in
-//! the log of the new leader.
-//! A service that must not execute an operation twice has two choices. [`exactly_once`] is a server
-//! and a clerk for any machine. Versions in the data do the same, as in the key/value service of
-//! the 2025 labs.
+//! `WrongLeader` after a wait does not tell you whether the operation takes effect, because the new
+//! leader may have its entry too.
+//! If a retry must not execute an operation twice, use [`exactly_once`], which provides a server
+//! and a clerk for any machine, or put versions in the data, as lab 4's key/value service does.
 //!
 //! # Reads
-//! A read needs no log entry ([`Rsm::read`]). Raft confirms that this server still leads. The read
-//! is answered once the machine has executed everything that was committed when the read arrived.
-//! With [`Rsm::read_then`] no task waits: the closure holds the right to answer, such as a
-//! [`labrpc::Responder`].
+//! A read needs no log entry ([`Rsm::read`]). Raft confirms that this server is still the leader,
+//! and the read is answered once the machine has executed everything that was committed when the
+//! read arrived. [`Rsm::read_then`] does the same without blocking a task: you pass a callback,
+//! which typically owns a [`labrpc::Responder`].
 //!
-//! # A machine that fails
-//! A panic in [`StateMachine::do_op`], [`Snapshot::snapshot`] or [`Snapshot::restore`] stops its
-//! server on threads: the server no longer leads, every caller gets [`SubmitError::ShutDown`], and
-//! the log names the entry. (In a simulation the panic fails the run.) After a panic, the state of
-//! the machine may differ from that of the other servers.
+//! # Panics in the state machine
+//! After a panic in [`StateMachine::do_op`], [`Snapshot::snapshot`] or [`Snapshot::restore`], the
+//! state may differ from that of the other servers. On threads, the server therefore stops: it
+//! gives up leadership, fails every caller with [`SubmitError::ShutDown`], and logs the index of
+//! the entry. In a simulation, the panic fails the run.
 //!
 //! # Snapshots
 //! If [`Options::max_raft_state`] is set, rsm takes a snapshot whenever the saved Raft state
 //! approaches the limit, and Raft discards the log up to the snapshot. A machine that drops much of
-//! its state can cause an earlier snapshot ([`Snapshot::take_freed_bytes`]).
+//! its state can ask for an earlier snapshot ([`Snapshot::take_freed_bytes`]).
 //!
-//! # New builds
-//! Requests and states can get new parts ([`labgob`]'s documentation has the rule), and old logs and
-//! snapshots are read. A machine that declares a [`VERSION`](StateMachine::VERSION) can also be
-//! upgraded one server after the other, while the group serves.
+//! # Stored types and upgrades
+//! A new group refuses to start if it could not read back its requests or its state
+//! ([`Error::Type`]). You can later add fields and variants to these types, following [`labgob`]'s
+//! rules, and old logs and snapshots remain readable. A machine that declares a
+//! [`VERSION`](StateMachine::VERSION) also supports rolling upgrades.
 //!
 //! # Time and waiting
 //! [`timed`] gives a service deadlines, and [`queries`] lets its clients wait for a state.
 //!
 //! # Left out on purpose
-//! Keys and values: only the machine interprets operations.
+//! rsm knows nothing about keys and values, because only the machine interprets operations.
 #![forbid(unsafe_code)]
 
 mod compaction;
@@ -65,6 +66,7 @@ mod marks;
 mod operation;
 mod pending;
 pub mod queries;
+mod read_back;
 mod reader;
 mod request;
 mod serve;
@@ -141,7 +143,8 @@ impl<M: StateMachine> Rsm<M> {
     /// starts Raft. Returns quickly.
     ///
     /// # Errors
-    /// [`Error`] if the saved state cannot be read. The disk is then left unchanged.
+    /// [`Error`] if the server cannot use the saved state or the machine. The disk is then left
+    /// unchanged.
     pub fn start(options: Options, machine: M) -> Result<Rsm<M>, Error> {
         Rsm::launch(options, None, machine)
     }
@@ -164,6 +167,7 @@ impl<M: StateMachine> Rsm<M> {
         directory: Option<raft::Directory>,
         mut machine: M,
     ) -> Result<Rsm<M>, Error> {
+        let read_back = read_back::ReadBack::new(&machine, &options, directory.as_ref())?;
         let Options { peers, me, persister, max_raft_state, tuning } = options;
         Mark::declare();
         let format = Format::new();
@@ -197,6 +201,7 @@ impl<M: StateMachine> Rsm<M> {
             is_stopping: AtomicBool::new(false),
             format,
             copies: copies::Copies::default(),
+            read_back,
         });
         let compaction = Compaction::new(max_raft_state);
         let to_reader = Arc::clone(&shared);
@@ -210,13 +215,13 @@ impl<M: StateMachine> Rsm<M> {
         Ok(Rsm { shared })
     }
 
-    /// Proposes `request` and returns. `then` is called once: with the reply after this server has
-    /// executed the request, or with an error. No task waits: `then` can hold the right to answer a
-    /// client, such as a [`labrpc::Responder`].
+    /// Proposes `request` without blocking. The callback `then` is called once, with the reply
+    /// after this server has executed the request, or with an error. It typically owns a
+    /// [`labrpc::Responder`], so that no task has to wait.
     ///
-    /// With a `patience`, the wait ends after that time with [`SubmitError::TimedOut`], and the
-    /// request may still take effect. Servers need this limit because a leader that is cut off from
-    /// the majority does not notice it at once.
+    /// `patience` is a timeout, after which `then` gets [`SubmitError::TimedOut`] although the
+    /// request may still take effect. Servers need one because a leader does not notice immediately
+    /// that it is partitioned from the majority.
     ///
     /// `then` runs without a lock on the task that ends the wait, which may be the caller's own. It
     /// must not block: other callers are answered by the same task. If this server crashes, or is
@@ -229,6 +234,9 @@ impl<M: StateMachine> Rsm<M> {
     ) {
         let shared = &self.shared;
         if let Err(error) = self.leads() {
+            return then(Err(error));
+        }
+        if let Err(error) = shared.read_back.check_request::<M>(&request) {
             return then(Err(error));
         }
         let id = shared.ids.next();
@@ -307,7 +315,7 @@ impl<M: StateMachine> Rsm<M> {
         self.submit_and_wait(None, request).recv().unwrap_or(Err(SubmitError::ShutDown))
     }
 
-    /// [`submit`](Rsm::submit) with a limit for the wait.
+    /// [`submit`](Rsm::submit) with a timeout.
     ///
     /// # Errors
     /// [`SubmitError::TimedOut`] after `patience`; the request may still take effect. Also those of
@@ -425,8 +433,8 @@ impl<M: StateMachine> Rsm<M> {
         self.shared.raft.transfer_leadership(target)
     }
 
-    /// Stops this server. If it leads, it first answers the requests under way, which takes at most
-    /// as long as an election, and transfers its leadership.
+    /// Stops this server. If it leads, it first answers the requests in progress, which takes at
+    /// most as long as an election, and transfers its leadership.
     #[track_caller]
     pub fn shutdown(&self) {
         if self.leads().is_ok() {
@@ -436,7 +444,8 @@ impl<M: StateMachine> Rsm<M> {
         self.shared.stop();
     }
 
-    /// Stops this server at once. Waiting and later requests end with [`SubmitError::ShutDown`].
+    /// Stops this server immediately. Waiting and later requests fail with
+    /// [`SubmitError::ShutDown`].
     pub fn kill(&self) {
         self.shared.stop();
     }

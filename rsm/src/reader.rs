@@ -89,6 +89,9 @@ fn compact<M: StateMachine>(shared: &Arc<Shared<M>>, index: Index, compaction: &
             drop(machine);
             return crate::copies::save(shared, index, copy);
         }
+        if !shared.read_back.allows_snapshot(&*machine, false) {
+            return;
+        }
         let snapshot = shared.format.snapshot(&machine);
         drop(machine);
         debug!(target: "rsm", "snapshot of {} bytes up to {index}", snapshot.len());

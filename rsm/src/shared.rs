@@ -30,6 +30,7 @@ pub(crate) struct Shared<M: StateMachine> {
     pub(crate) is_stopping: AtomicBool,
     pub(crate) format: Format<M>,
     pub(crate) copies: Copies,
+    pub(crate) read_back: crate::read_back::ReadBack,
 }
 
 impl<M: StateMachine> Shared<M> {

@@ -38,19 +38,20 @@ pub trait StateMachine: Snapshot + Send + 'static {
     /// state after a panic is unknown.
     fn do_op(&mut self, request: Self::Request) -> Self::Reply;
 
-    /// The version of the machine's behaviour. Increase it when a new build does something else for
-    /// a request that exists already. Until all servers run the new build, `do_op` must still do
-    /// what the old build did: see [`upgraded`](StateMachine::upgraded).
+    /// The version of the machine's behaviour. Increase it when a new build handles an existing
+    /// request differently. Until all servers run the new build, `do_op` must still behave as the
+    /// old build did: see [`upgraded`](StateMachine::upgraded).
     const VERSION: u32 = 0;
 
-    /// Whether the log records the definitions of requests and state, so that servers can be
-    /// upgraded one after the other while the group serves. [`exactly_once`](crate::exactly_once)
-    /// always does this. A machine without it must be stopped on all servers before a new build
-    /// starts. Register [`Rsm::services`](crate::Rsm::services), so that members can ask each other.
+    /// Whether the log records the definitions of requests and state, which rolling upgrades need.
+    /// [`exactly_once`](crate::exactly_once) always does. Without it, you must stop all servers
+    /// before you start a new build. With it, register [`Rsm::services`](crate::Rsm::services), so
+    /// that the members can ask each other about their builds.
     const ANNOUNCES: bool = Self::VERSION > 0;
 
-    /// A copy for a snapshot, if copying takes much less time and memory than writing the state. The
-    /// machine then goes on while the copy is written. With the default, `None`, it waits.
+    /// Returns a copy from which a snapshot is written in the background. Implement it if copying
+    /// takes much less time and memory than encoding. With the default, `None`, the machine
+    /// executes no requests while its snapshot is encoded.
     fn copy_to_save(&self) -> Option<Self>
     where
         Self: Sized,
@@ -58,15 +59,16 @@ pub trait StateMachine: Snapshot + Send + 'static {
         None
     }
 
-    /// Frees the state, because a snapshot replaces it. Otherwise both are in memory for a moment.
+    /// Called before a snapshot replaces the state. Free large data here, so that the old and the
+    /// new state are not in memory together.
     fn discard(&mut self) {}
 
-    /// All servers run `version` or a later one, and do so from this log entry on. Called once on
-    /// every server, between the same requests. To behave differently from now on, note it in a new
-    /// field of the state. The rules of [`do_op`](StateMachine::do_op) hold.
+    /// Activates `version`, now that all servers run it or a later one. Every server calls this
+    /// once, at the same position in the log. To behave differently from now on, record that in a
+    /// new field of the state. The rules of [`do_op`](StateMachine::do_op) apply.
     ///
-    /// Before this call, all new fields of the state are set to their defaults, because servers may
-    /// have executed earlier requests with different builds.
+    /// Just before this call, all new fields of the state are reset to their defaults, because the
+    /// servers may have executed earlier requests with different builds.
     fn upgraded(&mut self, version: u32) {
         let _ = version;
     }
@@ -102,6 +104,13 @@ pub trait Snapshot {
         Vec::new()
     }
 
+    /// The values that [`snapshot`](Snapshot::snapshot) writes with labgob. A server checks that it
+    /// can read them back before it relies on a snapshot. With the default, an empty list, nothing
+    /// is checked.
+    fn stored_values(&self) -> Vec<&dyn labgob::RoundTrip> {
+        Vec::new()
+    }
+
     /// [`snapshot`](Snapshot::snapshot) for servers that know only these older definitions.
     fn snapshot_as(&self, definitions: &[labgob::Fingerprint]) -> Vec<u8> {
         let _ = definitions;
@@ -129,16 +138,14 @@ impl<S: Serialize + DeserializeOwned + 'static> Snapshot for S {
         vec![labgob::Description::of::<S>()]
     }
 
+    fn stored_values(&self) -> Vec<&dyn labgob::RoundTrip> {
+        vec![self]
+    }
+
     fn snapshot_as(&self, definitions: &[labgob::Fingerprint]) -> Vec<u8> {
         let [definition] = definitions else { return self.snapshot() };
         let older = labgob::encode_as(self, *definition, labgob::NewFields::Drop, labgob::NO_LIMIT);
-        let is_shallow = labgob::Description::of::<S>().in_full(*definition) != *definition;
-        let older = older.and_then(|bytes| match is_shallow {
-            true => labgob::decode_with_limit::<S>(&bytes, labgob::NO_LIMIT).map(|_| bytes),
-            false => Ok(bytes),
-        });
-        // An old field holds a new variant before the upgrade, which the machine must avoid. Or the
-        // bytes are ambiguous, so that this server could not start from them.
+        // An old field holds a new variant before the upgrade, which the machine must avoid.
         older.unwrap_or_else(|error| {
             log::error!(target: "rsm", "older builds cannot read the state: {error}");
             self.snapshot()

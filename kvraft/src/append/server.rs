@@ -2,18 +2,23 @@
 //! clients need to open a session.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kvapi::Error;
 use labrpc::{Method, Service};
 use rsm::SubmitError;
+use rsm::exactly_once::Backlog;
 
-use super::machine::{Machine, Sessions};
+use super::machine::{Machine, Request, Sessions};
 use super::messages::{
     GetArgs, GetReply, PutAppendArgs, PutAppendError, PutAppendReply, TimeArgs, TimeReply,
 };
 use crate::marks::Mark;
 use crate::replica::Replica;
 use rsm::sessions::SESSION_WINDOW;
+
+/// The longest time for which the RPC `Time` waits for a new leader to catch up with its log.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 macro_rules! methods {
     ($($(#[$doc:meta])* $name:ident: $args:ty => $reply:ty;)+) => {$(
@@ -71,8 +76,9 @@ impl Replica<Machine> {
 
     /// The services to register under the server's name.
     pub fn services(&self) -> [Service; 2] {
-        let on_time = self.clone();
-        let service = Service::new(Get::SERVICE).method::<Time>(move |TimeArgs {}| on_time.time());
+        let (on_time, backlog) = (self.clone(), Backlog::default());
+        let service =
+            Service::new(Get::SERVICE).method::<Time>(move |TimeArgs {}| on_time.time(&backlog));
         let rsm = self.rsm();
         let service = rsm.serve::<PutAppend>(service, |done| PutAppendReply {
             outcome: match done {
@@ -90,10 +96,15 @@ impl Replica<Machine> {
         rsm.services(service)
     }
 
-    /// This server may lag behind. A session that is opened at an earlier time ends earlier, which
-    /// does no harm.
-    fn time(&self) -> TimeReply {
-        let outcome = if self.rsm().raft().state().is_leader() {
+    /// After a restart, a new leader has executed nothing since its snapshot. A session opened at
+    /// that old time could have ended before its first write, which would then fail with
+    /// [`Error::Maybe`]. So such a leader first commits a Get, and with it the rest of its log.
+    fn time(&self, backlog: &Backlog) -> TimeReply {
+        let catch_up = || {
+            let get = Request::Get(GetArgs { key: String::new() });
+            self.rsm().submit_within(CATCH_UP_TIMEOUT, get).is_ok()
+        };
+        let outcome = if backlog.is_executed(self.rsm()) || catch_up() {
             Ok(self.rsm().with_machine(|machine| machine.sessions().now()))
         } else {
             Err(Error::WrongLeader)

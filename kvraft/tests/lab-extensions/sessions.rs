@@ -237,3 +237,20 @@ fn a_snapshot_has_all_answers() {
         check_snapshots(Machine::new(Sessions::new(40)), restart, execute, writes);
     });
 }
+
+/// After a restart, the leader has executed nothing of a log that spans several session windows.
+#[test]
+fn the_first_append_after_a_restart_has_a_known_result() {
+    lab_test!(|| {
+        let (h, _) =
+            Servers { max_raft_state: None, session_window: 5, ..Servers::new(3) }.set_up();
+        let group = h.cluster().group(0);
+        h.cluster().begin("Test: the first append after a restart");
+        let ck = h.make_clerk();
+        (0..20).for_each(|_| h.append(&ck, "old", "x"));
+        group.shutdown();
+        group.start_servers();
+        assert_eq!(h.make_clerk().bare().append("new", "x"), Ok(()));
+        h.cleanup();
+    });
+}

@@ -35,25 +35,11 @@ impl From<Unanswered> for CallError {
     fn from(unanswered: Unanswered) -> CallError {
         match unanswered {
             Unanswered::TimedOut => CallError::TimedOut,
-            Unanswered::Rejected(error) if precedes_handler(&error) => {
+            Unanswered::Rejected(error) if error.failure().precedes_handler() => {
                 CallError::Rejected(error.to_string())
             }
             Unanswered::Rejected(error) => CallError::Unreadable(error.to_string()),
         }
-    }
-}
-
-/// Whether this error proves that no handler ran.
-fn precedes_handler(error: &labrpc::CallError) -> bool {
-    use labrpc::CallError::{Decode, Encode, OlderServer, Remote, UnknownMethod, UnknownService};
-    match error {
-        Encode { what, .. } | Decode { what, .. } => *what == "arguments",
-        OlderServer { .. } | UnknownService { .. } | UnknownMethod { .. } => true,
-        // The texts of the first two, from a server in another process.
-        Remote(text) => ["cannot encode the arguments", "cannot decode the arguments"]
-            .iter()
-            .any(|start| text.starts_with(start)),
-        _ => false,
     }
 }
 

@@ -23,16 +23,16 @@ impl<M: Service> Hosts for ExactlyOnce<M> {
 }
 
 /// Finds out whether a new leader has executed the entries of earlier terms.
-#[derive(Default)]
-pub(crate) struct Backlog {
+#[derive(Default, Debug)]
+pub struct Backlog {
     /// The last term that was checked, and the end of the log at its first check.
     end: labrt::Mutex<(Term, Index)>,
 }
 
 impl Backlog {
     /// Whether this server leads, and has executed all entries that it had at its election. If not,
-    /// this starts their commit.
-    pub(crate) fn is_executed<H: Hosts>(&self, rsm: &Rsm<H>) -> bool {
+    /// this starts their commit with [`Rsm::write_first_entry_of_term`].
+    pub fn is_executed<M: StateMachine>(&self, rsm: &Rsm<M>) -> bool {
         let status = rsm.raft().state();
         if !status.is_leader() {
             return false;

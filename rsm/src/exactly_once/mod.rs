@@ -34,7 +34,7 @@ mod turns;
 
 use std::marker::PhantomData;
 
-use labgob::{Description, Fingerprint};
+use labgob::{Description, Fingerprint, RoundTrip};
 use labrpc::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -43,6 +43,8 @@ use crate::sessions::{Admission, RequestId, Sessions, Stamp};
 use crate::state_machine::{RestoreError, Snapshot, StateMachine};
 use crate::{Accepts, Request};
 pub use clerk::{CallError, Clerk};
+#[doc(hidden)]
+pub use handlers::Backlog;
 pub use server::Server;
 
 /// A machine that is offered as a service. The replicated state includes the last reply to each
@@ -104,6 +106,10 @@ impl<M: Service> Snapshot for ExactlyOnce<M> {
     fn definitions() -> Vec<Description> {
         let sessions = Description::of::<Sessions<M::Reply>>();
         [vec![sessions], M::definitions()].concat()
+    }
+
+    fn stored_values(&self) -> Vec<&dyn RoundTrip> {
+        [self.sessions.stored_values(), self.machine.stored_values()].concat()
     }
 
     fn snapshot_as(&self, definitions: &[Fingerprint]) -> Vec<u8> {

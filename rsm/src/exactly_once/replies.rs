@@ -32,18 +32,22 @@ pub(super) fn client<M: Service>() -> Client {
 /// The right to answer one request.
 pub(crate) struct Caller<M: Service> {
     responder: Responder<Call<M>>,
-    /// Set if the clerk may not read the full fingerprint.
-    shallow: Option<Fingerprint>,
+    /// The fingerprint that the clerk reads, if the reply has two.
+    definition: Option<Fingerprint>,
 }
 
 impl<M: Service> Caller<M> {
     pub(super) fn new(id: RequestId, responder: Responder<Call<M>>) -> Caller<M> {
         let shallow = Fingerprint::shallow_of::<Answer<M::Reply>>();
-        Caller { responder, shallow: shallow.filter(|_| id.number <= FULL_AFTER) }
+        let definition = shallow.map(|shallow| match id.number <= FULL_AFTER {
+            true => shallow,
+            false => Fingerprint::of::<Answer<M::Reply>>(),
+        });
+        Caller { responder, definition }
     }
 
     pub(crate) fn respond(self, answer: &Answer<M::Reply>) {
-        match self.shallow {
+        match self.definition {
             Some(definition) => self.responder.respond_as(answer, definition),
             None => self.responder.respond(answer),
         }

@@ -47,7 +47,8 @@
 //!   clerk ◀───── answer ──────────── entries …  query() = Some
 //! ```
 //! Waiters are no part of the replicated state. The leader holds a call for a second at most, and
-//! the clerk then renews it. So the clerk notices a leader that has died, and finds the next one.
+//! the clerk then renews it, which is how it notices a leader that has died. A renewed call keeps
+//! its place in line as long as the leader stays the same.
 //!
 //! An answer that comes and goes within one batch, or between two leaders, is missed. So ask for a
 //! state that lasts, such as "the revision is at least 7", and not for an event.
@@ -68,7 +69,7 @@ use crate::Rsm;
 use crate::exactly_once::handlers::Hosts;
 use crate::exactly_once::{Answer, CallError, Clerk, Server, Service};
 use crate::sessions::SessionId;
-use waiters::Waiters;
+use waiters::{Waiter, Waiters};
 
 /// The largest query for which a client can wait, in encoded bytes.
 pub const MAX_WAITING_QUERY_BYTES: usize = 16 << 10;
@@ -90,7 +91,7 @@ pub trait Queries: Service {
     /// waiting.
     ///
     /// It runs after each batch of entries, once for each different query that clients wait for.
-    /// The machine stands still meanwhile, so keep it short. A panic stops this server.
+    /// No request is executed meanwhile, so keep it short. A panic stops this server.
     fn query(&self, query: &Self::Query) -> Option<Self::Answer>;
 
     /// The number of clients that get this answer, among those that wait for equal queries. By
@@ -150,7 +151,9 @@ pub(crate) fn serve<H: Hosts<Service = M>, M: Queries>(
             return read(&rsm, caller, look, |_, caller, seen| caller.respond(&Answer::Done(seen)));
         };
         let (waiters, until) = (Arc::clone(&waiters), labrt::now() + left.min(HOLD_TIME));
-        let hold = move |rsm: &Rsm<H>, caller, ()| waiters.add(rsm, query, session, until, caller);
+        let hold = move |rsm: &Rsm<H>, caller, ()| {
+            waiters.add(rsm, query, Waiter::new(caller, session, until, left > HOLD_TIME));
+        };
         read(&rsm, caller, |_| (), hold);
     })
 }
@@ -180,8 +183,8 @@ impl<M: Queries> Clerk<M> {
     /// Blocks until the leader has run the query, and returns its result.
     ///
     /// # Errors
-    /// [`CallError::Rejected`] or [`CallError::Unreadable`] if the servers do not know the query,
-    /// or this client does not know the answer.
+    /// [`CallError::Rejected`] if the servers offer no queries or do not know this one.
+    /// [`CallError::Unreadable`] if this client cannot decode the answer.
     pub fn query(&self, query: M::Query) -> Result<Option<M::Answer>, CallError> {
         self.query_until(NEVER, query)
     }
@@ -233,6 +236,6 @@ impl<M: Queries> Clerk<M> {
             Answer::Rejected(reason) => Some(Err(CallError::Rejected(reason))),
             Answer::NotLeader | Answer::SessionEnded => None,
         };
-        self.servers.ask_until::<Ask<M>, _>(deadline, question, decided)?.answer
+        self.servers.ask_if_offered::<Ask<M>, _>(deadline, question, decided)?.answer
     }
 }

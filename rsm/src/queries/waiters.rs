@@ -11,7 +11,7 @@ use labrpc::Responder;
 use labrt::{Condvar, Instant, Mutex};
 use raft::Index;
 
-use super::{Ask, MAX_WAITING_QUERY_BYTES, Queries};
+use super::{Ask, HOLD_TIME, MAX_WAITING_QUERY_BYTES, Queries};
 use crate::Rsm;
 use crate::exactly_once::handlers::Hosts;
 use crate::exactly_once::{Answer, ExactlyOnce};
@@ -40,17 +40,37 @@ struct Inbox<M: Queries> {
     awaits_entry: bool,
 }
 
-struct Waiter<M: Queries> {
+pub(super) struct Waiter<M: Queries> {
     caller: Responder<Ask<M>>,
     session: SessionId,
     /// When the call is returned without an answer.
     until: Instant,
+    /// Whether the client's own deadline is later, so that it will renew the call.
+    will_renew: bool,
+    /// Its place in the line: lower tickets are woken first.
+    ticket: u64,
 }
 
-/// The waiters with equal queries, in the order of their arrival.
+impl<M: Queries> Waiter<M> {
+    pub(super) fn new(
+        caller: Responder<Ask<M>>,
+        session: SessionId,
+        until: Instant,
+        will_renew: bool,
+    ) -> Waiter<M> {
+        Waiter { caller, session, until, will_renew, ticket: 0 }
+    }
+}
+
+/// The waiters with equal queries, in the order of their tickets.
 struct Line<M: Queries> {
     query: M::Query,
     waiters: VecDeque<Waiter<M>>,
+    last_ticket: u64,
+    /// The tickets of clients that are renewing their calls, with the time at which they left. A
+    /// ticket is kept for [`HOLD_TIME`], so there are no more of them than there were waiters. For
+    /// the first [`CLAIM_TIME`], nobody overtakes its holder.
+    renewing: BTreeMap<(SessionId, u64), Instant>,
     claims: Vec<Claim>,
     /// The last executed entry when the query was run. `None` if it must run again in any case.
     checked_at: Option<Index>,
@@ -80,22 +100,20 @@ impl<M: Queries> Waiters<M> {
         self: Arc<Self>,
         rsm: &Rsm<H>,
         query: M::Query,
-        session: SessionId,
-        until: Instant,
-        caller: Responder<Ask<M>>,
+        waiter: Waiter<M>,
     ) {
         let key = match labgob::encode_with_limit(&query, MAX_WAITING_QUERY_BYTES) {
             Ok(key) => key,
-            Err(error) => return caller.respond(&Answer::Rejected(error.to_string())),
+            Err(error) => return waiter.caller.respond(&Answer::Rejected(error.to_string())),
         };
         let mut inbox = self.inbox.lock();
         if inbox.count >= M::MAX_WAITERS {
             drop(inbox);
             let reason = format!("{} clients wait already: try again later", M::MAX_WAITERS);
-            return caller.respond(&Answer::Rejected(reason));
+            return waiter.caller.respond(&Answer::Rejected(reason));
         }
         inbox.count += 1;
-        inbox.arrived.push((key, query, Waiter { caller, session, until }));
+        inbox.arrived.push((key, query, waiter));
         let had_task = std::mem::replace(&mut inbox.has_task, true);
         drop(inbox);
         if had_task {
@@ -117,7 +135,7 @@ impl<M: Queries> Waiters<M> {
             let mut released = Vec::new();
             lines.retain(|_, line| {
                 line.release(rsm, applied, &mut released);
-                !line.waiters.is_empty() || !line.claims.is_empty()
+                !line.waiters.is_empty() || !line.claims.is_empty() || !line.renewing.is_empty()
             });
             // The places are free before the answers leave, because a client may wait again at
             // once.
@@ -158,13 +176,19 @@ impl<M: Queries> Waiters<M> {
 
 impl<M: Queries> Line<M> {
     fn new(query: M::Query) -> Line<M> {
-        Line { query, waiters: VecDeque::new(), claims: Vec::new(), checked_at: None }
+        let (waiters, renewing) = (VecDeque::new(), BTreeMap::new());
+        Line { query, waiters, last_ticket: 0, renewing, claims: Vec::new(), checked_at: None }
     }
 
-    fn push(&mut self, waiter: Waiter<M>) {
+    fn push(&mut self, mut waiter: Waiter<M>) {
         // A client that waits again has no use for its last answer.
         self.claims.retain(|claim| claim.session != waiter.session);
-        self.waiters.push_back(waiter);
+        let of_session = (waiter.session, 0)..=(waiter.session, u64::MAX);
+        let kept = self.renewing.extract_if(of_session, |_, _| true).next();
+        self.last_ticket += 1;
+        waiter.ticket = kept.map_or(self.last_ticket, |((_, ticket), _)| ticket);
+        let place = self.waiters.partition_point(|other| other.ticket < waiter.ticket);
+        self.waiters.insert(place, waiter);
         self.checked_at = None;
     }
 
@@ -177,10 +201,12 @@ impl<M: Queries> Line<M> {
     ) {
         if !rsm.raft().state().is_leader() {
             self.claims.clear();
+            self.renewing.clear();
             return released.push((self.waiters.drain(..).collect(), Answer::NotLeader));
         }
         let now = labrt::now();
         self.waiters.retain(|waiter| waiter.caller.is_awaited());
+        self.renewing.retain(|_, left_at| now < *left_at + HOLD_TIME);
         if self.checked_at.replace(applied) != Some(applied) || !self.claims.is_empty() {
             match guarded(|| rsm.with_machine(|state| self.wake(state.hosted(), now))) {
                 Ok(None) => {}
@@ -198,6 +224,8 @@ impl<M: Queries> Line<M> {
             let (over, left): (VecDeque<_>, _) =
                 self.waiters.drain(..).partition(|waiter| waiter.until <= now);
             self.waiters = left;
+            let renewing = over.iter().filter(|waiter| waiter.will_renew);
+            self.renewing.extend(renewing.map(|waiter| ((waiter.session, waiter.ticket), now)));
             released.push((over.into(), Answer::Done(None)));
         }
     }
@@ -208,7 +236,7 @@ impl<M: Queries> Line<M> {
         self.claims.retain(|it| now < it.until && last_request(it.session) == it.last_request);
         let answer = state.machine().query(&self.query)?;
         let wanted = M::waiters_to_wake(&self.query, &answer);
-        let count = wanted.saturating_sub(self.claims.len()).min(self.waiters.len());
+        let count = self.waiters_among_first(wanted.saturating_sub(self.claims.len()), now);
         if wanted != usize::MAX {
             self.claims.extend(self.waiters.range(..count).map(|&Waiter { session, .. }| Claim {
                 session,
@@ -217,5 +245,22 @@ impl<M: Queries> Line<M> {
             }));
         }
         Some((answer, count))
+    }
+
+    /// The number of waiters in the first `places` of the line. Clients that are renewing their
+    /// calls take the others.
+    fn waiters_among_first(&mut self, places: usize, now: Instant) -> usize {
+        let expected = self.renewing.iter().filter(|(_, left_at)| now < **left_at + CLAIM_TIME);
+        let mut tickets: Vec<u64> = expected.map(|((_, ticket), _)| *ticket).collect();
+        tickets.sort_unstable();
+        let is_first = |(present, waiter): &(usize, &Waiter<M>)| {
+            present + tickets.partition_point(|ticket| *ticket < waiter.ticket) < places
+        };
+        let count = self.waiters.iter().enumerate().take_while(is_first).count();
+        if count < places.min(self.waiters.len()) {
+            // If those clients do not return, their places pass on without a further entry.
+            self.checked_at = None;
+        }
+        count
     }
 }

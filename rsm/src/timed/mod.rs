@@ -43,7 +43,7 @@ mod server;
 
 use std::fmt;
 
-use labgob::{Description, Fingerprint, NO_LIMIT};
+use labgob::{Description, Fingerprint, NO_LIMIT, RoundTrip};
 use serde::{Deserialize, Serialize};
 
 use crate::exactly_once::handlers::Hosts;
@@ -155,6 +155,10 @@ impl<M: Timed> Snapshot for Clocked<M> {
 
     fn definitions() -> Vec<Description> {
         [Clock::definitions(), ExactlyOnce::<M>::definitions()].concat()
+    }
+
+    fn stored_values(&self) -> Vec<&dyn RoundTrip> {
+        self.service.stored_values()
     }
 
     fn snapshot_as(&self, definitions: &[Fingerprint]) -> Vec<u8> {

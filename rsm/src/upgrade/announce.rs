@@ -56,14 +56,6 @@ impl Releases {
         }
     }
 
-    /// Whether the command has a shallow fingerprint, and can be read in several ways.
-    fn is_ambiguous<M: StateMachine>(&self, definition: Fingerprint, command: &[u8]) -> bool {
-        let read = || labgob::decode_with_limit::<Operation<M::Request>>(command, NO_LIMIT);
-        definition != self.own.requests.fingerprint
-            && self.own.requests.in_full(definition) != definition
-            && matches!(read(), Err(labgob::Error::Ambiguous { .. }))
-    }
-
     /// Asks a member whether it can execute this server's release, again if a message is lost.
     fn ask(&self, member: &ClientEnd, patience: Duration) -> Readiness {
         let until = labrt::now() + patience;
@@ -163,10 +155,11 @@ impl<M: StateMachine> Rsm<M> {
     }
 
     /// Encodes an operation so that all members can read it. `None`: some member may not know such
-    /// a request.
+    /// a request. `has_failed`: an announcement was just tried, and a member was not ready for it.
     fn encode_for_all(
         &self,
         operation: &Operation<M::Request>,
+        has_failed: bool,
     ) -> Result<Option<Vec<u8>>, SubmitError> {
         let releases = self.releases();
         let Some(definition) = releases.definition_of_requests(&self.shared.raft) else {
@@ -177,9 +170,11 @@ impl<M: StateMachine> Rsm<M> {
         } else if Some(definition) == Fingerprint::shallow_of::<Operation<M::Request>>() {
             self.attempt(Rsm::upgrade); // no new request would start it
         }
+        let is_ambiguous = labgob::is_ambiguous::<Operation<M::Request>>;
         match labgob::encode_as(operation, definition, NewFields::Refuse, NO_LIMIT) {
-            // No server of this build could execute it.
-            Ok(command) if releases.is_ambiguous::<M>(definition, &command) => Ok(None),
+            // Release 0.1.5 would stop at this entry, so try to move the group to full fingerprints
+            // first. If that fails, the members are even older, and can read it.
+            Ok(command) if !has_failed && is_ambiguous(&command) => Ok(None),
             Ok(command) => Ok(Some(command)),
             Err(labgob::Error::New { .. }) => Ok(None),
             Err(error) => Err(error.into()),
@@ -211,6 +206,9 @@ impl<M: StateMachine> Rsm<M> {
         if !self.shared.format.is_upgrading() || self.leads().is_err() {
             return self.submit_then(patience, request, then);
         }
+        if let Err(error) = self.shared.read_back.check_request::<M>(&request) {
+            return then(Err(error));
+        }
         self.submit_or_wait(patience, Operation { id: self.shared.ids.next(), request }, then);
     }
 
@@ -220,7 +218,7 @@ impl<M: StateMachine> Rsm<M> {
         operation: Operation<M::Request>,
         then: impl FnOnce(Result<M::Reply, SubmitError>) + Send + 'static,
     ) {
-        match self.encode_for_all(&operation) {
+        match self.encode_for_all(&operation, false) {
             Ok(Some(command)) => self.propose_then(operation.id, patience, command, then),
             Ok(None) => self.wait_for_announcement(patience, operation, then),
             Err(error) => then(Err(error)),
@@ -242,7 +240,8 @@ impl<M: StateMachine> Rsm<M> {
             if rsm.raft().state().term != term {
                 return then(Err(SubmitError::WrongLeader));
             }
-            match rsm.encode_for_all(&operation) {
+            let has_failed = matches!(announced, Err(SubmitError::NotYet { .. }));
+            match rsm.encode_for_all(&operation, has_failed) {
                 // Also if a request before it was rejected.
                 Ok(Some(command)) => rsm.propose_then(operation.id, patience, command, then),
                 // Clients ask again.
@@ -361,7 +360,14 @@ impl<M: StateMachine> Rsm<M> {
     ///
     /// The machine must ignore a second copy of a request, as those of
     /// [`exactly_once`](crate::exactly_once) do: the entry may repeat the last one.
+    ///
+    /// Does nothing unless the machine sets [`ANNOUNCES`](StateMachine::ANNOUNCES), because the log
+    /// of any other machine has no kind of entry that changes nothing. Submit a read instead, as
+    /// [`serve_read`](Rsm::serve_read) does.
     pub fn write_first_entry_of_term(&self) {
+        if !M::ANNOUNCES {
+            return;
+        }
         let raft = self.raft();
         // The holder of the lock writes an entry, and may be this task: a proposal can end reads.
         let Some(_proposing) = self.releases().proposing.try_lock() else { return };

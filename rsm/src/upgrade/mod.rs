@@ -65,10 +65,10 @@ impl<M: StateMachine> Format<M> {
         }
     }
 
-    /// Returns a function that writes the snapshot of `copy` as it would be written now.
-    pub(crate) fn snapshot_later(&self, copy: M) -> impl FnOnce() -> Vec<u8> + Send + use<M> {
+    /// Returns a function that writes the snapshot of a copy as it would be written now.
+    pub(crate) fn snapshot_later(&self) -> impl FnOnce(&M) -> Vec<u8> + Send + use<M> {
         let layout = self.releases().map(|releases| releases.layout()).unwrap_or_default();
-        move || layout.snapshot(&copy)
+        move |copy| layout.snapshot(copy)
     }
 
     /// Keeps the error of the snapshot on the disk for [`check`](Format::check). An announcement in

@@ -1,6 +1,7 @@
 //! Clerks, servers and data of builds whose fingerprints end at a key such as `Uuid`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use labgob::{Fingerprint, NO_LIMIT, NewFields};
@@ -10,7 +11,7 @@ use rsm::sessions::{Client, Sessions, Stamp};
 use rsm::{Snapshot, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tester::{Cluster, ClusterOptions, hosted};
+use tester::{Cluster, ClusterOptions, ServerSetup, hosted};
 
 use crate::seeds::for_seeds;
 use crate::single::{Announcement, Single};
@@ -19,7 +20,7 @@ use crate::single::{Announcement, Single};
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 #[serde(into = "String")]
-struct Name(String);
+pub struct Name(String);
 
 impl TryFrom<String> for Name {
     type Error = &'static str;
@@ -56,7 +57,7 @@ impl<T: Value> Service for Store<T> {
     const NAME: &'static str = "Store";
 }
 
-fn map<T>(value: T) -> BTreeMap<Name, T> {
+pub fn map<T>(value: T) -> BTreeMap<Name, T> {
     BTreeMap::from([(Name("anna".into()), value)])
 }
 
@@ -142,15 +143,12 @@ fn ambiguous() -> BTreeMap<Name, Ledger> {
 }
 
 #[test]
-fn a_server_writes_no_snapshot_that_it_cannot_read() {
+fn an_ambiguous_snapshot_is_written_for_early_builds_and_read_back() {
     let shallow = Fingerprint::shallow_of::<Store<Ledger>>().unwrap();
-    let snapshot = Store(map(Ledger::default())).snapshot_as(&[shallow]);
-    assert_eq!(Fingerprint::of_value(&snapshot), Some(shallow));
-
     let (state, mut restored) = (Store(ambiguous()), Store::<Ledger>::default());
-    let early = labgob::encode_as(&state, shallow, NewFields::Drop, NO_LIMIT).unwrap();
-    assert!(restored.restore(&early).is_err(), "the state is not ambiguous");
-    assert_eq!(restored.restore(&state.snapshot_as(&[shallow])), Ok(()));
+    let snapshot = state.snapshot_as(&[shallow]);
+    assert!(labgob::is_ambiguous::<Store<Ledger>>(&snapshot));
+    assert_eq!(restored.restore(&snapshot), Ok(()));
     assert_eq!(restored, state);
 }
 
@@ -164,9 +162,9 @@ struct Operation {
     request: Numbered<BTreeMap<Name, Ledger>>,
 }
 
-/// The server would start, and then stop at this entry.
+/// An early leader writes such entries during a rolling upgrade.
 #[test]
-fn a_check_refuses_an_ambiguous_request_after_a_plain_one() {
+fn an_ambiguous_request_of_an_unchanged_type_is_executed() {
     for_seeds(1, |_| {
         let single = Single::new();
         let server = single.restart::<Store<Ledger>>();
@@ -180,7 +178,9 @@ fn a_check_refuses_an_ambiguous_request_after_a_plain_one() {
             Server::check(&single.disk(), Store::<Ledger>::default()).is_ok()
         };
         assert!(is_usable_after(map(Ledger::default())));
-        assert!(!is_usable_after(ambiguous()));
+        assert!(is_usable_after(ambiguous()));
+        labrt::sleep(Duration::from_secs(1));
+        assert_eq!(server.rsm().with_machine(|whole| whole.machine().0.clone()), ambiguous());
         single.end();
     });
 }
@@ -209,5 +209,36 @@ fn a_group_leaves_shallow_fingerprints_with_an_ambiguous_request_and_state() {
         single.restart::<Store<Ledger>>();
         assert_eq!(call::<Store<Ledger>>(single.ends(), BTreeMap::new()), Ok(ambiguous()));
         single.end();
+    });
+}
+
+/// The other members cannot execute the release of this build, so the group stays as it is.
+#[test]
+fn a_leader_among_early_servers_accepts_an_ambiguous_request() {
+    for_seeds(1, |_| {
+        let servers = Arc::new(labrt::Mutex::new(Vec::new()));
+        let started = Arc::clone(&servers);
+        let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
+            let ServerSetup { peers, me, persister, tuning, .. } = setup;
+            let options = rsm::Options { peers, me, persister, max_raft_state: None, tuning };
+            let server = Server::start(options, Store::<Ledger>::default()).unwrap();
+            started.lock().push(server.clone());
+            // Raft's own service lacks the method with which members ask about a release.
+            let [calls, _] = server.services();
+            vec![hosted([calls, server.rsm().raft().service()], move || server.kill())]
+        });
+        labrt::sleep(Duration::from_secs(3));
+        let servers = servers.lock().clone();
+        let leader = servers.iter().find(|it| it.rsm().raft().state().is_leader()).unwrap();
+        let request = Numbered { id: Client::new().next_request(), request: BTreeMap::new() };
+        let shallow = Fingerprint::shallow_of::<Operation>().unwrap();
+        let first = Operation { id: OperationId(1), request };
+        let first = labgob::encode_as(&first, shallow, NewFields::Drop, NO_LIMIT);
+        leader.rsm().raft().propose(first.unwrap()).unwrap();
+
+        let ends = cluster.make_client().ends_to(&cluster.group(0).server_names());
+        assert_eq!(call::<Store<Ledger>>(ends, ambiguous()), Ok(ambiguous()));
+        assert!(Announcement::all_in(leader.rsm().raft()).is_empty());
+        cluster.cleanup();
     });
 }

@@ -21,6 +21,7 @@ mod reads;
 mod releases;
 mod seeds;
 mod single;
+mod stored_types;
 mod upgrade;
 
 /// See `tests/lab`.

@@ -35,6 +35,11 @@ impl Queries for Counter {
     fn query(&self, query: &String) -> Option<usize> {
         (self.0 >= query.len()).then_some(self.0)
     }
+
+    /// Clients compete for the answer to a query of ones.
+    fn waiters_to_wake(query: &String, _: &usize) -> usize {
+        if query.starts_with('1') { 1 } else { usize::MAX }
+    }
 }
 
 fn at_least(count: usize) -> String {
@@ -166,5 +171,69 @@ fn waits_are_bounded_in_time_number_and_size() {
         labrt::sleep(Duration::from_millis(100));
         assert_eq!(f.wait(0, 1).join().unwrap(), Ok(0), "their places are free again");
         f.cluster.end();
+    });
+}
+
+/// Each wait lasts longer than the leader holds a call, and one request comes at each point of that
+/// second, also while the first client is renewing its call.
+#[test]
+fn a_waiter_keeps_its_place_when_it_renews_its_call() {
+    lab_test!(|| {
+        let f = Fixture::new();
+        assert_eq!(f.query(0), Ok(Some(0)));
+        for (count, millis) in (1..).zip((0..1000).step_by(100).chain((395..460).step_by(2))) {
+            let wait = || {
+                let ends = f
+                    .cluster
+                    .make_client()
+                    .ends_to(&[f.cluster.group(0).server_name(f.leader().0)]);
+                labrt::spawn(move || Clerk::<Counter>::new(ends).unwrap().wait("1".repeat(count)))
+            };
+            let first = wait();
+            labrt::sleep(Duration::from_millis(600));
+            let second = wait();
+            labrt::sleep(Duration::from_millis(millis));
+            f.clerk.call(()).unwrap();
+            labrt::sleep(Duration::from_millis(100));
+            assert!(first.is_finished() && !second.is_finished(), "after {millis} ms");
+            assert_eq!(second.join().unwrap(), Ok(count), "the first one has not used its turn");
+        }
+        f.cluster.end();
+    });
+}
+
+#[test]
+fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
+    lab_test!(|| {
+        let upgraded = Arc::new(Mutex::new(0));
+        let count = Arc::clone(&upgraded);
+        let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
+            let ServerSetup { peers, me, persister, tuning, .. } = setup;
+            let options = Options { peers, me, persister, max_raft_state: None, tuning };
+            let server = Server::start(options, Counter::default()).unwrap();
+            let has_queries = me < *count.lock();
+            let services =
+                if has_queries { server.services_with_queries() } else { server.services() };
+            vec![hosted(services, move || server.kill())]
+        });
+        cluster.begin("Test: servers without queries");
+        let group = cluster.group(0);
+        let clerk = Clerk::<Counter>::new(cluster.make_client().ends_to(&group.server_names()));
+        let (clerk, soon) = (clerk.unwrap(), || labrt::now() + Duration::from_secs(10));
+        clerk.call(()).unwrap();
+        group.shutdown_server(0);
+        for outcome in [
+            clerk.query_until(soon(), at_least(1)),
+            clerk.wait_until(soon(), at_least(1)).map(Some),
+        ] {
+            assert!(matches!(outcome, Err(CallError::Rejected(_))), "{outcome:?}");
+        }
+        clerk.call(()).unwrap();
+        *upgraded.lock() = 1;
+        group.start_server(0);
+        group.connect_all();
+        let outcome = clerk.query_until(soon(), at_least(1));
+        assert!(matches!(outcome, Ok(Some(2)) | Err(CallError::TimedOut)), "{outcome:?}");
+        cluster.end();
     });
 }
