@@ -1,12 +1,15 @@
 #!/usr/bin/env python3
-"""Checks that no public item of the last release is gone or changed.
+"""Checks that no public item of a release is gone or changed.
 
-    scripts/api.py check compat/854e06a/api.txt     compares this workspace with a list
-    scripts/api.py list > compat/NEW/api.txt        writes the list of a release
+    scripts/api.py check compat/*/api.txt          compares this workspace with these lists
+    scripts/api.py list compat/*/api.txt > NEW     lists the facts that these lists do not have yet
 
 A list has one line for each fact on which a program can rely: a path exists, a function has this
 signature, a type implements this trait, a `match` over these variants is complete. New facts are
 harmless, and each fact of the release must still hold. The facts come from rustdoc's JSON.
+
+Marking an item `#[doc(hidden)]` keeps it out of new lists, but an item that is already on a list is
+still checked.
 
 Types in signatures are compared by their last name, so a type may move to another module or crate.
 It may get a new name if the old one stays as an alias. Behaviour is not compared: the programs in
@@ -310,24 +313,25 @@ def broken(old: list[str], new: set[str], renamed: set[tuple[str, str]]) -> list
 
 
 def main(arguments: list[str]) -> int:
-    is_check = len(arguments) == 2 and arguments[0] == "check"
-    if not is_check and arguments != ["list"]:
+    is_check = len(arguments) >= 2 and arguments[0] == "check"
+    if not is_check and arguments[:1] != ["list"]:
         print(__doc__, file=sys.stderr)
         return 2
     try:
-        old = Path(arguments[1]).read_text().splitlines() if is_check else []
+        old = [fact for name in arguments[1:] for fact in Path(name).read_text().splitlines()]
         lister = Lister(document(), with_hidden=is_check)
     except (OSError, subprocess.CalledProcessError) as error:
         print(error, file=sys.stderr)
         return 2
     facts = lister.facts()
     if not is_check:
-        print("\n".join(fact.rstrip() for fact in sorted(facts)))
+        for fact in sorted({fact.rstrip() for fact in facts} - set(old)):
+            print(fact)
         return 0
     lost = broken(old, facts, lister.renamed)
     for fact in lost:
         print(f"no longer true: {fact}")
-    print(f"{len(lost)} of {len(old)} facts in {arguments[1]} are no longer true")
+    print(f"{len(lost)} of {len(old)} facts in {', '.join(arguments[1:])} are no longer true")
     return 1 if lost else 0
 
 

@@ -9,8 +9,17 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::OnceLock;
 
 /// The packages with programs. Built together, they need the same features as all tests do.
-const PROGRAMS: [&str; 7] =
-    ["frozen_service", "frozen_tally", "kvd", "lab", "porcupine-checker", "staff", "tally"];
+const PROGRAMS: [&str; 9] = [
+    "compat",
+    "frozen_service",
+    "frozen_tally",
+    "jobs",
+    "kvd",
+    "lab",
+    "porcupine-checker",
+    "staff",
+    "tally",
+];
 
 /// A program of this release, built as `cargo test` builds it.
 pub fn program(name: &str) -> PathBuf {
@@ -88,8 +97,8 @@ pub struct Servers {
 }
 
 impl Servers {
-    /// Starts servers with the data in `1`, `2` and `3` below `data`. `command` makes the command up
-    /// to the options.
+    /// Starts servers with the data in `1`, `2` and `3` below `data`. `command` makes the command
+    /// up to the options.
     pub fn start(data: &Path, command: impl Fn() -> Command) -> Servers {
         let free = || TcpListener::bind("127.0.0.1:0").expect("there are free ports");
         let ports = [free(), free(), free()];

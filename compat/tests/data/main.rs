@@ -19,7 +19,7 @@ fn kept(kind: &str) -> Vec<PathBuf> {
 /// `content.txt` has what the servers answered when the folders were written.
 #[test]
 fn kvd_opens_old_folders() {
-    for kept in kept("kvd") {
+    for kept in [kept("kvd"), kept("restored")].concat() {
         let folder = Folder::copy(&kept, "kvd");
         // The second start finds what the first one has written.
         for value in ["new", "newer"] {
@@ -83,7 +83,8 @@ fn read_and_write(servers: &Servers, kept: &Path, value: &str) {
 /// `kvd check` says what a server would.
 #[test]
 fn old_folders_pass_the_check() {
-    for (kind, ids) in [("kvd", ["1", "2", "3"]), ("members", ["1", "2", "4"])] {
+    let first = ["1", "2", "3"];
+    for (kind, ids) in [("kvd", first), ("restored", first), ("members", ["1", "2", "4"])] {
         for kept in kept(kind) {
             let folder = Folder::copy(&kept, &format!("{kind}-check"));
             for id in ids {
@@ -117,6 +118,37 @@ fn a_service_opens_old_folders() {
             }
             let written = call(r#"{"Add":{"name":"new","amount":1}}"#.to_owned());
             assert_eq!(written.trim(), more.to_string());
+        }
+    }
+}
+
+#[test]
+fn jobs_opens_old_folders() {
+    replay_calls("jobs");
+}
+
+/// Release 0.1.5 refused this data as ambiguous, although its types had not changed.
+#[test]
+fn a_service_with_shallow_fingerprints_opens_old_folders() {
+    replay_calls("shop");
+}
+
+/// `calls.txt` has requests, each followed by the reply that the old release gave on this data.
+fn replay_calls(service: &str) {
+    let command = |name: &str| {
+        let mut command = Command::new(program(service));
+        command.arg(name);
+        command
+    };
+    for kept in kept(service) {
+        let folder = Folder::copy(&kept, service);
+        let servers = Servers::start(&folder.0, || command("serve"));
+        let calls = fs::read_to_string(kept.join("calls.txt")).unwrap();
+        let lines: Vec<&str> = calls.lines().collect();
+        assert!(!lines.is_empty(), "{}", kept.display());
+        for call in lines.chunks(2) {
+            let reply = succeeds(command("call").args(["--cluster", &servers.members, call[0]]));
+            assert_eq!(reply.trim(), call[1], "{} in {}", call[0], kept.display());
         }
     }
 }
