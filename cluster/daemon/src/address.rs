@@ -1,10 +1,30 @@
 //! The address of a server can change while it runs (`member move`).
 
+use std::net::IpAddr;
+
 use labrt::net::Listener;
 use log::{info, warn};
 
 use crate::config::{Config, for_servers, resolve};
 use crate::group::Group;
+
+/// Explains the problem if this server's host name resolves to a loopback address. Debian and
+/// Ubuntu map a machine's own name to 127.0.1.1, where no other machine can reach the server. It is
+/// no error, because all servers may run on one machine or behind a proxy.
+pub(crate) fn loopback_warning(config: &Config) -> Option<String> {
+    let own = for_servers(config.members.get(&config.id)?);
+    let host = own.rsplit_once(':')?.0.trim_matches(['[', ']']);
+    let is_name = host.parse::<IpAddr>().is_err() && host.rsplit('.').next() != Some("localhost");
+    let first = config.listen.first().filter(|it| is_name && it.ip().is_loopback())?;
+    resolve(own, "").is_ok_and(|found| found == config.listen).then(|| {
+        format!(
+            "the name {host} resolves to the loopback address {} here, so other machines cannot \
+             reach this server. Correct /etc/hosts, or add --listen 0.0.0.0:{}",
+            first.ip(),
+            first.port()
+        )
+    })
+}
 
 /// Follows the address that the members list for this server.
 #[derive(Debug)]

@@ -16,6 +16,7 @@ use rcgen::{
 
 use wire::tls::{Tls, TlsError};
 
+use crate::config::Config;
 use crate::members::{Members, for_clients, for_servers};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -44,11 +45,35 @@ pub fn load(folder: &Path, name: &str) -> Result<Tls, TlsError> {
 
 const AUTHORITY_KEY: &str = "ca.key";
 
+/// The arguments of the command `certs`.
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+pub struct Command {
+    /// The directory for the files. Certificates that are already there are kept
+    dir: PathBuf,
+    /// All servers: 1=host:port,2=host:port,3=host:port
+    #[arg(long, value_name = "MEMBERS")]
+    cluster: Members,
+    /// How long the certificates are valid
+    #[arg(long, default_value_t = 365)]
+    days: u32,
+}
+
+impl Command {
+    /// Calls [`create`].
+    ///
+    /// # Errors
+    /// Those of [`create`].
+    pub fn run(&self) -> anyhow::Result<()> {
+        create(&self.dir, &self.cluster, self.days)
+    }
+}
+
 /// Writes a certificate and a key for each server and for `client`. They are valid for `days`,
 /// counted from yesterday.
 ///
-/// The first call also writes `ca.pem` and `ca.key`, the authority. Later calls use it, and write
-/// only the files that are missing. So a single certificate is replaced by removing its files.
+/// The first call also writes `ca.pem` and `ca.key`, the authority. Later calls reuse it, and keep
+/// each certificate whose key is there and matches it. So to renew one, remove either of its files.
 ///
 /// # Errors
 /// If the folder has certificates but no `ca.key`, or if a file cannot be written.
@@ -85,13 +110,17 @@ pub fn create(folder: &Path, members: &Members, days: u32) -> anyhow::Result<()>
     let key_text = key.serialize_pem();
     let issuer = CertifiedIssuer::self_signed(params, key)?;
     if is_new {
-        write(&authority(folder), issuer.pem().as_bytes(), 0o644)?;
         write(&key_file, key_text.as_bytes(), 0o600)?;
+    }
+    if !authority(folder).exists() {
+        write(&authority(folder), issuer.pem().as_bytes(), 0o644)?;
     }
 
     let certify = |name: &str, further: &[&str]| {
         let (certificate_file, key_file) = identity(folder, name);
-        if !is_new && certificate_file.exists() && key_file.exists() {
+        // An interrupted call may have replaced only one of the two files.
+        let is_mismatched = || matches!(load(folder, name), Err(TlsError::Unusable(_)));
+        if !is_new && certificate_file.exists() && key_file.exists() && !is_mismatched() {
             return Ok(());
         }
         let mut names = vec![name.to_owned()];
@@ -124,7 +153,23 @@ fn hosts(address: &str) -> [&str; 2] {
     })
 }
 
-pub(crate) fn missing_name<'a>(tls: &Tls, address: &'a str) -> Option<&'a str> {
+/// Why others would reject the certificate of this server, and what to do about it.
+pub(crate) fn warning(config: &Config) -> Option<String> {
+    const RENEW: &str = "remove it from the directory of the authority, and run `certs` again";
+    let tls = config.tls.as_ref()?;
+    if let Some(problem) = problem(tls) {
+        return Some(format!(
+            "nobody accepts the certificate of this server: {problem}. Check the clock of this \
+             machine. If it is right, {RENEW}"
+        ));
+    }
+    let host = missing_name(tls, config.members.get(&config.id)?)?;
+    Some(format!(
+        "the certificate of this server lacks its address {host}, so clients reject it: {RENEW}"
+    ))
+}
+
+fn missing_name<'a>(tls: &Tls, address: &'a str) -> Option<&'a str> {
     hosts(address).into_iter().find(|host| !tls.has_name(host))
 }
 
@@ -133,20 +178,32 @@ pub fn valid_for(tls: &Tls) -> Duration {
     tls.valid_for(today())
 }
 
+/// The time since 1970 from which others will reject this certificate.
+pub(crate) fn expires(tls: &Tls) -> Duration {
+    let now = today();
+    now + tls.valid_for(now)
+}
+
 /// Why others reject this certificate at present.
-pub(crate) fn problem(tls: &Tls) -> Option<String> {
+fn problem(tls: &Tls) -> Option<String> {
     tls.problem(today())
 }
 
-fn today() -> Duration {
+pub(crate) fn today() -> Duration {
     #[expect(clippy::disallowed_methods, reason = "certificates are valid from a date on")]
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     now.unwrap_or_default()
 }
 
+/// Creates or replaces a file in one step.
 fn write(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
-    let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
-    file.and_then(|mut file| file.write_all(bytes)).with_context(|| path.display().to_string())
+    let partial = path.with_added_extension("part");
+    let _ = std::fs::remove_file(&partial); // left by an interrupted call
+    let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&partial);
+    let written = file.and_then(|mut file| file.write_all(bytes));
+    written
+        .and_then(|()| std::fs::rename(&partial, path))
+        .with_context(|| path.display().to_string())
 }
 
 #[cfg(test)]
@@ -163,6 +220,24 @@ mod tests {
         assert_eq!(missing_name(&tls, address), None);
         assert_eq!(missing_name(&tls, "10.0.0.9:7001"), Some("10.0.0.9"));
         assert_eq!(missing_name(&tls, "10.0.0.1:7001/kv9:7001"), Some("kv9"));
+    }
+
+    #[test]
+    fn a_certificate_and_its_key_are_renewed_together() {
+        let folder = std::env::temp_dir().join(format!("certs-test-pair-{}", std::process::id()));
+        let create = || create(&folder, &"1=a:1,2=b:1,3=c:1,4=d:1".parse().unwrap(), 1).unwrap();
+        create();
+        let kept = std::fs::read(folder.join("server-4.pem")).unwrap();
+        for name in ["server-1.pem", "server-2.key", "ca.pem"] {
+            std::fs::remove_file(folder.join(name)).unwrap();
+        }
+        std::fs::copy(folder.join("client.key"), folder.join("server-3.key")).unwrap();
+        create();
+        for id in 1..=4 {
+            assert_eq!(problem(&load(&folder, &format!("server-{id}")).unwrap()), None, "{id}");
+        }
+        assert_eq!(std::fs::read(folder.join("server-4.pem")).unwrap(), kept);
+        std::fs::remove_dir_all(&folder).unwrap();
     }
 
     #[test]

@@ -153,7 +153,7 @@ impl Cluster {
     /// # Errors
     /// Those of [`wire::Endpoint::start`].
     pub fn at(options: wire::Options) -> Result<Cluster, wire::Error> {
-        let endpoint = wire::Endpoint::start(options)?;
+        let endpoint = wire::Endpoint::for_operator(options)?;
         Ok(Cluster { here: None, others: endpoint.ends(), endpoint: Some(endpoint) })
     }
 

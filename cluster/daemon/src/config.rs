@@ -31,7 +31,7 @@ pub struct Settings {
     /// Name of the cluster. Servers of other clusters are rejected [default: the service's name]
     #[arg(long)]
     pub name: Option<String>,
-    /// Folder of the log and the snapshots. Each server needs its own
+    /// The data directory, for the log and the snapshots. Each server needs its own
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
     /// Address for clients and servers [default: the address in the cluster]
@@ -40,11 +40,10 @@ pub struct Settings {
     /// Size of the log in bytes at which a snapshot replaces it [default: 67108864]
     #[arg(long, value_name = "BYTES")]
     pub log_bytes: Option<usize>,
-    /// Folder with the certificates ca.pem, server-ID.pem and server-ID.key. Every connection then
-    /// uses TLS
+    /// Use TLS for every connection, with ca.pem, server-ID.pem and server-ID.key in this directory
     #[arg(long, value_name = "DIR")]
     pub tls: Option<PathBuf>,
-    /// Record elections, messages and log positions in this folder, for `cargo lab page DIR`
+    /// Record elections, messages and log positions in this directory, for `cargo lab page DIR`
     #[arg(long, value_name = "DIR")]
     pub record: Option<PathBuf>,
     /// Accept connections from other machines although nothing is encrypted or authenticated
@@ -56,6 +55,46 @@ pub struct Settings {
     #[arg(long)]
     #[serde(default)]
     pub unsafe_memory: bool,
+}
+
+/// All options of the command `serve`.
+#[derive(Clone, Default, Debug, clap::Args, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+#[non_exhaustive]
+pub struct ServerOptions {
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub settings: Settings,
+    /// Instead of --cluster, members of a running cluster that adds this server: 1=host:port,2=…
+    #[arg(long, value_name = "MEMBERS")]
+    pub join: Option<String>,
+    /// Serve /livez, /readyz and /metrics over HTTP at this address, without authentication
+    #[arg(long, value_name = "ADDRESS")]
+    pub metrics: Option<String>,
+    /// Bootstrap a new cluster only together with all servers in --cluster, not with a majority,
+    /// so that servers whose volumes are not mounted yet cannot bootstrap one
+    #[arg(long)]
+    #[serde(default)]
+    pub wait_for_all: bool,
+    /// The largest number of connected clients. Each takes two threads and four file descriptors
+    /// [default: 4096, or fewer if the limit for open files is too low]
+    #[arg(long, value_name = "NUMBER")]
+    pub max_clients: Option<usize>,
+}
+
+impl ServerOptions {
+    /// Adds the missing options from the file in `--config`.
+    pub(crate) fn with_file(self) -> anyhow::Result<ServerOptions> {
+        let file = self.settings.config.as_deref().map(read).transpose()?;
+        let file: ServerOptions = file.unwrap_or_default();
+        Ok(ServerOptions {
+            settings: self.settings.or(file.settings),
+            join: self.join.or(file.join),
+            metrics: self.metrics.or(file.metrics),
+            wait_for_all: self.wait_for_all || file.wait_for_all,
+            max_clients: self.max_clients.or(file.max_clients),
+        })
+    }
 }
 
 /// Complete options.

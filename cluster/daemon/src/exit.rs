@@ -26,6 +26,13 @@ impl Exit {
     }
 }
 
+/// The end of a command line that is invalid, or that asks for help.
+impl From<clap::Error> for Exit {
+    fn from(problem: clap::Error) -> Exit {
+        Exit { code: problem.exit_code() as u8, text: problem.to_string() }
+    }
+}
+
 /// The text of a problem and its causes. Many errors already contain the text of their cause.
 pub fn text_of(problem: &anyhow::Error) -> String {
     let mut text = String::new();

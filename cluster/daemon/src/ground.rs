@@ -14,7 +14,7 @@ use crate::advice::Advice;
 use crate::config::{Config, Founding, for_servers};
 use crate::group::{Group, present};
 use crate::identity::{self, Identity, Roster};
-use crate::{certs, recording};
+use crate::{address, certs, recording};
 
 /// The longest time for a snapshot to arrive and to be saved.
 const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(120);
@@ -90,7 +90,17 @@ pub fn open_site(
     config: &Config,
     founding: Founding,
     after_sync: wal::AfterSync,
+    deadlines: BTreeMap<String, Duration>,
+) -> anyhow::Result<Site> {
+    open_site_within(config, founding, after_sync, deadlines, wire::Limits::default())
+}
+
+pub(crate) fn open_site_within(
+    config: &Config,
+    founding: Founding,
+    after_sync: wal::AfterSync,
     mut deadlines: BTreeMap<String, Duration>,
+    limits: wire::Limits,
 ) -> anyhow::Result<Site> {
     // This comes first, so that a second start of the same server ends here.
     let persister = open_data(config, after_sync)?;
@@ -98,22 +108,8 @@ pub fn open_site(
         recording::start(folder, config.id).with_context(|| folder.display().to_string())?;
     }
     let listener = bind(&config.listen)?;
-    if let (Some(tls), Some(own)) = (&config.tls, config.members.get(&config.id))
-        && let Some(host) = certs::missing_name(tls, own)
-    {
-        log::warn!(
-            target: "server",
-            "the certificate of this server lacks its address {host}, so clients reject it: remove \
-             it from the folder of the authority, and create it again (certs)"
-        );
-    }
-    if let Some(problem) = config.tls.as_ref().and_then(certs::problem) {
-        log::warn!(
-            target: "server",
-            "nobody accepts the certificate of this server: {problem}. Check the clock of this \
-             machine. If it is right, remove the certificate from the folder of the authority, and \
-             create it again (certs)"
-        );
+    for warning in [certs::warning(config), address::loopback_warning(config)].iter().flatten() {
+        log::warn!(target: "server", "{warning}");
     }
     for method in ["Raft.InstallSnapshot", "Raft.InstallSnapshotAndMembers"] {
         deadlines.insert(method.to_owned(), SNAPSHOT_DEADLINE);
@@ -122,7 +118,7 @@ pub fn open_site(
         let address = |(id, address): (&u32, &String)| (*id, for_servers(address).to_owned());
         let members = members.iter().map(address).collect();
         let wire = wire::Options::new(config.name.clone(), config.id, members);
-        wire::Options { deadlines: deadlines.clone(), tls: config.tls.clone(), ..wire }
+        wire::Options { deadlines: deadlines.clone(), tls: config.tls.clone(), limits, ..wire }
     };
     let open = |folder| Identity::open(config, founding, folder, &persister).map(Arc::new);
     let identity = config.data.as_deref().map(open).transpose()?;
@@ -147,7 +143,7 @@ pub fn open_site(
         max_raft_state: Some(config.log_bytes),
         tuning: raft::Tuning::default(),
     };
-    let group = Group::new(config.id, endpoint.clone(), identity, peers, first);
+    let group = Group::new(config, endpoint.clone(), identity, peers, first);
     Ok(Site { endpoint, options, listener, group })
 }
 

@@ -19,10 +19,11 @@ use raft::consensus::{Member, MemberKind};
 use raft::{Change, Command, Directory, Index, Raft, ServerId};
 
 use crate::advice::Advice;
-use crate::config::for_servers;
+use crate::config::{Config, for_servers};
 use crate::identity::{Identity, Unfit, has_data};
 pub use crate::peer::{Peer, Role, changes, present};
 use crate::report::{self, Report};
+use crate::{address, certs};
 
 /// The longest wait for a new address to be committed.
 const MOVE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -36,7 +37,7 @@ const LEADERLESS: Duration = Duration::from_secs(10);
 
 /// The members of a cluster, as a server knows them.
 pub struct Group {
-    id: u32,
+    pub(crate) id: u32,
     pub(crate) endpoint: wire::Endpoint,
     identity: Option<Arc<Identity>>,
     /// The members at the beginning of the log. Empty on a server that has joined later.
@@ -46,7 +47,11 @@ pub struct Group {
     /// The last committed change that was handled.
     committed: Mutex<Option<Command>>,
     /// Known once the server serves.
-    disk: OnceLock<Persister>,
+    pub(crate) disk: OnceLock<Persister>,
+    /// The time since 1970 at which this server's certificate expires. `None` without TLS.
+    pub(crate) certificate_expires: Option<Duration>,
+    /// See [`address::loopback_warning`].
+    loopback_warning: Option<String>,
     /// When this server last knew a leader. `None` once the log has named the way out.
     led: Mutex<Option<Instant>>,
 }
@@ -60,7 +65,7 @@ impl fmt::Debug for Group {
 impl Group {
     /// `first`: the number of members at the beginning of the log.
     pub(crate) fn new(
-        id: u32,
+        config: &Config,
         endpoint: wire::Endpoint,
         identity: Option<Arc<Identity>>,
         peers: Vec<Peer>,
@@ -68,13 +73,15 @@ impl Group {
     ) -> Arc<Group> {
         let member = |peer: &Peer| Member { kind: MemberKind::Voter, ..peer.to_member() };
         Arc::new(Group {
-            id,
+            id: config.id,
             endpoint,
             identity,
             first: peers.iter().take(first).map(member).collect(),
             peers: Mutex::new(Arc::new(peers)),
             committed: Mutex::default(),
             disk: OnceLock::new(),
+            certificate_expires: config.tls.as_ref().map(certs::expires),
+            loopback_warning: address::loopback_warning(config),
             led: Mutex::new(Some(labrt::now())),
         })
     }
@@ -122,6 +129,11 @@ impl Group {
         )))
     }
 
+    /// The connections of this server.
+    pub fn endpoint(&self) -> &wire::Endpoint {
+        &self.endpoint
+    }
+
     /// The members and former members, by number. The last change may not be committed.
     pub fn peers(&self) -> Arc<Vec<Peer>> {
         Arc::clone(&self.peers.lock())
@@ -140,6 +152,7 @@ impl Group {
         } else if led.take_if(|led| led.elapsed() > LEADERLESS).is_some() {
             let lack = self.lack(raft);
             log::warn!(target: "server", "no server leads: {lack}");
+            self.loopback_warning.iter().for_each(|it| log::warn!(target: "server", "{it}"));
         }
     }
 

@@ -114,7 +114,8 @@ impl Search<'_> {
     ) -> anyhow::Result<Option<Report>> {
         let others = servers.iter().filter(|(id, _)| **id != self.id);
         let members = others.map(|(id, address)| (*id, for_servers(address).to_owned())).collect();
-        let endpoint = wire::Endpoint::start(wire::Options { members, ..self.options.clone() })?;
+        let endpoint =
+            wire::Endpoint::for_operator(wire::Options { members, ..self.options.clone() })?;
         let mut reports = report::ask_all(&endpoint.ends());
         reports.retain(|(_, report)| cluster_id.is_none_or(|id| id == report.cluster_id));
         report::keep_largest_cluster(&mut reports);

@@ -1,52 +1,60 @@
-//! Runs a replicated service as a process. The `main` function of a service is one call of
-//! [`main`]:
+//! The server framework: it runs a replicated service on real machines. Describe the service with
+//! [`App`], and its program has these commands:
 //!
 //! ```text
-//!   service serve --id 1 --cluster 1=…,2=…,3=… --data DIR     one server, until a signal comes
-//!   service member --cluster 1=…,2=…,3=… replace 3 4=…        changes the members while they serve
-//!   service call --cluster 1=…,2=…,3=… '{"Add": …}'           one request, written as JSON
+//!   service certs DIR --cluster 1=…,2=…,3=…                     creates certificates for --tls
+//!   service serve --id 1 --cluster 1=…,2=…,3=… --data DIR       runs a server until a signal comes
+//!   service member --cluster 1=…,2=…,3=… replace 3 4=…          changes the members
+//!   service call --cluster 1=…,2=…,3=… '{"Add": …}'             sends one request, written as JSON
 //! ```
+//! Your own programs call the service through a [`Client`].
 //!
-//! [`run`] executes the same command lines without a process of their own. In a simulation, their
-//! folders and connections are simulated ([`labrt::files`], [`labrt::net`]).
+//! [`App::run`] executes the same command lines without a process of their own. In a simulation,
+//! their directories and connections are simulated ([`labrt::files`], [`labrt::net`]).
 //!
-//! A server with its own protocols, such as `kvd`, calls [`open`], [`watch()`] and [`finish`]:
-//!
-//! ```text
-//!   config, logs ─▶ open ─▶ data folder (wal), connections to the others (wire), one port
-//!                            └──────────── rsm::Options ────────────┘
-//! ```
-//!
-//! A server whose folder does not fit its options or the other servers takes no part
-//! ([`identity`]). docs/CLUSTER.md describes certificates and the other options.
+//! A server with its own client protocols, such as `kvd`, implements [`host::Program`]. Both kinds
+//! are run by [`host::serve`], so they share readiness, metrics, logging, and the checks that keep
+//! a server with the wrong data directory out of the cluster ([`identity`]). docs/CLUSTER.md is the
+//! manual for operators.
 #![forbid(unsafe_code)]
 
 mod address;
 pub mod advice;
+mod app;
 pub mod certs;
 pub mod changes;
+mod client;
+mod command;
 pub mod config;
 mod exit;
 mod ground;
 pub mod group;
+pub mod health;
+pub mod host;
 pub mod identity;
 pub mod join;
+mod legacy;
 pub mod logs;
 pub mod member_command;
 mod members;
-mod monitor;
 mod peer;
+mod probes;
 mod process;
-mod queries;
 mod recording;
 mod report;
-mod service;
+pub mod snapshot;
 mod watch;
 
+pub use app::App;
+pub use client::Client;
 pub use exit::{Exit, exit_code, text_of};
+#[doc(hidden)]
 pub use ground::{Ground, Site, listen, open, open_site, open_with};
-pub use process::{Process, end_at_panics, prepare_process};
-pub use queries::{main_timed, main_with_queries};
+#[doc(hidden)]
+pub use legacy::{main, main_from, main_timed, main_with, main_with_queries, run};
+pub use process::Process;
+#[doc(hidden)]
+pub use process::{end_at_panics, open_files, prepare_process};
 pub use report::has_room;
-pub use service::{main, main_from, main_with, run};
+#[doc(hidden)]
 pub use watch::{finish, watch};

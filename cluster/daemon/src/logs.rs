@@ -1,10 +1,16 @@
-//! Logs on standard error, one event a line, as text or as JSON.
+//! The log on standard error: one event a line, as text or as JSON.
 
+mod queue;
+
+use std::fmt::Display;
 use std::io::Write as _;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use log::LevelFilter;
+use env_logger::Target;
+use log::{Level, LevelFilter};
 use serde_json::json;
+
+pub(crate) use queue::{flush, write};
 
 /// The form of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
@@ -15,29 +21,40 @@ pub enum Form {
 }
 
 /// Starts logging. `RUST_LOG` selects levels and targets; the default is `info`.
+///
+/// A server keeps running if nobody reads its log: up to 1 MiB of lines wait in memory, and further
+/// ones are dropped and counted.
 pub fn start(form: Form) {
     let mut builder = env_logger::Builder::new();
     builder.filter_level(LevelFilter::Info).parse_default_env();
-    builder.format(move |out, record| {
-        #[expect(clippy::disallowed_methods, reason = "the time of day, for people who read logs")]
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let (level, target) = (record.level(), record.target());
-        match form {
-            Form::Text => writeln!(out, "{} {level:5} {target}: {}", utc(now), record.args()),
-            Form::Json => {
-                let message = record.args().to_string();
-                let level = level.as_str().to_lowercase();
-                let line = json!({
-                    "time": utc(now),
-                    "level": level,
-                    "target": target,
-                    "message": message,
-                });
-                writeln!(out, "{line}")
-            }
-        }
+    builder.target(Target::Pipe(Box::new(queue::Writer))).format(move |out, record| {
+        out.write_all(line(form, record.level(), record.target(), record.args()).as_bytes())
     });
-    let _ = builder.try_init(); // a test may have started it
+    if builder.try_init().is_ok() {
+        queue::start(move |dropped| {
+            let text = format!("{dropped} lines were dropped, because nobody read the log");
+            line(form, Level::Warn, "server", &text)
+        });
+    }
+}
+
+/// Logs why the process exits, whatever `RUST_LOG` selects.
+pub(crate) fn fatal(form: Form, program: &str, reason: &str) {
+    write(line(form, Level::Error, program, &reason).as_bytes());
+}
+
+fn line(form: Form, level: Level, target: &str, message: &dyn Display) -> String {
+    #[expect(clippy::disallowed_methods, reason = "the time of day, for people who read logs")]
+    let time = utc(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
+    match form {
+        Form::Text => format!("{time} {level:5} {target}: {message}\n"),
+        Form::Json => {
+            let (level, message) = (level.as_str().to_lowercase(), message.to_string());
+            let line =
+                json!({ "time": time, "level": level, "target": target, "message": message });
+            format!("{line}\n")
+        }
+    }
 }
 
 /// A time since 1970 as ISO 8601.

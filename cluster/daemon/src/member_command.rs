@@ -51,15 +51,8 @@ pub enum Command {
 ///
 /// # Errors
 /// A text that says what to do.
-pub fn run(
-    command: &Command,
-    mut options: wire::Options,
-    tell: Tell<'_>,
-) -> anyhow::Result<String> {
-    let asked = Cluster::at(options.clone())?;
-    let present = asked.list();
-    ensure!(!present.is_empty(), "no server lists its members: {}", asked.problem());
-    add_members(&mut options, &present);
+pub fn run(command: &Command, options: wire::Options, tell: Tell<'_>) -> anyhow::Result<String> {
+    let (options, present) = with_all_members(options)?;
     let cluster = Cluster::at(options.clone())?;
     let only_voter = match present[..] {
         [Peer { id, role: Role::Voter, .. }, ref later @ ..] => {
@@ -94,6 +87,17 @@ pub fn run(
         format!("{peer}{role}\n")
     };
     Ok(peers.iter().filter(|peer| peer.is_member()).map(line).collect())
+}
+
+/// Asks the servers in `options` for the members. Returns options that reach all of them, too.
+pub(crate) fn with_all_members(
+    mut options: wire::Options,
+) -> anyhow::Result<(wire::Options, Vec<Peer>)> {
+    let asked = Cluster::at(options.clone())?;
+    let peers = asked.list();
+    ensure!(!peers.is_empty(), "no server lists its members: {}", asked.problem());
+    add_members(&mut options, &peers);
+    Ok((options, peers))
 }
 
 /// Adds the members that the options lack: any of them may lead.

@@ -4,14 +4,30 @@ use std::fmt;
 use std::io::Write as _;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
-use std::process::Command;
+use std::process::{Command, ExitCode};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use labrt::Mutex;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::exit::Exit;
+use crate::logs;
+
+/// The default of `--max-clients`. Each client takes two threads, and with its default settings
+/// Linux allows a process about 16,000.
+const CLIENTS: usize = 4096;
+
+const FILES_PER_CLIENT: usize = 4;
+
+/// The files that a server needs for itself: log, snapshots, and connections to the other servers.
+const OWN_FILES: usize = 400;
+
+/// The longest wait for a full pipe on standard output or standard error.
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
 
 type ShutDown = Arc<dyn Fn() + Send + Sync>;
 
@@ -34,6 +50,34 @@ impl Process {
         Process { is_real: true, ..Process::default() }
     }
 
+    /// The `main` function around a command: runs `execute` in this process and prints the result.
+    /// Pass the format of the log if the command runs a server. The process is then prepared for
+    /// that, which may execute the program again, so call this function first.
+    pub fn main(
+        program: &str,
+        log: Option<logs::Form>,
+        execute: impl FnOnce(&Process) -> Exit,
+    ) -> ExitCode {
+        if let Some(form) = log {
+            prepare_process();
+            logs::start(form);
+        }
+        let process = Process::this();
+        let Exit { code, text } = execute(&process);
+        let has_started = process.shut_down.lock().is_some();
+        match log {
+            None if code == 0 => drop(std::io::stdout().write_all(text.as_bytes())), // may be closed
+            Some(_) if code == 0 => {}
+            Some(form) if has_started || form == logs::Form::Json => {
+                logs::fatal(form, program, &text)
+            }
+            Some(_) => logs::write(format!("{program}: {text}\n").as_bytes()),
+            None => eprintln!("{program}: {text}"),
+        }
+        logs::flush(OUTPUT_TIMEOUT);
+        ExitCode::from(code)
+    }
+
     /// Stops the server as SIGTERM does, and waits until it has transferred its leadership. Returns
     /// false if the server has not started yet: a signal would then end the process at once.
     pub fn stop(&self) -> bool {
@@ -53,6 +97,22 @@ impl Process {
         self.is_real
     }
 
+    /// The number of client connections to accept, given the option `--max-clients`. Clients must
+    /// not use up the file descriptors, because the server could then not write its log.
+    pub(crate) fn client_limit(&self, wanted: Option<usize>) -> anyhow::Result<usize> {
+        let possible = if self.is_real { open_files() / FILES_PER_CLIENT } else { usize::MAX };
+        // Earlier releases accepted this many under any limit.
+        let possible = possible.max(wire::Limits::default().clients);
+        let clients = wanted.unwrap_or(CLIENTS.min(possible));
+        ensure!(clients > 0, "--max-clients 0 would refuse every client");
+        ensure!(
+            clients <= possible,
+            "--max-clients {clients}: the limit for open files allows only {possible} clients. \
+             Raise it (ulimit -n, or LimitNOFILE in a systemd unit)"
+        );
+        Ok(clients)
+    }
+
     /// Records that server `id` has started, and that `shut_down` stops it. Prints its `address`.
     ///
     /// # Errors
@@ -69,7 +129,11 @@ impl Process {
             ctrlc::set_handler(move || _ = this.stop()).context("signals cannot be handled")?;
             // A parent process may wait for this line. If the port in the options is 0, the line
             // also shows the real port. The output may be closed or full.
-            let _ = writeln!(std::io::stdout(), "server {id} listens at {address}");
+            let (done, written) = labrt::oneshot::channel();
+            labrt::spawn_named("stdout", move || {
+                let _ = done.send(writeln!(std::io::stdout(), "server {id} listens at {address}"));
+            });
+            let _ = written.recv_timeout(OUTPUT_TIMEOUT);
         }
         Ok(())
     }
@@ -101,7 +165,16 @@ pub fn prepare_process() -> usize {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, ..limit };
     let limit = if setrlimit(Resource::Nofile, raised).is_ok() { raised } else { limit };
+    files_of(limit)
+}
+
+fn files_of(limit: Rlimit) -> usize {
     limit.current.map_or(usize::MAX, |files| usize::try_from(files).unwrap_or(usize::MAX))
+}
+
+/// The number of files that this process can open for clients.
+pub fn open_files() -> usize {
+    files_of(getrlimit(Resource::Nofile)).saturating_sub(OWN_FILES)
 }
 
 /// From now on, a panic on any thread ends the process with exit code 1. A server that has lost one
@@ -109,8 +182,14 @@ pub fn prepare_process() -> usize {
 pub fn end_at_panics() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
+        // The report blocks if nobody reads standard error.
+        let _ = std::thread::Builder::new().spawn(|| {
+            labrt::sleep(OUTPUT_TIMEOUT);
+            std::process::exit(1);
+        });
         report(panic);
         log::error!(target: "server", "this server stops, because one of its threads has panicked");
+        logs::flush(OUTPUT_TIMEOUT);
         std::process::exit(1);
     }));
 }

@@ -285,7 +285,7 @@ fn fetch_with<T>(
     keep: impl FnOnce(WriteParts<'_>) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     options.deadlines.extend([deadline()]);
-    let endpoint = wire::Endpoint::start(options)?;
+    let endpoint = wire::Endpoint::for_operator(options)?;
     let begun = labrt::now();
     for end in endpoint.ends().iter().cycle() {
         let ask = |wanted: &Wanted| end.call::<Part>(wanted)?.map_err(anyhow::Error::msg);

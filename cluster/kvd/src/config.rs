@@ -1,19 +1,22 @@
 //! Options of kvd: the options of any server (`daemon::config`), and some of its own.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-use daemon::config::{Founding, for_servers, read, resolve};
+use daemon::config::{Founding, ServerOptions, for_servers, read, resolve};
 use daemon::group::present;
+use daemon::join::find_members;
 use daemon::{certs, identity};
 use serde::Deserialize;
 use wire::tls::server_name;
 
 use crate::access::Access;
-use crate::join::find_members;
+use crate::join;
 
 pub(crate) const NAME: &str = "kvd";
+
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The options as given: on the command line, and in a TOML file with the same names.
 #[derive(Clone, Default, Debug, clap::Args, Deserialize)]
@@ -89,6 +92,18 @@ impl Settings {
         Ok(Founding::of(joins, waits_for_all || file.wait_for_all))
     }
 
+    /// The options for [`daemon::host::serve`], including those in the file, and `--token-file`.
+    pub(crate) fn for_host(
+        self,
+        waits_for_all: bool,
+    ) -> anyhow::Result<(ServerOptions, Option<PathBuf>)> {
+        let mut options = ServerOptions::default();
+        options.wait_for_all = waits_for_all || self.file()?.wait_for_all;
+        let Settings { server, metrics, token_file, join } = self.with_file()?;
+        (options.settings, options.metrics, options.join) = (server, metrics, join);
+        Ok((options, token_file))
+    }
+
     fn file(&self) -> anyhow::Result<File> {
         Ok(self.server.config.as_deref().map(read).transpose()?.unwrap_or_default())
     }
@@ -110,7 +125,8 @@ impl Settings {
     /// Those of [`complete`](Settings::complete), and [`daemon::identity::Removed`].
     pub fn complete_to_serve(self) -> anyhow::Result<Config> {
         let mut settings = self.with_file()?;
-        find_members(&mut settings.server, NAME, settings.join.as_deref())?;
+        let lookup = settings.join.as_deref().map(|at| join::lookup(&settings.server, at));
+        find_members(&mut settings.server, NAME, lookup.transpose()?.as_deref())?;
         settings.complete()
     }
 
@@ -121,17 +137,24 @@ impl Settings {
     pub fn complete(self) -> anyhow::Result<Config> {
         let Settings { server, metrics, token_file: token, .. } = self.with_file()?;
         let server = server.complete(NAME)?;
-        ensure!(
-            token.is_none() || server.tls.is_some(),
-            "--token-file needs --tls: anybody could read the token"
-        );
-        let access = server.tls.as_ref().map(|tls| Access::new(tls, token.as_deref()));
         Ok(Config {
-            access: access.transpose()?,
+            access: access(&server, token.as_deref())?,
             server,
             metrics: metrics.map(|at| resolve(&at, "--metrics")).transpose()?,
         })
     }
+}
+
+/// Who may use a server with these options. `None`: everybody.
+pub(crate) fn access(
+    server: &daemon::config::Config,
+    token: Option<&Path>,
+) -> anyhow::Result<Option<Access>> {
+    ensure!(
+        token.is_none() || server.tls.is_some(),
+        "--token-file needs --tls: anybody could read the token"
+    );
+    server.tls.as_ref().map(|tls| Access::new(tls, token)).transpose()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use daemon::config::{Members, Settings};
+use daemon::host::Lookup;
 use wire::tls::server_name;
 
 use crate::client::{Client, Credentials};
@@ -12,13 +13,12 @@ use crate::members::options;
 /// The longest wait for one answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// [`daemon::join::find_members`] for kvd.
-pub fn find_members(settings: &mut Settings, name: &str, join: Option<&str>) -> anyhow::Result<()> {
-    let Some(at) = join else { return daemon::join::find_members(settings, name, None) };
+/// See [`daemon::host::Program::join`].
+pub(crate) fn lookup(settings: &Settings, at: &str) -> anyhow::Result<Lookup> {
     let with_ids = at.contains('=').then(|| at.parse::<Members>()).transpose();
-    let (with_ids, given) = (with_ids.map_err(|it| it.context("--join"))?, settings.clone());
-    let servers = || with_ids.clone().map_or_else(|| listed_by(&given, at), |it| Ok(it.0));
-    daemon::join::find_members(settings, name, Some(&servers))
+    let with_ids = with_ids.map_err(|problem| problem.context("--join"))?;
+    let (settings, at) = (settings.clone(), at.to_owned());
+    Ok(Box::new(move || with_ids.clone().map_or_else(|| listed_by(&settings, &at), |it| Ok(it.0))))
 }
 
 /// The members that one of the servers at these addresses lists.

@@ -21,6 +21,7 @@
 pub mod access;
 pub mod backup;
 pub mod client;
+pub mod command;
 pub mod config;
 pub mod front;
 mod join;

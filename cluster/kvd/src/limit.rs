@@ -1,35 +1,21 @@
 //! The room on the disks, as the module `room` finds it, and the writes that fit into it.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::sync::atomic::AtomicU64;
 
 use labrpc::Method;
-use labrt::Persister;
+use labrt::Mutex;
 use rsm::Rsm;
-use wire::tls::Tls;
 
 use crate::store::{MAX_STORE_BYTES, Op, Store, Txn};
 
-/// What a server needs to know about its machine.
-#[derive(Debug)]
-pub(crate) struct Machine {
-    pub(crate) disk: Persister,
-    pub(crate) tls: Option<Tls>,
-    pub(crate) data: Option<PathBuf>,
-    /// The size of the log at which a snapshot is taken.
-    pub(crate) log_bytes: usize,
-}
-
-impl Machine {
-    pub(crate) fn free(&self) -> u64 {
-        self.data.as_deref().map_or(u64::MAX, wal::free_bytes)
-    }
-
-    /// The log may grow by this number of bytes before the next snapshot.
-    pub(crate) fn log_to_come(&self) -> u64 {
-        let log = self.log_bytes.saturating_sub(self.disk.raft_state_size()) + self.log_bytes / 4;
-        log as u64
-    }
+/// The latest findings about the disks.
+#[derive(Debug, Default)]
+pub(crate) struct Space {
+    /// The answer to [`AskRoom`]. 0: not known yet.
+    pub(crate) room: AtomicU64,
+    /// `None`: not known yet.
+    pub(crate) limit: Mutex<Option<Limit>>,
 }
 
 /// The RPC `Store.Room`. The reply is the size of the store, in bytes, from which the disk of the

@@ -5,6 +5,7 @@ use std::net::{TcpStream, ToSocketAddrs as _};
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use daemon::certs;
 pub use daemon::changes::{Cluster, Problem, Wish};
 use serde_json::{Value, json};
@@ -55,5 +56,6 @@ pub fn options_for_client(
     certs: Option<&Path>,
 ) -> anyhow::Result<wire::Options> {
     let tls = certs.map(|folder| certs::load(folder, "client"));
-    options(client, "clientURLs", name, tls.transpose()?)
+    let tls = tls.transpose().context("this command needs a client certificate, not a token")?;
+    options(client, "clientURLs", name, tls)
 }

@@ -6,15 +6,17 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use daemon::group::{Peer, Role};
+use daemon::config::Config;
+use daemon::group::Role;
 use labrpc::CallError;
-use labrt::{Instant, Mutex};
+use labrt::{Instant, Mutex, Persister};
 use log::warn;
-use raft::{Index, ServerId};
+use raft::Index;
 
 use crate::limit::{AskRoom, Limit};
 use crate::router::Leader;
@@ -41,18 +43,19 @@ const QUESTIONS: Duration = Duration::from_millis(500);
 /// An entry waits for room if it is not committed after this time.
 const STUCK: Duration = Duration::from_secs(1);
 
-/// The shortest time between two attempts of a leader with a full disk to hand over.
-const HANDOVER_INTERVAL: Duration = Duration::from_secs(3);
-
 /// Watches the disks. A server whose disk is full waits for room. The leader accepts only deletes
 /// before most servers wait. Afterwards, not even deletes could be committed.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Disks {
+    disk: Persister,
+    /// `None`: everything is in memory.
+    data: Option<PathBuf>,
+    /// The size of the log at which a snapshot is taken.
+    log_bytes: usize,
     /// The size of the store at the last snapshot that was taken to make room.
     saved: u64,
     warned_at: Option<Instant>,
     asked_at: Option<Instant>,
-    handed_over_at: Option<Instant>,
     may_be_full: bool,
     /// The last answers of the other servers to this leader, by index. 0: no reply.
     others: Arc<Mutex<BTreeMap<usize, u64>>>,
@@ -61,30 +64,49 @@ pub(crate) struct Disks {
 }
 
 impl Disks {
+    pub(crate) fn new(config: &Config, disk: Persister) -> Disks {
+        Disks {
+            disk,
+            data: config.data.clone(),
+            log_bytes: config.log_bytes,
+            saved: 0,
+            warned_at: None,
+            asked_at: None,
+            may_be_full: false,
+            others: Arc::default(),
+            commit: None,
+        }
+    }
+
+    /// The log may grow by this number of bytes before the next snapshot.
+    fn log_to_come(&self) -> u64 {
+        let log = self.log_bytes.saturating_sub(self.disk.raft_state_size()) + self.log_bytes / 4;
+        log as u64
+    }
+
     /// Accepts only deletes while a disk has no room for a snapshot and the log until then. What
     /// was deleted is still in the last snapshot, so a smaller store is saved again.
     pub(crate) fn look(&mut self, service: &Service) {
         let Service { router, stats, .. } = service;
-        let Some(machine) = stats.machine.get() else { return };
         let rsm = router.rsm();
-        let (bytes, free) = (rsm.with_machine(Store::bytes), machine.free());
-        let snapshot = machine.disk.snapshot_size() as u64;
-        let room = room(free.saturating_sub(machine.log_to_come()), snapshot);
-        stats.room.store(room, Ordering::Relaxed);
-        if machine.data.is_some() {
+        let (bytes, free) = (
+            rsm.with_machine(Store::bytes),
+            self.data.as_deref().map_or(u64::MAX, wal::free_bytes),
+        );
+        let snapshot = self.disk.snapshot_size() as u64;
+        let room = room(free.saturating_sub(self.log_to_come()), snapshot);
+        router.space.room.store(room, Ordering::Relaxed);
+        if self.data.is_some() {
             self.ask(service);
             let limit = self.limit(service, bytes, room);
             self.may_be_full = limit.bytes < 2 * bytes;
-            *stats.limit.lock() = Some(limit);
+            *router.space.limit.lock() = Some(limit);
         }
         let is_full = bytes >= room || rsm.raft().lacks_room();
         let was_full = stats.is_full.swap(is_full, Ordering::Relaxed);
         if is_full && self.warned_at.is_none_or(|at| at.elapsed() > WARNINGS) {
             self.warned_at = Some(labrt::now());
-            warn!(target: "kvd", "the disk is nearly full: delete keys, or give it more room");
-        }
-        if is_full && machine.data.is_some() {
-            self.hand_over(service, bytes);
+            warn!(target: "kvd", "the disk is nearly full: delete keys, or free some disk space");
         }
         self.saved = if is_full || was_full { self.saved.max(bytes) } else { bytes };
         if bytes < free && bytes < self.saved - self.saved / 8 {
@@ -96,19 +118,13 @@ impl Disks {
         }
     }
 
-    /// On a leader whose disk is full: transfers the leadership if the others have room.
-    fn hand_over(&mut self, service: &Service, bytes: u64) {
-        if self.handed_over_at.is_some_and(|at| at.elapsed() < HANDOVER_INTERVAL) {
-            return;
+    /// See [`daemon::host::Running::successors`].
+    pub(crate) fn successors(&self, service: &Service) -> BTreeMap<u32, u64> {
+        if !service.stats.is_full.load(Ordering::Relaxed) {
+            return BTreeMap::new();
         }
-        let peers = service.group.peers();
-        let number = |peer: &Peer| (peer.role == Role::Voter).then_some(peer.number);
-        let voters: Vec<u32> = peers.iter().filter_map(number).collect();
-        let Some(next) = successor(&voters, &self.others.lock(), bytes) else { return };
-        self.handed_over_at = Some(labrt::now());
-        warn!(target: "kvd", "the disk is full, and others have room: transferring leadership");
-        // If it fails, a later look tries again.
-        let _ = service.router.rsm().raft().transfer_leadership(Some(ServerId::new(next)));
+        let bytes = service.router.rsm().with_machine(Store::bytes);
+        with_room(&self.others.lock(), bytes)
     }
 
     /// On a leader: asks the other servers for their room, without waiting for the answers.
@@ -165,15 +181,11 @@ impl Disks {
     }
 }
 
-/// The number of the server that should lead in place of one whose disk is full: that with the most
-/// room, if a majority of the `voters` has room without the leader. `others` are the answers to
-/// [`AskRoom`] by number, and `bytes` is the size of the store.
-fn successor(voters: &[u32], others: &BTreeMap<usize, u64>, bytes: u64) -> Option<u32> {
-    // Disks of the same size fill up together. A change of the leader would not help then.
-    let answer = |number: &u32| Some((*others.get(&(*number as usize))?, *number));
-    let rooms = voters.iter().filter_map(answer).filter(|(room, _)| *room > bytes + bytes / 8 + 1);
-    let rooms: Vec<(u64, u32)> = rooms.collect();
-    rooms.iter().max().filter(|_| rooms.len() > voters.len() / 2).map(|(_, number)| *number)
+/// The answers to [`AskRoom`] that leave a margin for a store of `bytes`. Disks of the same size
+/// fill up together, and a change of the leader would not help then.
+fn with_room(answers: &BTreeMap<usize, u64>, bytes: u64) -> BTreeMap<u32, u64> {
+    let enough = answers.iter().filter(|(_, room)| **room > bytes + bytes / 8 + 1);
+    enough.map(|(number, room)| (*number as u32, *room)).collect()
 }
 
 #[cfg(test)]
@@ -181,13 +193,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_leader_hands_over_only_to_a_majority_with_room() {
-        let choose =
-            |rooms: &[(usize, u64)]| successor(&[0, 1, 2], &rooms.iter().copied().collect(), 800);
-        assert_eq!(choose(&[(1, 2000), (2, 3000)]), Some(2));
-        assert_eq!(choose(&[(1, 2000), (2, 810)]), None, "server 2 is nearly full, too");
-        assert_eq!(choose(&[(1, 2000), (2, 0)]), None, "server 2 does not answer");
-        assert_eq!(choose(&[(1, 2000), (3, 3000)]), None, "server 3 has no vote");
+    fn a_server_that_is_nearly_full_or_silent_is_no_successor() {
+        assert_eq!(with_room(&[(1, 2000), (2, 810), (3, 0)].into(), 800), [(1, 2000)].into());
     }
 
     /// A server that is behind has a small snapshot. It must not promise more room than it will

@@ -22,7 +22,7 @@ use labrt::Instant;
 use rsm::{ReadError, Rsm, SubmitError};
 use serde::{Deserialize, Serialize};
 
-use crate::limit::AskRoom;
+use crate::limit::{AskRoom, Space};
 use crate::stats::Stats;
 use crate::store::{self, Compare, Op, Rejected, Reply, Store, Txn};
 pub(crate) use queries::{Queries, Seen, ThenSeen};
@@ -134,6 +134,7 @@ pub struct Router {
     rsm: Rsm<Store>,
     me: usize,
     stats: Arc<Stats>,
+    pub(crate) space: Arc<Space>,
     /// Whether there is a connection to the server with this id.
     is_connected: Arc<dyn Fn(u32) -> bool + Send + Sync>,
 }
@@ -141,7 +142,7 @@ pub struct Router {
 impl Router {
     /// A router for the server with the index `me` inside Raft.
     pub fn new(rsm: Rsm<Store>, me: usize, stats: Arc<Stats>) -> Router {
-        Router { rsm, me, stats, is_connected: Arc::new(|_| true) }
+        Router { rsm, me, stats, space: Arc::default(), is_connected: Arc::new(|_| true) }
     }
 
     /// Sends no transactions to servers without a connection. They would wait for one, and if there
@@ -180,9 +181,9 @@ impl Router {
 
     /// The service for the other servers, which forward transactions.
     pub fn service(&self) -> Service {
-        let (router, stats) = (self.clone(), Arc::clone(&self.stats));
+        let (router, space) = (self.clone(), Arc::clone(&self.space));
         let first = FIRST_OUTCOME.parse().expect("eight hexadecimal digits");
-        let room = move |()| match stats.room.load(Ordering::Relaxed) {
+        let room = move |()| match space.room.load(Ordering::Relaxed) {
             0 => u64::MAX,
             room => room,
         };
@@ -217,7 +218,7 @@ impl Router {
 
     /// Rejects a transaction for which the disks have no room.
     fn check_room(&self, txn: &Txn) -> Result<(), Failure> {
-        let obstacle = self.stats.limit.lock().as_ref().and_then(|it| it.obstacle(txn, &self.rsm));
+        let obstacle = self.space.limit.lock().as_ref().and_then(|it| it.obstacle(txn, &self.rsm));
         obstacle.map_or(Ok(()), |text| Err(Failure::NotYet(text)))
     }
 

@@ -1,23 +1,28 @@
-//! A whole server: disk, wire, Raft, store and the front for clients.
+//! kvd as a program of the server framework: the store, and a front end for its client protocols.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::net::TcpListener;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use daemon::config::Founding;
+use daemon::config::{Founding, Settings};
 use daemon::group::Group;
-use daemon::identity::{cannot_start, of_older_build};
+use daemon::health::Readiness;
+use daemon::host::{self, Lookup, Program, Running};
 use daemon::{Ground, Process, Site, listen};
-use labrt::Mutex;
 use labrt::net::Listener;
-use log::warn;
+use labrt::{Mutex, Persister};
+use raft::Directory;
 use rsm::Rsm;
 
+use crate::access::Access;
 use crate::backup::{self, Backups};
-use crate::config::Config;
+use crate::config::{self, Config};
 use crate::front::{Front, Limits};
-use crate::limit::Machine;
+use crate::join;
 use crate::room::Disks;
 use crate::router::Router;
 use crate::service::Service;
@@ -28,157 +33,190 @@ use crate::store::{Store, Txn};
 /// it has stopped.
 const FORWARD_DEADLINE: Duration = Duration::from_millis(1200);
 
-/// A certificate should be replaced when it has less time left.
-const CERTIFICATE_SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
-
-/// Does what is due without a request, until the server stops. `listen` gets a further port if the
-/// server has got another address.
-fn watch(service: &Service, config: &Config, listen: impl Fn(Listener)) {
-    let Service { router, stats, group, .. } = service;
-    let (mut term, mut warn_at, mut disks) = (raft::Term::ZERO, labrt::now(), Disks::default());
-    let rsm = router.rsm();
-    daemon::watch(&config.server, group, rsm, |moved| {
-        if let Some(listener) = moved {
-            listen(listener);
-        }
-        // A new leader learns what is committed with the first entry of its own term (§5.4.2). If
-        // nobody writes, the store would stay behind.
-        let status = rsm.raft().state();
-        if status.is_leader() && status.term != term {
-            term = status.term;
-            rsm.submit_then(None, Txn::default(), |_| ());
-        }
-        disks.look(service);
-        if labrt::now() >= warn_at {
-            warn_at = labrt::now() + Duration::from_secs(24 * 60 * 60);
-            if let Some(left) = stats.certificate_left().filter(|left| *left < CERTIFICATE_SOON) {
-                let hours = left.as_secs() / 3600;
-                warn!(
-                    target: "kvd",
-                    "the certificate of this server ends in {hours} hours: replace it (kvd certs)"
-                );
-            }
-        }
-    });
+#[derive(Default)]
+pub(crate) struct Kvd {
+    token_file: Option<PathBuf>,
+    access: Option<Access>,
+    stats: Arc<Stats>,
+    has_front: bool,
 }
 
-/// Starts a server. It takes part in the cluster at once. It answers clients after [`Front::run`]
-/// was called.
-///
-/// # Errors
-/// If an address, a thread or the disk is not available.
+impl Kvd {
+    pub(crate) fn new(token_file: Option<PathBuf>) -> Kvd {
+        Kvd { token_file, has_front: true, ..Kvd::default() }
+    }
+
+    fn with(config: &Config, stats: Arc<Stats>) -> Kvd {
+        Kvd { access: config.access.clone(), stats, ..Kvd::default() }
+    }
+}
+
+impl Program for Kvd {
+    type Running = Server;
+
+    const NAME: &'static str = config::NAME;
+    const FORWARDED: &'static [&'static str] = &["Store", "Backup"];
+
+    fn version(&self) -> &'static str {
+        config::VERSION
+    }
+
+    fn join(&self, settings: &Settings, servers: &str) -> anyhow::Result<Lookup> {
+        join::lookup(settings, servers)
+    }
+
+    fn configure(&mut self, config: &daemon::config::Config, _: Founding) -> anyhow::Result<()> {
+        self.access = config::access(config, self.token_file.as_deref())?;
+        Ok(())
+    }
+
+    fn deadlines(&self) -> BTreeMap<String, Duration> {
+        let forwarded = ["Store.Txn", "Store.Query"].map(|it| (it.to_owned(), FORWARD_DEADLINE));
+        forwarded.into_iter().chain([backup::deadline()]).collect()
+    }
+
+    fn after_sync(&self) -> wal::AfterSync {
+        let stats = Arc::clone(&self.stats);
+        wal::AfterSync::new(move |took| stats.syncs.add(took))
+    }
+
+    fn check(self, disk: &Persister) -> Result<Kvd, rsm::Error> {
+        rsm::check(disk, &mut Store::default()).map(|()| self)
+    }
+
+    fn start(
+        self,
+        config: &daemon::config::Config,
+        group: &Arc<Group>,
+        options: rsm::Options,
+        directory: Directory,
+    ) -> Result<(Server, Vec<labrpc::Service>), rsm::Error> {
+        let Kvd { access, stats, has_front, .. } = self;
+        let (me, disks) = (options.me, Disks::new(config, options.persister.clone()));
+        let rsm = Rsm::start_changing(options, directory, Store::default())?;
+        let router = Router::new(rsm.clone(), me, Arc::clone(&stats)).over(group.endpoint());
+        let backups = Backups::new(&router, &config.name);
+        let services = rsm.services(router.service()).into_iter().chain([backups.service()]);
+        let service = Arc::new(Service {
+            router,
+            backups,
+            endpoint: group.endpoint().clone(),
+            cluster: config.name.clone(),
+            group: Arc::clone(group),
+            id: config.id,
+            stats,
+            started: labrt::now(),
+            access,
+            moved: Mutex::default(),
+        });
+        Ok((Server { service, disks: Mutex::new(disks), has_front }, services.collect()))
+    }
+}
+
+pub(crate) struct Server {
+    service: Arc<Service>,
+    disks: Mutex<Disks>,
+    has_front: bool,
+}
+
+impl Server {
+    /// Passes a further port to the front end.
+    fn add_port(&self) -> impl Fn(TcpListener) + Send + use<> {
+        let service = Arc::clone(&self.service);
+        move |listener| *service.moved.lock() = Some(listener)
+    }
+}
+
+impl Running for Server {
+    type Machine = Store;
+
+    fn rsm(&self) -> &Rsm<Store> {
+        self.service.router.rsm()
+    }
+
+    fn write_empty_entry(&self) {
+        self.rsm().submit_then(None, Txn::default(), |_| ());
+    }
+
+    fn tick(&self) {
+        self.disks.lock().look(&self.service);
+    }
+
+    fn successors(&self) -> BTreeMap<u32, u64> {
+        self.disks.lock().successors(&self.service)
+    }
+
+    fn check_ready(&self, then: Readiness) {
+        self.service.check_ready(then);
+    }
+
+    fn metrics(&self) -> String {
+        self.service.metrics(0) // with a front end, that serves the page
+    }
+
+    fn front(
+        &self,
+        port: &Listener,
+        metrics: Option<&Listener>,
+    ) -> io::Result<Option<host::Front>> {
+        // A simulated port is no socket of the system, so the event loop cannot serve it.
+        let Some(port) = port.try_clone()?.into_std().filter(|_| self.has_front) else {
+            return Ok(None);
+        };
+        let metrics = metrics.map(Listener::try_clone).transpose()?.and_then(Listener::into_std);
+        let limits = Limits::default();
+        let limits = Limits { connections: limits.connections.min(daemon::open_files()), ..limits };
+        let front = Front::new(Arc::clone(&self.service), limits, port, metrics)?;
+        let stopper = front.stopper();
+        Ok(Some(host::Front::new(|| front.run(), move || stopper.stop(), self.add_port())))
+    }
+}
+
+// The entry points of earlier releases. New programs call `command::run`.
+
+/// Starts a server, which answers clients once [`Front::run`] is called.
+#[doc(hidden)]
 pub fn start(config: &Config, limits: Limits) -> anyhow::Result<(Front, Arc<Service>)> {
     start_with(config, Founding::default(), limits)
 }
 
-/// [`start`] with a choice of the servers that may begin a new cluster.
-///
-/// # Errors
-/// Those of [`start`].
+/// [`start`] with a choice of the servers that may bootstrap a cluster.
+#[doc(hidden)]
 pub fn start_with(
     config: &Config,
     founding: Founding,
     limits: Limits,
 ) -> anyhow::Result<(Front, Arc<Service>)> {
-    let (stats, Site { endpoint, options, listener, group, .. }) = open(config, founding)?;
-    let listener = listener.into_std().context("a simulated server has no front")?;
-    start_on(config, limits, stats, Ground { endpoint, options, listener, group })
-}
-
-/// Runs a server without a front until it stops. In this form, kvd runs in a simulation. Clients
-/// call [`Forward`](crate::router::Forward) over [`wire`]. `started` gets the running server.
-///
-/// # Errors
-/// Those of [`start`] and of [`daemon::finish`].
-pub fn run_without_front(
-    config: &Config,
-    founding: Founding,
-    process: &Process,
-    started: impl FnOnce(&Arc<Service>),
-) -> anyhow::Result<()> {
-    let (stats, Site { endpoint, options, listener, group, .. }) = open(config, founding)?;
-    let service = serve(config, stats, endpoint, options, group)?;
-    let rsm = service.router.rsm();
-    let (address, stopping) = (service.endpoint.listen_on(listener)?, rsm.clone());
-    process.has_started(service.id, address, move || stopping.shutdown())?;
-    started(&service);
-    watch(&service, config, |listener| {
-        if let Err(problem) = service.endpoint.listen_on(listener) {
-            warn!(target: "kvd", "cannot listen at the new address: {problem}");
-        }
-    });
-    daemon::finish(&service.group, rsm.raft(), process)
-}
-
-/// Opens the disk and the connections.
-fn open(config: &Config, founding: Founding) -> anyhow::Result<(Arc<Stats>, Site)> {
-    let stats = Arc::new(Stats::default());
-    let counted = Arc::clone(&stats);
-    let after_sync = wal::AfterSync::new(move |took| counted.syncs.add(took));
-    if let Some(disk) = of_older_build(&config.server) {
-        rsm::check(&disk, &mut Store::default()).map_err(cannot_start)?;
-    }
-    let forwarded = ["Store.Txn", "Store.Query"].map(|name| (name.to_owned(), FORWARD_DEADLINE));
-    let deadlines: BTreeMap<_, _> = forwarded.into_iter().chain([backup::deadline()]).collect();
-    Ok((stats, daemon::open_site(&config.server, founding, after_sync, deadlines)?))
+    let (kvd, Site { endpoint, options, listener, group, .. }) =
+        host::open(Kvd::default(), &config.server, &founding.into())?;
+    let listener = listener.into_std().context("a simulated server has no front end")?;
+    start_on(config, limits, kvd.stats, Ground { endpoint, options, listener, group })
 }
 
 /// [`start`] with connections and a disk that are already open, such as those of a test.
-///
-/// # Errors
-/// Those of [`start`].
+#[doc(hidden)]
 pub fn start_on(
     config: &Config,
     limits: Limits,
     stats: Arc<Stats>,
     ground: Ground,
 ) -> anyhow::Result<(Front, Arc<Service>)> {
-    let Ground { endpoint, options, listener, group } = ground;
+    let Ground { options, listener, group, .. } = ground;
     let monitoring = config.metrics.as_deref().map(listen).transpose()?;
-    let service = serve(config, stats, endpoint, options, group)?;
-    let (watched, config) = (Arc::clone(&service), config.clone());
-    labrt::spawn_named("watch", move || {
-        watch(&watched, &config, |listener| *watched.moved.lock() = listener.into_std());
-    });
-    let front = Front::new(Arc::clone(&service), limits, listener, monitoring)?;
-    Ok((front, service))
+    let server = host::start(Kvd::with(config, stats), &config.server, &group, options)?;
+    host::supervise_in_background(&server, &config.server, &group, server.add_port());
+    let service = Arc::clone(&server.service);
+    Ok((Front::new(Arc::clone(&service), limits, listener, monitoring)?, service))
 }
 
-/// Starts Raft and the store, and answers the RPCs of other servers.
-fn serve(
-    Config { server, access, .. }: &Config,
-    stats: Arc<Stats>,
-    endpoint: wire::Endpoint,
-    mut options: rsm::Options,
-    group: Arc<Group>,
-) -> anyhow::Result<Arc<Service>> {
-    let (me, disk) = (options.me, options.persister.clone());
-    let _ = stats.machine.set(Machine {
-        disk: disk.clone(),
-        tls: server.tls.clone(),
-        data: server.data.clone(),
-        log_bytes: server.log_bytes,
-    }); // nobody has set it before
-    let directory = group.directory(std::mem::take(&mut options.peers));
-    let rsm = Rsm::start_changing(options, directory, Store::default()).map_err(cannot_start)?;
-    group.check_number(rsm.raft(), me).inspect_err(|_| rsm.kill())?;
-    let router = Router::new(rsm.clone(), me, Arc::clone(&stats)).over(&endpoint);
-    let backups = Backups::new(&router, &server.name);
-    let services = rsm
-        .services(router.service())
-        .into_iter()
-        .chain([backups.service(), group.serve(rsm.raft(), &disk)]);
-    endpoint.serve(services.fold(labrpc::Server::new(), labrpc::Server::add));
-    Ok(Arc::new(Service {
-        router,
-        backups,
-        endpoint,
-        cluster: server.name.clone(),
-        group,
-        id: server.id,
-        stats,
-        started: labrt::now(),
-        access: access.clone(),
-        moved: Mutex::default(),
-    }))
+/// Runs a server without a front end until it stops. `started` gets the running server.
+#[doc(hidden)]
+pub fn run_without_front(
+    config: &Config,
+    founding: Founding,
+    process: &Process,
+    started: impl FnOnce(&Arc<Service>),
+) -> anyhow::Result<()> {
+    let kvd = Kvd::with(config, Arc::default());
+    host::run(kvd, &config.server, founding.into(), process, |server| started(&server.service))
 }

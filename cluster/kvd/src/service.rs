@@ -2,17 +2,18 @@
 
 use std::net::TcpListener;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 use daemon::config::{for_clients, for_servers};
 use daemon::group::{Group, Peer, Role};
+use daemon::health::Readiness;
 use labrt::{Instant, Mutex};
-use raft::consensus::Past;
 
 use crate::access::Access;
 use crate::backup::Backups;
+use crate::config::{NAME, VERSION};
 use crate::router::{Leader, Router};
-use crate::stats::{Page, Stats};
+use crate::stats::Stats;
 use crate::store::{Store, Txn};
 
 /// A member of the cluster.
@@ -38,17 +39,6 @@ impl From<&Peer> for Member {
         }
     }
 }
-
-/// A server is not ready if it needs longer to execute what the leader has executed.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The interval at which a check of readiness looks at the store.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// Receives the result of a check of readiness, or the reason why the server is not ready.
-type Readiness = Box<dyn FnOnce(Result<(), &'static str>) + Send>;
-
-type PeerNumber = fn(&wire::PeerStats) -> u64;
 
 pub struct Service {
     pub router: Router,
@@ -104,68 +94,29 @@ impl Service {
 
     /// Whether this server may have started with an empty disk and does not count yet.
     pub fn is_refilling(&self) -> bool {
-        let is_member = || {
-            let past = self.router.rsm().raft().inspect(|node| node.past());
-            past == Past::Member && self.stats.has_data()
-        };
-        self.group.peers().len() > 1 && !is_member()
+        self.group.is_refilling(self.router.rsm().raft())
     }
 
-    /// Checks whether another server may be stopped in favour of this one: it reaches the leader,
-    /// votes, has room for entries, and has executed what the leader had when the check began.
-    /// `then` gets the result or the obstacle, and must not wait.
+    /// Checks whether this server is ready ([`Group::await_ready`]), by comparing its revision with
+    /// that of a linearizable read. `then` gets the result or the obstacle, and must not block.
     pub fn check_ready(self: &Arc<Service>, then: Readiness) {
         let service = Arc::clone(self);
-        let answered = move |outcome: crate::router::Outcome| match outcome {
-            Ok(reply) => service.await_revision(reply.revision, labrt::now(), then),
-            Err(_) => then(Err("no leader answers")),
+        let answered = move |outcome: crate::router::Outcome| {
+            let Ok(reply) = outcome else { return then(Err("no leader answers")) };
+            let (rsm, revision) = (service.router.rsm().clone(), reply.revision);
+            let has_caught_up = move || rsm.with_machine(Store::revision) >= revision;
+            service.group.await_ready(service.router.rsm().raft(), has_caught_up, then);
         };
         self.router.anywhere(Txn::default(), Box::new(answered));
     }
 
-    /// Looks at this server until its store has this revision, or until it is too late.
-    fn await_revision(self: Arc<Service>, revision: u64, began: Instant, then: Readiness) {
-        let rsm = self.router.rsm();
-        let machine = self.stats.machine.get();
-        if self.is_refilling() {
-            then(Err("this server is being refilled"));
-        } else if machine.is_some_and(|machine| !daemon::has_room(rsm.raft(), &machine.disk)) {
-            then(Err("the disk is full"));
-        } else if rsm.with_machine(Store::revision) >= revision {
-            then(Ok(()));
-        } else if began.elapsed() >= CATCH_UP_TIMEOUT {
-            then(Err("this server is behind the leader"));
-        } else {
-            labrt::later(POLL_INTERVAL, move || self.await_revision(revision, began, then));
-        }
-    }
-
     /// The page `/metrics`.
     pub fn metrics(&self, clients: usize) -> String {
-        let mut page = Page::default();
-        let raft = self.router.rsm().raft();
-        let (term, commit, applied, base, last) = raft.inspect(|node| {
-            let (commit, applied) = (node.commit().get(), node.applied().get());
-            let (base, last) = (node.base().index.get(), node.last().index.get());
-            (node.term().get(), commit, applied, base, last)
-        });
+        let (rsm, is_full) = (self.router.rsm(), self.stats.is_full.load(Ordering::Relaxed));
+        let mut page = self.group.metrics(rsm.raft(), NAME, VERSION, is_full);
         let (keys, bytes, revision) =
-            self.router.rsm().with_machine(|store| (store.len(), store.bytes(), store.revision()));
-        let leader = self.leader().map_or(0, |member| member.id);
+            rsm.with_machine(|store| (store.len(), store.bytes(), store.revision()));
         let gauges = [
-            ("kvd_term", "Raft's term.", term),
-            ("kvd_leader_id", "Id of the leader, 0 if unknown.", leader.into()),
-            ("kvd_is_leader", "1 on the leader.", u64::from(leader == self.id)),
-            (
-                "kvd_refilling",
-                "1 after a start with an empty disk, until the server counts.",
-                u64::from(self.is_refilling()),
-            ),
-            ("kvd_commit_index", "Last committed entry.", commit),
-            ("kvd_delivered_index", "Last entry handed to the store.", applied),
-            ("kvd_apply_lag", "Committed entries that the service lacks.", commit - applied),
-            ("kvd_log_entries", "Entries in the log.", last - base),
-            ("kvd_log_bytes", "Bytes of the saved log.", raft.persist_bytes() as u64),
             ("kvd_keys", "Keys in the store.", keys as u64),
             ("kvd_store_bytes", "Bytes of the store.", bytes),
             ("kvd_revision", "The store's revision.", revision),
@@ -175,24 +126,7 @@ impl Service {
         for (name, help, value) in gauges {
             page.number(name, "gauge", help, value as f64);
         }
-        if let Some(left) = self.stats.certificate_left() {
-            let help = "Time until the server's certificate ends.";
-            page.number("kvd_certificate_seconds", "gauge", help, left.as_secs() as f64);
-        }
         self.stats.write(&mut page);
-        let peers = self.endpoint.peers();
-        let by_peer: [(&str, &str, &str, PeerNumber); 6] = [
-            ("kvd_peer_connected", "gauge", "1 if connected.", |peer| peer.connected.into()),
-            ("kvd_peer_connects_total", "counter", "Connections made.", |peer| peer.connects),
-            ("kvd_peer_queue_bytes", "gauge", "Bytes to be sent.", |peer| peer.queue_bytes as u64),
-            ("kvd_peer_calls", "gauge", "Calls without a reply yet.", |peer| peer.calls as u64),
-            ("kvd_peer_dropped_total", "counter", "Calls dropped at a limit.", |peer| peer.dropped),
-            ("kvd_peer_expired_total", "counter", "Calls ended by their deadline.", |p| p.expired),
-        ];
-        for (name, kind, help, value) in by_peer {
-            let values = peers.iter().map(|peer| (peer.peer, value(peer) as f64));
-            page.by_peer(name, kind, help, values);
-        }
         page.0
     }
 }

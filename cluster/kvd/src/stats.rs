@@ -1,15 +1,10 @@
 //! Counts and times, and their text for Prometheus.
 
-use std::fmt::Write as _;
-use std::panic::{RefUnwindSafe, UnwindSafe};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use daemon::{certs, identity};
-use labrt::{Instant, Mutex};
-
-use crate::limit::{Limit, Machine};
+pub use daemon::health::Page;
+use labrt::Instant;
 
 /// A number that only grows.
 #[derive(Debug, Default)]
@@ -76,32 +71,11 @@ pub struct Stats {
     pub resp: Count,
     pub http: Count,
     pub grpc: Count,
-    pub(crate) machine: OnceLock<Machine>,
-    /// The answer to [`AskRoom`](crate::limit::AskRoom). 0: not known yet.
-    pub(crate) room: AtomicU64,
-    /// `None`: not known yet.
-    pub(crate) limit: Mutex<Option<Limit>>,
     /// Whether the store, or what the leader sends, is too large for the disk.
     pub(crate) is_full: AtomicBool,
 }
 
-// The locks of this type are never held while its other fields change, so a panic leaves no half
-// update. The first release had these traits.
-impl UnwindSafe for Stats {}
-impl RefUnwindSafe for Stats {}
-
 impl Stats {
-    /// Whether the disk has the data of a member. `false` before the server knows whether its disk
-    /// was emptied, and until it is refilled.
-    pub(crate) fn has_data(&self) -> bool {
-        self.machine.get().is_none_or(|machine| identity::has_data(&machine.disk))
-    }
-
-    /// The time until the server's certificate ends. `None` without TLS.
-    pub(crate) fn certificate_left(&self) -> Option<Duration> {
-        self.machine.get()?.tls.as_ref().map(certs::valid_for)
-    }
-
     /// Counts the outcome of a transaction that began at this time.
     pub(crate) fn count<T, E>(&self, times: &Times, began: Instant, outcome: &Result<T, E>) {
         match outcome {
@@ -122,43 +96,8 @@ impl Stats {
             ("kvd_http_requests_total", "Requests over HTTP.", &self.http),
             ("kvd_grpc_calls_total", "Calls over gRPC.", &self.grpc),
         ];
-        let is_full = self.is_full.load(Ordering::Relaxed);
-        page.number("kvd_disk_full", "gauge", "1 if the disk has no room.", f64::from(is_full));
         for (name, help, count) in counts {
             page.number(name, "counter", help, count.get() as f64);
-        }
-    }
-}
-
-/// A page of metrics in the text format of Prometheus.
-#[derive(Debug, Default)]
-pub struct Page(pub String);
-
-impl Page {
-    fn head(&mut self, name: &str, kind: &str, help: &str) {
-        let _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
-    }
-
-    fn line(&mut self, name: &str, value: f64) {
-        let _ = writeln!(self.0, "{name} {value}");
-    }
-
-    pub fn number(&mut self, name: &str, kind: &str, help: &str, value: f64) {
-        self.head(name, kind, help);
-        self.line(name, value);
-    }
-
-    /// One number for each peer.
-    pub fn by_peer(
-        &mut self,
-        name: &str,
-        kind: &str,
-        help: &str,
-        values: impl Iterator<Item = (u32, f64)>,
-    ) {
-        self.head(name, kind, help);
-        for (peer, value) in values {
-            self.line(&format!("{name}{{peer=\"{peer}\"}}"), value);
         }
     }
 }

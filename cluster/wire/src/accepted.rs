@@ -77,12 +77,9 @@ impl Accepted {
             return false;
         };
         let Some((_, stream)) = state.greeting.remove(place) else { return false };
-        if from == CLIENT {
-            let clients = state.open.values().filter(|(from, _)| *from == CLIENT).count();
-            if clients >= limit {
-                return false;
-            }
-        } else if !is_known && state.open.len() >= limit {
+        // Clients and servers are counted apart, so that clients cannot lock out a new server.
+        let is_same_kind = |(other, _): &&(u32, Stream)| (*other == CLIENT) == (from == CLIENT);
+        if !is_known && state.open.values().filter(is_same_kind).count() >= limit {
             return false;
         }
         state.open.insert(id, (from, stream));

@@ -14,6 +14,9 @@ pub const VERSION: u16 = 1;
 /// The sender's id in the hello of a client. No server has it.
 pub const CLIENT: u32 = 0;
 
+/// Set in the id of the hello frame by an operator's command. Earlier builds ignore that id.
+pub(crate) const OPERATOR: u64 = 1 << 63;
+
 /// Longest name of a cluster, in bytes.
 pub const MAX_CLUSTER_NAME: usize = 64;
 

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use labrpc::{CallError, Caller};
+use labrpc::{Answer, CallError, Caller};
 use labrt::events::rpc;
 use labrt::net;
 use log::{info, warn};
 
 use crate::connection::{self, Ended};
+use crate::forward::Route;
 use crate::frame::{self, FrameReader, Kind};
-use crate::hello::{CLIENT, Hello, MAGIC, Refusal};
+use crate::hello::{CLIENT, Hello, MAGIC, OPERATOR, Refusal};
 use crate::introduction;
 use crate::link::split_names;
 use crate::options::Options;
@@ -24,6 +25,12 @@ use crate::{tasks, tls};
 
 /// A connection without a complete hello is closed after this time.
 const GREETING: Duration = Duration::from_secs(2);
+
+/// The connections that operators may open beyond the limit for clients.
+const OPERATORS: usize = 16;
+
+/// The number of connections from servers beyond which unknown ones are refused.
+const SERVERS: usize = 256;
 
 /// Serves a new connection on threads of its own.
 pub(crate) fn accept(shared: &Arc<Shared>, stream: net::Stream) -> io::Result<()> {
@@ -49,14 +56,21 @@ fn serve(shared: &Arc<Shared>, id: u64, tcp: net::Stream) {
         Err(_) => return,
     };
     let greeted = greeting(shared, &stream, &mut reader);
-    let from = match greeted {
-        Ok(from) => from,
+    let (from, is_operator) = match greeted {
+        Ok(greeted) => greeted,
         Err(None) => return, // silent, or no peer of ours: a port gets many visitors
         Err(Some(refusal)) => return refuse(stream, &refusal.to_string()),
     };
     let is_known = shared.link(from).is_some();
-    if !shared.incoming.greeted(id, from, is_known, limits.clients) {
-        return refuse(stream, "too many connections");
+    let limit = match from {
+        CLIENT if is_operator => limits.clients.saturating_add(OPERATORS),
+        CLIENT => limits.clients,
+        _ => SERVERS,
+    };
+    if !shared.incoming.greeted(id, from, is_known, limit) {
+        let advice =
+            if from == CLIENT { ": stop some clients, or raise --max-clients" } else { "" };
+        return refuse(stream, &format!("too many connections, the limit is {limit}{advice}"));
     }
     let mut welcome = Vec::new();
     frame::write(&mut welcome, Kind::Welcome, false, 0, &[]);
@@ -97,12 +111,13 @@ fn secured(options: &Options, tcp: net::Stream) -> Option<Stream> {
     }
 }
 
-/// Reads the hello. Returns `None` if it does not arrive in time.
+/// Reads the hello. Returns the sender's id and whether it is an operator's command. The error is
+/// `None` if the hello does not arrive in time.
 fn greeting(
     shared: &Shared,
     stream: &Stream,
     reader: &mut FrameReader<Stream>,
-) -> Result<u32, Option<Refusal>> {
+) -> Result<(u32, bool), Option<Refusal>> {
     let options = &shared.options;
     if !matches!(reader.begins_with(&MAGIC), Ok(true)) {
         return Err(None);
@@ -129,7 +144,7 @@ fn greeting(
     if options.tls.is_some() && !stream.certificate().as_ref().is_some_and(is_certified) {
         return Err(Some(Refusal::Certificate(hello.from)));
     }
-    Ok(hello.from)
+    Ok((hello.from, frame.call & OPERATOR != 0))
 }
 
 fn peer(tcp: &net::Stream) -> String {
@@ -190,6 +205,7 @@ fn converse(
     let load = Arc::new(Load::default());
     // Decided by the first request.
     let mut is_served = (from == CLIENT).then_some(true);
+    let mut route = (from == CLIENT).then(Route::default);
     // The other server runs, so it can be reached now.
     let poke = || shared.link(from).map(|link| link.poke());
     if shared.introduction.is_none() {
@@ -232,7 +248,10 @@ fn converse(
         let may = from == CLIENT || is_served == Some(true) && shared.has_asked_all();
         let server = shared.server.lock().clone();
         if let (true, true, Some(server)) = (fits, may, server) {
-            server.serve(&service, &method, args, caller);
+            match route.as_mut().and_then(|route| route.link(shared, &service, &method)) {
+                Some(leader) => leader.call(service.into(), method.into(), args, caller.relay()),
+                None => server.serve(&service, &method, args, caller),
+            }
         }
         Ok(())
     });
@@ -272,6 +291,16 @@ struct Remote {
     outbox: Arc<Outbox>,
     load: Arc<Load>,
     answer: (Kind, Vec<u8>),
+}
+
+impl Remote {
+    /// Passes another server's answer on as it arrived, so that the client understands its errors.
+    fn relay(mut self: Box<Remote>) -> Answer {
+        Answer::from_fn(move |outcome| match outcome {
+            Err(CallError::Remote(text)) => self.answer = (Kind::Failed, text.into_bytes()),
+            outcome => self.answer(outcome),
+        })
+    }
 }
 
 impl Caller for Remote {

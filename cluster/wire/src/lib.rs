@@ -47,6 +47,7 @@
 mod accepted;
 mod calls;
 mod connection;
+mod forward;
 mod frame;
 mod held;
 mod hello;
@@ -79,6 +80,7 @@ pub use link::PeerStats;
 pub use options::{Limits, Options};
 
 use accepted::Accepted;
+use forward::Forwarding;
 use held::Held;
 use link::Link;
 use shared::Shared;
@@ -131,7 +133,16 @@ impl Endpoint {
     /// # Errors
     /// [`Error`] if the options contradict each other.
     pub fn start(options: Options) -> Result<Endpoint, Error> {
-        Endpoint::start_with(options, None)
+        Endpoint::start_with(options, None, false)
+    }
+
+    /// [`start`](Endpoint::start) for a short administrative command. Servers keep a few
+    /// connections for these beyond [`Limits::clients`], so clients cannot lock the operator out.
+    ///
+    /// # Errors
+    /// Those of [`start`](Endpoint::start).
+    pub fn for_operator(options: Options) -> Result<Endpoint, Error> {
+        Endpoint::start_with(options, None, true)
     }
 
     /// [`start`](Endpoint::start) with facts that servers exchange before their first call, after
@@ -140,12 +151,13 @@ impl Endpoint {
         options: Options,
         introduction: Arc<dyn Introduction>,
     ) -> Result<Endpoint, Error> {
-        Endpoint::start_with(options, Some(introduction))
+        Endpoint::start_with(options, Some(introduction), false)
     }
 
     fn start_with(
         options: Options,
         introduction: Option<Arc<dyn Introduction>>,
+        is_operator: bool,
     ) -> Result<Endpoint, Error> {
         let Options { cluster, me, members, .. } = &options;
         if cluster.len() > MAX_CLUSTER_NAME {
@@ -171,6 +183,8 @@ impl Endpoint {
                 options: Arc::clone(&options),
                 incoming: Accepted::default(),
                 server: Mutex::default(),
+                forwarding: Mutex::default(),
+                is_operator,
                 introduction,
                 unfit: Mutex::default(),
                 started: labrt::now(),
@@ -262,6 +276,19 @@ impl Endpoint {
     /// Passes all requests that arrive from now on to `server`.
     pub fn serve(&self, server: Server) {
         let former = self.shared.server.lock().replace(Arc::new(server));
+        drop(former); // without the lock
+    }
+
+    /// Forwards a client's calls to the leader if the client keeps coming back to this server.
+    /// Each of `names` is a `Service` or a `Service.Method`. `leader` returns the id of another
+    /// server that leads; it is called for each such call and must not block.
+    pub fn forward(
+        &self,
+        names: Vec<String>,
+        leader: impl Fn() -> Option<u32> + Send + Sync + 'static,
+    ) {
+        let forwarding = Arc::new(Forwarding { names, leader: Box::new(leader) });
+        let former = self.shared.forwarding.lock().replace(forwarding);
         drop(former); // without the lock
     }
 

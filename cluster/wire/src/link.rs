@@ -7,6 +7,7 @@
 //! Without a connection, requests wait in the outbox for the next attempt to connect. If it fails,
 //! they end. So a caller that repeats its request at once does not run in a tight loop.
 
+use std::borrow::Cow;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -20,7 +21,7 @@ use log::{info, warn};
 use crate::calls::Calls;
 use crate::connection::{self, Ended};
 use crate::frame::{self, CHUNK, FrameReader, Kind};
-use crate::hello::{Hello, MAGIC, VERSION};
+use crate::hello::{Hello, MAGIC, OPERATOR, VERSION};
 use crate::introduction::{self, Introduction};
 use crate::options::Options;
 use crate::outbox::{Message, Outbox};
@@ -257,7 +258,9 @@ impl Link {
         };
         let hello = Hello { version: VERSION, from: *me, to: self.to, cluster: cluster.clone() };
         let mut bytes = MAGIC.to_vec();
-        frame::write(&mut bytes, Kind::Hello, false, 0, &hello.encode());
+        let is_operator = self.shared.upgrade().is_some_and(|shared| shared.is_operator);
+        let flags = if is_operator { OPERATOR } else { 0 };
+        frame::write(&mut bytes, Kind::Hello, false, flags, &hello.encode());
         stream.write_all(&bytes).map_err(text)?;
         let mut reader = FrameReader::new(stream.try_clone().map_err(text)?, CONNECT);
         let answer = reader.next().map_err(|error| format!("no answer to the hello: {error}"))?;
@@ -380,13 +383,24 @@ impl Link {
         }
         self.calls.end_all();
     }
-}
 
-impl Transport for Link {
-    fn send(&self, request: Request, answer: Answer) {
-        let Request { service, method, args, .. } = request;
-        let (patience, bytes) = (self.options.deadline(service, method), args.len() as u64);
-        let body = with_names(args, service, method);
+    /// Whether a client's call may be forwarded. Half of each limit is kept for Raft's own calls.
+    pub(crate) fn can_forward(&self) -> bool {
+        let limits = &self.options.limits;
+        self.is_connected()
+            && self.calls.count() < limits.calls / 2
+            && self.outbox().bytes() < limits.queue_bytes / 2
+    }
+
+    pub(crate) fn call(
+        &self,
+        service: Cow<'static, str>,
+        method: Cow<'static, str>,
+        args: Vec<u8>,
+        answer: Answer,
+    ) {
+        let (patience, bytes) = (self.options.deadline(&service, &method), args.len() as u64);
+        let body = with_names(args, &service, &method);
         let (is_long, limit) = (body.len() > CHUNK, self.options.limits.calls);
         let call = match self.calls.add(answer, patience, is_long, limit) {
             Ok(call) => call,
@@ -399,8 +413,8 @@ impl Transport for Link {
         way.emit(call, || rpc::What::Sent {
             from: server_name(way.from).into(),
             to: Some(server_name(way.to).into()),
-            service: service.into(),
-            method: method.into(),
+            service,
+            method,
             bytes,
             fate: rpc::Fate::Delivered,
         });
@@ -409,6 +423,12 @@ impl Transport for Link {
             self.stats.lock().dropped += 1;
             self.calls.end(call, Err(CallError::NoReply));
         }
+    }
+}
+
+impl Transport for Link {
+    fn send(&self, request: Request, answer: Answer) {
+        self.call(request.service.into(), request.method.into(), request.args, answer);
     }
 
     fn server_id(&self) -> Option<u32> {

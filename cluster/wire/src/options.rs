@@ -63,6 +63,8 @@ pub struct Limits {
     pub handled_bytes: usize,
     /// The largest number of connections without a hello. A further one closes the oldest.
     pub greetings: usize,
+    /// The largest number of client connections. Each takes two threads and four file descriptors.
+    /// Operators have 16 more ([`Endpoint::for_operator`](crate::Endpoint::for_operator)).
     pub clients: usize,
 }
 

@@ -9,6 +9,7 @@ use labrpc::Server;
 use labrt::{Instant, Mutex, Node};
 
 use crate::accepted::Accepted;
+use crate::forward::Forwarding;
 use crate::held::Held;
 use crate::introduction::{Introduction, Verdict};
 use crate::options::Options;
@@ -30,6 +31,9 @@ pub(crate) struct Shared {
     /// The server that handles requests. `None` before [`Endpoint::serve`](crate::Endpoint::serve);
     /// requests then end with `NoReply`.
     pub(crate) server: Mutex<Option<Arc<Server>>>,
+    pub(crate) forwarding: Mutex<Option<Arc<Forwarding>>>,
+    /// See [`Endpoint::for_operator`](crate::Endpoint::for_operator).
+    pub(crate) is_operator: bool,
     /// `None`: the hello alone decides.
     pub(crate) introduction: Option<Arc<dyn Introduction>>,
     /// The reason why this server must not take part.
@@ -102,6 +106,7 @@ impl Shared {
         }
         // The server may own client ends, and through them this endpoint.
         let server = self.server.lock().take();
-        drop(server);
+        let forwarding = self.forwarding.lock().take();
+        drop((server, forwarding));
     }
 }

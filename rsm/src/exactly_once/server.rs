@@ -59,6 +59,16 @@ impl<M: Service> Server<M> {
         Ok(whole.machine)
     }
 
+    /// [`Rsm::replay`] for this kind of server.
+    #[doc(hidden)]
+    pub fn replay(
+        disk: labrt::Persister,
+        machine: M,
+        change: fn(&mut M),
+    ) -> Result<Vec<u8>, Error> {
+        Rsm::replay(disk, ExactlyOnce::new(machine, SESSION_WINDOW), |it| change(&mut it.machine))
+    }
+
     /// The services to register under the server's name.
     pub fn services(&self) -> [labrpc::Service; 2] {
         self.rsm.services(self.calls())

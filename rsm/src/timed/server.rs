@@ -70,6 +70,16 @@ impl<M: Timed> Server<M> {
         Ok(whole.service.machine)
     }
 
+    /// [`Rsm::replay`] for this kind of server.
+    #[doc(hidden)]
+    pub fn replay(
+        disk: labrt::Persister,
+        machine: M,
+        change: fn(&mut M),
+    ) -> Result<Vec<u8>, Error> {
+        Rsm::replay(disk, Clocked::new(machine), |it| change(&mut it.service.machine))
+    }
+
     /// The services to register under the server's name, for requests and queries. Call it once.
     pub fn services(&self) -> [labrpc::Service; 2] {
         let server = self.clone();

@@ -362,11 +362,22 @@ impl<M: StateMachine> Rsm<M> {
     /// The machine must ignore a second copy of a request, as those of
     /// [`exactly_once`](crate::exactly_once) do: the entry may repeat the last one.
     pub fn write_first_entry_of_term(&self) {
+        self.write_empty_entry_if(|term, last| last != term);
+    }
+
+    /// [`write_first_entry_of_term`](Rsm::write_first_entry_of_term), even if the term has entries.
+    #[doc(hidden)]
+    pub fn write_empty_entry(&self) {
+        self.write_empty_entry_if(|_, _| true);
+    }
+
+    /// `is_needed` gets the current term and that of the last entry.
+    fn write_empty_entry_if(&self, is_needed: fn(Term, Term) -> bool) {
         let raft = self.raft();
         // The holder of the lock writes an entry, and may be this task: a proposal can end reads.
         let Some(_proposing) = self.releases().proposing.try_lock() else { return };
         let (term, last) = raft.inspect(|node| (node.term(), node.last()));
-        if last.term == term {
+        if !is_needed(term, last.term) {
             return;
         }
         // After an error, the caller's client asks again.

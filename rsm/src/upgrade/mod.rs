@@ -33,6 +33,7 @@
 mod announce;
 mod group;
 mod release;
+mod replay;
 mod waiting;
 
 use labrpc::Service;

@@ -86,6 +86,13 @@ pub struct Jobs {
 }
 
 impl Jobs {
+    /// Skips ids and receipts after a restore from a backup, because workers have seen some that
+    /// the backup does not know. 2⁴⁰ are as many as 100,000 takes a second use in four months.
+    pub fn skip_numbers(&mut self) {
+        self.last_id += 1 << 40;
+        self.last_receipt += 1 << 40;
+    }
+
     fn count(&self) -> usize {
         self.ready.len() + self.hidden.len()
     }

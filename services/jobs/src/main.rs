@@ -3,5 +3,5 @@
 use jobs::machine::Jobs;
 
 fn main() -> std::process::ExitCode {
-    daemon::main_timed(Jobs::default())
+    daemon::App::timed(Jobs::default()).after_restore(Jobs::skip_numbers).main()
 }

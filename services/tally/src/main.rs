@@ -3,5 +3,5 @@
 use tally::machine::Tally;
 
 fn main() -> std::process::ExitCode {
-    daemon::main(Tally::default())
+    daemon::App::plain(Tally::default()).version(env!("CARGO_PKG_VERSION")).main()
 }

@@ -56,10 +56,10 @@ use crate::peer::{Peer, changes, present};
 pub(crate) use members::{Standing, last_address, standing};
 pub use members::{change_members, join, locate, members};
 pub(crate) use place::{check_place, make_private};
-pub(crate) use restore::check_restored;
 pub use restore::{
     Backup, check_end, describe, digest, is_empty, of_older_build, restore, restore_with,
 };
+pub(crate) use restore::{check_restored, restore_changed};
 use rules::{Caller, Disk, Facts, Objection, Situation, decide, majority};
 pub(crate) use stored::Roster;
 use stored::{Founders, Stored};

@@ -99,11 +99,31 @@ pub fn restore_with(
     fill(config, Content::State(convert(in_memory)?), roster)
 }
 
+/// [`restore_with`] for a state whose bytes may differ from run to run, as those of a `HashMap` do.
+/// The servers then recognise each other by the backup, not by the result.
+pub(crate) fn restore_changed(
+    config: &Config,
+    from: &Path,
+    convert: impl FnOnce(Persister) -> anyhow::Result<Vec<u8>>,
+) -> anyhow::Result<()> {
+    let (disk, roster) = read_folder(from)?;
+    let in_memory = Persister::new();
+    // Inverted, because a build that restores the same backup unchanged has another state.
+    let origin = !copy(&disk, &in_memory)?;
+    drop(disk);
+    fill(config, Content::Changed { state: convert(in_memory)?, origin }, roster)
+}
+
 /// What a new cluster begins with.
 enum Content {
     Disk(Persister),
     /// A snapshot of the service.
     State(Vec<u8>),
+    /// A snapshot, and the digest that identifies it.
+    Changed {
+        state: Vec<u8>,
+        origin: u64,
+    },
 }
 
 fn read_folder(from: &Path) -> anyhow::Result<(Persister, Option<Roster>)> {
@@ -158,6 +178,10 @@ fn fill(config: &Config, content: Content, mut roster: Option<Roster>) -> anyhow
         }
         Content::State(state) => {
             let origin = digest(&state);
+            raft::offline::begin_group_with(&disk, state)?;
+            origin
+        }
+        Content::Changed { state, origin } => {
             raft::offline::begin_group_with(&disk, state)?;
             origin
         }

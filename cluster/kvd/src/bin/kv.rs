@@ -27,7 +27,7 @@ struct Arguments {
         default_value = "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
     )]
     servers: Vec<String>,
-    /// Folder with ca.pem, client.pem and client.key. The client then uses TLS
+    /// Connect with TLS, using ca.pem, client.pem and client.key in this directory
     #[arg(long, global = true, value_name = "DIR")]
     tls: Option<PathBuf>,
     /// A file with the token of the servers, instead of client.pem and client.key
@@ -72,6 +72,12 @@ enum Command {
     Backup {
         /// The file, which must not exist
         file: PathBuf,
+        /// Name of the cluster
+        #[arg(long, default_value = "kvd")]
+        name: String,
+    },
+    /// Makes every server replace its log by a snapshot, and waits until all have done so
+    Snapshot {
         /// Name of the cluster
         #[arg(long, default_value = "kvd")]
         name: String,
@@ -142,6 +148,10 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Backup { file, name } => {
             let options = options_for_client(&mut client, name, certs.as_deref())?;
             writeln!(out, "{}", backup::fetch(options, &file)?)?;
+        }
+        Command::Snapshot { name } => {
+            let options = options_for_client(&mut client, name, certs.as_deref())?;
+            write!(out, "{}", daemon::snapshot::run(options)?)?;
         }
         Command::Member { name, command } => {
             write!(out, "{}", members::run(&command, &mut client, name, certs.as_deref())?)?;

@@ -118,8 +118,12 @@ impl Client {
             !matches!(path, "/v3/kv/range" | "/v3/maintenance/status" | "/v3/cluster/member/list");
         let mut outcome = Err(Error::Unavailable("no server is given".to_owned()));
         for _ in 0..self.servers.len() {
-            outcome = self.probe().and_then(|()| self.call_here(path, body));
+            let probed = self.probe();
+            let is_sent = probed.is_ok();
+            outcome = probed.and_then(|()| self.call_here(path, body));
             match &outcome {
+                // For example, only this server's certificate has expired.
+                _ if !is_sent => {}
                 Err(Error::Unavailable(_)) => {}
                 Err(Error::Unknown(_)) if !writes => {}
                 _ => break,

@@ -1,0 +1,109 @@
+//! The two kinds of server that can run a service, plain and timed, behind one trait.
+
+use std::iter::FusedIterator;
+use std::marker::PhantomData;
+
+use labrt::Persister;
+use raft::Directory;
+use rsm::exactly_once::{self, ExactlyOnce, Service};
+use rsm::timed::{self, Clocked, Timed};
+use rsm::{Error, Options, Rsm, StateMachine};
+
+/// The methods that [`exactly_once::Server`] and [`timed::Server`] have in common. Other crates
+/// cannot name this trait.
+pub trait Kind: Sized + 'static {
+    /// The user's machine.
+    type Service: Service;
+    /// The replicated state: the user's machine, the sessions, and possibly the time.
+    type Machine: StateMachine;
+
+    fn start(options: Options, directory: Directory, machine: Self::Service)
+    -> Result<Self, Error>;
+
+    fn rsm(&self) -> &Rsm<Self::Machine>;
+
+    fn check(disk: &Persister, machine: Self::Service) -> Result<Self::Service, Error>;
+
+    fn replay(
+        disk: Persister,
+        machine: Self::Service,
+        change: fn(&mut Self::Service),
+    ) -> Result<Vec<u8>, Error>;
+
+    /// Whether the machine has deadlines that this server would never tell it about.
+    fn ignores_time() -> bool;
+}
+
+impl<M: Service> Kind for exactly_once::Server<M> {
+    type Service = M;
+    type Machine = ExactlyOnce<M>;
+
+    fn start(options: Options, directory: Directory, machine: M) -> Result<Self, Error> {
+        Self::start_changing(options, directory, machine)
+    }
+
+    fn rsm(&self) -> &Rsm<ExactlyOnce<M>> {
+        self.rsm()
+    }
+
+    fn check(disk: &Persister, machine: M) -> Result<M, Error> {
+        Self::check(disk, machine)
+    }
+
+    fn replay(disk: Persister, machine: M, change: fn(&mut M)) -> Result<Vec<u8>, Error> {
+        Self::replay(disk, machine, change)
+    }
+
+    fn ignores_time() -> bool {
+        is_timed::<M>()
+    }
+}
+
+impl<M: Timed> Kind for timed::Server<M> {
+    type Service = M;
+    type Machine = Clocked<M>;
+
+    fn start(options: Options, directory: Directory, machine: M) -> Result<Self, Error> {
+        Self::start_changing(options, directory, machine)
+    }
+
+    fn rsm(&self) -> &Rsm<Clocked<M>> {
+        self.rsm()
+    }
+
+    fn check(disk: &Persister, machine: M) -> Result<M, Error> {
+        Self::check(disk, machine)
+    }
+
+    fn replay(disk: Persister, machine: M, change: fn(&mut M)) -> Result<Vec<u8>, Error> {
+        Self::replay(disk, machine, change)
+    }
+
+    fn ignores_time() -> bool {
+        false
+    }
+}
+
+/// Whether `M` implements [`Timed`].
+///
+/// Stable Rust cannot express "`M` is not `Timed`" as a bound, and guessing from the fields of the
+/// state would refuse machines that work. But [`Iterator::fuse`] is documented to do nothing for a
+/// [`FusedIterator`], so an iterator that claims to be fused only if `M: Timed` reveals the answer.
+/// Should the standard library drop that rule, the result is `false` and no service is refused.
+fn is_timed<M>() -> bool {
+    /// Returns `None` once, and items from then on.
+    struct Resuming<M>(bool, PhantomData<M>);
+
+    impl<M> Iterator for Resuming<M> {
+        type Item = ();
+
+        fn next(&mut self) -> Option<()> {
+            std::mem::replace(&mut self.0, true).then_some(())
+        }
+    }
+
+    impl<M: Timed> FusedIterator for Resuming<M> {}
+
+    let mut fused = Resuming::<M>(false, PhantomData).fuse();
+    fused.next().or_else(|| fused.next()).is_some()
+}

@@ -1,0 +1,178 @@
+//! A client of a service that runs on real servers.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Deref;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use labrpc::{Answer, CallError, ClientEnd, Request, Transport};
+use labrt::Mutex;
+use rsm::exactly_once::{self, Clerk, Service};
+
+use crate::config::{Members, for_clients, for_servers};
+use crate::{certs, report};
+
+/// While a server is unreachable, the client asks this often whether the members have changed.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The number of members that a client can use, unless it was given more from the start.
+const SLOTS: usize = 9;
+
+/// A [`Clerk`] together with its connections. It dereferences to the clerk, so it has `call`,
+/// `query` and `wait`, and any number of threads may share it.
+///
+/// ```no_run
+/// # fn example<M: rsm::exactly_once::Service>(request: M::Request) -> anyhow::Result<()> {
+/// let client = daemon::Client::<M>::connect("1=kv1:7001,2=kv2:7001,3=kv3:7001", "certs")?;
+/// let reply = client.call(request)?;
+/// # Ok(()) }
+/// ```
+/// The client reconnects by itself and follows changes of the members, so it keeps working while
+/// the servers are replaced one after the other.
+pub struct Client<M> {
+    clerk: Clerk<M>,
+    servers: Arc<Servers>,
+}
+
+impl<M: Service> Client<M> {
+    /// Connects with TLS to `servers`, written as `1=host:port,2=host:port`. The directory `certs`
+    /// holds `ca.pem`, `client.pem` and `client.key`. Does not wait for the connections.
+    ///
+    /// # Errors
+    /// If the list is malformed or a certificate cannot be read.
+    pub fn connect(servers: &str, certs: impl AsRef<Path>) -> anyhow::Result<Client<M>> {
+        Client::connect_to(M::NAME, servers, Some(certs.as_ref()))
+    }
+
+    /// [`connect`](Client::connect) for a cluster that has its own `--name`, or that runs without
+    /// TLS (`certs` is `None`), in which case nothing is encrypted or authenticated.
+    ///
+    /// # Errors
+    /// Those of [`connect`](Client::connect).
+    pub fn connect_to(
+        name: &str,
+        servers: &str,
+        certs: Option<&Path>,
+    ) -> anyhow::Result<Client<M>> {
+        let servers = servers.parse().with_context(|| format!("the servers {servers:?}"))?;
+        Client::start(options(name, &servers, certs)?)
+    }
+
+    pub(crate) fn start(options: wire::Options) -> anyhow::Result<Client<M>> {
+        let given = options.members.clone();
+        let endpoint = wire::Endpoint::start(options)?;
+        let servers = Arc::new(Servers { endpoint, current: Mutex::new(given.clone()), given });
+        let slot = |index| ClientEnd::new(Arc::new(Slot { servers: Arc::clone(&servers), index }));
+        let clerk = Clerk::new((0..servers.given.len().max(SLOTS)).map(slot).collect())?;
+        let weak = Arc::downgrade(&servers);
+        labrt::spawn_named("members", move || follow_members(&weak));
+        Ok(Client { clerk, servers })
+    }
+
+    /// Adds to a timeout why servers are unreachable, for example because they reject the
+    /// certificate or have too many clients. The clerk only knows that no answer came.
+    pub fn explain(&self, error: exactly_once::CallError) -> anyhow::Error {
+        if error != exactly_once::CallError::TimedOut {
+            return error.into();
+        }
+        let text = format!("{error}{}", self.problems());
+        anyhow::Error::from(error).context(text)
+    }
+
+    /// Why servers are unreachable, as the end of a sentence. Empty if all are connected.
+    pub(crate) fn problems(&self) -> String {
+        let reason = |it: wire::PeerStats| Some(format!("; server {}: {}", it.peer, it.problem?));
+        self.servers.endpoint.peers().into_iter().filter_map(reason).collect()
+    }
+}
+
+impl<M> Deref for Client<M> {
+    type Target = Clerk<M>;
+
+    fn deref(&self) -> &Clerk<M> {
+        &self.clerk
+    }
+}
+
+impl<M> fmt::Debug for Client<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").field("servers", &*self.servers.current.lock()).finish()
+    }
+}
+
+/// The options for connecting to a cluster as a client.
+pub(crate) fn options(
+    name: &str,
+    Members(servers): &Members,
+    certs: Option<&Path>,
+) -> anyhow::Result<wire::Options> {
+    let members = servers.iter().map(|(id, at)| (*id, for_servers(at).to_owned())).collect();
+    let tls = certs.map(|directory| certs::load(directory, "client")).transpose()?;
+    Ok(wire::Options { tls, ..wire::Options::new(name, wire::CLIENT, members) })
+}
+
+struct Servers {
+    endpoint: wire::Endpoint,
+    /// The addresses from the user, by id.
+    given: BTreeMap<u32, String>,
+    current: Mutex<BTreeMap<u32, String>>,
+}
+
+fn follow_members(servers: &Weak<Servers>) {
+    loop {
+        labrt::sleep(REFRESH_INTERVAL);
+        let Some(servers) = servers.upgrade() else { return };
+        servers.refresh();
+    }
+}
+
+impl Servers {
+    /// A removed server exits, so a lost connection is the sign that the members may have changed.
+    fn refresh(&self) {
+        let (up, down): (Vec<_>, Vec<_>) =
+            self.endpoint.peers().into_iter().partition(|it| it.connected);
+        if down.is_empty() {
+            return;
+        }
+        let ends: Vec<_> = up.iter().map(|it| self.endpoint.end(it.peer)).collect();
+        let reports = report::ask_all(&ends).into_iter().map(|(_, report)| report);
+        let newest = reports.filter(|it| it.has_changed).max_by_key(|it| it.committed_at);
+        let mut members = self.current.lock().clone();
+        for peer in newest.iter().flat_map(|report| &report.committed) {
+            let listed = for_clients(&peer.address);
+            if !peer.is_member() {
+                members.remove(&peer.id);
+            } else if up.iter().all(|it| it.peer != peer.id) {
+                // The user's address may be the only one that works from here, or it may be
+                // outdated. Alternate between the two until one connects.
+                let was_listed = members.get(&peer.id).is_some_and(|address| address == listed);
+                let given = self.given.get(&peer.id).filter(|_| was_listed);
+                members.insert(peer.id, given.map_or(listed, String::as_str).to_owned());
+            }
+        }
+        self.endpoint.set_members(&members);
+        *self.current.lock() = members;
+    }
+}
+
+/// A clerk has a fixed list of ends. Each leads to the member at its position, if there is one.
+struct Slot {
+    servers: Arc<Servers>,
+    index: usize,
+}
+
+impl Transport for Slot {
+    fn send(&self, request: Request, answer: Answer) {
+        match self.server_id() {
+            Some(id) => self.servers.endpoint.end(id).forward(request, answer),
+            None => answer.give(Err(CallError::NoReply)),
+        }
+    }
+
+    fn server_id(&self) -> Option<u32> {
+        self.servers.current.lock().keys().nth(self.index).copied()
+    }
+}

@@ -1,0 +1,186 @@
+//! The command line of a service.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use clap::{Args, Parser, Subcommand};
+use labrt::Instant;
+use rsm::exactly_once::{CallError, Service};
+use rsm::queries::Queries;
+
+use crate::app::{App, Hosted, Kind};
+use crate::client::{self, Client};
+use crate::config::{Config, Members, ServerOptions, Settings};
+use crate::exit::Exit;
+use crate::identity::change_members;
+use crate::process::Process;
+use crate::{certs, host, logs, member_command, snapshot};
+
+#[derive(Parser)]
+#[command(about = "A replicated service: its servers, a client, and the operator's commands")]
+struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Runs one server until SIGINT or SIGTERM
+    Serve {
+        #[command(flatten)]
+        options: ServerOptions,
+        /// Format of the log on standard error
+        #[arg(long, value_enum, default_value_t)]
+        log: logs::Form,
+    },
+    /// Lists or changes the members while the cluster is running
+    Member {
+        #[command(flatten)]
+        servers: Servers,
+        #[command(subcommand)]
+        command: member_command::Command,
+    },
+    /// Makes the servers in --cluster the members of this stopped server's cluster. Stop all
+    /// servers first, and repeat this on each
+    Members(Settings),
+    /// Makes every server replace its log by a snapshot, and waits until all have done so
+    Snapshot(Servers),
+    /// Fills an empty data directory from a copy of one. Use the same copy on all servers
+    Restore {
+        /// The copy
+        backup: PathBuf,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Creates certificates for --tls: an authority, one for each server, and one for clients
+    Certs(certs::Command),
+    /// Sends one request and prints the reply
+    Call(Call),
+}
+
+#[derive(Args)]
+struct Call {
+    /// The request as JSON, such as '{"Read":{"name":"apples"}}'
+    request: String,
+    /// The JSON is a query, which needs no log entry. Prints null if it has no answer
+    #[arg(long)]
+    query: bool,
+    /// The JSON is a query: wait until it has an answer, at most for --seconds
+    #[arg(long, conflicts_with = "query")]
+    wait: bool,
+    #[command(flatten)]
+    servers: Servers,
+    /// How long to look for a server that answers, in seconds
+    #[arg(long, default_value_t = 10)]
+    seconds: u64,
+}
+
+/// The servers that a client calls.
+#[derive(Args)]
+struct Servers {
+    /// All servers: 1=host:port,2=host:port,3=host:port
+    #[arg(long, value_name = "MEMBERS")]
+    cluster: Members,
+    /// Name of the cluster [default: the service's name]
+    #[arg(long)]
+    name: Option<String>,
+    /// Connect with TLS, using ca.pem, client.pem and client.key in this directory
+    #[arg(long, value_name = "DIR")]
+    tls: Option<PathBuf>,
+}
+
+impl Servers {
+    fn options(&self, service: &str) -> anyhow::Result<wire::Options> {
+        client::options(self.name.as_deref().unwrap_or(service), &self.cluster, self.tls.as_deref())
+    }
+}
+
+/// Sends a request or a query until a deadline. Returns the reply as JSON.
+type Ask<M> = Box<dyn FnOnce(&Client<M>, Instant) -> anyhow::Result<String>>;
+
+/// Parses a query from JSON. The flag is that of `--wait`.
+pub(crate) type ReadQuery<M> = fn(&str, bool) -> anyhow::Result<Ask<M>>;
+
+pub(crate) fn main<S: Kind>(
+    app: App<'_, S>,
+    arguments: impl IntoIterator<Item = OsString>,
+) -> ExitCode {
+    let Arguments { command } = Arguments::parse_from(arguments);
+    let log = if let Command::Serve { log, .. } = &command { Some(*log) } else { None };
+    Process::main(S::Service::NAME, log, |process| execute(app, command, process))
+}
+
+pub(crate) fn run<S: Kind>(
+    app: App<'_, S>,
+    arguments: impl IntoIterator<Item = OsString>,
+    process: &Process,
+) -> Exit {
+    Arguments::try_parse_from(arguments)
+        .map_or_else(Exit::from, |it| execute(app, it.command, process))
+}
+
+fn execute<S: Kind>(app: App<'_, S>, command: Command, process: &Process) -> Exit {
+    let name = S::Service::NAME;
+    let (silent, line) = (|()| String::new(), |text: String| text + "\n");
+    let outcome = match command {
+        Command::Serve { options, .. } => match options.with_file() {
+            Ok(options) => return host::serve(Hosted(app), options, process),
+            Err(problem) => return Exit::of(Err(problem), 2),
+        },
+        Command::Member { servers, command } => {
+            let tell = |line: &str| process.tell(name, line);
+            servers.options(name).and_then(|options| member_command::run(&command, options, &tell))
+        }
+        Command::Members(settings) => {
+            complete(settings, name).and_then(|config| change_members(&config)).map(line)
+        }
+        Command::Snapshot(servers) => servers.options(name).and_then(snapshot::run),
+        Command::Restore { backup, settings } => complete(settings, name)
+            .and_then(|config| app.restore(&config, &backup, process))
+            .map(silent),
+        Command::Certs(command) => command.run().map(silent),
+        Command::Call(call) => match read_call(&call, app.read_query) {
+            Ok(ask) => call.servers.options(name).and_then(Client::start).and_then(|client| {
+                ask(&client, labrt::now() + Duration::from_secs(call.seconds)).map(line)
+            }),
+            Err(problem) => return Exit::of(Err(problem), 2),
+        },
+    };
+    Exit::of(outcome, 1)
+}
+
+fn complete(settings: Settings, name: &str) -> anyhow::Result<Config> {
+    ServerOptions { settings, ..ServerOptions::default() }.with_file()?.settings.complete(name)
+}
+
+fn read_call<M: Service>(call: &Call, read_query: Option<ReadQuery<M>>) -> anyhow::Result<Ask<M>> {
+    if call.query || call.wait {
+        return read_query.context("this service has no queries")?(&call.request, call.wait);
+    }
+    let request = serde_json::from_str(&call.request);
+    let request = request.context("the request is not one of this service")?;
+    Ok(Box::new(|client, deadline| {
+        let reply = client.call_until(deadline, request).map_err(|error| client.explain(error))?;
+        Ok(serde_json::to_string(&reply)?)
+    }))
+}
+
+/// A [`ReadQuery`]. The answer is `null` if the query has none.
+pub(crate) fn read_query<M: Queries>(json: &str, waits: bool) -> anyhow::Result<Ask<M>> {
+    let query = serde_json::from_str(json).context("the query is not one of this service")?;
+    Ok(Box::new(move |client: &Client<M>, deadline: Instant| {
+        let answer = match waits {
+            true => client.wait_until(deadline, query).map(Some),
+            false => client.query_until(deadline, query),
+        };
+        let answer = answer.map_err(|error| match error {
+            // A query has no effect, so the usual text would mislead.
+            CallError::TimedOut => anyhow::anyhow!("no answer in time{}", client.problems()),
+            error => error.into(),
+        })?;
+        Ok(serde_json::to_string(&answer)?)
+    }))
+}

@@ -1,0 +1,183 @@
+//! Whether a server is ready, and the metrics that every program has.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use labrt::Instant;
+use raft::Raft;
+use raft::consensus::Past;
+
+use crate::certs;
+use crate::group::{Group, Role};
+use crate::identity::has_data;
+use crate::report::has_room;
+
+/// A server is not ready if it needs longer than this to catch up with the leader.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Receives the result of a readiness check, or the reason why the server is not ready. It is
+/// called on any thread and must not block.
+pub type Readiness = Box<dyn FnOnce(Result<(), &'static str>) + Send>;
+
+type PeerNumber = fn(&wire::PeerStats) -> u64;
+
+impl Group {
+    /// The id of the leader, as far as this server knows.
+    pub(crate) fn leader(&self, raft: &Raft) -> Option<u32> {
+        let number = raft.inspect(|node| node.leader())?;
+        Some(self.peers().get(number.get())?.id)
+    }
+
+    /// Whether this server is a learner: it receives the log, but has not been promoted yet.
+    pub(crate) fn is_learner(&self) -> bool {
+        self.peers().iter().any(|peer| peer.id == self.id && peer.role == Role::Learner)
+    }
+
+    /// Whether this server may have started with an empty disk and has not recovered from the
+    /// leader yet. It does not vote until then.
+    pub fn is_refilling(&self, raft: &Raft) -> bool {
+        let is_member = || {
+            raft.inspect(|node| node.past()) == Past::Member && self.disk.get().is_none_or(has_data)
+        };
+        self.peers().len() > 1 && !is_member()
+    }
+
+    pub(crate) fn is_full(&self, raft: &Raft) -> bool {
+        self.disk.get().is_some_and(|disk| !has_room(raft, disk))
+    }
+
+    /// The time until this server's certificate expires. `None` without TLS.
+    pub(crate) fn certificate_left(&self) -> Option<Duration> {
+        self.certificate_expires.map(|expires| expires.saturating_sub(certs::today()))
+    }
+
+    /// Finishes a readiness check once the leader has answered. A server is ready if another one
+    /// may be stopped in its favour: it votes, has disk space and a valid certificate, and catches
+    /// up within a second. `has_caught_up` compares it with the leader's answer. Does not block.
+    pub fn await_ready(
+        self: &Arc<Group>,
+        raft: &Raft,
+        has_caught_up: impl Fn() -> bool + Send + 'static,
+        then: Readiness,
+    ) {
+        let until = labrt::now() + CATCH_UP_TIMEOUT;
+        Arc::clone(self).poll_ready(raft.clone(), Box::new(has_caught_up), until, then);
+    }
+
+    fn poll_ready(
+        self: Arc<Group>,
+        raft: Raft,
+        has_caught_up: Box<dyn Fn() -> bool + Send>,
+        until: Instant,
+        then: Readiness,
+    ) {
+        let votes = self.peers().iter().any(|peer| peer.id == self.id && peer.role == Role::Voter);
+        if self.is_refilling(&raft) {
+            then(Err("this server started with an empty disk and is recovering from the leader"));
+        } else if !votes {
+            then(Err("this server has no vote: a learner needs `member promote`"));
+        } else if self.is_full(&raft) {
+            then(Err("the disk is full"));
+        } else if self.certificate_left() == Some(Duration::ZERO) {
+            then(Err("the certificate of this server has expired"));
+        } else if has_caught_up() {
+            then(Ok(()));
+        } else if labrt::now() >= until {
+            then(Err("this server is behind the leader"));
+        } else {
+            labrt::later(POLL_INTERVAL, move || self.poll_ready(raft, has_caught_up, until, then));
+        }
+    }
+
+    /// The metrics of every server. Their names begin with `program`, in lower case. `is_full` is
+    /// the value of `disk_full`, because programs differ in how much space they need.
+    pub fn metrics(&self, raft: &Raft, program: &str, version: &str, is_full: bool) -> Page {
+        let prefix = prefix(program);
+        let (full, mut page) = (|name: &str| format!("{prefix}_{name}"), Page::default());
+        page.head(&full("build_info"), "gauge", "Always 1. The label names the version.");
+        page.line(&format!("{prefix}_build_info{{version={version:?}}}"), 1.0);
+        let (term, commit, applied, entries) = raft.inspect(|node| {
+            let entries = node.last().index.get() - node.base().index.get();
+            (node.term().get(), node.commit().get(), node.applied().get(), entries)
+        });
+        let leader = self.leader(raft).unwrap_or(0);
+        let gauges = [
+            ("term", "Raft's term.", term),
+            ("leader_id", "Id of the leader, 0 if unknown.", leader.into()),
+            ("is_leader", "1 on the leader.", raft.state().is_leader().into()),
+            ("is_learner", "1 until a new member is promoted.", self.is_learner().into()),
+            ("refilling", "1 while recovering a lost disk.", self.is_refilling(raft).into()),
+            ("commit_index", "Last committed entry.", commit),
+            ("delivered_index", "Last entry handed to the state machine.", applied),
+            ("apply_lag", "Committed entries that the state machine lacks.", commit - applied),
+            ("log_entries", "Entries in the log.", entries),
+            ("log_bytes", "Bytes of the saved log.", raft.persist_bytes() as u64),
+            ("disk_full", "1 if the disk is full.", is_full.into()),
+        ];
+        let certificate = self.certificate_left().map(|left| {
+            ("certificate_seconds", "Time until the server's certificate expires.", left.as_secs())
+        });
+        for (name, help, value) in gauges.into_iter().chain(certificate) {
+            page.number(&full(name), "gauge", help, value as f64);
+        }
+        let peers = self.endpoint.peers();
+        let by_peer: [(&str, &str, &str, PeerNumber); 6] = [
+            ("peer_connected", "gauge", "1 if connected.", |peer| peer.connected.into()),
+            ("peer_connects_total", "counter", "Connections made.", |peer| peer.connects),
+            ("peer_queue_bytes", "gauge", "Bytes to be sent.", |peer| peer.queue_bytes as u64),
+            ("peer_calls", "gauge", "Calls without a reply yet.", |peer| peer.calls as u64),
+            ("peer_dropped_total", "counter", "Calls dropped at a limit.", |peer| peer.dropped),
+            ("peer_expired_total", "counter", "Calls that timed out.", |peer| peer.expired),
+        ];
+        for (name, kind, help, value) in by_peer {
+            let values = peers.iter().map(|peer| (peer.peer, value(peer) as f64));
+            page.by_peer(&full(name), kind, help, values);
+        }
+        page
+    }
+}
+
+/// The beginning of the names of a program's metrics.
+pub(crate) fn prefix(program: &str) -> String {
+    let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' };
+    program.chars().map(plain).collect()
+}
+
+/// A page of metrics in the text format of Prometheus.
+#[derive(Debug, Default)]
+pub struct Page(pub String);
+
+impl Page {
+    /// Begins a metric. `kind` is `gauge`, `counter` or `histogram`.
+    pub fn head(&mut self, name: &str, kind: &str, help: &str) {
+        let _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
+    }
+
+    /// Adds a sample. `name` may end with labels.
+    pub fn line(&mut self, name: &str, value: f64) {
+        let _ = writeln!(self.0, "{name} {value}");
+    }
+
+    /// Adds a metric that has one sample.
+    pub fn number(&mut self, name: &str, kind: &str, help: &str, value: f64) {
+        self.head(name, kind, help);
+        self.line(name, value);
+    }
+
+    /// One number for each peer.
+    pub fn by_peer(
+        &mut self,
+        name: &str,
+        kind: &str,
+        help: &str,
+        values: impl Iterator<Item = (u32, f64)>,
+    ) {
+        self.head(name, kind, help);
+        for (peer, value) in values {
+            self.line(&format!("{name}{{peer=\"{peer}\"}}"), value);
+        }
+    }
+}

@@ -1,0 +1,360 @@
+//! The life of a server, which is the same for kvd and for every service.
+//!
+//! ```text
+//!   serve: bind /livez ─▶ find the members ─▶ Program::configure
+//!   run:   open the data directory ─▶ Program::start ─▶ listen ─▶ supervise ─▶ finish
+//! ```
+//! A [`Program`] describes what to start, and its [`Running`] what the framework needs from it
+//! afterwards. All of this code also runs in the simulator, except for a program's [`Front`].
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use labrpc::Method as _;
+use labrt::net::Listener;
+use labrt::{Instant, Persister};
+use log::{error, info, warn};
+use raft::{ChangeMembers, Directory, Raft, ServerId};
+use rsm::{Rsm, StateMachine};
+
+use crate::config::{Config, Founding, Members, ServerOptions, Settings, resolve};
+use crate::exit::Exit;
+use crate::ground::{Site, bind, open_site_within};
+use crate::group::{Group, Role};
+use crate::health::Readiness;
+use crate::identity::{cannot_start, of_older_build};
+use crate::join::find_members;
+use crate::probes::Probes;
+use crate::process::{Process, end_at_panics};
+use crate::snapshot;
+use crate::watch::{finish, watch};
+
+/// The shortest time between two attempts of a leader with a full disk to hand over.
+const HANDOVER_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Returns the addresses of the servers at `--join`, by id. It is called again after an error.
+pub type Lookup = Box<dyn Fn() -> anyhow::Result<BTreeMap<u32, String>>>;
+
+/// A program that the framework hosts. [`App`](crate::App) does this for any service, so implement
+/// the trait only for a server with client protocols of its own, as kvd does.
+pub trait Program: Sized {
+    /// The server after its start.
+    type Running: Running;
+
+    /// The default name of the cluster.
+    const NAME: &'static str;
+
+    /// The RPC services whose calls a follower forwards for clients that cannot reach the leader.
+    const FORWARDED: &'static [&'static str];
+
+    /// The version of this build, for the log and the metrics.
+    fn version(&self) -> &'static str;
+
+    /// Interprets the value of `--join`. The default expects `1=host:port,2=…`.
+    ///
+    /// # Errors
+    /// If the value is malformed.
+    fn join(&self, _settings: &Settings, servers: &str) -> anyhow::Result<Lookup> {
+        let Members(servers) = servers.parse().context("--join")?;
+        Ok(Box::new(move || Ok(servers.clone())))
+    }
+
+    /// Checks the program's own options, before the data directory is opened.
+    ///
+    /// # Errors
+    /// If the options are invalid. The server then exits with code 2.
+    fn configure(&mut self, config: &Config, founding: Founding) -> anyhow::Result<()>;
+
+    /// The RPCs that need another timeout than the usual 2 s, by `Service.Method`.
+    fn deadlines(&self) -> BTreeMap<String, Duration> {
+        BTreeMap::new()
+    }
+
+    /// A callback for the duration of each sync of the log.
+    fn after_sync(&self) -> wal::AfterSync {
+        wal::AfterSync::default()
+    }
+
+    /// Checks that this build can read a disk ([`rsm::check`]).
+    ///
+    /// # Errors
+    /// Those of [`rsm::check`].
+    fn check(self, disk: &Persister) -> Result<Self, rsm::Error>;
+
+    /// Starts the state machine with [`Rsm::start_changing`]. Returns the server and its RPC
+    /// services, including those of [`Rsm::services`].
+    ///
+    /// # Errors
+    /// Those of [`Rsm::start_changing`].
+    fn start(
+        self,
+        config: &Config,
+        group: &Arc<Group>,
+        options: rsm::Options,
+        directory: Directory,
+    ) -> Result<(Self::Running, Vec<labrpc::Service>), rsm::Error>;
+}
+
+/// A [`Program`] that has started.
+pub trait Running: Send + Sync + 'static {
+    type Machine: StateMachine;
+
+    /// How long a new cluster keeps its log empty unless a client writes. A server that starts
+    /// while the log is still empty votes immediately, without recovering from the leader first.
+    const LATE_STARTS: Duration = Duration::ZERO;
+
+    fn rsm(&self) -> &Rsm<Self::Machine>;
+
+    /// Proposes a log entry that changes nothing, if this server leads. Must not block.
+    fn write_empty_entry(&self);
+
+    /// Does the program's own periodic work. Called every 100 ms.
+    fn tick(&self) {}
+
+    /// Called on the leader after each tick. If its disk is full, returns the servers that have
+    /// enough space, by Raft's number, each with a rank; the highest one becomes the leader.
+    fn successors(&self) -> BTreeMap<u32, u64>;
+
+    /// Answers `/readyz`: finds out how far the leader is, and calls [`Group::await_ready`].
+    fn check_ready(&self, then: Readiness);
+
+    /// The page `/metrics`, which should begin with [`Group::metrics`].
+    fn metrics(&self) -> String;
+
+    /// Takes over the server's port, and the one in `--metrics`. With the default, `None`, the
+    /// framework serves RPCs on the first port and monitoring on the second.
+    ///
+    /// # Errors
+    /// If the system refuses a resource.
+    fn front(&self, _port: &Listener, _metrics: Option<&Listener>) -> io::Result<Option<Front>> {
+        Ok(None)
+    }
+}
+
+/// The front end of a program with its own client protocols. It passes the connections of other
+/// servers to [`wire::Endpoint::accept`].
+pub struct Front {
+    run: Box<dyn FnOnce() -> io::Result<()>>,
+    stop: Box<dyn Fn() + Send + Sync>,
+    add_port: Box<dyn Fn(TcpListener) + Send>,
+}
+
+impl Front {
+    /// `run` serves clients until `stop` is called or Raft stops. `add_port` receives another
+    /// listener when the server's address changes.
+    pub fn new(
+        run: impl FnOnce() -> io::Result<()> + 'static,
+        stop: impl Fn() + Send + Sync + 'static,
+        add_port: impl Fn(TcpListener) + Send + 'static,
+    ) -> Front {
+        Front { run: Box::new(run), stop: Box::new(stop), add_port: Box::new(add_port) }
+    }
+}
+
+/// Runs a server of `program` until it is stopped or cannot continue. `options` must already
+/// include those from the file in `--config`.
+pub fn serve<P: Program>(mut program: P, options: ServerOptions, process: &Process) -> Exit {
+    match prepare(&mut program, options, process) {
+        Ok((config, plan)) => {
+            Exit::of(run(program, &config, plan, process, |_| ()).map(|()| String::new()), 1)
+        }
+        Err(problem) => Exit::of(Err(problem), 2),
+    }
+}
+
+/// What a server needs besides its [`Config`].
+#[doc(hidden)]
+#[derive(Default)]
+pub struct Plan {
+    founding: Founding,
+    limits: wire::Limits,
+    metrics: Option<Vec<SocketAddr>>,
+    /// `None` without `--metrics`, or if its address was not available yet.
+    probes: Option<Probes>,
+}
+
+impl From<Founding> for Plan {
+    fn from(founding: Founding) -> Plan {
+        Plan { founding, ..Plan::default() }
+    }
+}
+
+/// Checks the options and finds the current members. A server that joins waits here until it is
+/// added, so `/livez` must already answer.
+fn prepare<P: Program>(
+    program: &mut P,
+    options: ServerOptions,
+    process: &Process,
+) -> anyhow::Result<(Config, Plan)> {
+    let clients = process.client_limit(options.max_clients)?;
+    let ServerOptions { mut settings, join, metrics, wait_for_all, .. } = options;
+    let metrics = metrics.map(|at| resolve(&at, "--metrics")).transpose()?;
+    // If the server was started twice, `run` gives the better error: the directory is in use.
+    let probes = metrics.as_deref().and_then(|at| Probes::start(bind(at).ok()?).ok());
+    let lookup = join.map(|servers| program.join(&settings, &servers)).transpose()?;
+    find_members(&mut settings, P::NAME, lookup.as_deref())?;
+    let (config, founding) =
+        (settings.complete(P::NAME)?, Founding::of(lookup.is_some(), wait_for_all));
+    program.configure(&config, founding)?;
+    let limits = wire::Limits { clients, ..wire::Limits::default() };
+    Ok((config, Plan { founding, limits, metrics, probes }))
+}
+
+/// The part of [`serve`] after the options are complete. `started` receives the running server.
+#[doc(hidden)]
+pub fn run<P: Program>(
+    program: P,
+    config: &Config,
+    plan: Plan,
+    process: &Process,
+    started: impl FnOnce(&P::Running),
+) -> anyhow::Result<()> {
+    let (program, Site { endpoint, options, listener, group }) = open(program, config, &plan)?;
+    let probes = match (plan.probes, plan.metrics) {
+        (None, Some(address)) => Some(Probes::start(bind(&address)?)?),
+        (probes, _) => probes,
+    };
+    let running = start(program, config, &group, options)?;
+    let (rsm, address) = (running.rsm().clone(), listener.local_addr()?);
+    if process.is_real() {
+        end_at_panics();
+    }
+    match running.front(&listener, probes.as_ref().map(Probes::listener))? {
+        Some(Front { run, stop, add_port }) => {
+            drop((listener, probes)); // the ports must close when the front closes them
+            process.has_started(config.id, address, move || {
+                rsm.shutdown();
+                stop();
+            })?;
+            started(&running);
+            supervise_in_background(&running, config, &group, add_port);
+            run()?;
+        }
+        None => {
+            probes.iter().for_each(|probes| probes.show(Arc::clone(&running)));
+            endpoint.listen_on(listener)?;
+            process.has_started(config.id, address, move || rsm.shutdown())?;
+            started(&running);
+            supervise(&*running, config, &group, |listener| {
+                if let Err(problem) = endpoint.listen_on(listener) {
+                    error!(target: "server", "cannot listen at the new address: {problem}");
+                    running.rsm().kill();
+                }
+            });
+        }
+    }
+    finish(&group, running.rsm().raft(), process)
+}
+
+/// The first step of [`run`]: opens the data directory, the port and the connections.
+#[doc(hidden)]
+pub fn open<P: Program>(mut program: P, config: &Config, plan: &Plan) -> anyhow::Result<(P, Site)> {
+    let (Config { id, name, .. }, version) = (config, program.version());
+    info!(target: "server", "{} {version} starts as server {id} of the cluster {name:?}", P::NAME);
+    if let Some(disk) = of_older_build(config) {
+        program = program.check(&disk).map_err(cannot_start)?;
+    }
+    let (after_sync, deadlines) = (program.after_sync(), program.deadlines());
+    Ok((program, open_site_within(config, plan.founding, after_sync, deadlines, plan.limits)?))
+}
+
+/// The second step of [`run`]: starts the program and registers its RPCs.
+#[doc(hidden)]
+pub fn start<P: Program>(
+    program: P,
+    config: &Config,
+    group: &Arc<Group>,
+    mut options: rsm::Options,
+) -> anyhow::Result<Arc<P::Running>> {
+    let (me, disk) = (options.me, options.persister.clone());
+    let directory = group.directory(std::mem::take(&mut options.peers));
+    let (running, mut services) =
+        program.start(config, group, options, directory).map_err(cannot_start)?;
+    let running = Arc::new(running);
+    let raft = running.rsm().raft();
+    group.check_number(raft, me).inspect_err(|_| running.rsm().kill())?;
+    services.push(snapshot::serve(group.serve(raft, &disk), Arc::clone(&running)));
+    // Changes of the members are forwarded too, so that an operator can correct the leader's
+    // address after mistyping it.
+    let changes = format!("{}.{}", ChangeMembers::SERVICE, ChangeMembers::METHOD);
+    let forwarded = P::FORWARDED.iter().map(ToString::to_string).chain([changes]).collect();
+    let (weak, raft) = (Arc::downgrade(group), raft.clone());
+    group.endpoint.forward(forwarded, move || match raft.state().is_leader() {
+        true => None, // without taking Raft's lock
+        false => weak.upgrade()?.leader(&raft),
+    });
+    group.endpoint.serve(services.into_iter().fold(labrpc::Server::new(), labrpc::Server::add));
+    Ok(running)
+}
+
+/// The last step of [`run`] for a program whose front needs the calling thread.
+#[doc(hidden)]
+pub fn supervise_in_background<R: Running>(
+    running: &Arc<R>,
+    config: &Config,
+    group: &Arc<Group>,
+    add_port: impl Fn(TcpListener) + Send + 'static,
+) {
+    let (running, config, group) = (Arc::clone(running), config.clone(), Arc::clone(group));
+    labrt::spawn_named("watch", move || {
+        supervise(&*running, &config, &group, |port| {
+            port.into_std().into_iter().for_each(&add_port)
+        });
+    });
+}
+
+/// Does the periodic work of a server until it stops.
+fn supervise<R: Running>(running: &R, config: &Config, group: &Group, add_port: impl Fn(Listener)) {
+    let (raft, started, mut next_handover) = (running.rsm().raft(), labrt::now(), labrt::now());
+    watch(config, group, running.rsm(), |moved| {
+        moved.into_iter().for_each(&add_port);
+        running.tick();
+        if !raft.state().is_leader() {
+            return;
+        }
+        // A new leader learns what is committed only from an entry of its own term (§5.4.2). Until
+        // then its state is stale and it cannot recover other servers, and no client may come.
+        let (term, last) = raft.inspect(|node| (node.term(), node.last()));
+        if last.term != term && (last.index.get() > 0 || started.elapsed() >= R::LATE_STARTS) {
+            running.write_empty_entry();
+        }
+        if labrt::now() >= next_handover {
+            hand_over(raft, group, &running.successors(), &mut next_handover);
+        }
+    });
+}
+
+/// Transfers the leadership away from a full disk.
+fn hand_over(raft: &Raft, group: &Group, ranks: &BTreeMap<u32, u64>, next_attempt: &mut Instant) {
+    let peers = group.peers();
+    let voters = peers.iter().filter(|peer| peer.role == Role::Voter).map(|peer| peer.number);
+    if let Some(next) = successor(&voters.collect::<Vec<_>>(), ranks) {
+        *next_attempt = labrt::now() + HANDOVER_INTERVAL;
+        warn!(target: "server", "the disk is full, and others have space: transferring leadership");
+        let _ = raft.transfer_leadership(Some(ServerId::new(next))); // or at the next attempt
+    }
+}
+
+/// The voter with the highest rank, provided that a majority has one. Without a majority that can
+/// store entries, another leader would not help.
+fn successor(voters: &[u32], ranks: &BTreeMap<u32, u64>) -> Option<u32> {
+    let ranked: Vec<_> = voters.iter().filter_map(|it| Some((ranks.get(it)?, *it))).collect();
+    ranked.iter().max().filter(|_| ranked.len() > voters.len() / 2).map(|(_, number)| *number)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_leader_hands_over_only_to_a_majority_with_space() {
+        let choose = |ranks: &[(u32, u64)]| successor(&[0, 1, 2], &ranks.iter().copied().collect());
+        assert_eq!(choose(&[(1, 3000), (2, 2000)]), Some(1));
+        assert_eq!(choose(&[(1, 2000)]), None, "server 2 is full too, or does not answer");
+        assert_eq!(choose(&[(1, 2000), (3, 3000)]), None, "server 3 has no vote");
+    }
+}

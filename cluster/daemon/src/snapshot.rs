@@ -1,0 +1,94 @@
+//! The command `snapshot`, which makes every server replace its log by a snapshot now.
+//!
+//! A server takes a requested snapshot after the next entry that it executes, so the leader also
+//! writes an empty entry. The command repeats its request until each snapshot covers the entries
+//! that existed when it began.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{bail, ensure};
+use labrpc::{CallError, Method};
+
+use crate::changes::RETRY_INTERVAL;
+use crate::group::present;
+use crate::host::Running;
+use crate::member_command::with_all_members;
+
+/// The command fails if a server does not answer for this long.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The command fails if a snapshot is not on the disk after this time.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The pause between two requests doubles up to this value, because each one adds an entry.
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+
+/// The RPC `Cluster.Snapshot`. The argument is the index that the snapshot should cover, or 0 to
+/// only ask. The reply is the last index of the log, and the last index that was discarded.
+#[derive(Debug)]
+struct TakeSnapshot;
+
+impl Method for TakeSnapshot {
+    const SERVICE: &'static str = "Cluster";
+    const METHOD: &'static str = "Snapshot";
+    type Args = u64;
+    type Reply = (u64, u64);
+}
+
+/// Adds the RPC to the service `Cluster`.
+pub(crate) fn serve(cluster: labrpc::Service, running: Arc<impl Running>) -> labrpc::Service {
+    cluster.method::<TakeSnapshot>(move |wanted| {
+        let raft = running.rsm().raft();
+        let (last, base) = raft.inspect(|node| (node.last().index.get(), node.base().index.get()));
+        if base < wanted && !raft.saves_snapshot() {
+            running.rsm().take_snapshot();
+        }
+        if wanted > 0 && raft.state().is_leader() {
+            running.write_empty_entry();
+        }
+        (last, base)
+    })
+}
+
+/// Waits until every member has a snapshot of all current entries on its disk, for at most two
+/// minutes. Returns a line for each member.
+///
+/// # Errors
+/// If a member does not answer for 10 s, runs a build without this command, or takes too long.
+pub fn run(options: wire::Options) -> anyhow::Result<String> {
+    let (options, peers) = with_all_members(options)?;
+    let (endpoint, began) = (wire::Endpoint::for_operator(options)?, labrt::now());
+    let ask = |id: u32, wanted: u64| {
+        let until = labrt::now() + SILENCE_TIMEOUT;
+        loop {
+            match endpoint.end(id).call::<TakeSnapshot>(&wanted) {
+                Ok(indexes) => return Ok((id, indexes)),
+                Err(CallError::NoReply) if labrt::now() < until => labrt::sleep(RETRY_INTERVAL),
+                Err(CallError::NoReply) => {
+                    bail!("server {id} does not answer: start it, and repeat this command")
+                }
+                Err(_) => bail!("server {id} runs a build without this command: upgrade it first"),
+            }
+        }
+    };
+    let ask_all = |wanted| -> anyhow::Result<BTreeMap<u32, (u64, u64)>> {
+        present(&peers).into_keys().map(|id| ask(id, wanted)).collect()
+    };
+    let mut found = ask_all(0)?;
+    let wanted = found.values().map(|(last, _)| *last).max().unwrap_or(0);
+    let mut pause = RETRY_INTERVAL;
+    while let Some((id, _)) = found.iter().find(|(_, (_, base))| *base < wanted) {
+        ensure!(
+            began.elapsed() < TIMEOUT,
+            "server {id} has not saved a snapshot in time: see its /readyz and its log"
+        );
+        ask_all(wanted)?;
+        labrt::sleep(pause);
+        pause = (2 * pause).min(LONGEST_PAUSE);
+        found = ask_all(0)?;
+    }
+    let line = |(id, (_, base))| format!("server {id} has a snapshot up to entry {base}\n");
+    Ok(found.into_iter().map(line).collect())
+}

@@ -1,0 +1,118 @@
+//! The command line of `kvd`.
+
+use std::ffi::OsString;
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Parser, Subcommand};
+use daemon::{Exit, Process, certs, host, identity, logs};
+use rustix::fs::Mode;
+
+use crate::config::{NAME, Settings};
+use crate::server::Kvd;
+use crate::{backup, local, restore};
+
+/// A replicated key/value server for redis-cli, curl, etcdctl and etcd's JSON clients.
+#[derive(Parser)]
+#[command(version, args_conflicts_with_subcommands = true)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    settings: Settings,
+    /// Bootstrap a new cluster only together with all servers in --cluster, not with a majority,
+    /// so that servers whose volumes are not mounted yet cannot bootstrap one
+    #[arg(long)]
+    wait_for_all: bool,
+    /// Format of the log on standard error
+    #[arg(long, value_enum, default_value_t)]
+    log: logs::Form,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Starts three servers on this machine, to try kvd
+    Local(local::Local),
+    /// Writes all keys and values to a file while the cluster is running
+    Backup {
+        /// The file, which must not exist
+        file: PathBuf,
+        /// The options of a server: --config, or --cluster, --name and --tls
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Fills the empty data directory of a stopped server from a backup. All servers of a cluster
+    /// need the same backup
+    Restore {
+        /// A file from `kvd backup`, or a copy of a data directory
+        backup: PathBuf,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Makes the servers in --cluster the members of the cluster. Stop all servers first, and
+    /// repeat the command on each
+    Members {
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Checks a backup or a stopped server's data directory. Prints a summary or the first damage
+    Check { path: PathBuf },
+    /// Prints every record in the data directory of a stopped server
+    Dump { dir: PathBuf },
+    /// Creates certificates for --tls: an authority, one for each server, and one for clients
+    Certs(certs::Command),
+}
+
+/// Executes the command line of this process.
+pub fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    // Files with data are private, like those of a server. Certificates have modes of their own.
+    if !matches!(arguments.command, Some(Command::Certs(_))) {
+        rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    }
+    let log = arguments.command.is_none().then_some(arguments.log);
+    Process::main(NAME, log, |process| execute(arguments, process))
+}
+
+/// Executes a command line in `process`, as [`daemon::App::run`] does for a service. In a
+/// simulation, a server has no front end: clients call [`Forward`](crate::router::Forward) over
+/// [`wire`], and `/readyz` is served only at `--metrics`.
+pub fn run(arguments: impl IntoIterator<Item = OsString>, process: &Process) -> Exit {
+    Arguments::try_parse_from(arguments).map_or_else(Exit::from, |it| execute(it, process))
+}
+
+fn execute(
+    Arguments { command, settings, wait_for_all, .. }: Arguments,
+    process: &Process,
+) -> Exit {
+    if let Some(command) = command {
+        let line = |text: String| if text.is_empty() { text } else { text + "\n" };
+        return Exit::of(administer(command).map(line), 1);
+    }
+    match settings.for_host(wait_for_all) {
+        Ok((options, token_file)) => host::serve(Kvd::new(token_file), options, process),
+        Err(problem) => Exit::of(Err(problem), 2),
+    }
+}
+
+/// Executes a subcommand. Returns the text to print.
+fn administer(command: Command) -> anyhow::Result<String> {
+    match command {
+        Command::Local(options) => local::run(&options).map(|()| String::new()),
+        Command::Backup { file, settings } => backup::fetch(settings.client()?, &file),
+        Command::Restore { backup, settings } => {
+            let config = settings.complete()?.server;
+            let about = restore::restore(&config, &backup)?;
+            Ok(format!("server {} has the data of {}: {about}", config.id, backup.display()))
+        }
+        Command::Members { settings } => identity::change_members(&settings.complete()?.server),
+        Command::Check { path } => backup::check(&path),
+        Command::Dump { dir } => {
+            // A reader that needs only some lines, such as `head`, closes the pipe.
+            let summary = wal::dump(dir, |line| drop(writeln!(std::io::stdout(), "{line}")));
+            Ok(summary.map(|_| String::new())?)
+        }
+        Command::Certs(command) => command.run().map(|()| String::new()),
+    }
+}

@@ -1,0 +1,52 @@
+//! Forwards a client's calls to the leader if the client cannot reach the leader itself.
+//!
+//! A client knows the servers that existed when it was configured. Once one of them is replaced,
+//! the leader may be a server that the client has never heard of, and every server in its list
+//! would answer "not the leader" for ever.
+//!
+//! ```text
+//!   client ── call ──▶ follower: "not the leader"      the client tries its other servers
+//!   client ── call ──▶ follower ── call ──▶ leader     it is back, so it cannot reach the leader
+//! ```
+//! The first call is answered locally, so a client that does know the leader finds it and saves
+//! the extra hop. Only calls of clients are forwarded, which rules out loops.
+
+use std::sync::Arc;
+
+use crate::held::Held;
+use crate::shared::Shared;
+
+/// The arguments of [`Endpoint::forward`](crate::Endpoint::forward).
+pub(crate) struct Forwarding {
+    pub(crate) names: Vec<String>,
+    pub(crate) leader: Box<dyn Fn() -> Option<u32> + Send + Sync>,
+}
+
+/// Decides where the calls of one client connection go.
+#[derive(Default)]
+pub(crate) struct Route {
+    /// The leader at the time of the previous call.
+    leader: Option<u32>,
+}
+
+impl Route {
+    /// The link over which to forward this call, or `None` to handle it here.
+    pub(crate) fn link(
+        &mut self,
+        shared: &Shared,
+        service: &str,
+        method: &str,
+    ) -> Option<Arc<Held>> {
+        let forwarding = shared.forwarding.lock().clone()?;
+        let matches = |name: &String| match name.split_once('.') {
+            Some(names) => names == (service, method),
+            None => name == service,
+        };
+        if !forwarding.names.iter().any(matches) {
+            return None;
+        }
+        let previous = std::mem::replace(&mut self.leader, (forwarding.leader)());
+        let leader = self.leader.filter(|_| self.leader == previous)?;
+        shared.link(leader).filter(|link| link.can_forward())
+    }
+}
