@@ -68,7 +68,7 @@ Evidence (docs/GALLERY.md)
 Other people's Rafts (raftcheck/foreign/README.md)
   make test-foreign    ADAPTER=my_raft.rs SEEDS=n TEST=name: run the tests of lab 3 on libraries
 A service of your own (docs/your-own-service.md)
-  make new-service     NAME=votes: create a replicated service with tests
+  make new-service     NAME=votes [TIMED=yes]: create a replicated service with tests
 Your own solution (docs/LABS.md)
   make handout         OUT=../my-labs: write the labs without solutions; TRACK=rules LABS=4 SOLVED=2-3
   make handout-check   LABS=3a-3d: build the handout of each part, and test the solutions
@@ -242,7 +242,7 @@ dist:
 
 .PHONY: new-service
 new-service:
-	@$(call lab,new-service $(call quote,$(NAME)))
+	@$(call lab,new-service $(call quote,$(NAME)) $(if $(filter-out no,$(TIMED)),--timed))
 
 check: fmt clippy doc deny test test-endurance
 

@@ -118,6 +118,9 @@ enum Command {
         /// program was installed from
         #[arg(long)]
         from: Option<String>,
+        /// Give the service deadlines and queries; a running service cannot get deadlines later
+        #[arg(long)]
+        timed: bool,
     },
     /// Print the seeds under which a test was graded, once their key is published
     Seeds(seeds::SeedsArgs),
@@ -224,8 +227,8 @@ fn execute(command: Command) -> Result<ExitCode> {
         Command::Bench(options) => programs::run("staff", &["bench"], options),
         Command::Handout(options) => programs::run("staff", &["handout"], options),
         Command::Grade(options) => programs::run("staff", &["grade"], options),
-        Command::NewService { name, from } => {
-            service::new_service(&name, from.as_deref()).map(done)
+        Command::NewService { name, from, timed } => {
+            service::new_service(&name, from.as_deref(), timed).map(done)
         }
         Command::Seeds(args) => seeds::print(&args).map(done),
         Command::Hunt(asked) => hunt::hunt(&asked).map(verdict),

@@ -4,6 +4,7 @@
 //! the new service is a workspace of its own, whose manifest [`elsewhere`] writes.
 
 mod elsewhere;
+mod timed;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,23 +26,24 @@ const RESERVED: &str = "abstract alloc as async await become box break build con
     super test trait true try type typeof unsafe unsized use virtual where while yield";
 
 /// Creates `services/NAME` in the workspace of the labs, or `NAME` in another folder, and prints
-/// the next steps. `from` says where the crates of the labs are: a URL for git, or a folder.
-pub fn new_service(name: &str, from: Option<&str>) -> Result<()> {
+/// the next steps. `from` says where the crates of the labs are: a URL for git, or a folder. A
+/// service that `is_timed` can have deadlines.
+pub fn new_service(name: &str, from: Option<&str>, is_timed: bool) -> Result<()> {
     let here = std::env::current_dir()?;
     let is_in_package = here.ancestors().any(|folder| folder.join("Cargo.toml").is_file());
     if from.is_none() && is_in_package {
         let root = workspace()?;
         if root.join("services").join(TEMPLATE.0).is_dir() {
-            return in_workspace(&root, name);
+            return in_workspace(&root, name, is_timed);
         }
     }
-    in_own_workspace(name, from)
+    in_own_workspace(name, from, is_timed)
 }
 
-fn in_own_workspace(name: &str, from: Option<&str>) -> Result<()> {
+fn in_own_workspace(name: &str, from: Option<&str>, is_timed: bool) -> Result<()> {
     let origin = Origin::find(from)?;
     let root = origin.open()?;
-    let mut template = read(&root.folder.join("services").join(TEMPLATE.0))?;
+    let mut template = template(&root.folder, is_timed)?;
     template.retain(|(path, _)| path != Path::new("Cargo.toml"));
     for (_, text) in &mut template {
         let make = format!("make test-{} SEEDS=", TEMPLATE.0);
@@ -75,7 +77,7 @@ fn create(folder: &Path, name: &str, root: &Path, template: &[(PathBuf, String)]
             true => text.clone(),
             false => text.replace(TEMPLATE.1, &type_name).replace(TEMPLATE.0, name),
         };
-        let path = folder.join(path);
+        let path = folder.join(path.to_string_lossy().replace(TEMPLATE.0, name));
         fs::create_dir_all(path.parent().unwrap_or(folder))?;
         fs::write(&path, text).with_context(|| path.display().to_string())
     });
@@ -85,17 +87,18 @@ fn create(folder: &Path, name: &str, root: &Path, template: &[(PathBuf, String)]
     written
 }
 
-fn in_workspace(root: &Path, name: &str) -> Result<()> {
-    let template = read(&root.join("services").join(TEMPLATE.0))?;
+fn in_workspace(root: &Path, name: &str, is_timed: bool) -> Result<()> {
+    let template = template(root, is_timed)?;
     create(&root.join("services").join(name), name, root, &template)?;
     // Other names change the order and the length of lines. Without rustfmt, the code is still
     // correct.
     let _ = cargo().current_dir(root).args(["fmt", "--quiet", "--package", name]).status();
+    let page = if is_timed { "time-and-waiting" } else { "your-own-service" };
     println!(
         "services/{name} is a replicated service. Next:\n  \
          make test-{name}   runs it under faults\n  \
          services/{name}/src/machine.rs   has its requests: add your own\n\
-         docs/your-own-service.md goes on from here."
+         docs/{page}.md explains the next steps."
     );
     Ok(())
 }
@@ -128,6 +131,8 @@ fn check(
         return Err("there is a crate of this name already".to_owned());
     }
     let is_used = |text: &String| {
+        // A name at the end of a path, such as `daemon::App`, cannot collide.
+        let text = text.replace(&format!("::{type_name}"), "::_");
         text.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == type_name)
     };
     if template.iter().any(|(_, text)| is_used(text)) {
@@ -152,7 +157,16 @@ fn without_own_lines(text: &str) -> String {
     parts.fold(first, |kept, part| kept + part.split_once("# end\n").map_or(part, |(_, rest)| rest))
 }
 
-/// All files of the template, with their relative paths.
+/// The files of the template in the workspace at `root`.
+fn template(root: &Path, is_timed: bool) -> Result<Vec<(PathBuf, String)>> {
+    let mut files = read(&root.join("services").join(TEMPLATE.0))?;
+    if is_timed {
+        timed::add_time(&mut files)?;
+    }
+    Ok(files)
+}
+
+/// All files in a folder, with their relative paths.
 fn read(folder: &Path) -> Result<Vec<(PathBuf, String)>> {
     let (mut files, mut left) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(path) = left.pop() {

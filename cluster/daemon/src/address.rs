@@ -71,3 +71,36 @@ impl OwnAddress {
         Some(listener)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use labrt::net::SimNet;
+    use labrt::{Node, sim};
+
+    use super::*;
+    use crate::config::Settings;
+
+    #[test]
+    fn a_host_name_that_resolves_to_loopback_is_explained() {
+        let run = sim::run(sim::Config::new(1), || {
+            let net = SimNet::new();
+            net.attach(&Node::current(), [10, 0, 0, 1].into());
+            net.set_name("kv1", [127, 0, 1, 1].into());
+            net.set_name("kv2", [10, 0, 0, 1].into());
+            let warning = |own: &str, listen: Option<&str>| {
+                let (cluster, listen) =
+                    (format!("1={own}:7001").parse().ok(), listen.map(Into::into));
+                let (id, data) = (Some(1), Some("data".into()));
+                let settings =
+                    Settings { id, cluster, listen, data, insecure: true, ..Settings::default() };
+                loopback_warning(&settings.complete("test").unwrap())
+            };
+            let text = warning("kv1", None).unwrap();
+            assert!(text.contains("127.0.1.1") && text.contains("--listen 0.0.0.0:7001"), "{text}");
+            assert_eq!(warning("kv1", Some("0.0.0.0:7001")), None);
+            assert_eq!(warning("kv2", None), None);
+            assert_eq!(warning("127.0.1.1", None), None);
+        });
+        run.result.unwrap_or_else(|failure| panic!("{failure}"));
+    }
+}

@@ -55,6 +55,7 @@ impl Copy {
         } else {
             build.args(["--package", name, "--tests"]);
         }
+        build.args(["--example", &format!("{name}_client")]);
         let source = format!("services/{name}/tests/lab/main.rs");
         let built = succeeds(&mut build);
         let executable = built.lines().find_map(|line| {
@@ -144,10 +145,12 @@ fn the_page_leads_to_three_servers() {
     let members: Vec<String> =
         ports.iter().enumerate().map(|(i, port)| format!("{}={port}", i + 1)).collect();
     let members = members.join(",");
+    let certs = copy.folder.join("certs");
+    succeeds(Command::new(&program).arg("certs").arg(&certs).args(["--cluster", &members]));
     let start = |id: usize| {
         let mut server = Command::new(&program);
         server.args(["serve", "--id", &id.to_string(), "--cluster", &members, "--data"]);
-        server.arg(copy.folder.join(format!("data-{id}")));
+        server.arg(copy.folder.join(format!("data-{id}"))).arg("--tls").arg(&certs);
         let mut server = server.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
         let mut line = String::new();
         BufReader::new(server.stdout.take().unwrap()).read_line(&mut line).unwrap();
@@ -156,7 +159,8 @@ fn the_page_leads_to_three_servers() {
     };
     let call = |request: &str| {
         let mut call = Command::new(&program);
-        succeeds(call.args(["call", "--cluster", &members, request])).trim_end().to_owned()
+        call.args(["call", "--cluster", &members, request, "--tls"]).arg(&certs);
+        succeeds(&mut call).trim_end().to_owned()
     };
     let mut servers: Vec<Server> = (1..=3).map(start).collect();
     assert_eq!(call(r#"{"Add":{"name":"pears","amount":5}}"#), "5");
@@ -167,8 +171,24 @@ fn the_page_leads_to_three_servers() {
     servers.clear();
     let _servers: Vec<Server> = (1..=3).map(start).collect();
     assert_eq!(call(r#"{"Read":{"name":"pears"}}"#), "2");
+    let mut client = Command::new(copy.target.join("debug/examples/stock_client"));
+    assert_eq!(succeeds(client.arg(&members).arg(&certs)), "there are 3 pears\n");
     let unknown = Command::new(&program).args(["call", "--cluster", &members, "Take"]).output();
     assert_eq!(unknown.unwrap().status.code(), Some(2));
+}
+
+#[test]
+fn a_timed_service_passes_its_tests() {
+    let copy = Copy::new("timed");
+    succeeds(command(true, &["new-service", "leases", "--timed"]).current_dir(&copy.folder));
+    let tested = copy.test("leases");
+    assert!(tested.contains("Test: a count expires") && tested.contains("4 passed"), "{tested}");
+    // Exit code 2 would mean that the program has no queries. Nothing answers at this address.
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut query = Command::new(copy.target.join("debug/leases"));
+    query.args(["call", "--seconds", "0", "--query", r#""pears""#, "--cluster"]);
+    let asked = query.arg(format!("1={}", silent.local_addr().unwrap())).output().unwrap();
+    assert_eq!(asked.status.code(), Some(1), "{}", text(&asked));
 }
 
 /// Elsewhere, the service has a manifest of its own, which cargo accepts with the versions of the

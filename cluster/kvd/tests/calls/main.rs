@@ -7,4 +7,5 @@ mod manual;
 #[cfg(target_os = "linux")]
 mod memory;
 mod once;
+mod operating;
 mod servers;

@@ -17,13 +17,15 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn new() -> Cluster {
+    /// Tests that run at the same time need different numbers.
+    fn new(number: u16) -> Cluster {
         // Below the ports of outgoing connections, which could take one while its server restarts.
-        let ports = (21300..21400).cycle().skip(std::process::id() as usize % 100).take(100);
+        let first = 21300 + 100 * number;
+        let ports = (first..first + 100).cycle().skip(std::process::id() as usize % 100).take(100);
         let free = ports.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
         let members: Vec<String> =
             (1..=3).zip(free).map(|(id, port)| format!("{id}=127.0.0.1:{port}")).collect();
-        let name = format!("jobs-{}", std::process::id());
+        let name = format!("jobs-{number}-{}", std::process::id());
         let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
         std::fs::create_dir_all(&folder).unwrap();
         Cluster { members: members.join(","), folder, servers: Vec::new() }
@@ -74,8 +76,36 @@ fn reply(call: Child) -> Value {
 }
 
 #[test]
+fn receipts_keep_growing_after_a_restore() {
+    let mut cluster = Cluster::new(1);
+    let take = |cluster: &Cluster| {
+        cluster.call(&[r#"{"Put":{"body":"bake"}}"#]);
+        cluster.call(&[r#"{"Take":{"hide_ms":600000}}"#])["Job"]["receipt"].as_u64().unwrap()
+    };
+    cluster.start();
+    take(&cluster);
+    // Afterwards, server 1 certainly has the job.
+    assert!(cluster.command("snapshot").output().unwrap().status.success());
+    cluster.kill();
+    let backup = cluster.folder.join("backup");
+    let copied = Command::new("cp").arg("-R").args([&cluster.folder.join("1"), &backup]).status();
+    assert!(copied.unwrap().success());
+    cluster.start();
+    assert_eq!([take(&cluster), take(&cluster)], [2, 3]);
+    cluster.kill();
+    for id in ["1", "2", "3"] {
+        let (data, mut restore) = (cluster.folder.join(id), cluster.command("restore"));
+        std::fs::remove_dir_all(&data).unwrap();
+        restore.arg(&backup).args(["--id", id, "--data"]).arg(data);
+        assert!(restore.status().unwrap().success());
+    }
+    cluster.start();
+    assert_eq!(take(&cluster), (1 << 40) + 2);
+}
+
+#[test]
 fn a_job_wakes_a_waiter_and_returns_after_all_servers_were_killed() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::new(0);
     cluster.start();
     assert_eq!(cluster.call(&["--query", r#""Count""#]), json!(0));
     assert_eq!(cluster.call(&["--query", r#""Ready""#]), json!(null));

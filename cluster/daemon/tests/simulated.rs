@@ -1,0 +1,393 @@
+//! The commands of a service, run through [`App::run`] on simulated machines.
+
+use std::collections::BTreeMap;
+use std::io::{Read as _, Write as _};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use daemon::{App, Client, Exit, Process};
+use labrt::channel::{self, Receiver};
+use labrt::files::SimFolder;
+use labrt::net::{SimNet, Stream};
+use labrt::{Node, sim};
+use rsm::StateMachine;
+use rsm::exactly_once::{Clerk, Service};
+use rsm::queries::Queries;
+use rsm::timed::{LogTime, Timed};
+use serde::{Deserialize, Serialize};
+
+/// A sum. Its state has a `LogTime` whether it is timed or not.
+#[derive(Default, Serialize, Deserialize)]
+struct Sum<const IS_TIMED: bool>(u64, LogTime);
+
+impl<const IS_TIMED: bool> StateMachine for Sum<IS_TIMED> {
+    /// The amount, and padding.
+    type Request = (u64, String);
+    type Reply = u64;
+
+    fn do_op(&mut self, (more, _): (u64, String)) -> u64 {
+        self.0 += more;
+        self.0
+    }
+}
+
+impl<const IS_TIMED: bool> Service for Sum<IS_TIMED> {
+    const NAME: &'static str = "Sum";
+}
+
+impl Queries for Sum<true> {
+    type Query = ();
+    type Answer = ();
+
+    fn query(&self, (): &()) -> Option<()> {
+        None
+    }
+}
+
+impl Timed for Sum<true> {
+    fn advance(&mut self, now: LogTime) {
+        self.1 = now;
+    }
+
+    fn next_deadline(&self) -> Option<LogTime> {
+        None
+    }
+}
+
+type Program = fn(&str, &Process) -> Exit;
+
+fn words(line: &str) -> impl Iterator<Item = std::ffi::OsString> {
+    ["sum"].into_iter().chain(line.split_whitespace()).map(Into::into)
+}
+
+/// Both programs skip 1000 at a restore.
+const PLAIN: Program = |line, process| {
+    App::plain(Sum::<false>::default()).after_restore(|it| it.0 += 1000).run(words(line), process)
+};
+const TIMED: Program = |line, process| {
+    App::timed(Sum::<true>::default()).after_restore(|it| it.0 += 1000).run(words(line), process)
+};
+const TIMED_AS_PLAIN: Program =
+    |line, process| daemon::run(words(line), Sum::<true>::default(), process);
+
+fn ip(id: u8) -> IpAddr {
+    [10, 0, 0, id].into()
+}
+
+fn list(ids: &[u8]) -> String {
+    ids.iter().map(|id| format!("{id}={}:7001", ip(*id))).collect::<Vec<_>>().join(",")
+}
+
+struct Server {
+    node: Node,
+    process: Process,
+    exit: Receiver<Exit>,
+}
+
+struct Cluster {
+    net: SimNet,
+    program: Program,
+    directories: BTreeMap<u8, SimFolder>,
+    /// Mounted at `/backup` on every machine.
+    backup: SimFolder,
+    servers: BTreeMap<u8, Server>,
+}
+
+fn simulate(program: Program, test: fn(&mut Cluster)) {
+    for seed in 1..=3 {
+        let run = sim::run(sim::Config::new(seed), move || {
+            let (net, backup) = (SimNet::new(), SimFolder::new());
+            net.attach(&Node::current(), ip(200));
+            let (directories, servers) = Default::default();
+            test(&mut Cluster { net, program, directories, backup, servers });
+        });
+        run.result.unwrap_or_else(|failure| panic!("seed {seed}: {failure}"));
+    }
+}
+
+impl Cluster {
+    /// Starts a command with the options of server `id`, on its machine.
+    fn launch(&mut self, id: u8, command: &str, options: &str) {
+        let (node, process) = (Node::new(format!("server-{id}").as_str()), Process::default());
+        self.net.attach(&node, ip(id));
+        self.directories.entry(id).or_default().mount(&node, "/data");
+        self.backup.mount(&node, "/backup");
+        let line = format!("{command} --id {id} --data /data --insecure {options}");
+        let ((done, exit), program, own) = (channel::bounded(1), self.program, process.clone());
+        node.spawn_detached("main", move || _ = done.try_send(program(&line, &own)));
+        self.servers.insert(id, Server { node, process, exit });
+    }
+
+    fn serve(&mut self, id: u8, options: &str) {
+        self.launch(id, "serve", &format!("--metrics {}:9479 {options}", ip(id)));
+    }
+
+    fn start(&mut self, ids: &[u8], options: &str) {
+        ids.iter().for_each(|id| self.serve(*id, &format!("--cluster {} {options}", list(ids))));
+        ids.iter().for_each(|id| wait_for_page(*id, "/readyz", "200 OK"));
+    }
+
+    /// Waits until the command on machine `id` exits.
+    fn exit(&mut self, id: u8) -> Exit {
+        let exit = self.servers[&id].exit.recv_timeout(Duration::from_secs(60)).expect("it exits");
+        self.kill(id);
+        exit
+    }
+
+    fn kill(&mut self, id: u8) {
+        let Server { node, .. } = self.servers.remove(&id).unwrap();
+        self.net.close(&node);
+        node.crash().unwrap();
+        self.directories.insert(id, self.directories[&id].after_kill());
+    }
+
+    fn stop(&mut self, id: u8) {
+        assert!(self.servers[&id].process.stop());
+        assert_eq!(self.exit(id).code, 0);
+    }
+
+    fn try_run(&self, command: &str, ids: &[u8], rest: &str) -> Exit {
+        (self.program)(&format!("{command} --cluster {} {rest}", list(ids)), &Process::default())
+    }
+
+    /// Runs a client's command, which must succeed. Returns its output.
+    fn run(&self, command: &str, ids: &[u8], rest: &str) -> String {
+        let Exit { code, text, .. } = self.try_run(command, ids, rest);
+        assert_eq!(code, 0, "{command} {rest}: {text}");
+        text
+    }
+
+    fn add(&self, ids: &[u8], amount: u64) -> u64 {
+        let request = format!("[{amount},{:?}]", "x".repeat(2000));
+        self.run("call", ids, &request).trim().parse().unwrap()
+    }
+
+    fn replace(&mut self, old: u8, new: u8, others: &[u8]) {
+        self.serve(new, &format!("--join {}", list(others)));
+        self.run("member", others, &format!("replace {old} {}", list(&[new])));
+        assert_eq!(self.exit(old).code, 3);
+        wait_for_page(new, "/readyz", "200 OK");
+    }
+
+    fn leader(&self) -> u8 {
+        let leads = |id: &u8| get(*id, "/metrics").contains("\nsum_is_leader 1\n");
+        wait("a leader", || self.servers.keys().copied().find(leads))
+    }
+
+    fn restore(&mut self, id: u8, ids: &[u8]) -> Exit {
+        self.directories.remove(&id);
+        self.launch(id, "restore /backup", &format!("--cluster {}", list(ids)));
+        self.exit(id)
+    }
+}
+
+fn get(id: u8, path: &str) -> String {
+    let (address, mut page) = (SocketAddr::new(ip(id), 9479), String::new());
+    if let Ok(mut stream) = Stream::connect_timeout(&address, Duration::from_secs(1)) {
+        write!(stream, "GET {path} HTTP/1.1\r\n\r\n").unwrap();
+        stream.read_to_string(&mut page).unwrap();
+    }
+    page
+}
+
+fn wait<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
+    for _ in 0..300 {
+        match find() {
+            Some(found) => return found,
+            None => labrt::sleep(Duration::from_millis(100)),
+        }
+    }
+    panic!("waited in vain for {what}");
+}
+
+fn wait_for_page(id: u8, path: &str, text: &str) {
+    wait(&format!("{text:?} in {path} of server {id}"), || get(id, path).find(text));
+}
+
+fn soon() -> labrt::Instant {
+    labrt::now() + Duration::from_secs(10)
+}
+
+#[test]
+fn a_new_server_is_alive_while_it_joins_and_ready_once_it_votes() {
+    simulate(TIMED, |cluster| {
+        cluster.start(&[1, 2, 3], "");
+        cluster.add(&[1, 2, 3], 1);
+        cluster.serve(4, &format!("--join {}", list(&[1, 2])));
+        wait_for_page(4, "/livez", "200 OK");
+        assert!(get(4, "/readyz").starts_with("HTTP/1.1 503"));
+        cluster.run("member", &[1, 2], &format!("add {}", list(&[4])));
+        wait_for_page(4, "/readyz", "has no vote");
+        assert!(get(4, "/metrics").contains("\nsum_is_learner 1\n"));
+        cluster.run("member", &[1, 2], "promote 4");
+        wait_for_page(4, "/readyz", "200 OK");
+    });
+}
+
+/// The client is a bare clerk, as in programs of earlier releases, and never learns an address.
+#[test]
+fn a_client_with_an_outdated_list_reaches_a_leader_that_it_does_not_know() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(&[1, 2, 3], "");
+        let members = list(&[1, 2, 3]).parse::<daemon::config::Members>().unwrap().0;
+        let endpoint = wire::Endpoint::start(wire::Options::new("Sum", wire::CLIENT, members));
+        let clerk = Clerk::<Sum<false>>::new(endpoint.as_ref().unwrap().ends()).unwrap();
+        assert_eq!(clerk.call_until(soon(), (5, String::new())), Ok(5));
+        cluster.replace(3, 4, &[1, 2]);
+        wait("server 4 to lead", || {
+            let leader = Some(cluster.leader()).filter(|leader| *leader != 4);
+            let Some(leader) = leader else { return Some(()) };
+            // Without a handover, because that would always prefer the same server.
+            cluster.kill(leader);
+            cluster.leader();
+            cluster.serve(leader, &format!("--cluster {}", list(&[1, 2, 3])));
+            wait_for_page(leader, "/readyz", "200 OK");
+            None
+        });
+        assert_eq!(clerk.call_until(soon(), (2, String::new())), Ok(7));
+        assert_eq!(cluster.leader(), 4);
+    });
+}
+
+#[test]
+fn a_client_outlives_all_servers_that_it_was_given() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(&[1, 2, 3], "");
+        let client = Client::<Sum<false>>::connect_to("Sum", &list(&[1, 2, 3]), None).unwrap();
+        for old in 1..=3 {
+            cluster.replace(old, old + 3, &[old + 1, old + 2]);
+            labrt::sleep(Duration::from_secs(5));
+            assert_eq!(client.call_until(soon(), (1, String::new())), Ok(old.into()));
+        }
+    });
+}
+
+#[test]
+fn a_mistyped_address_of_the_leader_is_corrected_through_a_follower() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(&[1, 2, 3], "");
+        cluster.add(&[1, 2, 3], 1);
+        let leader = cluster.leader();
+        let follower = [leader % 3 + 1];
+        cluster.run("member", &[1, 2, 3], &format!("move {leader}=10.0.0.99:7001"));
+        labrt::sleep(Duration::from_secs(3));
+        cluster.run("member", &follower, &format!("move {}", list(&[leader])));
+        assert_eq!(cluster.leader(), leader);
+        assert!(cluster.run("member", &[leader], "list").contains(&list(&[leader])));
+    });
+}
+
+#[test]
+fn a_full_server_tells_clients_why_and_still_admits_the_operator() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(&[1], "--max-clients 2");
+        let connect = |_| Client::<Sum<false>>::connect_to("Sum", &list(&[1]), None).unwrap();
+        let clients = [1, 2].map(connect);
+        labrt::sleep(Duration::from_secs(1));
+        let Exit { code, text, .. } = cluster.try_run("call", &[1], r#"[1,""]"#);
+        assert!(
+            code == 1 && text.contains("the limit is 2") && text.contains("--max-clients"),
+            "{text}"
+        );
+        assert_eq!(cluster.run("member", &[1], "list").trim(), list(&[1]));
+        cluster.serve(2, &format!("--join {}", list(&[1])));
+        cluster.run("member", &[1], &format!("add {}", list(&[2])));
+        cluster.run("member", &[1], "promote 2");
+        assert_eq!(clients[1].call_until(soon(), (3, String::new())), Ok(3));
+    });
+}
+
+#[test]
+fn a_server_accepts_hundreds_of_clients_by_default() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(&[1], "");
+        let connect = |_| {
+            labrt::sleep(Duration::from_millis(5));
+            Client::<Sum<false>>::connect_to("Sum", &list(&[1]), None).unwrap()
+        };
+        let _clients: Vec<_> = (0..300).map(connect).collect();
+        assert_eq!(cluster.add(&[1], 1), 1);
+    });
+}
+
+#[test]
+fn the_command_snapshot_discards_the_log_on_all_servers() {
+    for program in [PLAIN, TIMED] {
+        simulate(program, |cluster| {
+            cluster.start(&[1, 2, 3], "");
+            (0..10).for_each(|_| _ = cluster.add(&[1, 2, 3], 1));
+            let log_bytes = |id| {
+                let page = get(id, "/metrics");
+                let line = page.lines().find_map(|line| line.strip_prefix("sum_log_bytes "));
+                line.unwrap().parse::<u64>().unwrap()
+            };
+            assert!(log_bytes(cluster.leader()) > 20_000);
+            assert_eq!(cluster.run("snapshot", &[2], "").lines().count(), 3);
+            for id in 1..=3 {
+                assert!(log_bytes(id) < 2000, "server {id} has {} bytes", log_bytes(id));
+            }
+            cluster.stop(3);
+            assert!(
+                cluster.try_run("snapshot", &[1], "").text.contains("server 3 does not answer")
+            );
+            [1, 2].into_iter().for_each(|id| cluster.stop(id));
+            cluster.start(&[1, 2, 3], "");
+            assert_eq!(cluster.add(&[1, 2, 3], 0), 10);
+        });
+    }
+}
+
+/// The backup has a snapshot and later entries.
+#[test]
+fn a_restore_changes_the_state_once() {
+    for program in [PLAIN, TIMED] {
+        simulate(program, |cluster| {
+            cluster.start(&[1], "--log-bytes 10000");
+            (0..12).for_each(|_| _ = cluster.add(&[1], 1));
+            cluster.stop(1);
+            cluster.backup = cluster.directories[&1].after_kill();
+            for id in 1..=3 {
+                let Exit { code, text, .. } = cluster.restore(id, &[1, 2, 3]);
+                assert_eq!(code, 0, "{text}");
+            }
+            cluster.start(&[1, 2, 3], "");
+            assert_eq!(cluster.add(&[1, 2, 3], 1), 1013);
+        });
+    }
+}
+
+#[test]
+fn an_incomplete_copy_is_not_restored() {
+    for program in [PLAIN, TIMED_AS_PLAIN] {
+        simulate(program, |cluster| {
+            let program = std::mem::replace(&mut cluster.program, PLAIN);
+            cluster.start(&[1], "--log-bytes 262144");
+            (0..40).for_each(|_| _ = cluster.add(&[1], 1));
+            cluster.stop(1);
+            cluster.directories[&1].mount(&Node::current(), "/copy");
+            let copy = labrt::files::open("/copy".as_ref()).unwrap();
+            let logs = copy.list().unwrap().into_iter().filter(|name| name.starts_with("log-"));
+            copy.remove(&logs.max().unwrap()).unwrap();
+            (cluster.backup, cluster.program) = (cluster.directories[&1].after_kill(), program);
+            let Exit { code, text, .. } = cluster.restore(1, &[1]);
+            assert!(code == 2 && text.contains("copied"), "{code}: {text}");
+        });
+    }
+}
+
+#[test]
+fn a_timed_machine_bootstraps_no_cluster_without_time() {
+    simulate(TIMED_AS_PLAIN, |cluster| {
+        cluster.serve(1, &format!("--cluster {}", list(&[1])));
+        let Exit { code, text, .. } = cluster.exit(1);
+        assert!(code == 2 && text.contains("App::timed"), "{code}: {text}");
+        // An earlier release did start it, and its data must stay in reach.
+        cluster.program = PLAIN;
+        cluster.start(&[1], "");
+        cluster.add(&[1], 5);
+        cluster.stop(1);
+        cluster.program = TIMED_AS_PLAIN;
+        cluster.start(&[1], "");
+        assert_eq!(cluster.add(&[1], 1), 6);
+    });
+}
