@@ -19,9 +19,9 @@ pub enum OpenError {
     },
     /// A file is damaged or missing, or does not belong to the log.
     #[error(
-        "{file} is damaged at byte {offset}: {problem}; move the folder away and start the server \
-         with an empty one: the other servers refill it. An older copy would lose acknowledged \
-         writes"
+        "{file} is damaged at byte {offset}: {problem}; move the data directory aside and start \
+         the server with an empty one, so that it recovers from the leader. An older copy would \
+         lose acknowledged writes"
     )]
     Damaged { file: String, offset: u64, problem: String },
     /// The folder was written by a newer build.
@@ -33,7 +33,7 @@ pub enum OpenError {
 fn way_out(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
-            ". Give the folder and its files to the user of the server (chown -R)"
+            ". Give the directory and its files to the user of the server (chown -R)"
         }
         _ => "",
     }

@@ -15,6 +15,10 @@
 //! leaves the folder unchanged. After a failed call nothing more is written, and the server must
 //! stop. With [`Options::waits_for_room`], a full disk is no failure.
 //!
+//! The directory is opened once, so a volume that is later mounted at its path is never touched. A
+//! write also fails if the path no longer leads to the directory, or if the log file was deleted,
+//! because the next start would not find that write.
+//!
 //! **Never put an older copy of a folder in the place of a damaged one.** The server would have
 //! forgotten votes and entries on which the others rely.
 //!
@@ -43,11 +47,11 @@ mod sectors;
 mod snapshots;
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrt::files::{self, File, Folder, Lock, SimFolder};
+use labrt::files::{self, File, Folder, Lock};
 use labrt::{Content, Medium, Mutex, Persister, StoredSnapshot, Write, WriteError};
 
 use self::log::Log;
@@ -71,20 +75,14 @@ const ROOM_CHECK: Duration = Duration::from_millis(100);
 
 /// Free bytes on the disk with this folder. `u64::MAX` if the system does not know.
 pub fn free_bytes(dir: &Path) -> u64 {
-    // The two numbers have 32 or 64 bits, depending on the system.
-    fn wide(number: impl Into<u64>) -> u64 {
-        number.into()
-    }
-    if let Some(folder) = files::mounted(dir) {
-        return folder.free_bytes();
-    }
-    let Ok(disk) = nix::sys::statvfs::statvfs(dir) else { return u64::MAX };
-    wide(disk.blocks_available()).saturating_mul(wide(disk.fragment_size()))
+    // A file lies on the same disk as its directory.
+    let dir = dir.parent().filter(|_| dir.is_file()).unwrap_or(dir);
+    files::open(dir).map_or(u64::MAX, |folder| folder.free_bytes())
 }
 
 /// Opens the folder at `dir` as a disk. Creates the folder if it does not exist. The folder is
 /// locked until the last handle of the disk is dropped. In a simulation, `dir` may be a
-/// [mounted](SimFolder::mount) folder, as for all functions of this crate.
+/// [mounted](files::SimFolder::mount) folder, as for all functions of this crate.
 ///
 /// # Errors
 /// [`OpenError`]. A program must then not continue, and must not replace the folder by itself:
@@ -93,7 +91,7 @@ pub fn free_bytes(dir: &Path) -> u64 {
 pub fn open(dir: impl AsRef<Path>, options: Options) -> Result<Persister, OpenError> {
     let dir = dir.as_ref();
     let folder = files::create(dir).map_err(OpenError::io("create", dir.display().to_string()))?;
-    open_at(options.waits_for_room.then(|| Room::of(dir)), folder, options)
+    open_in(folder, options)
 }
 
 /// [`open`] for any folder, such as a [simulated](labrt::files::SimFolder) one. A full disk is
@@ -102,14 +100,16 @@ pub fn open(dir: impl AsRef<Path>, options: Options) -> Result<Persister, OpenEr
 /// # Errors
 /// As [`open`].
 pub fn open_on(folder: Arc<dyn Folder>, options: Options) -> Result<Persister, OpenError> {
-    open_at(None, folder, options)
+    open_in(folder, Options { waits_for_room: false, ..options })
 }
 
-fn open_at(
-    room: Option<Room>,
-    folder: Arc<dyn Folder>,
-    options: Options,
-) -> Result<Persister, OpenError> {
+/// [`open`] for a directory that the caller has already opened, in order to keep files of its own
+/// next to the log. Unlike [`open_on`], it honours [`Options::waits_for_room`].
+///
+/// # Errors
+/// As [`open`].
+pub fn open_in(folder: Arc<dyn Folder>, options: Options) -> Result<Persister, OpenError> {
+    let waits_for_room = options.waits_for_room;
     let lock = lock(&*folder)?;
     let names = Names::list(&*folder)?;
     let (state, end, snapshot) = load(&*folder, &names, &mut |_, _, _| {})?;
@@ -139,7 +139,7 @@ fn open_at(
         written.map_err(OpenError::io("write", log_name(1)))?;
     }
     let last_snapshot = Mutex::new(state.snapshot);
-    let wal = Wal { room, folder, log: Mutex::new(log), last_snapshot, _lock: lock };
+    let wal = Wal { waits_for_room, folder, log: Mutex::new(log), last_snapshot, _lock: lock };
     let content = Content { header: state.header, records: state.entries, snapshot };
     Ok(Persister::on(Box::new(wal), content))
 }
@@ -276,22 +276,8 @@ fn repair(
     Ok((file, logs))
 }
 
-/// The disk whose free bytes count. Tasks of other nodes may write, too, so a mount is looked up
-/// only once.
-enum Room {
-    Real(PathBuf),
-    Simulated(SimFolder),
-}
-
-impl Room {
-    fn of(dir: &Path) -> Room {
-        files::mounted(dir).map_or_else(|| Room::Real(dir.to_owned()), Room::Simulated)
-    }
-}
-
 struct Wal {
-    /// `None`: writes do not wait for room.
-    room: Option<Room>,
+    waits_for_room: bool,
     folder: Arc<dyn Folder>,
     log: Mutex<Log>,
     /// The number of the last snapshot file, or 0. This lock is held while a snapshot is written,
@@ -302,11 +288,7 @@ struct Wal {
 
 impl Wal {
     fn free_bytes(&self) -> u64 {
-        match &self.room {
-            Some(Room::Real(path)) => free_bytes(path),
-            Some(Room::Simulated(folder)) => folder.free_bytes(),
-            None => u64::MAX,
-        }
+        if self.waits_for_room { self.folder.free_bytes() } else { u64::MAX }
     }
 
     fn wait_for_room(&self, write: &Write) {

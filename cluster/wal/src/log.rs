@@ -101,6 +101,11 @@ impl Log {
             }
             self.options.after_sync.call(begun.elapsed());
         }
+        // The caller is about to acknowledge this write, so the next start must be able to find it.
+        self.folder.check_path()?;
+        if file.is_deleted() {
+            return Err(io::Error::other(format!("{} was deleted", log_name(number))));
+        }
 
         self.length += sectors.len() as u64;
         self.position = position;

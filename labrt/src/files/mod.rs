@@ -14,6 +14,10 @@
 //! Changes by [`File::write_at`] and [`Folder`] are visible at once. They survive a power cut only
 //! if they were synced: the bytes and the length of a file by [`File::sync`], its name by
 //! [`Folder::sync`].
+//!
+//! A [`Folder`] is a handle, like an open file. If somebody mounts a volume over its path or
+//! renames it, all operations still go to the directory that was opened, so a program never mixes
+//! the files of two directories. [`Folder::check_path`] tells the program that this has happened.
 
 mod paths;
 mod real;
@@ -21,7 +25,7 @@ mod simulated;
 
 use std::io;
 
-pub use paths::{create, mounted, open, read};
+pub use paths::{create, mounted, open, read, unmount};
 pub use real::StdFolder;
 pub use simulated::{CallFault, SECTOR, SimFolder};
 
@@ -57,6 +61,33 @@ pub trait Folder: Send + Sync {
 
     /// The name of the folder in messages: its path.
     fn describe(&self) -> String;
+
+    /// Checks that the path under which this directory was opened still leads to it. If it does
+    /// not, the next process that opens the path will not find what is written here. The check
+    /// syncs nothing, so it is cheap enough to follow each write.
+    ///
+    /// # Errors
+    /// `NotFound` if the directory was deleted, renamed or unmounted, or if another one was mounted
+    /// over it. A directory that has no path always passes.
+    fn check_path(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// The number of bytes by which the files can still grow, or `u64::MAX` if that is unknown.
+    fn free_bytes(&self) -> u64 {
+        u64::MAX
+    }
+}
+
+/// The result of [`Folder::check_path`]. `is_same` is `None` if the path leads nowhere, and
+/// otherwise says whether it leads to the open directory.
+fn path_check(is_same: Option<bool>) -> io::Result<()> {
+    let problem = match is_same {
+        Some(true) => return Ok(()),
+        Some(false) => "the path now leads to another directory",
+        None => "the directory was deleted, moved or unmounted",
+    };
+    Err(io::Error::new(io::ErrorKind::NotFound, problem))
 }
 
 /// A lock on a [`Folder`]. It ends when it is dropped.
@@ -90,4 +121,10 @@ pub trait File: Send + Sync {
     /// Starts to write changes to the device, so that a later [`sync`](File::sync) of this or
     /// another file takes less time. Makes nothing durable.
     fn write_out(&self) -> io::Result<()>;
+
+    /// Whether the file has lost its name since it was opened. Writes to such a file succeed, but
+    /// they vanish when it is closed.
+    fn is_deleted(&self) -> bool {
+        false
+    }
 }

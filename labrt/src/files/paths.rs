@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{Folder, SimFolder, StdFolder};
+use super::{Folder, SimFolder, StdFolder, path_check};
 use crate::node::Node;
 use crate::sim;
 
@@ -19,6 +19,9 @@ struct Mounts(Mutex<BTreeMap<u64, BTreeMap<PathBuf, SimFolder>>>);
 impl SimFolder {
     /// Makes this the folder at `path` for the tasks of `node`. From now on, they find no directory
     /// of the operating system through [`open`], [`create`] and [`read`]. No effect on threads.
+    ///
+    /// As with a real mount, tasks that have already opened `path` keep the directory that they
+    /// have, and its [`check_path`](Folder::check_path) fails.
     pub fn mount(&self, node: &Node, path: impl Into<PathBuf>) {
         if let Some(mounts) = sim::local::<Mounts>() {
             mounts.0.lock().entry(node.id()).or_default().insert(path.into(), self.clone());
@@ -26,11 +29,37 @@ impl SimFolder {
     }
 }
 
+/// Makes `path` lead nowhere for the tasks of `node`, as if its directory had been unmounted or
+/// renamed. The [mounted](SimFolder::mount) directory keeps its files. No effect on threads.
+pub fn unmount(node: &Node, path: &Path) {
+    if let Some(mounts) = sim::local::<Mounts>() {
+        mounts.0.lock().entry(node.id()).or_default().remove(path);
+    }
+}
+
+/// The path under which a simulated directory was opened. Tasks of other nodes may use the handle,
+/// so it remembers the node, too.
+pub(super) struct Opened {
+    node: u64,
+    pub(super) path: PathBuf,
+}
+
+impl Opened {
+    /// See [`Folder::check_path`].
+    pub(super) fn check(&self, folder: &SimFolder) -> io::Result<()> {
+        let Some(mounts) = sim::local::<Mounts>() else { return Ok(()) };
+        let mounts = mounts.0.lock();
+        let found = mounts.get(&self.node).and_then(|paths| paths.get(&self.path));
+        path_check(found.map(|found| found.is_same(folder)))
+    }
+}
+
 /// `None` if the calling task has no mounts.
 fn find(path: &Path) -> Option<io::Result<SimFolder>> {
     let (mounts, node) = (sim::local::<Mounts>()?, Node::current());
     let found = mounts.0.lock().get(&node.id())?.get(path).cloned();
-    Some(found.ok_or_else(|| io::ErrorKind::NotFound.into()))
+    let opened = |folder: SimFolder| folder.opened(Opened { node: node.id(), path: path.into() });
+    Some(found.map(opened).ok_or_else(|| io::ErrorKind::NotFound.into()))
 }
 
 /// The simulated folder that is [mounted](SimFolder::mount) at `path` for the calling task.

@@ -1,17 +1,34 @@
 //! A directory of the operating system.
 
-use std::fs::{self, OpenOptions, TryLockError};
+use std::fs::{self, Metadata, TryLockError};
 use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use super::{File, Folder, Lock};
+use nix::dir::{Dir, Type};
+use nix::fcntl::{self, AtFlags, OFlag};
+use nix::sys::stat::{Mode, SFlag, fstatat};
+use nix::sys::statvfs::fstatvfs;
+use nix::unistd::{UnlinkatFlags, unlinkat};
 
-/// A directory of the operating system. Its operations block the calling thread, so simulated tasks
+use super::{File, Folder, Lock, path_check};
+
+/// An open directory of the operating system. All names are resolved relative to its handle
+/// (`openat`), never through its path. Its operations block the calling thread, so simulated tasks
 /// must not use it.
 #[derive(Clone, Debug)]
 pub struct StdFolder {
+    handle: Arc<fs::File>,
+    /// The path as the caller gave it, for messages.
     path: PathBuf,
+    /// The path that [`Folder::check_path`] follows. It is absolute if possible, because a relative
+    /// path would miss a volume that is mounted over the working directory.
+    watched: PathBuf,
 }
+
+/// The flags with which a directory is opened.
+const DIRECTORY: OFlag = OFlag::O_RDONLY.union(OFlag::O_DIRECTORY).union(OFlag::O_CLOEXEC);
 
 impl StdFolder {
     /// The directory at `path`. Missing directories are created and made durable.
@@ -33,7 +50,7 @@ impl StdFolder {
                 _ => {}
             }
             let parent = directory.parent().filter(|parent| !parent.as_os_str().is_empty());
-            sync_directory(parent.unwrap_or(Path::new(".")))?;
+            fs::File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;
         }
         StdFolder::open(path)
     }
@@ -44,11 +61,32 @@ impl StdFolder {
     /// `NotFound`, `NotADirectory`, and others of the system.
     pub fn open(path: impl Into<PathBuf>) -> io::Result<StdFolder> {
         let path = path.into();
-        match fs::metadata(&path)?.is_dir() {
-            true => Ok(StdFolder { path }),
-            false => Err(io::ErrorKind::NotADirectory.into()),
+        let handle = fs::File::from(fcntl::open(&path, DIRECTORY, Mode::empty())?);
+        let own = handle.metadata()?;
+        let leads_here = |path: &PathBuf| fs::metadata(path).is_ok_and(|it| is_same(&it, &own));
+        let watched = std::path::absolute(&path).ok().filter(leads_here);
+        let watched = watched.unwrap_or_else(|| path.clone());
+        Ok(StdFolder { handle: Arc::new(handle), path, watched })
+    }
+
+    /// Opens a file in this directory. A new file gets the permissions that the umask leaves.
+    fn open_file(&self, name: &str, flags: OFlag) -> io::Result<fs::File> {
+        let mode = Mode::from_bits_truncate(0o666);
+        Ok(fcntl::openat(&self.handle, name, flags | OFlag::O_CLOEXEC, mode)?.into())
+    }
+
+    /// Whether `name` is a regular file, for file systems whose listings do not say so.
+    fn is_file(&self, name: &str) -> io::Result<bool> {
+        match fstatat(&self.handle, name, AtFlags::AT_SYMLINK_NOFOLLOW) {
+            Ok(it) => Ok(SFlag::from_bits_truncate(it.st_mode) & SFlag::S_IFMT == SFlag::S_IFREG),
+            Err(nix::Error::ENOENT) => Ok(false),
+            Err(error) => Err(error.into()),
         }
     }
+}
+
+fn is_same(one: &Metadata, other: &Metadata) -> bool {
+    (one.dev(), one.ino()) == (other.dev(), other.ino())
 }
 
 /// Whether a file could not be opened for writing because nothing may be written there.
@@ -56,48 +94,40 @@ fn is_protected(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied)
 }
 
-/// Makes the names in a directory durable. Only Unix supports and needs this.
-fn sync_directory(path: &Path) -> io::Result<()> {
-    if cfg!(unix) { fs::File::open(path)?.sync_all() } else { Ok(()) }
-}
-
 impl Folder for StdFolder {
     fn create(&self, name: &str) -> io::Result<Box<dyn File>> {
-        let options = OpenOptions::new().read(true).write(true).create_new(true).to_owned();
-        Ok(Box::new(StdFile(options.open(self.path.join(name))?)))
+        Ok(StdFile::boxed(self.open_file(name, OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL)?))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
-        let path = self.path.join(name);
-        let file = match OpenOptions::new().read(true).write(true).open(&path) {
+        let file = match self.open_file(name, OFlag::O_RDWR) {
             // It can still be read. Writes fail later.
-            Err(error) if is_protected(&error) => fs::File::open(path)?,
+            Err(error) if is_protected(&error) => self.open_file(name, OFlag::O_RDONLY)?,
             opened => opened?,
         };
-        Ok(Box::new(StdFile(file)))
+        Ok(StdFile::boxed(file))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        fs::rename(self.path.join(from), self.path.join(to))
+        Ok(fcntl::renameat(&self.handle, from, &self.handle, to)?)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        fs::remove_file(self.path.join(name))
+        Ok(unlinkat(&self.handle, name, UnlinkatFlags::NoRemoveDir)?)
     }
 
     fn sync(&self) -> io::Result<()> {
-        sync_directory(&self.path)
+        self.handle.sync_all()
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        for entry in fs::read_dir(&self.path)? {
+        for entry in Dir::openat(&self.handle, ".", DIRECTORY, Mode::empty())?.iter() {
             let entry = entry?;
             // Files of this crate have text names, so other names are skipped.
-            if let (true, Ok(name)) =
-                (entry.file_type()?.is_file(), entry.file_name().into_string())
-            {
-                names.push(name);
+            let Ok(name) = entry.file_name().to_str() else { continue };
+            if entry.file_type().map_or_else(|| self.is_file(name), |it| Ok(it == Type::File))? {
+                names.push(name.to_owned());
             }
         }
         names.sort();
@@ -105,8 +135,7 @@ impl Folder for StdFolder {
     }
 
     fn lock(&self, name: &str) -> io::Result<Box<dyn Lock>> {
-        let options = OpenOptions::new().write(true).create(true).truncate(false).to_owned();
-        let file = options.open(self.path.join(name))?;
+        let file = self.open_file(name, OFlag::O_WRONLY | OFlag::O_CREAT)?;
         match file.try_lock() {
             Ok(()) => Ok(Box::new(StdLock(file))),
             Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
@@ -117,6 +146,26 @@ impl Folder for StdFolder {
     fn describe(&self) -> String {
         self.path.display().to_string()
     }
+
+    fn check_path(&self) -> io::Result<()> {
+        use io::ErrorKind::{NotADirectory, NotFound};
+        // The open handle keeps the inode number from being reused, even after a deletion.
+        match (fs::metadata(&self.watched), self.handle.metadata()) {
+            (Ok(found), Ok(own)) => path_check(Some(is_same(&found, &own))),
+            (Err(error), _) if matches!(error.kind(), NotFound | NotADirectory) => path_check(None),
+            // Other errors, such as a parent that is no longer readable, do not show a change.
+            _ => Ok(()),
+        }
+    }
+
+    fn free_bytes(&self) -> u64 {
+        // The two numbers have 32 or 64 bits, depending on the system.
+        fn wide(number: impl Into<u64>) -> u64 {
+            number.into()
+        }
+        let Ok(disk) = fstatvfs(&self.handle) else { return u64::MAX };
+        wide(disk.blocks_available()).saturating_mul(wide(disk.fragment_size()))
+    }
 }
 
 /// The system's lock on this file ends when the file is closed.
@@ -124,34 +173,49 @@ struct StdLock(#[expect(dead_code, reason = "held, not used")] fs::File);
 
 impl Lock for StdLock {}
 
-struct StdFile(fs::File);
+struct StdFile {
+    file: fs::File,
+    /// Some network file systems report zero links for every file.
+    counts_links: bool,
+}
+
+impl StdFile {
+    fn boxed(file: fs::File) -> Box<dyn File> {
+        let counts_links = file.metadata().is_ok_and(|it| it.nlink() > 0);
+        Box::new(StdFile { file, counts_links })
+    }
+}
 
 impl File for StdFile {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        let mut file = &self.0;
+        let mut file = &self.file;
         file.seek(SeekFrom::Start(offset))?;
         file.read_exact(buffer)
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let mut file = &self.0;
+        let mut file = &self.file;
         file.seek(SeekFrom::Start(offset))?;
         file.write_all(bytes)
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {
-        self.0.set_len(length)
+        self.file.set_len(length)
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.sync_data()
     }
 
     fn write_out(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.sync_data()
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.counts_links && self.file.metadata().is_ok_and(|it| it.nlink() == 0)
     }
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::paths::Opened;
 use super::{File, Folder, Lock};
 use crate::node::Node;
 use crate::sim::{self, Context};
@@ -25,6 +26,8 @@ pub const SECTOR: usize = 512;
 #[derive(Clone, Default)]
 pub struct SimFolder {
     state: Arc<Mutex<State>>,
+    /// `None` unless this handle was opened by a path.
+    opened: Option<Arc<Opened>>,
 }
 
 /// The fault of a [planned](SimFolder::plan) call.
@@ -155,7 +158,25 @@ impl SimFolder {
     }
 
     fn with(state: State) -> SimFolder {
-        SimFolder { state: Arc::new(Mutex::new(state)) }
+        SimFolder { state: Arc::new(Mutex::new(state)), opened: None }
+    }
+
+    pub(super) fn opened(self, opened: Opened) -> SimFolder {
+        SimFolder { opened: Some(Arc::new(opened)), ..self }
+    }
+
+    pub(super) fn is_same(&self, other: &SimFolder) -> bool {
+        Arc::ptr_eq(&self.state, &other.state)
+    }
+
+    /// Deletes all files behind the back of the program, like `rm DIR/*` followed by `sync`. Open
+    /// files can still be read and written. To delete the directory itself, also
+    /// [unmount](super::unmount) it.
+    pub fn delete_files(&self) {
+        let State { names, synced, changes, .. } = &mut *self.state.lock();
+        names.clear();
+        synced.clear();
+        changes.clear();
     }
 
     /// Plans a fault for the `nth` call from now on, counted from 1. Reads count, too. Replaces an
@@ -443,7 +464,16 @@ impl Folder for SimFolder {
     }
 
     fn describe(&self) -> String {
-        "simulated folder".to_owned()
+        let path = self.opened.as_ref().map(|opened| opened.path.display().to_string());
+        path.unwrap_or_else(|| "simulated folder".to_owned())
+    }
+
+    fn check_path(&self) -> io::Result<()> {
+        self.opened.as_ref().map_or(Ok(()), |opened| opened.check(self))
+    }
+
+    fn free_bytes(&self) -> u64 {
+        SimFolder::free_bytes(self)
     }
 }
 
@@ -528,5 +558,9 @@ impl File for SimFile {
 
     fn write_out(&self) -> io::Result<()> {
         self.call(Call::Change, |_, _| Ok(()))
+    }
+
+    fn is_deleted(&self) -> bool {
+        !self.folder.state.lock().names.values().any(|file| *file == self.file)
     }
 }

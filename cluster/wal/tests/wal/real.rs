@@ -1,8 +1,11 @@
 //! The same tests in a real directory.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use labrt::{Persister, Write};
+use labrt::files::SimFolder;
+use labrt::{Node, Persister, StoredSnapshot, Write, WriteError, sim};
 use wal::{OpenError, Options};
 
 use crate::{after, held, random_write};
@@ -62,4 +65,74 @@ fn every_sync_is_reported() {
     }
     drop(disk);
     assert_eq!(syncs.iter().count(), 4, "one for the new folder, and one for each write");
+}
+
+/// The names and contents of the files in a directory.
+fn contents(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
+    paths.map(|path| (path.clone(), std::fs::read(path).unwrap())).collect()
+}
+
+fn entry() -> Write {
+    Write { append: vec![b"entry"[..].into()], ..Write::default() }
+}
+
+/// Renaming stands in for a mount, which needs root. With files of one byte, each write creates a
+/// file, and the snapshot creates, renames and removes others.
+#[test]
+fn a_directory_that_takes_over_the_path_is_left_alone() {
+    let snapshot = StoredSnapshot { meta: Vec::new(), data: Arc::new(vec![1]) };
+    for write in [entry(), Write { snapshot: Some(snapshot), drop_front: 1, ..entry() }] {
+        let directory = Directory::new("swapped");
+        let [path, volume, hidden] = ["data", "volume", "hidden"].map(|it| directory.0.join(it));
+        wal::open(&volume, Options::default()).unwrap().write(entry()).unwrap();
+        let disk = wal::open(&path, Options { file_bytes: 1, ..Options::default() }).unwrap();
+        disk.write(entry()).unwrap();
+        std::fs::rename(&path, hidden).unwrap();
+        std::fs::rename(volume, &path).unwrap();
+        let before = contents(&path);
+        assert_eq!(disk.write(write), Err(WriteError::Io));
+        assert_eq!(contents(&path), before);
+    }
+}
+
+#[test]
+fn no_write_succeeds_that_the_next_start_would_miss() {
+    let changes: [fn(&Path); 4] = [
+        |path| std::fs::remove_dir_all(path).unwrap(),
+        |path| std::fs::rename(path, path.with_extension("old")).unwrap(),
+        |path| contents(path).keys().for_each(|file| std::fs::remove_file(file).unwrap()),
+        |path| {
+            std::fs::remove_dir_all(path).unwrap();
+            std::fs::create_dir(path).unwrap();
+        },
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        let directory = Directory::new("gone");
+        let path = directory.0.join("data");
+        let disk = wal::open(&path, Options::default()).unwrap();
+        disk.write(entry()).unwrap();
+        change(&path);
+        assert_eq!(disk.write(entry()), Err(WriteError::Io), "change {number}");
+    }
+}
+
+#[test]
+fn a_simulated_directory_behaves_in_the_same_way() {
+    let changes: [fn(&SimFolder); 3] = [
+        |_| SimFolder::new().mount(&Node::current(), "/data"),
+        |_| labrt::files::unmount(&Node::current(), Path::new("/data")),
+        SimFolder::delete_files,
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        let run = sim::run(sim::Config::new(1), move || {
+            let folder = SimFolder::new();
+            folder.mount(&Node::current(), "/data");
+            let disk = wal::open("/data", Options::default()).unwrap();
+            disk.write(entry()).unwrap();
+            change(&folder);
+            disk.write(entry())
+        });
+        assert_eq!(run.result.unwrap(), Err(WriteError::Io), "change {number}");
+    }
 }
