@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use labrt::Persister;
 use labrt::net::Listener;
 
 use crate::advice::Advice;
@@ -93,7 +91,7 @@ pub fn open_site(
     mut deadlines: BTreeMap<String, Duration>,
 ) -> anyhow::Result<Site> {
     // This comes first, so that a second start of the same server ends here.
-    let persister = open_data(config, after_sync)?;
+    let (directory, persister) = identity::open_data(config, after_sync)?;
     if let Some(folder) = &config.record {
         recording::start(folder, config.id).with_context(|| folder.display().to_string())?;
     }
@@ -124,8 +122,8 @@ pub fn open_site(
         let wire = wire::Options::new(config.name.clone(), config.id, members);
         wire::Options { deadlines: deadlines.clone(), tls: config.tls.clone(), ..wire }
     };
-    let open = |folder| Identity::open(config, founding, folder, &persister).map(Arc::new);
-    let identity = config.data.as_deref().map(open).transpose()?;
+    let open = |directory| Identity::open(config, founding, directory, &persister).map(Arc::new);
+    let identity = directory.map(open).transpose()?;
     let mut members = config.members.clone();
     if let Some(identity) = identity.as_ref().filter(|identity| identity.is_new_and_alone()) {
         listen_for_a_cluster(identity, wire(&members), &listener)?;
@@ -183,24 +181,6 @@ fn listen_for_a_cluster(
     endpoint.stop();
     labrt::sleep(POLL_INTERVAL); // until the endpoint accepts no more connections
     Ok(())
-}
-
-/// The sizes of a log file: a quarter of the log, so that the folder is not much larger.
-const FILE_BYTES: RangeInclusive<usize> = 64 << 10..=64 << 20;
-
-pub(crate) fn open_data(config: &Config, after_sync: wal::AfterSync) -> anyhow::Result<Persister> {
-    let Some(folder) = &config.data else {
-        log::warn!(target: "server", "everything is in memory: never restart this server alone");
-        return Ok(Persister::new());
-    };
-    identity::check_restored(folder)?;
-    identity::check_place(folder)?;
-    let file_bytes = (config.log_bytes / 4).clamp(*FILE_BYTES.start(), *FILE_BYTES.end()) as u64;
-    let options =
-        wal::Options { after_sync, file_bytes, waits_for_room: true, ..wal::Options::default() };
-    let persister = wal::open(folder, options).with_context(|| folder.display().to_string())?;
-    identity::make_private(folder)?;
-    Ok(persister)
 }
 
 /// Listens at the first free address of the list.

@@ -130,6 +130,9 @@ impl Group {
     /// Saves changes that were committed since the last call, informs removed servers, and warns if
     /// no server leads. Call it several times a second. It waits for the disk.
     pub fn look(&self, raft: &Raft) {
+        if let Some(identity) = &self.identity {
+            identity.poll(raft);
+        }
         if self.identity.as_ref().is_some_and(|it| !it.stored.lock().moved.is_empty()) {
             self.announce_addresses(raft);
         }
@@ -234,8 +237,8 @@ impl Group {
     /// has stopped.
     pub fn finish(&self, raft: &Raft) {
         if let Some(identity) = &self.identity {
-            let committed = raft.inspect(|node| node.commit().min(node.durable_last()).get());
-            identity.finish(committed, raft.contradiction().map(Index::get));
+            identity.poll(raft);
+            identity.finish(raft.contradiction().map(Index::get));
         }
     }
 

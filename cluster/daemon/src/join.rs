@@ -3,10 +3,13 @@
 //! | data folder | members |
 //! |---|---|
 //! | has a list, because the members have changed | this list |
-//! | has data without a list | `--cluster` |
+//! | has data without a list | `--cluster`, else those of the last start, updated from `--join` |
 //! | empty | the committed ones of the servers at `--join` or in `--cluster`, else `--cluster` |
 //!
 //! Addresses that the server's cluster has committed replace those in the folder and the options.
+//!
+//! So a server with data never needs another one in order to start. The exception is a directory
+//! that an earlier release used last, if the options give no addresses for all members.
 //!
 //! All this is a hint. Whether the server takes part is decided when it meets the others
 //! ([`identity`]).
@@ -50,18 +53,18 @@ pub fn find_members(
     let options = wire::Options { tls: tls.transpose()?, ..options };
     let search = Search { id, folder: &folder, options, join };
     let written = settings.cluster.clone().map(|Members(members)| members);
-    let saved = identity::members(&folder)?;
-    let known = saved.as_deref().map(present).or_else(|| written.clone());
-    let mut members = match (identity::standing(&folder)?, known) {
-        (Standing::Empty, known) => search.for_empty_folder(known, saved.is_some())?,
-        (Standing::Restored(_), Some(known)) => known,
-        (Standing::Restored(ids), None) => search.addresses_of(Some(&ids))?,
-        (Standing::Settled { members, .. }, None) => search.addresses_of(members.as_deref())?,
-        (Standing::Settled { cluster_id, index, .. }, Some(known)) => search.newer_addresses(
-            known,
-            cluster_id,
-            saved.as_deref().map(|peers| (peers, index)),
-        )?,
+    let mut told = String::new();
+    // Each attempt reads the data directory again, because its volume may be mounted meanwhile.
+    let mut members = loop {
+        match search.attempt(written.as_ref())? {
+            Ok(members) => break members,
+            Err(obstacle) if obstacle == told => {}
+            Err(obstacle) => {
+                warn!(target: "server", "waiting: {obstacle}");
+                told = obstacle;
+            }
+        }
+        labrt::sleep(RETRY_INTERVAL);
     };
     if written.as_ref().is_some_and(|written| *written != members) {
         info!(target: "server", "the members have changed since --cluster was written");
@@ -96,6 +99,9 @@ fn can_listen_at(address: &str) -> bool {
 
 type Addresses = BTreeMap<u32, String>;
 
+/// The members, or what the server has to wait for.
+type Attempt = Result<Addresses, String>;
+
 struct Search<'a> {
     id: u32,
     folder: &'a Path,
@@ -123,33 +129,38 @@ impl Search<'_> {
             .max_by_key(|it| (it.has_changed, changes(&it.committed), it.committed_at, it.commit)))
     }
 
-    /// Asks the servers at `--join`, or else the `known` ones, until `take` has no objection to
-    /// their answer.
-    fn until<T>(
-        &self,
-        known: Option<&Addresses>,
-        take: impl Fn(Option<Report>) -> anyhow::Result<Result<T, String>>,
-    ) -> anyhow::Result<T> {
-        let mut told = String::new();
-        loop {
-            let servers = match self.join {
-                Some(join) => join(),
-                None => Ok(known.context("who takes part? Give --cluster")?.clone()),
-            };
-            let (report, cause) = match servers {
-                Ok(servers) => (self.ask(&servers, None)?, String::new()),
-                Err(problem) => (None, format!(" ({problem:#})")),
-            };
-            let problem = match take(report)? {
-                Ok(found) => return Ok(found),
-                Err(problem) => problem + &cause,
-            };
-            if told != problem {
-                warn!(target: "server", "waiting: {problem}");
-                told = problem;
+    /// Looks for the members once. `written`: those in `--cluster`.
+    fn attempt(&self, written: Option<&Addresses>) -> anyhow::Result<Attempt> {
+        let saved = identity::members(self.folder)?;
+        let known = saved.as_deref().map(present).or_else(|| written.cloned());
+        match (identity::standing(self.folder)?, known) {
+            (Standing::Empty, known) => self.for_empty_folder(known, saved.is_some()),
+            (Standing::Restored(_), Some(known)) => Ok(Ok(known)),
+            // The servers at `--join` may still run the cluster from before the restore.
+            (Standing::Restored(ids), None) => match identity::addresses(self.folder)? {
+                Some(last) => Ok(Ok(last)),
+                None => self.addresses_of(Some(&ids), None),
+            },
+            (Standing::Settled { cluster_id, members, index }, known) => {
+                let known = match known {
+                    Some(known) => known,
+                    None => match self.addresses_of(members.as_deref(), Some(cluster_id))? {
+                        Ok(found) => found,
+                        obstacle => return Ok(obstacle),
+                    },
+                };
+                let saved = saved.as_deref().map(|peers| (peers, index));
+                self.newer_addresses(known, cluster_id, saved).map(Ok)
             }
-            labrt::sleep(RETRY_INTERVAL);
         }
+    }
+
+    /// The servers at `--join`, or else the `known` ones. The inner error is why none was found.
+    fn servers_to_ask(&self, known: Option<&Addresses>) -> anyhow::Result<Attempt> {
+        Ok(match self.join {
+            Some(join) => join().map_err(|problem| format!(" ({problem:#})")),
+            None => Ok(known.context("who takes part? Give --cluster")?.clone()),
+        })
     }
 
     /// `has_list`: the `known` members are in the folder, from an earlier start.
@@ -157,41 +168,61 @@ impl Search<'_> {
         &self,
         known: Option<Addresses>,
         has_list: bool,
-    ) -> anyhow::Result<Addresses> {
+    ) -> anyhow::Result<Attempt> {
         let id = self.id;
         let fallback = known.clone().filter(|_| has_list || self.join.is_none());
-        self.until(known.as_ref(), |report| {
-            let Some(Report { committed, has_changed, .. }) = report else {
-                return Ok(fallback.clone().ok_or_else(|| no_answer(id)));
-            };
-            let members = present(&committed);
-            if committed.iter().any(|peer| peer.id == id && !peer.is_member()) {
-                return Err(Removed(id).into());
+        let servers = self.servers_to_ask(known.as_ref())?;
+        let report = servers.as_ref().map_or(Ok(None), |servers| self.ask(servers, None))?;
+        if !matches!(identity::standing(self.folder)?, Standing::Empty) {
+            return Ok(Err("the data directory is no longer empty, and is read again".to_owned()));
+        }
+        let Some(Report { committed, has_changed, .. }) = report else {
+            return Ok(fallback.ok_or_else(|| no_answer(id) + &servers.err().unwrap_or_default()));
+        };
+        let members = present(&committed);
+        if committed.iter().any(|peer| peer.id == id && !peer.is_member()) {
+            return Err(Removed(id).into());
+        }
+        Ok(match (members.contains_key(&id), has_changed) {
+            (true, true) => {
+                identity::join(self.folder, &self.options.cluster, id, committed)?;
+                Ok(members)
             }
-            let is_listed = |known: &&Addresses| known.keys().eq(members.keys());
-            Ok(match (members.contains_key(&id), has_changed) {
-                (true, true) => {
-                    identity::join(self.folder, &self.options.cluster, id, committed)?;
-                    Ok(members)
-                }
-                // The options may know a better way to the same servers.
-                (true, false) => Ok(known.as_ref().filter(is_listed).cloned().unwrap_or(members)),
-                // The members may have been changed while all servers were stopped.
-                (false, false) => fallback.clone().ok_or_else(|| no_member(id)),
-                (false, true) => Err(no_member(id)),
-            })
+            // The options may know a better way to the same servers.
+            (true, false) => Ok(known.filter(|it| it.keys().eq(members.keys())).unwrap_or(members)),
+            // The members may have been changed while all servers were stopped.
+            (false, false) => fallback.ok_or_else(|| no_member(id)),
+            (false, true) => Err(no_member(id)),
         })
     }
 
-    /// For a folder that has data, and knows at most the `ids` of its members.
-    fn addresses_of(&self, ids: Option<&[u32]>) -> anyhow::Result<Addresses> {
-        self.until(None, |report| {
-            let Some(Report { committed, .. }) = report else { return Ok(Err(no_answer(self.id))) };
+    /// For a directory with data whose options list no members. `ids`: its members, if it knows
+    /// them. A running server has the most recent addresses, but after a power cut there is none.
+    fn addresses_of(
+        &self,
+        ids: Option<&[u32]>,
+        cluster_id: Option<Option<u64>>,
+    ) -> anyhow::Result<Attempt> {
+        let last = identity::addresses(self.folder)?;
+        let servers = self.servers_to_ask(last.as_ref())?;
+        // Without addresses of its own, the server depends on any answer.
+        let cluster_id = cluster_id.filter(|_| last.is_some());
+        let report = servers.as_ref().map_or(Ok(None), |servers| self.ask(servers, cluster_id))?;
+        if let Some(Report { committed, .. }) = report {
             let is_wanted =
                 |peer: &Peer| ids.map_or(peer.is_member(), |ids| ids.contains(&peer.id));
-            let wanted = committed.into_iter().filter(is_wanted);
-            Ok(Ok(wanted.map(|peer| (peer.id, peer.address)).collect()))
-        })
+            let mut found = last.unwrap_or_default();
+            found.extend(committed.into_iter().filter(is_wanted).map(|it| (it.id, it.address)));
+            return Ok(Ok(found));
+        }
+        // An earlier release has saved only its own address, but `--join` may list all the others.
+        let mut pieced = servers.clone().unwrap_or_default();
+        pieced.extend(identity::last_address(self.folder)?.map(|own| (self.id, own)));
+        let is_whole = ids.is_some_and(|ids| pieced.keys().eq(ids));
+        Ok(last.or(is_whole.then_some(pieced)).ok_or_else(|| {
+            let (obstacle, cause) = (no_answer(self.id), servers.err().unwrap_or_default());
+            format!("{obstacle}{cause}. If no member runs, list them all in --cluster instead")
+        }))
     }
 
     /// Replaces addresses that have changed while this server was down. Its own may be gone, so it
@@ -229,8 +260,8 @@ impl Search<'_> {
 /// The advice for the first server of a cluster that has grown.
 pub(crate) fn replace_cluster_by_join(id: u32) -> String {
     format!(
-        "if --cluster of server {id} lists only itself, replace it by --join. With an empty \
-         folder, it would begin a second cluster unless another server reaches it within 3 s"
+        "if --cluster of server {id} lists only itself, replace it by --join. With an empty data \
+         directory, it would bootstrap a second cluster unless another server reaches it within 3 s"
     )
 }
 

@@ -65,7 +65,10 @@ impl Settings {
         let server = self.with_file()?.server;
         // On the machine of a server, its folder knows the present members.
         let known = server.data.as_deref().and_then(|folder| identity::members(folder).ok()?);
-        let written = || server.cluster.context("which cluster? Give --cluster").map(|it| it.0);
+        let saved = || identity::addresses(server.data.as_deref()?).ok()?;
+        let written = || {
+            server.cluster.map(|it| it.0).or_else(saved).context("which cluster? Give --cluster")
+        };
         let members = known.map_or_else(written, |peers| Ok(present(&peers)))?;
         let tls = server.tls.map(|folder| {
             // On the machine of a server, its certificate serves as well.

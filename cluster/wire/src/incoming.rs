@@ -149,7 +149,7 @@ fn introduced(shared: &Shared, id: u64, from: u32, body: Vec<u8>, outbox: &Outbo
     let Some((_, _, facts)) = split_names(body) else { return false };
     let Some(introduction) = &shared.introduction else { return false };
     let is_connected = shared.incoming.has_other(id, from);
-    let judged = shared.judge(&**introduction, from, &facts, is_connected);
+    let judged = shared.enforce(&**introduction, introduction.judge(from, &facts, is_connected));
     let body = introduction.facts(from, judged.as_ref().err().map(String::as_str));
     outbox.push(Message { kind: Kind::Reply, call: introduction::CALL, body });
     let link = shared.link(from);

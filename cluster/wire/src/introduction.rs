@@ -34,6 +34,12 @@ pub trait Introduction: Send + Sync {
     /// id is open.
     fn judge(&self, from: u32, facts: &[u8], is_connected: bool) -> Verdict;
 
+    /// [`judge`](Introduction::judge) for facts that answer this server's own call. Unlike an
+    /// incoming call, an answer shows that the other server listens at the address of `from`.
+    fn judge_answer(&self, from: u32, facts: &[u8]) -> Verdict {
+        self.judge(from, facts, false)
+    }
+
     /// Called after each [`judge`](Introduction::judge). Returns whether something has just changed
     /// that may end a refusal. Connections are then tried again at once.
     fn has_news(&self) -> bool {

@@ -290,8 +290,8 @@ impl Link {
             match answer.kind {
                 Kind::Ping | Kind::Ack => {}
                 Kind::Reply => {
-                    let told = shared.judge(&**introduction, self.to, &answer.body, false)?;
-                    self.learn(told);
+                    let verdict = introduction.judge_answer(self.to, &answer.body);
+                    self.learn(shared.enforce(&**introduction, verdict)?);
                     return Ok(());
                 }
                 // An older build, which has no such method.
@@ -320,7 +320,8 @@ impl Link {
         let Some(shared) = self.shared.upgrade() else { return Ok(()) };
         match &shared.introduction {
             Some(introduction) if kind == Kind::Reply => {
-                let judged = shared.judge(&**introduction, self.to, facts, false);
+                let judged =
+                    shared.enforce(&**introduction, introduction.judge_answer(self.to, facts));
                 judged.map(|told| self.learn(told)).map_err(Ended::Refused)
             }
             _ => Ok(()), // an older build

@@ -48,16 +48,13 @@ impl Shared {
         self.links.lock().get(&to).cloned()
     }
 
-    /// Judges the facts of server `from`. Returns the address that it has told, or why the
+    /// Acts on the verdict about another server. Returns the address that it has told, or why the
     /// connection must end.
-    pub(crate) fn judge(
+    pub(crate) fn enforce(
         &self,
         introduction: &dyn Introduction,
-        from: u32,
-        facts: &[u8],
-        is_connected: bool,
+        verdict: Verdict,
     ) -> Result<Option<String>, String> {
-        let verdict = introduction.judge(from, facts, is_connected);
         if introduction.has_news() {
             self.links().iter().for_each(|link| link.poke());
         }

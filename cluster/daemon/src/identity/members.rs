@@ -1,11 +1,13 @@
 //! The members in the folder of a stopped server, for the command `members` and for a server that
 //! joins.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 
-use super::place::give_to_owner_of;
+use super::directory::DataDir;
+use super::place::{give_to_owner_of, is_log};
 use super::stored::{Roster, Stored};
 use super::{Removed, fits, is_empty, list, majority};
 use crate::config::Config;
@@ -32,11 +34,16 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
     if is_empty(folder) {
         return Ok(format!("server {} is new: start it, and the others fill it", config.id));
     }
-    let persister = crate::ground::open_data(config, wal::AfterSync::default())?;
-    let stored = Stored::read(folder)?.with_context(|| {
+    let (directory, persister) =
+        DataDir::with_log(folder, config.log_bytes, wal::AfterSync::default())?;
+    let stored = Stored::read_in(&directory)?.with_context(|| {
         format!("{} is from an older build: start its server once first", folder.display())
     })?;
     fits(&stored, config, folder)?;
+    let save = |stored: Stored| {
+        Stored { addresses: config.members.clone(), ..stored }.write(&directory)?;
+        anyhow::Ok(give_to_owner_of(folder, folder)?)
+    };
     if let Some(roster) = &stored.roster {
         let known = present(&roster.peers);
         // This server may not have saved the last change yet, so some may be missing in --cluster.
@@ -48,19 +55,18 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
         );
         let new = config.members.iter().filter(|(id, new)| known[*id] != **new);
         let moved = new.map(|(id, new)| (*id, (known[id].clone(), new.clone()))).collect();
-        Stored { moved, ..stored }.write(folder)?;
-        drop(persister);
-        give_to_owner_of(folder, folder)?;
+        save(Stored { moved, ..stored })?;
         return Ok("the members have these addresses now".to_owned());
     }
     let (old, new) = (&stored.members, config.members.keys().copied().collect::<Vec<_>>());
     if *old == new {
+        save(stored)?;
         return Ok(format!("the members are {} already", list(&new)));
     }
     ensure!(
         old.len() > 1 || new.len() == 1,
-        "a single server cannot be elected together with new ones: begin a new cluster with its \
-         data. Use the command `restore` with a copy of its folder on all servers"
+        "a single server cannot be elected together with new ones: bootstrap a new cluster from \
+         its data. Use the command `restore` with a copy of its data directory on all servers"
     );
     ensure!(
         is_one_step(old, &new),
@@ -74,13 +80,11 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
         !stored.is_changed && raft::offline::is_settled(&persister)?,
         "this server has no entry since its cluster got the members {}: start all servers with \
          these first, until /readyz answers 200. If the others have changed since, start this one \
-         with an empty folder",
+         with an empty data directory",
         list(old)
     );
     let text = format!("the members were {}, and are {} now", list(old), list(&new));
-    Stored { members: new, is_changed: true, ..stored }.write(folder)?;
-    drop(persister);
-    give_to_owner_of(folder, folder)?;
+    save(Stored { members: new, is_changed: true, ..stored })?;
     Ok(text)
 }
 
@@ -94,6 +98,16 @@ pub fn members(folder: &Path) -> anyhow::Result<Option<Vec<Peer>>> {
         return Err(Removed(stored.id).into());
     }
     Ok(stored.located().map(|roster| roster.peers))
+}
+
+/// The members' addresses with which the server of this data directory last started. They are for
+/// a server whose options do not list the members, and [`members`] takes precedence. `None` if the
+/// directory is empty, or if an earlier release used it last.
+///
+/// # Errors
+/// If `identity.json` cannot be read.
+pub fn addresses(folder: &Path) -> anyhow::Result<Option<BTreeMap<u32, String>>> {
+    Ok(Stored::read(folder)?.and_then(|stored| stored.all_addresses()))
 }
 
 /// The relation of a folder to its cluster, before its server starts.
@@ -140,7 +154,7 @@ pub fn locate(folder: &Path, peers: &mut [Peer]) -> anyhow::Result<()> {
 /// a hint: the server takes its cluster and its members from the majority that it meets.
 ///
 /// # Errors
-/// If the folder cannot be written.
+/// If the folder cannot be written, or if it has data after all.
 pub fn join(folder: &Path, cluster: &str, id: u32, mut peers: Vec<Peer>) -> anyhow::Result<()> {
     // In the list of an earlier release, the last removal may not be committed yet.
     for peer in peers.iter_mut().filter(|peer| !peer.is_member()) {
@@ -148,6 +162,12 @@ pub fn join(folder: &Path, cluster: &str, id: u32, mut peers: Vec<Peer>) -> anyh
     }
     let new = Stored::new(cluster, id, present(&peers).keys(), None);
     let stored = Stored { roster: Some(Roster { first: 0, peers, index: 0 }), ..new };
-    labrt::files::create(folder).with_context(|| folder.display().to_string())?;
-    stored.write(folder)
+    // A volume may have been mounted since the caller found the directory empty.
+    let directory = DataDir::create(folder)?;
+    let is_unused = match Stored::read_in(&directory)? {
+        Some(present) => present.is_new && present.origin().is_none(),
+        None => !directory.files.list()?.iter().any(|name| is_log(name)),
+    };
+    ensure!(is_unused, "{} is no longer empty: restart the server", folder.display());
+    stored.write(&directory)
 }

@@ -24,10 +24,14 @@
 //! server then uses this list in place of `--cluster`. A removed server learns of its removal from
 //! the list of another one.
 //!
+//! The file also has a recent commit index. If the other servers lose acknowledged writes, this
+//! server therefore knows, even after a crash, that it must stop rather than drop its own copy.
+//!
 //! # Limits
 //! A copy that lacks only the last seconds is not recognised. Neither is an old copy if no server
 //! that remembers a later start can be reached. docs/CLUSTER.md lists what no server can notice.
 
+mod directory;
 mod members;
 mod place;
 mod restore;
@@ -39,24 +43,25 @@ mod stored;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::anyhow;
 use labrt::{Instant, Mutex, MutexGuard, Persister};
-use raft::SavedHeader;
 use raft::consensus::Past;
+use raft::{Raft, SavedHeader};
 use wire::{Introduction, Verdict};
 
 use crate::advice::{Advice, History, list};
 use crate::config::{Config, Founding, for_servers};
 use crate::peer::{Peer, changes, present};
 
+use directory::DataDir;
+pub(crate) use directory::open_data;
 pub(crate) use members::{Standing, last_address, standing};
-pub use members::{change_members, join, locate, members};
-pub(crate) use place::{check_place, make_private};
-pub(crate) use restore::check_restored;
+pub use members::{addresses, change_members, join, locate, members};
 pub use restore::{
     Backup, check_end, describe, digest, is_empty, of_older_build, restore, restore_with,
 };
@@ -102,7 +107,9 @@ pub fn cannot_start(error: rsm::Error) -> anyhow::Error {
 
 /// The identity of a running server.
 pub(crate) struct Identity {
-    folder: PathBuf,
+    directory: DataDir,
+    /// What has happened to the directory, once [`DataDir::check`] has failed.
+    displaced: OnceLock<String>,
     persister: Persister,
     address: Option<String>,
     founding: Founding,
@@ -184,8 +191,9 @@ fn contradicted(stored: &Stored, index: u64, disk: &Persister) -> Unfit {
     let other = stored.voters().into_iter().find(|other| *other != stored.id).unwrap_or_default();
     let own = History { server: stored.id, last: Some(last_entry(disk)) };
     Unfit(format!(
-        "a leader has contradicted entry {index}, which is committed in this folder: the others \
-         have lost acknowledged writes, probably to an old copy of a disk. {}",
+        "a leader has contradicted entry {index}, which is committed in this data directory: the \
+         other servers have lost acknowledged writes, probably because one of them started from a \
+         stale copy. {}",
         Advice::Choose(own, History { server: other, last: None }).give()
     ))
 }
@@ -199,12 +207,12 @@ impl Identity {
     pub(crate) fn open(
         config: &Config,
         founding: Founding,
-        folder: &Path,
+        directory: DataDir,
         persister: &Persister,
     ) -> anyhow::Result<Identity> {
         let disk = summary(persister);
         let ids: Vec<u32> = config.members.keys().copied().collect();
-        let saved = Stored::read(folder)?;
+        let (folder, saved) = (&directory.path, Stored::read_in(&directory)?);
         let mut stored = match saved.clone() {
             Some(mut stored) => {
                 fits(&stored, config, folder)?;
@@ -236,18 +244,20 @@ impl Identity {
         let own = config.members.get(&config.id).map(|own| for_servers(own));
         let address = own.filter(|address| !address.ends_with(":0")).map(str::to_owned);
         stored.address = config.members.get(&config.id).cloned();
+        stored.addresses.clone_from(&config.members);
         stored.begin(disk);
         if stored.is_changed {
             raft::offline::begin_era(persister)?;
             stored.is_changed = false;
         }
-        if let Err(problem) = stored.write(folder) {
+        if let Err(problem) = stored.write(&directory) {
             // On a full disk, the server must still vote. It goes on with its last start.
             let is_enough = |saved: &Stored| {
                 stored
                     == Stored {
                         start: stored.start,
                         address: stored.address.clone(),
+                        addresses: stored.addresses.clone(),
                         ..saved.clone()
                     }
             };
@@ -269,7 +279,8 @@ impl Identity {
             end: None,
         };
         Ok(Identity {
-            folder: folder.to_owned(),
+            directory,
+            displaced: OnceLock::new(),
             persister: persister.clone(),
             address,
             founding,
@@ -301,8 +312,34 @@ impl Identity {
         self.decide(None).err()
     }
 
-    /// The error with which this server must end, if another server has shown a reason.
+    /// Notes the commit index for the next save, and stops Raft if the data directory is no longer
+    /// at its path. Call it several times a second.
+    pub(crate) fn poll(&self, raft: &Raft) {
+        self.note_commit(raft.inspect(|node| node.commit().min(node.durable_last()).get()));
+        if self.displacement().is_some() {
+            raft.kill();
+        }
+    }
+
+    fn note_commit(&self, committed: u64) {
+        let mut stored = self.stored.lock();
+        stored.end = stored.end.max(committed.min(last_entry(&self.persister)));
+    }
+
+    /// Why a restart would not find this data directory. Once there is a reason, it stays.
+    fn displacement(&self) -> Option<&String> {
+        if let Err(problem) = self.directory.check() {
+            let _ = self.displaced.set(problem); // the first problem counts
+        }
+        self.displaced.get()
+    }
+
+    /// The error with which this server must exit, if its data directory or another server has
+    /// shown a reason.
     pub(crate) fn reason_to_end(&self) -> Option<anyhow::Error> {
+        if let Some(problem) = self.displacement() {
+            return Some(self.directory.exit_error(problem, has_data(&self.persister)));
+        }
         let stored = self.stored.lock();
         if let Some(index) = stored.contradicted {
             return Some(contradicted(&stored, index, &self.persister).into());
@@ -313,6 +350,21 @@ impl Identity {
             Advice::Restart(_) => anyhow!("{objection}"),
             _ => Unfit(objection.give()).into(),
         })
+    }
+
+    fn verdict(&self, caller: Caller, facts: &[u8]) -> Verdict {
+        let facts: Facts = match serde_json::from_slice(facts) {
+            Ok(facts) => facts,
+            Err(problem) => {
+                return Verdict::Refused(format!("the facts of server {}: {problem}", caller.id));
+            }
+        };
+        let address = facts.address.clone();
+        match self.decide(Some((caller, facts))) {
+            Ok(()) => Verdict::Fits { address },
+            Err(objection) if objection.ends => Verdict::Unfit(objection.give()),
+            Err(objection) => Verdict::Refused(objection.give()),
+        }
     }
 
     /// Applies the rules, with the facts of a caller or without one, and saves what they say.
@@ -360,14 +412,15 @@ impl Identity {
         let has_entered = stored.is_new && !decision.save.is_new;
         if let Some(mut file) = file.filter(|_| has_entered) {
             // Raft must save nothing before the folder knows its cluster.
-            decision.save.write(&self.folder).map_err(|problem| Objection {
+            decision.save.write(&self.directory).map_err(|problem| Objection {
                 ends: false,
                 finding: format!("{problem:#}"),
                 advice: Advice::MakeRoom(vec![stored.id]),
             })?;
             file.content.clone_from(&decision.save);
         }
-        self.has_news.fetch_or(has_entered || decision.offer != *offer, Ordering::AcqRel);
+        let has_news = has_entered || decision.offer != *offer || decision.calls_back;
+        self.has_news.fetch_or(has_news, Ordering::AcqRel);
         (*stored, *offer) = (decision.save, decision.offer);
         match (&decision.ruling, caller) {
             (Ok(()), Some(caller)) => admitted.extend(met.remove_entry(&caller.id)),
@@ -377,7 +430,7 @@ impl Identity {
         decision.ruling
     }
 
-    /// The last entry that was committed when the server last ended regularly.
+    /// The last entry that is known to be committed, even before Raft hears from a leader.
     pub(crate) fn committed_before(&self) -> u64 {
         self.stored.lock().end
     }
@@ -403,12 +456,9 @@ impl Identity {
         true
     }
 
-    /// Saves the last committed entry on the disk, and the entry that a leader has contradicted.
-    pub(crate) fn finish(&self, committed: u64, contradicted: Option<u64>) {
-        let mut stored = self.stored.lock();
-        stored.end = stored.end.max(committed.min(last_entry(&self.persister)));
-        stored.contradicted = contradicted;
-        drop(stored);
+    /// Saves the file for the last time, with the entry that a leader has contradicted.
+    pub(crate) fn finish(&self, contradicted: Option<u64>) {
+        self.stored.lock().contradicted = contradicted;
         self.save();
     }
 
@@ -416,10 +466,11 @@ impl Identity {
     fn save(&self) {
         let mut file = self.file.lock();
         let stored = self.stored.lock().clone();
-        if stored == file.content {
+        // A directory that somebody has emptied must stay empty.
+        if stored == file.content || self.displacement().is_some() {
             return;
         }
-        match stored.write(&self.folder) {
+        match stored.write(&self.directory) {
             Ok(()) => *file = File { content: stored, is_behind: false },
             Err(_) if file.is_behind => {}
             Err(problem) => {
@@ -438,8 +489,11 @@ impl Identity {
         drop(renewed);
         let mut file = self.file.lock();
         let mut next = self.stored.lock().clone();
+        if is_same || !next.start_again() || self.displacement().is_some() {
+            return false;
+        }
         // If the disk is full, the present start goes on.
-        if is_same || !next.start_again() || next.write(&self.folder).is_err() {
+        if next.write(&self.directory).is_err() {
             return false;
         }
         self.stored.lock().start = next.start;
@@ -465,7 +519,7 @@ fn latest(facts: Facts, admitted: Option<&Facts>) -> Facts {
 
 fn other_members(folder: &Path, has: &str, ids: &[u32]) -> Unfit {
     Unfit(format!(
-        "{} belongs to a cluster of {has}, and --cluster lists {}. If the members shall change, \
+        "{} belongs to a cluster of {has}, and --cluster lists {}. To change the members, \
          start this server as before and use the command `member`, or stop all servers and run \
          the command `members` with the new --cluster on each of them. To open a backup, use the \
          command `restore`",
@@ -479,15 +533,15 @@ fn fits(stored: &Stored, config: &Config, folder: &Path) -> Result<(), Unfit> {
     if stored.cluster != config.name {
         return Err(Unfit(format!(
             "{at} belongs to the cluster {:?}, and this server to {:?} (--name): give the server \
-             its own folder",
+             its own data directory",
             stored.cluster, config.name
         )));
     }
     if stored.id != config.id {
         return Err(Unfit(format!(
             "{at} belongs to server {}, and this is server {} (--id): give the server its own \
-             folder. To start all servers from a copy of one folder, or to open a backup, use the \
-             command `restore`",
+             data directory. To start all servers from a copy of one directory, or to open a \
+             backup, use the command `restore`",
             stored.id, config.id
         )));
     }
@@ -504,23 +558,17 @@ impl Introduction for Identity {
     }
 
     fn judge(&self, from: u32, facts: &[u8], is_connected: bool) -> Verdict {
-        let facts: Facts = match serde_json::from_slice(facts) {
-            Ok(facts) => facts,
-            Err(problem) => {
-                return Verdict::Refused(format!("the facts of server {from}: {problem}"));
-            }
-        };
-        let address = facts.address.clone();
-        match self.decide(Some((Caller { id: from, is_connected }, facts))) {
-            Ok(()) => Verdict::Fits { address },
-            Err(objection) if objection.ends => Verdict::Unfit(objection.give()),
-            Err(objection) => Verdict::Refused(objection.give()),
-        }
+        self.verdict(Caller { id: from, is_connected, is_reached: false }, facts)
+    }
+
+    fn judge_answer(&self, from: u32, facts: &[u8]) -> Verdict {
+        self.verdict(Caller { id: from, is_connected: false, is_reached: true }, facts)
     }
 
     fn has_changed(&self) -> bool {
-        self.save();
-        self.renewed.lock().0.elapsed() >= RENEWAL && self.renew()
+        let is_renewed = self.renewed.lock().0.elapsed() >= RENEWAL && self.renew();
+        self.save(); // writes nothing after a renewal, which has saved everything
+        is_renewed
     }
 
     fn has_news(&self) -> bool {

@@ -32,14 +32,22 @@ pub(super) fn has_file(folder: &Path, name: &str) -> bool {
     }
 }
 
+pub(super) fn is_log(name: &str) -> bool {
+    name.starts_with("log-")
+}
+
+pub(super) fn has_log(folder: &Path) -> bool {
+    names(folder).is_ok_and(|names| names.iter().any(|name| is_log(name)))
+}
+
 /// Refuses a new folder inside or around that of a server: probably `--data` is wrong. If all
 /// servers began with new folders, the cluster would have lost its data.
-pub(crate) fn check_place(folder: &Path) -> Result<(), Unfit> {
+pub(super) fn check_place(folder: &Path) -> Result<(), Unfit> {
     if files::mounted(folder).is_some() {
         return Ok(());
     }
     let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
-    if names(&folder).is_ok_and(|names| names.iter().any(|name| name.starts_with("log-"))) {
+    if has_log(&folder) {
         return Ok(());
     }
     let inside = std::fs::read_dir(&folder).into_iter().flatten().flatten();
@@ -47,8 +55,8 @@ pub(crate) fn check_place(folder: &Path) -> Result<(), Unfit> {
     match near.find(|other| other.join(FILE).exists()) {
         None => Ok(()),
         Some(other) => Err(Unfit(format!(
-            "{} is empty, and {} has the data of a server: correct --data. If the server shall \
-             begin with an empty folder, move the data elsewhere",
+            "{} is empty, and {} has the data of a server: correct --data. If the server should \
+             start with an empty data directory, move the data elsewhere",
             folder.display(),
             other.display()
         ))),
@@ -74,7 +82,7 @@ pub(super) fn give_to_owner_of(other: &Path, folder: &Path) -> std::io::Result<(
 }
 
 /// Closes a folder to other users. Those of older builds could be read by all users of the machine.
-pub(crate) fn make_private(folder: &Path) -> std::io::Result<()> {
+pub(super) fn make_private(folder: &Path) -> std::io::Result<()> {
     if files::mounted(folder).is_some() {
         return Ok(());
     }

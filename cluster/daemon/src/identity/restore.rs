@@ -5,9 +5,10 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use labrt::{Persister, Write, files};
+use labrt::{Persister, Write};
 use raft::consensus::Member;
 
+use super::directory::DataDir;
 use super::place::{give_to_owner_of, has_file, names};
 use super::rules::Disk;
 use super::stored::{FILE, Roster, Stored};
@@ -39,7 +40,7 @@ pub fn check_end(folder: &Path, disk: &Persister) -> anyhow::Result<()> {
 const RESTORING: &str = "restoring";
 
 /// Refuses a folder with a part of a backup.
-pub(crate) fn check_restored(folder: &Path) -> Result<(), Unfit> {
+pub(super) fn check_restored(folder: &Path) -> Result<(), Unfit> {
     let at = folder.display();
     match has_file(folder, RESTORING) {
         true => Err(Unfit(format!("{at}: the command `restore` was interrupted: repeat it"))),
@@ -110,10 +111,12 @@ fn read_folder(from: &Path) -> anyhow::Result<(Persister, Option<Roster>)> {
     let disk = wal::read(from).with_context(|| from.display().to_string())?;
     ensure!(
         has_data(&disk),
-        "{} is no backup: its server was new, or was being refilled. Use the folder of another \
-         server, or a backup file",
+        "{} is no backup: its server was new, or was still recovering from the leader. Use the \
+         data directory of another server, or a backup file",
         from.display()
     );
+    check_restored(from)?;
+    check_end(from, &disk)?;
     Ok((disk, Stored::read(from)?.and_then(|stored| stored.roster)))
 }
 
@@ -133,11 +136,12 @@ fn fill(config: &Config, content: Content, mut roster: Option<Roster>) -> anyhow
     let existing = folder.ancestors().find(|path| path.exists()).unwrap_or(folder).to_owned();
     ensure!(
         is_empty(folder) || has_file(folder, RESTORING),
-        "{} has data: stop all servers, and move the folder away on each of them",
+        "{} has data: stop all servers, and move the data directory aside on each of them",
         folder.display()
     );
     let at = || folder.display().to_string();
-    let opened = files::create(folder).with_context(at)?;
+    let directory = DataDir::create(folder)?;
+    let opened = &directory.files;
     match opened.create(RESTORING) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error).with_context(at)?,
         _ => {}
@@ -149,7 +153,7 @@ fn fill(config: &Config, content: Content, mut roster: Option<Roster>) -> anyhow
     for name in opened.list()?.iter().filter(|name| *name != RESTORING) {
         opened.remove(name)?;
     }
-    let mut disk = wal::open(folder, wal::Options::default())?;
+    let mut disk = directory.open_log(wal::Options::default())?;
     let mut origin = match content {
         Content::Disk(from) => {
             let origin = copy(&from, &disk)?;
@@ -168,17 +172,19 @@ fn fill(config: &Config, content: Content, mut roster: Option<Roster>) -> anyhow
         replace(peers, &config.members);
         let list: Vec<_> = peers.iter().map(Peer::to_member).collect();
         drop(disk);
-        disk = wal::open(folder, wal::Options::default())?; // to read its records
+        disk = directory.open_log(wal::Options::default())?; // to read its records
         raft::offline::replace_members(&disk, &list)?;
         origin ^= digest(&Member::encode(&list));
     }
     let new = Stored::new(&config.name, config.id, config.members.keys(), Some(origin));
     let Disk { term, last, .. } = summary(&disk);
-    Stored { roster, restored: Some((term, last)), ..new }.write(folder)?;
+    let addresses = config.members.clone();
+    Stored { roster, addresses, restored: Some((term, last)), ..new }.write(&directory)?;
     drop(disk);
     give_to_owner_of(&existing, folder)?;
     opened.remove(RESTORING)?;
-    Ok(opened.sync()?)
+    opened.sync()?;
+    opened.check_path().with_context(at)
 }
 
 /// Makes `members` the only ones.

@@ -15,6 +15,9 @@
 //!    if most of its voters are strangers.
 //! 3. **Only committed members count.** Folders contain no others, and so facts do not.
 //! 4. **Only the own cluster sends a server away**: it was removed, or its folder is an old copy.
+//! 5. **An empty server replaces a member only at that member's address.** Accepting it makes the
+//!    member's old directory stale for good, so an id alone, which may have been copied along with
+//!    a configuration file, is not enough.
 //!
 //! Folders of earlier releases have no founders. Two of them belong together if they know a common
 //! folder ([`Stored::shares_a_folder_with`]).
@@ -85,6 +88,8 @@ pub(super) struct Caller {
     pub(super) id: u32,
     /// Another connection of a server with this id is open.
     pub(super) is_connected: bool,
+    /// This server has opened the connection, so the other one listens at the address of its id.
+    pub(super) is_reached: bool,
 }
 
 pub(super) struct Decision {
@@ -92,6 +97,8 @@ pub(super) struct Decision {
     pub(super) save: Stored,
     /// For this server's facts.
     pub(super) offer: Founders,
+    /// Whether this server should call the refused caller now, to see if it answers at its address.
+    pub(super) calls_back: bool,
     /// `Ok`: the server belongs to a cluster, and admits the caller if there is one.
     pub(super) ruling: Result<(), Objection>,
 }
@@ -141,10 +148,11 @@ pub(super) fn decide(now: Situation<'_>, caller: Option<Caller>) -> Decision {
     if save.is_new {
         ruling = find_cluster(now, &mut save, &mut offer);
     }
+    let mut calls_back = false;
     if let Some(caller) = caller.filter(|_| ruling.is_ok()) {
-        ruling = admit(now, &mut save, caller);
+        ruling = admit(now, &mut save, caller, &mut calls_back);
     }
-    Decision { save, offer, ruling }
+    Decision { save, offer, calls_back, ruling }
 }
 
 /// The facts of a server for the others.
@@ -215,7 +223,7 @@ impl<'a> Situation<'a> {
         let is_hopeless = me.is_among(&me.founders) && left < majority(voters.len());
         let ends = strangers.len() >= majority(voters.len()) || is_unused && is_hopeless;
         let finding = format!(
-            "the data folders of server {from} and server {id} belong to different clusters"
+            "the data directories of server {from} and server {id} belong to different clusters"
         );
         let own = History { server: id, last: Some(self.disk.last) };
         let other = History { server: from, last: peer.last };
@@ -278,8 +286,8 @@ fn find_cluster(
     if let Some(peer) = now.met.values().find(|peer| peer.has_data) {
         let (id, from) = (me.id, peer.stored.id);
         let finding = format!(
-            "server {id} has an empty folder, and server {from} has data: server {id} waits until \
-             a majority with data answers"
+            "server {id} has an empty data directory, and server {from} has data: server {id} \
+             waits until a majority with data answers"
         );
         let advice = if now.has_waited { missing.unwrap_or(Advice::Restore) } else { Advice::Wait };
         return refuse(finding, advice);
@@ -362,7 +370,7 @@ fn found(now: Situation<'_>, me: &mut Stored, offer: &mut Founders) -> Result<()
         me.members.iter().copied().filter(|other| !founders.contains_key(other)).collect();
     let is_late = now.has_waited && !is_enough(&founders);
     let advice = if is_late { Advice::Start(missing) } else { Advice::Wait };
-    refuse(format!("server {id} is new, and waits to begin a cluster with the others"), advice)
+    refuse(format!("server {id} is new, and waits for the others to bootstrap a cluster"), advice)
 }
 
 /// Makes a new folder one of the cluster of `peer`.
@@ -416,15 +424,23 @@ fn other_members(me: &Stored, theirs: &Stored) -> Result<(), Objection> {
 }
 
 /// Judges the caller. This server has its cluster.
-fn admit(now: Situation<'_>, me: &mut Stored, caller: Caller) -> Result<(), Objection> {
+fn admit(
+    now: Situation<'_>,
+    me: &mut Stored,
+    caller: Caller,
+    calls_back: &mut bool,
+) -> Result<(), Objection> {
     let (id, from, has_data) = (me.id, caller.id, now.disk.has_data);
     let Some(peer) = now.met.get(&from).filter(|peer| peer.stored.id == from) else {
-        return refuse(format!("server {from} has the folder of another one"), Advice::EditOptions);
+        return refuse(
+            format!("server {from} has the data directory of another server"),
+            Advice::EditOptions,
+        );
     };
     let theirs = &peer.stored;
     if theirs.is_new {
         let reason = peer.refusal.clone();
-        let waits = format!("the folder of server {from} does not belong to a cluster yet");
+        let waits = format!("the data directory of server {from} does not belong to a cluster yet");
         return refuse(reason.unwrap_or(waits), Advice::Wait);
     }
     if !are_related((me, has_data), peer.folder()) {
@@ -443,8 +459,8 @@ fn admit(now: Situation<'_>, me: &mut Stored, caller: Caller) -> Result<(), Obje
     let remembered = theirs.known.get(&id).copied();
     if !me.continues(has_data, remembered.as_ref()) {
         let finding = format!(
-            "server {from} knows a later start of server {id} with another data folder: this \
-             folder is an old copy, or was replaced"
+            "server {from} has seen a later state of server {id}: this data directory is stale, \
+             or was replaced"
         );
         return Err(Objection { ends: is_proven, finding, advice: Advice::Refill(id) });
     }
@@ -452,14 +468,29 @@ fn admit(now: Situation<'_>, me: &mut Stored, caller: Caller) -> Result<(), Obje
     if !theirs.continues(peer.has_data, known.as_ref()) {
         // The facts may only have been long on their way. The other server knows better, above.
         let finding = format!(
-            "server {from} shows an earlier start than server {id} remembers. If its data folder \
-             is an old copy, it ends, and its log names the way out"
+            "server {from} shows an earlier start than server {id} remembers. If its data \
+             directory is stale, it exits, and its log names the way out"
         );
         return refuse(finding, Advice::Wait);
     }
-    let is_other_folder = known.is_some_and(|known| known.folder != theirs.start.folder);
-    if caller.is_connected && !peer.has_data && is_other_folder {
-        return refuse(format!("another process with the id {from} is connected"), Advice::Wait);
+    let is_replacement = !peer.has_data && known.is_some_and(|it| it.folder != theirs.start.folder);
+    if is_replacement && caller.is_reached {
+        // Recorded even if it refuses this server, or two empty servers would wait for each other.
+        me.known.insert(from, theirs.start.after(known, peer.has_data));
+    } else if is_replacement {
+        *calls_back = true;
+        let finding = format!(
+            "a server with an empty data directory claims the id {from}, and is admitted once it \
+             answers at the address of server {from}. If it is an additional machine, give it an \
+             id of its own. If server {from} has moved, use the command `member move`"
+        );
+        return refuse(finding, Advice::Wait);
+    }
+    // The other server may not call back before this one has data. By then, this start must be
+    // later than the one that it remembers.
+    if !has_data && is_proven {
+        me.start = me.start.after(remembered, has_data);
+        me.accepted = me.start;
     }
     if let Some(refusal) = &peer.refusal {
         return refuse(format!("refused by server {from}: {refusal}"), Advice::Wait);

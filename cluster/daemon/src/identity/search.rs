@@ -224,12 +224,13 @@ impl World {
     }
 
     /// Lets server `id` decide, as `Identity` does. Returns the facts for its answer.
-    fn decide(&mut self, id: u32, theirs: Option<Facts>) -> Facts {
+    /// `is_reached`: `theirs` answer a call of server `id`.
+    fn decide(&mut self, id: u32, theirs: Option<Facts>, is_reached: bool) -> Facts {
         let mut machine = self.get(id).clone();
         let caller = theirs.map(|facts| {
             let from = facts.stored.id;
             machine.met.insert(from, facts);
-            Caller { id: from, is_connected: false }
+            Caller { id: from, is_connected: false, is_reached }
         });
         let Folder { stored, history } = &machine.folder;
         let situation = Situation {
@@ -331,18 +332,18 @@ impl World {
         let options = |id: u32| &self.get(id).options;
         let (id, folder) = match step {
             Step::Meet(from, to) => {
-                let answer = self.decide(to, Some(self.facts(from, None)));
-                self.decide(from, Some(answer));
+                let answer = self.decide(to, Some(self.facts(from, None)), false);
+                self.decide(from, Some(answer), true);
                 return;
             }
             Step::Wait(id) => {
                 self.change(id, |machine| machine.has_waited = true);
-                self.decide(id, None);
+                self.decide(id, None, false);
                 return;
             }
             Step::Commit(id) => return self.commit(id),
             Step::HalfMeet(from, to) => {
-                self.decide(to, Some(self.facts(from, None)));
+                self.decide(to, Some(self.facts(from, None)), false);
                 self.faults += 1;
                 return;
             }

@@ -1,13 +1,14 @@
 //! The file `identity.json` in a data folder.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
-use labrt::{Persister, files};
+use labrt::Persister;
 use serde::{Deserialize, Serialize};
 
+use super::directory::DataDir;
 use super::rules::Disk;
 use super::{Unfit, digest, last_entry};
 use crate::advice::Advice;
@@ -64,8 +65,12 @@ pub(crate) struct Stored {
     /// The address of the server at its last start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) address: Option<String>,
-    /// The last committed entry at the last regular end of the server. The log never ends before
-    /// it.
+    /// The addresses of `members` at the last start or `restore`. They let the server start when
+    /// its options list no members and no other server runs. Earlier releases do not save them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) addresses: BTreeMap<u32, String>,
+    /// An entry that is committed and durable here, so the log never ends before it. It is saved
+    /// once a second and at a clean exit; earlier releases save it only at the exit.
     #[serde(default)]
     pub(super) end: u64,
     /// The folder is empty or restored, and does not belong to a cluster yet.
@@ -149,6 +154,7 @@ impl Stored {
             roster: None,
             moved: BTreeMap::new(),
             address: None,
+            addresses: BTreeMap::new(),
             end: 0,
             is_new: true,
             founders: Founders::new(),
@@ -179,14 +185,15 @@ impl Stored {
         peers.iter().filter(|peer| peer.role == Role::Voter).map(|peer| peer.id).collect()
     }
 
-    /// Whether this differs from `before` in more than later starts of known folders. Those come
-    /// every few seconds, and are saved within a second. A crash meanwhile only makes this server
-    /// accept a copy of another folder that is a little older.
+    /// Whether this differs from `before` in more than later starts of known folders and the commit
+    /// index. Those change all the time, and are saved within a second. A crash meanwhile only
+    /// makes this server accept a copy of another folder that is a little older.
     pub(super) fn is_more_than_a_later_start(&self, before: &Stored) -> bool {
         let folders = |stored: &Stored| -> Vec<(u32, u64)> {
             stored.known.iter().map(|(id, start)| (*id, start.folder)).collect()
         };
-        let rest = Stored { accepted: self.accepted, known: self.known.clone(), ..before.clone() };
+        let (accepted, known, end) = (self.accepted, self.known.clone(), self.end);
+        let rest = Stored { accepted, known, end, ..before.clone() };
         *self != rest
             || folders(self) != folders(before)
             || self.accepted.folder != before.accepted.folder
@@ -232,13 +239,22 @@ impl Stored {
 
     /// Reads the file in `folder`. `None` if there is none.
     pub(super) fn read(folder: &Path) -> anyhow::Result<Option<Stored>> {
+        Stored::parse(folder, DataDir::open(folder).and_then(|directory| directory.read(FILE)))
+    }
+
+    /// [`read`](Stored::read) through a handle. Use it before a [`write`](Stored::write).
+    pub(super) fn read_in(directory: &DataDir) -> anyhow::Result<Option<Stored>> {
+        Stored::parse(&directory.path, directory.read(FILE))
+    }
+
+    fn parse(folder: &Path, content: io::Result<Vec<u8>>) -> anyhow::Result<Option<Stored>> {
         let path = folder.join(FILE);
-        let text = match files::read(&path) {
+        let text = match content {
             Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             // An operator may have started the server as root before.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => bail!(
-                "{} cannot be read: give the data folder to the user of this server (chown -R)",
+                "{} cannot be read: give the data directory to the user of this server (chown -R)",
                 path.display()
             ),
             Err(error) => return Err(error).context(path.display().to_string()),
@@ -249,8 +265,8 @@ impl Stored {
         ensure!(version <= u64::from(VERSION), "{path} is from a newer build: use that one");
         let stored = serde_json::from_slice(&text).with_context(|| {
             format!(
-                "{path} is damaged: move the folder aside. If most other servers have their data, \
-                 start this one with an empty folder, which they refill"
+                "{path} is damaged: move the data directory aside. If most other servers have \
+                 their data, start this one with an empty directory, and it recovers from them"
             )
         })?;
         Ok(Some(stored))
@@ -287,10 +303,15 @@ impl Stored {
         }
     }
 
-    /// Replaces the file in `folder`. After a crash, it is the old or the new one.
-    pub(super) fn write(&self, folder: &Path) -> anyhow::Result<()> {
+    /// The addresses of all members at the last start, if the file has them.
+    pub(super) fn all_addresses(&self) -> Option<BTreeMap<u32, String>> {
+        self.addresses.keys().eq(&self.members).then(|| self.addresses.clone())
+    }
+
+    /// Replaces the file in `directory`. After a crash, it is the old or the new one.
+    pub(super) fn write(&self, directory: &DataDir) -> anyhow::Result<()> {
+        let DataDir { path, files: folder } = directory;
         let write = || {
-            let folder = files::open(folder)?;
             match folder.remove(TEMPORARY) {
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
                 _ => {}
@@ -301,7 +322,7 @@ impl Stored {
             folder.rename(TEMPORARY, FILE)?;
             folder.sync()
         };
-        write().with_context(|| format!("cannot write {}", folder.join(FILE).display()))
+        write().with_context(|| format!("cannot write {}", path.join(FILE).display()))
     }
 
     /// Gives the folder a new start, unless no other server has seen the present one yet.

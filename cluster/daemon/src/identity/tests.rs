@@ -1,8 +1,12 @@
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::net::TcpListener;
 use std::path::PathBuf;
 
 use labrt::{Persister, Write};
 use wire::{Introduction as _, Verdict};
 
+use super::directory::DataDir;
 use super::members::is_one_step;
 use super::rules::Disk;
 use super::stored::{FILE, Stored};
@@ -37,6 +41,7 @@ impl Group {
         let mut group = Group { folder, servers: Vec::new() };
         for id in 1..=3 {
             std::fs::create_dir_all(group.at(id)).unwrap();
+            std::fs::write(group.at(id).join("log-in-memory"), "").unwrap();
             group.servers.push(group.open(id, &Persister::new()));
         }
         group
@@ -57,7 +62,7 @@ impl Group {
         let settings =
             Settings { id: Some(id), cluster: Some(members), listen, data, ..Settings::default() };
         let config = settings.complete("test").unwrap();
-        Identity::open(&config, Founding::Majority, &self.at(id), persister)
+        Identity::open(&config, Founding::Majority, DataDir::open(&self.at(id))?, persister)
     }
 
     fn restart(&mut self, id: u32) {
@@ -79,9 +84,11 @@ impl Group {
         disk.write(Write { append, ..Write::default() }).unwrap();
     }
 
-    /// In the first round, new folders find their cluster.
+    /// First new directories find their cluster, and then each server calls each other one.
     fn meet_all(&self) {
-        for (one, other) in [(0, 1), (2, 0), (0, 1), (1, 2)] {
+        let founding = [(0, 1), (2, 0), (0, 1), (1, 2)];
+        let calls = [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)];
+        for (one, other) in founding.into_iter().chain(calls) {
             meet(&self.servers[one], &self.servers[other]);
         }
         for (one, other) in [(0, 1), (1, 2), (2, 0)] {
@@ -110,7 +117,7 @@ fn meet(one: &Identity, other: &Identity) -> [Verdict; 2] {
         Verdict::Fits { .. } => None,
         Verdict::Refused(reason) | Verdict::Unfit(reason) => Some(reason.as_str()),
     };
-    let ours = one.judge(ids[1], &other.facts(ids[0], refusal), false);
+    let ours = one.judge_answer(ids[1], &other.facts(ids[0], refusal));
     [theirs, ours]
 }
 
@@ -306,7 +313,7 @@ fn a_contradicted_folder_does_not_start_again() {
     let group = Group::new("contradicted");
     group.meet_all();
     group.fill(1);
-    group.servers[0].finish(1, Some(1));
+    group.servers[0].finish(Some(1));
     let problem = group.try_open(1, &group.servers[0].persister).err().expect("it is refused");
     assert!(problem.is::<Unfit>() && problem.to_string().contains("Delete neither"), "{problem}");
 }
@@ -333,7 +340,7 @@ fn folders_go_to_the_previous_release_and_back() {
     let cluster_id = group.servers[0].stored.lock().cluster_id();
     let go_back = |group: &mut Group, id: u32| {
         group.servers[id as usize - 1].stored.lock().founders.clear();
-        group.servers[id as usize - 1].finish(0, None);
+        group.servers[id as usize - 1].finish(None);
         group.restart(id);
     };
     go_back(&mut group, 1);
@@ -360,4 +367,65 @@ fn a_later_start_is_accepted_while_the_file_is_being_written() {
     two.has_changed();
     let saved = Stored::read(&group.at(2)).unwrap().unwrap();
     assert_eq!(saved.known[&1], one.stored.lock().start);
+}
+
+/// The second machine can call the others, but they call the address of the real server 3.
+#[test]
+fn a_copied_id_does_not_make_the_real_directory_stale() {
+    let (mut group, mut elsewhere) = (Group::new("real-id"), Group::new("copied-id"));
+    group.meet_all();
+    (1..=3).for_each(|id| group.fill(id));
+    group.meet_all();
+    let copy = elsewhere.servers.remove(2);
+    for other in [0, 1, 0, 1] {
+        assert!(!fit(&meet(&copy, &group.servers[other])));
+    }
+    let [Verdict::Refused(reason), _] = meet(&copy, &group.servers[0]) else { panic!("admitted") };
+    assert!(reason.contains("give it an id of its own"), "{reason}");
+    group.restart(3);
+    group.meet_all();
+}
+
+#[test]
+fn the_commit_index_survives_a_crash() {
+    let mut group = Group::new("commit");
+    group.meet_all();
+    group.fill(1);
+    (0..3).for_each(|_| group.append(1));
+    group.servers[0].note_commit(2);
+    group.servers[0].has_changed(); // wire calls this once a second
+    group.restart(1);
+    assert_eq!(group.servers[0].committed_before(), 2);
+}
+
+/// The volume was mounted between the server's last look at the directory and this call.
+#[test]
+fn joining_never_overwrites_an_identity() {
+    let group = Group::new("join");
+    group.meet_all();
+    let before = std::fs::read(group.at(1).join(FILE)).unwrap();
+    let peers = Peer::first(&"1=a:1,2=b:1".parse::<Members>().unwrap().0);
+    assert!(super::join(&group.at(1), "test", 1, peers).is_err());
+    assert_eq!(std::fs::read(group.at(1).join(FILE)).unwrap(), before);
+}
+
+/// Nobody answers at these ports, as after a power cut.
+#[test]
+fn a_directory_of_an_earlier_release_starts_if_join_lists_the_others() {
+    let group = Group::new("earlier");
+    group.meet_all();
+    let ports: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+    let all: BTreeMap<u32, String> =
+        (1..).zip(ports.iter().map(|port| port.local_addr().unwrap().to_string())).collect();
+    let mut stored = group.servers[0].stored.lock().clone();
+    (stored.addresses, stored.address) = (BTreeMap::new(), Some(all[&1].clone()));
+    stored.write(&group.servers[0].directory).unwrap();
+    let asked = Cell::new(0);
+    let others = || {
+        assert_eq!(asked.replace(1), 0, "the server waits for a running member");
+        Ok(all.clone().split_off(&2))
+    };
+    let mut settings = Settings { id: Some(1), data: Some(group.at(1)), ..Settings::default() };
+    crate::join::find_members(&mut settings, "test", Some(&others)).unwrap();
+    assert_eq!(settings.cluster.unwrap().0, all);
 }

@@ -100,7 +100,7 @@ fn an_old_copy_is_refused() {
     cluster.start_server(other);
     cluster.start_server(old);
     let log = ends_as_unfit(&cluster, old);
-    assert!(log.contains("this folder is an old copy, or was replaced"), "{log}");
+    assert!(log.contains("this data directory is stale, or was replaced"), "{log}");
     cluster.start_server(leader);
     cluster.wait_for_leader();
     assert_has(&cluster, other, &keys);
@@ -136,7 +136,7 @@ fn options_that_do_not_fit_the_folder_are_refused() {
     assert!(text.contains("the command `members`") && text.contains("`restore`"), "{text}");
     let text = refused(&cluster.folder(0), &["--id", "2", "--cluster", three]);
     assert!(text.contains("belongs to server 1, and this is server 2"), "{text}");
-    assert!(text.contains("from a copy of one folder, or to open a backup, use the"), "{text}");
+    assert!(text.contains("from a copy of one directory, or to open a backup, use the"), "{text}");
     let text = refused(&cluster.folder(0), &["--id", "1", "--cluster", three, "--name", "staging"]);
     assert!(text.contains(r#"the cluster "kvd", and this server to "staging""#), "{text}");
 }

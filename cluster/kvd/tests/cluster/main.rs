@@ -19,6 +19,7 @@
 mod model;
 
 mod clients;
+mod directories;
 mod disks;
 mod disturbed;
 mod elections;

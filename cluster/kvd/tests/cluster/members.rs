@@ -75,10 +75,15 @@ impl Servers {
 
     /// Starts a server with these options.
     pub fn run_with(&self, id: usize, options: &[&str]) {
+        self.run_as(id, id, options);
+    }
+
+    /// Starts a server with the files of server `id`, and with `claimed` as its `--id`.
+    pub fn run_as(&self, id: usize, claimed: usize, options: &[&str]) {
         let log = OpenOptions::new().create(true).append(true).open(self.log_file(id)).unwrap();
         let process = Command::new(env!("CARGO_BIN_EXE_kvd"))
             .args(options)
-            .args(["--id", &id.to_string(), "--log-bytes", "100000", "--data"])
+            .args(["--id", &claimed.to_string(), "--log-bytes", "100000", "--data"])
             .arg(self.folder.join(id.to_string()))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -105,6 +110,14 @@ impl Servers {
             process.kill().unwrap();
             process.wait().unwrap();
         }
+    }
+
+    /// Sends a signal by name, such as `STOP`.
+    pub fn signal(&self, id: usize, signal: &str) {
+        let process = self.processes[id].lock().as_ref().unwrap().id().to_string();
+        assert!(
+            Command::new("kill").args([format!("-{signal}"), process]).status().unwrap().success()
+        );
     }
 
     /// Waits until a server ends by itself. Returns its exit code.

@@ -11,7 +11,7 @@ use crate::disks::copy;
 use crate::members::{Servers, TIMEOUT};
 
 impl Servers {
-    fn list(&self, ids: &[usize]) -> Vec<String> {
+    pub fn list(&self, ids: &[usize]) -> Vec<String> {
         ids.iter().map(|id| self.server(*id)).collect()
     }
 
@@ -22,24 +22,24 @@ impl Servers {
     }
 
     /// Returns the revision of the write.
-    fn put(&self, id: usize, key: &str) -> u64 {
+    pub fn put(&self, id: usize, key: &str) -> u64 {
         let put = json!({ "key": base64(key), "value": base64("x") });
         number(&self.ask(id, "/v3/kv/put", &put)["header"]["revision"])
     }
 
-    fn has(&self, id: usize, key: &str) -> bool {
+    pub fn has(&self, id: usize, key: &str) -> bool {
         number(&self.ask(id, "/v3/kv/range", &json!({ "key": base64(key) }))["count"]) == 1
     }
 
     /// Stops a server, and moves its folder aside. Returns the new path.
-    fn take_folder(&self, id: usize) -> String {
+    pub fn take_folder(&self, id: usize) -> String {
         self.kill(id);
         let aside = self.folder.join(format!("aside-{id}"));
         std::fs::rename(self.folder.join(id.to_string()), &aside).unwrap();
         aside.to_str().unwrap().to_owned()
     }
 
-    fn wait_for_log(&self, id: usize, words: &str) {
+    pub fn wait_for_log(&self, id: usize, words: &str) {
         self.wait(words, || self.log(id).contains(words).then_some(()));
     }
 }

@@ -1,0 +1,122 @@
+//! The open data directory of a server.
+//!
+//! A path can change its meaning while a server runs: a volume is mounted a few seconds late, or
+//! somebody moves the directory. A server that went through the path for each new file would then
+//! write into somebody else's data. So the log and `identity.json` share one handle, and the server
+//! exits as soon as the path no longer leads to that directory.
+
+use std::io;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context as _, anyhow};
+use labrt::Persister;
+use labrt::files::{self, Folder};
+
+use super::Unfit;
+use super::place::{check_place, has_log, is_log, make_private};
+use super::restore::check_restored;
+use crate::config::Config;
+
+/// The sizes of a log file: a quarter of the log, so that the directory is not much larger.
+const FILE_BYTES: RangeInclusive<usize> = 64 << 10..=64 << 20;
+
+/// A data directory, held by its handle.
+pub(crate) struct DataDir {
+    pub(super) path: PathBuf,
+    pub(super) files: Arc<dyn Folder>,
+}
+
+/// Opens and locks the data directory in `config`, and reads its log. The directory is `None` if
+/// the server keeps everything in memory.
+pub(crate) fn open_data(
+    config: &Config,
+    after_sync: wal::AfterSync,
+) -> anyhow::Result<(Option<DataDir>, Persister)> {
+    let Some(path) = &config.data else {
+        log::warn!(target: "server", "everything is in memory: never restart this server alone");
+        return Ok((None, Persister::new()));
+    };
+    let (directory, persister) = DataDir::with_log(path, config.log_bytes, after_sync)?;
+    Ok((Some(directory), persister))
+}
+
+impl DataDir {
+    /// Opens a directory that exists.
+    pub(super) fn open(path: &Path) -> io::Result<DataDir> {
+        Ok(DataDir { path: path.to_owned(), files: files::open(path)? })
+    }
+
+    /// Opens a directory, and creates it first if it is missing.
+    pub(super) fn create(path: &Path) -> anyhow::Result<DataDir> {
+        let files = files::create(path).map_err(|error| {
+            let hint = match error.kind() {
+                io::ErrorKind::PermissionDenied => ". Give it to the user of the server (chown -R)",
+                _ => "",
+            };
+            anyhow!("cannot open or create the data directory {}: {error}{hint}", path.display())
+        })?;
+        Ok(DataDir { path: path.to_owned(), files })
+    }
+
+    /// See [`open_data`].
+    pub(super) fn with_log(
+        path: &Path,
+        log_bytes: usize,
+        after_sync: wal::AfterSync,
+    ) -> anyhow::Result<(DataDir, Persister)> {
+        check_restored(path)?;
+        check_place(path)?;
+        let directory = DataDir::create(path)?;
+        let file_bytes = (log_bytes / 4).clamp(*FILE_BYTES.start(), *FILE_BYTES.end()) as u64;
+        let options =
+            wal::Options { after_sync, file_bytes, waits_for_room: true, ..Default::default() };
+        let persister = directory.open_log(options)?;
+        make_private(path)?;
+        Ok((directory, persister))
+    }
+
+    pub(super) fn open_log(&self, options: wal::Options) -> anyhow::Result<Persister> {
+        let log = wal::open_in(Arc::clone(&self.files), options);
+        log.with_context(|| self.path.display().to_string())
+    }
+
+    /// The content of a file in the directory.
+    pub(super) fn read(&self, name: &str) -> io::Result<Vec<u8>> {
+        let file = self.files.open(name)?;
+        let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
+        file.read_at(0, &mut bytes)?;
+        Ok(bytes)
+    }
+
+    /// Checks that a restart would find this directory with its log. The log makes the same check
+    /// after each write, but an idle server does not write.
+    pub(super) fn check(&self) -> Result<(), String> {
+        self.files.check_path().map_err(|problem| problem.to_string())?;
+        let lacks_log = || self.files.list().is_ok_and(|names| !names.iter().any(|it| is_log(it)));
+        // A listing is not atomic, so one alone can miss both files when the log starts a new one.
+        match (0..2).all(|_| lacks_log()) {
+            true => Err("its log was deleted".to_owned()),
+            false => Ok(()),
+        }
+    }
+
+    /// The error with which a server exits after [`check`](DataDir::check) has found `problem`.
+    ///
+    /// An automatic restart (exit code 1) is right when the real volume has just arrived. If the
+    /// data has vanished instead, a restart could bootstrap an empty cluster and serve it to
+    /// clients, so the error is [`Unfit`] and the operator decides.
+    pub(super) fn exit_error(&self, problem: &str, had_data: bool) -> anyhow::Error {
+        let path = self.path.display();
+        let finding = format!("the data directory {path} changed while the server ran: {problem}");
+        match has_log(&self.path) || !had_data {
+            true => anyhow!("{finding}. Restart the server to use the directory that is there now"),
+            false => anyhow!(Unfit(format!(
+                "{finding}. Mount it or move it back, then start the server. If the data is lost \
+                 for good and most other servers have theirs, start the server with an empty \
+                 directory, and it recovers from the leader"
+            ))),
+        }
+    }
+}
