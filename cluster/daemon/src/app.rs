@@ -127,7 +127,6 @@ impl<'a, S: Kind> App<'a, S> {
         process: &Process,
     ) -> anyhow::Result<()> {
         let disk = wal::read(from)?;
-        identity::check_end(from, &disk)?;
         let machine = S::check(&disk, self.machine)?;
         drop(disk);
         if let Some(change) = self.after_restore {
