@@ -65,7 +65,7 @@ pub use members::{addresses, change_members, join, locate, members};
 pub use restore::{
     Backup, check_end, describe, digest, is_empty, of_older_build, restore, restore_with,
 };
-pub(crate) use restore::{check_restored, restore_changed};
+pub(crate) use restore::restore_changed;
 use rules::{Caller, Disk, Facts, Objection, Situation, decide, majority};
 pub(crate) use stored::Roster;
 use stored::{Founders, Stored};
