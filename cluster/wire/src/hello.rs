@@ -18,6 +18,9 @@ pub const CLIENT: u32 = 0;
 /// reads replies with full fingerprints (see [`labrpc::Caller::may_be_early_build`]).
 pub(crate) const READS_FULL_FINGERPRINTS: u64 = 1;
 
+/// Set in the id of the hello frame by an operator's command. Earlier builds ignore that id.
+pub(crate) const OPERATOR: u64 = 1 << 63;
+
 /// Longest name of a cluster, in bytes.
 pub const MAX_CLUSTER_NAME: usize = 64;
 

@@ -365,6 +365,17 @@ impl<M: StateMachine> Rsm<M> {
     /// of any other machine has no kind of entry that changes nothing. Submit a read instead, as
     /// [`serve_read`](Rsm::serve_read) does.
     pub fn write_first_entry_of_term(&self) {
+        self.write_empty_entry_if(|term, last| last != term);
+    }
+
+    /// [`write_first_entry_of_term`](Rsm::write_first_entry_of_term), even if the term has entries.
+    #[doc(hidden)]
+    pub fn write_empty_entry(&self) {
+        self.write_empty_entry_if(|_, _| true);
+    }
+
+    /// `is_needed` gets the current term and that of the last entry.
+    fn write_empty_entry_if(&self, is_needed: fn(Term, Term) -> bool) {
         if !M::ANNOUNCES {
             return;
         }
@@ -372,7 +383,7 @@ impl<M: StateMachine> Rsm<M> {
         // The holder of the lock writes an entry, and may be this task: a proposal can end reads.
         let Some(_proposing) = self.releases().proposing.try_lock() else { return };
         let (term, last) = raft.inspect(|node| (node.term(), node.last()));
-        if last.term == term {
+        if !is_needed(term, last.term) {
             return;
         }
         // After an error, the caller's client asks again.

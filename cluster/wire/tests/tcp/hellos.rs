@@ -1,31 +1,44 @@
-//! False identities are refused by name.
+//! The hello: false identities are refused by name, and its flags select the form of replies.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use wire::{Limits, MAGIC, VERSION};
+use labgob::Fingerprint;
+use labrpc::{CallError, Method, Server, Service};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use wire::{CLIENT, Limits, MAGIC, VERSION};
 
 use super::server;
 
+/// The kinds of frames.
+const HELLO: u8 = 1;
+const REQUEST: u8 = 4;
+
+fn frame(kind: u8, id: u64, body: &[u8]) -> Vec<u8> {
+    let header = [&(body.len() as u32).to_le_bytes()[..], &[kind], &id.to_le_bytes()].concat();
+    let checksum = crc32fast::hash(&[&header, body].concat());
+    [&header[..], &checksum.to_le_bytes(), body].concat()
+}
+
+fn hello(version: u16, from: u32, to: u32, cluster: &str) -> Vec<u8> {
+    [&version.to_le_bytes()[..], &from.to_le_bytes(), &to.to_le_bytes(), cluster.as_bytes()]
+        .concat()
+}
+
+/// Connects and sends `frames`.
+fn connect(address: SocketAddr, frames: &[u8]) -> TcpStream {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.write_all(&MAGIC).unwrap();
+    stream.write_all(frames).unwrap();
+    stream
+}
+
 /// Connects, sends a hello, and returns the received data until the connection ends.
 fn introduce(address: SocketAddr, version: u16, from: u32, to: u32, cluster: &str) -> String {
-    let mut body = version.to_le_bytes().to_vec();
-    body.extend_from_slice(&from.to_le_bytes());
-    body.extend_from_slice(&to.to_le_bytes());
-    body.extend_from_slice(cluster.as_bytes());
-    let mut frame = (body.len() as u32).to_le_bytes().to_vec();
-    frame.push(1); // a hello
-    frame.extend_from_slice(&[0; 8]);
-    let mut checksum = crc32fast::Hasher::new();
-    checksum.update(&frame);
-    checksum.update(&body);
-    frame.extend_from_slice(&checksum.finalize().to_le_bytes());
-    frame.extend_from_slice(&body);
-    let mut stream = TcpStream::connect(address).unwrap();
+    let mut stream = connect(address, &frame(HELLO, 0, &hello(version, from, to, cluster)));
     stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
-    stream.write_all(&MAGIC).unwrap();
-    stream.write_all(&frame).unwrap();
     let mut answer = Vec::new();
     let _ = stream.read_to_end(&mut answer); // a welcome does not end the connection
     String::from_utf8_lossy(&answer).into_owned()
@@ -46,4 +59,49 @@ fn a_false_identity_is_refused_by_name() {
     super::wait_for("the end of all", || endpoint.incoming_connections() == 0);
     let welcome = introduce(address, VERSION, 2, 1, "test");
     assert!(!welcome.is_empty() && !welcome.contains("server"), "{welcome:?}");
+}
+
+/// Rejects the made-up value 1, so early builds left whatever follows it out of a fingerprint.
+#[derive(Serialize, Deserialize)]
+#[serde(try_from = "u8")]
+struct Even(u8);
+
+impl TryFrom<u8> for Even {
+    type Error = &'static str;
+
+    fn try_from(number: u8) -> Result<Even, &'static str> {
+        if number.is_multiple_of(2) { Ok(Even(number)) } else { Err("odd") }
+    }
+}
+
+struct List<T>(std::marker::PhantomData<T>);
+
+impl<T: Serialize + DeserializeOwned + Send + 'static> Method for List<T> {
+    const SERVICE: &'static str = "S";
+    const METHOD: &'static str = "M";
+    type Args = ();
+    type Reply = Vec<(Even, T)>;
+}
+
+#[test]
+fn only_a_caller_without_the_flag_in_its_hello_gets_shallow_fingerprints() {
+    let (endpoint, address) = server(Limits::default());
+    endpoint
+        .serve(Server::new().add(Service::new("S").method::<List<u8>>(|()| vec![(Even(2), 2)])));
+
+    let request = [&labgob::encode(&()).unwrap()[..], b"SM", &[1, 1]].concat();
+    let frames = [frame(HELLO, 0, &hello(VERSION, CLIENT, 1, "test")), frame(REQUEST, 1, &request)];
+    let mut stream = connect(address, &frames.concat());
+    let mut header = [0; 17];
+    while header[..4] == [0; 4] {
+        stream.read_exact(&mut header).unwrap(); // the welcome and pings have no body
+    }
+    let mut reply = [0; 4];
+    stream.read_exact(&mut reply).unwrap();
+    assert_eq!(Fingerprint::of_value(&reply), Fingerprint::shallow_of::<Vec<(Even, u8)>>());
+
+    // Only the full fingerprint shows that this caller expects another type.
+    let client = super::client(address, Duration::from_secs(20));
+    let outcome = client.end(1).call::<List<i8>>(&()).map(drop);
+    assert!(matches!(outcome, Err(CallError::Decode { what: "reply", .. })), "{outcome:?}");
 }
