@@ -94,11 +94,12 @@ const FIRST_CALLS: Duration = Duration::from_secs(3);
 const FACTS_LIFETIME: Duration = Duration::from_secs(5);
 
 /// The error of a server that cannot start: [`Unfit`] if its data is undamaged, but another build
-/// or another service has written it.
+/// or another service has written it, or if this build has a type that it cannot store.
 pub fn cannot_start(error: rsm::Error) -> anyhow::Error {
     use raft::{CorruptState, Error};
     match error {
         rsm::Error::Snapshot(_)
+        | rsm::Error::Type(_)
         | rsm::Error::Raft(
             Error::Unreadable(_) | Error::Corrupt(CorruptState::OtherBuild { .. }),
         ) => Unfit(error.to_string()).into(),
