@@ -22,7 +22,7 @@ endif
 
 LAB_PARTS := 1 2 3a 3b 3c 3d 4a 4b 4c 5a 5b 5c kv3a kv3b kvlimit1 nemesis
 SERVICES := $(notdir $(patsubst %/Cargo.toml,%,$(wildcard services/*/Cargo.toml)))
-CRATES := labgob labrt events kvapi labrpc porcupine-checker porcupine-core raft-core raft-explore raft raftcheck rsm mapreduce kvsrv kvraft shardkv view runner tester lab lab-start lab-explore handout staff wal wire grpc daemon kvd compat frozen_service frozen_tally $(SERVICES)
+CRATES := labgob labgob-json labrt events kvapi labrpc porcupine-checker porcupine-core raft-core raft-explore raft raftcheck rsm mapreduce kvsrv kvraft shardkv view runner tester lab lab-start lab-explore handout staff wal wire grpc daemon kvd compat frozen_service frozen_tally $(SERVICES)
 TEST_OPTIONS = $(call given,test,$(TEST)) $(call given,seed,$(SEED)) $(call given,seeds,$(SEEDS)) \
   $(call given,backend,$(BACKEND)) $(call given,profile,$(PROFILE))
 WHICH = $(call given,lab,$(LAB)) $(call given,test,$(TEST)) $(call given,profile,$(PROFILE))
@@ -68,7 +68,7 @@ Evidence (docs/GALLERY.md)
 Other people's Rafts (raftcheck/foreign/README.md)
   make test-foreign    ADAPTER=my_raft.rs SEEDS=n TEST=name: run the tests of lab 3 on libraries
 A service of your own (docs/your-own-service.md)
-  make new-service     NAME=votes: create a replicated service with tests
+  make new-service     NAME=votes [TIMED=yes]: create a replicated service with tests
 Your own solution (docs/LABS.md)
   make handout         OUT=../my-labs: write the labs without solutions; TRACK=rules LABS=4 SOLVED=2-3
   make test-solutions  LAB=4c SEEDS=n TEST=name: run labs 3 to 5 on the code in solutions/
@@ -252,7 +252,7 @@ dist:
 
 .PHONY: new-service
 new-service:
-	@$(call lab,new-service $(call quote,$(NAME)))
+	@$(call lab,new-service $(call quote,$(NAME)) $(if $(filter-out no,$(TIMED)),--timed))
 
 check: fmt clippy doc deny test test-endurance
 

@@ -2,19 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use labrt::Persister;
 use labrt::net::Listener;
 
 use crate::advice::Advice;
 use crate::config::{Config, Founding, for_servers};
 use crate::group::{Group, present};
 use crate::identity::{self, Identity, Roster};
-use crate::{certs, recording};
+use crate::{address, certs, recording};
 
 /// The longest time for a snapshot to arrive and to be saved.
 const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(120);
@@ -90,30 +88,26 @@ pub fn open_site(
     config: &Config,
     founding: Founding,
     after_sync: wal::AfterSync,
+    deadlines: BTreeMap<String, Duration>,
+) -> anyhow::Result<Site> {
+    open_site_within(config, founding, after_sync, deadlines, wire::Limits::default())
+}
+
+pub(crate) fn open_site_within(
+    config: &Config,
+    founding: Founding,
+    after_sync: wal::AfterSync,
     mut deadlines: BTreeMap<String, Duration>,
+    limits: wire::Limits,
 ) -> anyhow::Result<Site> {
     // This comes first, so that a second start of the same server ends here.
-    let persister = open_data(config, after_sync)?;
+    let (directory, persister) = identity::open_data(config, after_sync)?;
     if let Some(folder) = &config.record {
         recording::start(folder, config.id).with_context(|| folder.display().to_string())?;
     }
     let listener = bind(&config.listen)?;
-    if let (Some(tls), Some(own)) = (&config.tls, config.members.get(&config.id))
-        && let Some(host) = certs::missing_name(tls, own)
-    {
-        log::warn!(
-            target: "server",
-            "the certificate of this server lacks its address {host}, so clients reject it: remove \
-             it from the folder of the authority, and create it again (certs)"
-        );
-    }
-    if let Some(problem) = config.tls.as_ref().and_then(certs::problem) {
-        log::warn!(
-            target: "server",
-            "nobody accepts the certificate of this server: {problem}. Check the clock of this \
-             machine. If it is right, remove the certificate from the folder of the authority, and \
-             create it again (certs)"
-        );
+    for warning in [certs::warning(config), address::loopback_warning(config)].iter().flatten() {
+        log::warn!(target: "server", "{warning}");
     }
     for method in ["Raft.InstallSnapshot", "Raft.InstallSnapshotAndMembers"] {
         deadlines.insert(method.to_owned(), SNAPSHOT_DEADLINE);
@@ -122,10 +116,10 @@ pub fn open_site(
         let address = |(id, address): (&u32, &String)| (*id, for_servers(address).to_owned());
         let members = members.iter().map(address).collect();
         let wire = wire::Options::new(config.name.clone(), config.id, members);
-        wire::Options { deadlines: deadlines.clone(), tls: config.tls.clone(), ..wire }
+        wire::Options { deadlines: deadlines.clone(), tls: config.tls.clone(), limits, ..wire }
     };
-    let open = |folder| Identity::open(config, founding, folder, &persister).map(Arc::new);
-    let identity = config.data.as_deref().map(open).transpose()?;
+    let open = |directory| Identity::open(config, founding, directory, &persister).map(Arc::new);
+    let identity = directory.map(open).transpose()?;
     let mut members = config.members.clone();
     if let Some(identity) = identity.as_ref().filter(|identity| identity.is_new_and_alone()) {
         listen_for_a_cluster(identity, wire(&members), &listener)?;
@@ -147,7 +141,7 @@ pub fn open_site(
         max_raft_state: Some(config.log_bytes),
         tuning: raft::Tuning::default(),
     };
-    let group = Group::new(config.id, endpoint.clone(), identity, peers, first);
+    let group = Group::new(config, endpoint.clone(), identity, peers, first);
     Ok(Site { endpoint, options, listener, group })
 }
 
@@ -183,24 +177,6 @@ fn listen_for_a_cluster(
     endpoint.stop();
     labrt::sleep(POLL_INTERVAL); // until the endpoint accepts no more connections
     Ok(())
-}
-
-/// The sizes of a log file: a quarter of the log, so that the folder is not much larger.
-const FILE_BYTES: RangeInclusive<usize> = 64 << 10..=64 << 20;
-
-pub(crate) fn open_data(config: &Config, after_sync: wal::AfterSync) -> anyhow::Result<Persister> {
-    let Some(folder) = &config.data else {
-        log::warn!(target: "server", "everything is in memory: never restart this server alone");
-        return Ok(Persister::new());
-    };
-    identity::check_restored(folder)?;
-    identity::check_place(folder)?;
-    let file_bytes = (config.log_bytes / 4).clamp(*FILE_BYTES.start(), *FILE_BYTES.end()) as u64;
-    let options =
-        wal::Options { after_sync, file_bytes, waits_for_room: true, ..wal::Options::default() };
-    let persister = wal::open(folder, options).with_context(|| folder.display().to_string())?;
-    identity::make_private(folder)?;
-    Ok(persister)
 }
 
 /// Listens at the first free address of the list.
