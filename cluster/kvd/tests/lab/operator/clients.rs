@@ -2,6 +2,9 @@
 //!
 //! Each key is a count with a single writer, who raises it by one. A request can be repeated, so a
 //! client tries until it has an answer, and the history has almost no unknown outcomes.
+//!
+//! tally and jobs have no conditional write, so there an attempt that got no answer may raise the
+//! count as well. Their counts must never fall, and never exceed the number of attempts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +41,11 @@ pub enum Request {
 }
 
 impl Request {
+    pub fn key(self) -> usize {
+        let (Request::Read { key } | Request::Raise { key, .. }) = self;
+        key
+    }
+
     /// Returns the count after the request.
     pub fn execute(self, counts: &mut Counts) -> u64 {
         match self {
@@ -51,7 +59,11 @@ impl Request {
 }
 
 /// Counts that begin with these values.
-struct CountsFrom(Counts);
+struct CountsFrom {
+    first: Counts,
+    /// See [`Program::has_conditional_writes`].
+    is_exact: bool,
+}
 
 impl Model for CountsFrom {
     type State = Counts;
@@ -59,11 +71,23 @@ impl Model for CountsFrom {
     type Output = u64;
 
     fn init(&self) -> Counts {
-        self.0
+        self.first
     }
 
     fn step(&self, counts: &Counts, request: &Request, answer: Option<&u64>) -> Step<Counts> {
         let mut next = *counts;
+        if !self.is_exact {
+            let (key, least) = match *request {
+                Request::Read { key } => (key, counts[key]),
+                Request::Raise { key, to } => (key, counts[key].max(to)),
+            };
+            next[key] = answer.copied().unwrap_or(counts[key]);
+            return if answer.is_none() || next[key] >= least {
+                Step::To(next)
+            } else {
+                Step::Illegal
+            };
+        }
         let count = request.execute(&mut next);
         if answer.is_none_or(|answer| *answer == count) { Step::To(next) } else { Step::Illegal }
     }
@@ -72,32 +96,65 @@ impl Model for CountsFrom {
 /// What the operator tells the clients, and what they have reached.
 #[derive(Default)]
 pub struct Board {
-    pub servers: Addresses,
+    servers: Addresses,
+    /// The oldest list that still has a current member.
+    pub outdated: Addresses,
     /// Grows when a second cluster becomes possible, and when that ends. Answers count only if this
     /// number has stayed the same, and is even.
     pub doubts: u64,
     /// The highest counts that writers were told.
     pub acknowledged: Counts,
+    /// The counts if each attempt to write has taken effect.
+    pub attempted: Counts,
 }
 
-/// One client. It follows the changes of the members.
+impl Board {
+    /// Tells the clients the current members.
+    pub fn announce(&mut self, servers: Addresses) {
+        if !servers.iter().any(|(id, address)| self.outdated.get(id) == Some(address)) {
+            self.outdated.clone_from(&servers);
+        }
+        self.servers = servers;
+    }
+
+    /// A restored cluster begins with these counts.
+    pub fn restart_at(&mut self, counts: Counts) {
+        (self.acknowledged, self.attempted) = (counts, counts);
+    }
+}
+
+/// The list of servers that a client uses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum List {
+    Current,
+    /// See [`Board::outdated`].
+    Outdated,
+}
+
+/// One client.
 pub struct Caller {
     program: Program,
     board: Arc<Mutex<Board>>,
+    list: List,
     connected: Option<(Addresses, Client)>,
 }
 
 impl Caller {
-    pub fn new(program: Program, board: &Arc<Mutex<Board>>) -> Caller {
-        Caller { program, board: Arc::clone(board), connected: None }
+    pub fn new(program: Program, board: &Arc<Mutex<Board>>, list: List) -> Caller {
+        Caller { program, board: Arc::clone(board), list, connected: None }
     }
 
     /// Repeats the request until it has an answer that counts.
     pub fn call(&mut self, request: Request) -> u64 {
         loop {
             let (servers, doubts) = {
-                let board = self.board.lock();
-                (board.servers.clone(), board.doubts)
+                let mut board = self.board.lock();
+                if let Request::Raise { key, to } = request {
+                    let is_exact = self.program.has_conditional_writes();
+                    board.attempted[key] = if is_exact { to } else { board.attempted[key] + 1 };
+                }
+                let is_current = self.list == List::Current;
+                (if is_current { &board.servers } else { &board.outdated }.clone(), board.doubts)
             };
             self.connected.take_if(|(known, _)| *known != servers);
             let connect = || (servers.clone(), self.program.connect(servers));
@@ -131,22 +188,25 @@ impl Clients {
     ) -> Clients {
         let (node, first) = (Node::new("clients"), board.lock().acknowledged);
         net.attach(&node, ip(OPERATOR));
-        let history = History::new(cluster, CountsFrom(first));
+        let history =
+            History::new(cluster, CountsFrom { first, is_exact: program.has_conditional_writes() });
         let clients = Clients { program, board: Arc::clone(board), history, node };
         if load != Load::None {
-            clients.repeat(|_| Request::Read { key: random_range(0..KEYS) });
+            clients.repeat(List::Outdated, |clients| Request::Read {
+                key: random_range(0..clients.program.keys()),
+            });
         }
         if load == Load::ReadersAndWriters {
-            clients.repeat(|clients| clients.next_write(WRITERS_KEY));
+            clients.repeat(List::Current, |clients| clients.next_write(WRITERS_KEY));
         }
         clients
     }
 
-    fn repeat(&self, next: fn(&Clients) -> Request) {
+    fn repeat(&self, list: List, next: fn(&Clients) -> Request) {
         let clients = self.clone();
         self.node.spawn_detached("client", move || {
             let me = clients.history.new_client();
-            let mut caller = Caller::new(clients.program, &clients.board);
+            let mut caller = Caller::new(clients.program, &clients.board, list);
             loop {
                 clients.record(me, &mut caller, next(&clients));
                 labrt::sleep(Duration::from_millis(random_range(0..400)));
@@ -155,20 +215,27 @@ impl Clients {
     }
 
     pub fn next_write(&self, key: usize) -> Request {
+        let key = key % self.program.keys();
         Request::Raise { key, to: self.board.lock().acknowledged[key] + 1 }
     }
 
     /// Makes one call as a new client.
-    pub fn call(&self, request: Request) {
-        let mut caller = Caller::new(self.program, &self.board);
+    pub fn call(&self, list: List, request: Request) {
+        let mut caller = Caller::new(self.program, &self.board, list);
         self.record(self.history.new_client(), &mut caller, request);
     }
 
     fn record(&self, me: i64, caller: &mut Caller, request: Request) {
         let answer = self.history.record(me, request, |request| Ok::<_, ()>(caller.call(request)));
+        let attempted = self.board.lock().attempted[request.key()];
         match (request, answer) {
-            (Request::Raise { key, to }, Ok(count)) if count == to => {
-                self.board.lock().acknowledged[key] = to;
+            (_, Ok(count)) if count > attempted => {
+                let detail = format!("{request:?} finds {count}, after {attempted} attempts");
+                labrt::sim::breach("exactly once", &detail);
+            }
+            (Request::Raise { key, to }, Ok(count)) if count >= to => {
+                let acknowledged = &mut self.board.lock().acknowledged[key];
+                *acknowledged = count.max(*acknowledged);
             }
             (Request::Read { key }, Ok(count)) if count >= self.floor(key) => {}
             // The history is probably wrong, and the first wrong answer says most.

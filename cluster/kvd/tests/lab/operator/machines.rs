@@ -11,7 +11,7 @@ use labrt::files::SimFolder;
 use labrt::net::SimNet;
 use labrt::{Instant, Node};
 
-use super::program::{Addresses, DATA, Program, Running};
+use super::program::{Addresses, DATA, Program};
 
 /// The host of the operator and the clients. No fault cuts it off.
 pub const OPERATOR: u8 = 200;
@@ -65,7 +65,6 @@ pub fn kill(net: &SimNet, node: &Node) {
 pub struct Life {
     pub job: Job<Exit>,
     pub process: Process,
-    pub running: Running,
 }
 
 pub struct Machine {
@@ -77,6 +76,8 @@ pub struct Machine {
     /// The servers in `--join` if it `joins`, otherwise those in `--cluster`.
     pub listed: Addresses,
     pub joins: bool,
+    /// Whether `--listen` names the machine's own address, as in a container.
+    pub listens: bool,
     pub folder: SimFolder,
     /// Since when the folder is the server's own in the present cluster, or is to become that.
     /// `None` for a wrong folder.
@@ -104,6 +105,7 @@ impl Machine {
             port: 7001,
             listed: Addresses::new(),
             joins: false,
+            listens: false,
             folder: SimFolder::new(),
             right_since: Some(labrt::now()),
             aside: None,
@@ -129,7 +131,9 @@ impl Machine {
     pub fn options(&self) -> String {
         let (id, listed) = (self.id, Members(self.listed.clone()));
         let list = if self.joins { "--join" } else { "--cluster" };
-        format!("--id {id} {list} {listed} --data {DATA} --log-bytes 10000 --insecure")
+        let listen =
+            if self.listens { format!("--listen {}", self.address()) } else { String::new() };
+        format!("--id {id} {list} {listed} --data {DATA} --log-bytes 10000 --insecure {listen}")
     }
 
     /// A node for a new process, with the data folder.
@@ -146,13 +150,13 @@ impl Machine {
         let options = format!("{} --metrics {} {wait}", self.options(), self.metrics());
         log::info!(target: "operator", "starts {}: {options}", self.name);
         events::emit(|| Event::Started { node: self.name.clone() });
-        let (process, running) = (Process::default(), Running::default());
+        let process = Process::default();
         let serve = {
-            let (process, running) = (process.clone(), running.clone());
-            move || program.serve(&options, &process, &running)
+            let process = process.clone();
+            move || program.serve(&options, &process)
         };
         let job = Job::start(node, net, self.host, serve);
-        (self.life, self.starts_at, self.exit) = (Some(Life { job, process, running }), None, None);
+        (self.life, self.starts_at, self.exit) = (Some(Life { job, process }), None, None);
     }
 
     /// Ends the process of the server at once. Returns whether there was one.

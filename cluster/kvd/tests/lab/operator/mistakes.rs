@@ -22,6 +22,9 @@ const OLD: Duration = Duration::from_secs(11);
 /// cluster.
 const MEETING: Duration = Duration::from_secs(4);
 
+/// A server's data directory records a commit after this time, as the manual promises.
+const COMMIT_SAVED: Duration = Duration::from_secs(2);
+
 impl World {
     /// Makes a mistake, lives with it for the time `lasts`, and takes it back. `obeys`: the
     /// operator follows the advice first.
@@ -32,6 +35,7 @@ impl World {
             Mistake::LateVolumes { count, first } => self.late_volumes(at, count, first),
             Mistake::FullDisk { free, restarts } => return self.fill(at, free, restarts, lasts),
             Mistake::MistypedAdd => return self.mistype_add(lasts),
+            Mistake::Remove(removal) => return self.remove_directory(at, removal, lasts),
             // A single server cannot know that its folder is the wrong one.
             _ if count == 1 => return,
             Mistake::NeighboursFolder => {
@@ -50,6 +54,7 @@ impl World {
                 self.start_with_wrong(at, copy);
             }
             Mistake::RestoreOnOne { from_file } => self.restore_on_one(at, from_file),
+            Mistake::CopiedId => self.copy_id(at),
             _ if count == 2 => return,
             Mistake::OldCopyWithoutWitness => return self.old_copy_without_witness(at),
             Mistake::MistypedMove => return self.mistype_move(at, lasts),
@@ -98,17 +103,13 @@ impl World {
         }
     }
 
-    /// Stops the server, and keeps its folder for later.
-    fn set_aside(&mut self, at: usize) {
-        self.stop(at);
-        let machine = &mut self.machines[at];
-        machine.aside = Some(std::mem::take(&mut machine.folder));
-        machine.right_since = None;
+    /// Gives the server the `wrong` directory, and keeps its own for later. It is then stopped.
+    fn set_aside(&mut self, at: usize, wrong: SimFolder) {
+        self.machines[at].aside = Some(self.exchange(at, wrong));
     }
 
     fn start_with_wrong(&mut self, at: usize, folder: SimFolder) {
-        self.set_aside(at);
-        self.machines[at].folder = folder;
+        self.set_aside(at, folder);
         // The stranger may be the only server of its cluster.
         self.set_doubt(
             self.machines[at].identity("members").as_array().is_some_and(|it| it.len() == 1),
@@ -136,7 +137,7 @@ impl World {
     fn restore_on_one(&mut self, at: usize, from_file: bool) {
         let backup = self.back_up(self.others(at)[0], from_file);
         self.settle();
-        self.set_aside(at);
+        self.set_aside(at, SimFolder::new());
         let (listed, address) = (self.addresses(), self.machines[at].address());
         let machine = &mut self.machines[at];
         if machine.joins {
@@ -160,6 +161,7 @@ impl World {
         // With many further entries, a snapshot would replace the writes unnoticed.
         self.end_clients();
         self.await_readiness(third);
+        self.pass(COMMIT_SAVED);
         for other in [third, at] {
             self.stop(other);
         }
@@ -175,6 +177,20 @@ impl World {
         self.start(third); // a restart must not erase them either
         self.pass(MEETING);
         self.restore_from_folder_of(third);
+    }
+
+    /// A new machine gets a copy of a member's options, and calls the others while it is down.
+    fn copy_id(&mut self, at: usize) {
+        let listed = self.addresses_of(&self.others(at));
+        let new = self.add_machine(self.machines[at].id);
+        let machine = &mut self.machines[new];
+        (machine.listed, machine.joins, machine.listens) = (listed, true, true);
+        machine.right_since = None;
+        self.start(new);
+        self.pass(MEETING / 2);
+        self.stop(at);
+        self.pass(2 * MEETING); // until the connections of a machine without power have ended
+        self.start(at);
     }
 
     fn boot_retired(&mut self) {
@@ -206,7 +222,7 @@ impl World {
         for at in &late {
             match are_refilled {
                 true => self.machines[*at].folder = SimFolder::new(),
-                false => self.set_aside(*at),
+                false => self.set_aside(*at, SimFolder::new()),
             }
         }
         let (first, second) = if are_first { (&late, &early) } else { (&early, &late) };

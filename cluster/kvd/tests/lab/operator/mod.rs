@@ -1,13 +1,17 @@
 //! Whole servers in the simulation, with an operator among the faults.
 //!
 //! ```text
-//!   seed ─▶ Plan ─▶ operator ─▶ command lines ─▶ kvd, or a service in daemon's frame
+//!   seed ─▶ Plan ─▶ operator ─▶ command lines ─▶ kvd, tally, jobs, or a test service
 //!                      ▲                              │ simulated folders and connections
 //!                      └────── advice, exit codes, /readyz ┘
 //! ```
 //! The operator follows the procedures of docs/CLUSTER.md, makes the usual mistakes, takes them
 //! back, and obeys the servers' advice. Only `Choose` uses the knowledge of which data is the right
 //! one. After each step, all members must become ready again.
+//!
+//! The operator is not considerate. In half of the steps, it crashes servers instead of stopping
+//! them and mounts volumes under running ones, and any step may end with a power cut. Some clients
+//! are never told about new members.
 //!
 //! | name in the report | rule |
 //! |---|---|
@@ -17,18 +21,22 @@
 //! | a majority serves | a healthy majority answers during a mistake elsewhere, and during a roll-out |
 //! | harmless advice | no advice gives up a member's right folder, or a cluster that has lost nothing |
 //! | a misfit is named | a server with a wrong folder or a full disk is not ready; a wrong folder gets advice or an error |
+//! | a displaced server exits | a server whose data directory is mounted over, unmounted or deleted exits within 1 s, leaves the new directory alone, and is not restarted on an empty one |
+//! | ready means voting | a server that was added but not promoted is not ready |
+//! | outdated lists work | a client is served as long as its list has one current member |
 //! | procedures work | without faults, the manual's commands succeed; a removed server ends; a restore has what its backup had |
 //! | liveness | with mistakes taken back and advice obeyed, all members become ready |
 //!
-//! In the cases of "What no server can notice", a second cluster may answer. The plan decides
-//! whether such a case is possible, never a server. Clients then ignore all answers until the
-//! mistake is taken back.
+//! In the manual's "Failures that servers cannot detect", a second cluster may answer. The plan
+//! decides whether such a case is possible, never a server. Clients then ignore all answers until
+//! the mistake is taken back.
 //!
 //! # Left out
 //! TLS, names of hosts, kvd's protocols for clients, signals, owners of files, and earlier
 //! releases. The tests in `tests/cluster` cover them with real processes.
 
 mod clients;
+mod directories;
 mod machines;
 mod mistakes;
 mod plan;
@@ -44,7 +52,7 @@ use std::time::Duration;
 
 use tester::{Cluster, ClusterOptions, TestOptions, lab_test};
 
-use plan::{Deed, Plan};
+use plan::{Deed, Outage, Plan};
 use program::Program;
 use witness::Witness;
 use world::World;
@@ -60,6 +68,16 @@ fn kvd_survives_its_operator() {
 #[test]
 fn a_service_survives_its_operator() {
     lab_test!(options(), || run(Program::Service, Plan::generate));
+}
+
+#[test]
+fn tally_survives_its_operator() {
+    lab_test!(options(), || run(Program::Tally, Plan::generate));
+}
+
+#[test]
+fn jobs_survives_its_operator() {
+    lab_test!(options(), || run(Program::Jobs, Plan::generate));
 }
 
 fn options() -> TestOptions {
@@ -86,6 +104,7 @@ fn run(program: Program, generate: fn(u64) -> Plan) {
             Deed::PowerCut => world.power_cut(),
             Deed::ReplaceDisk => world.replace_disk(step),
             Deed::ReplaceMachine { is_dead } => world.replace_machine(step, is_dead),
+            Deed::ReplaceInPlace { count } => world.replace_in_place(step, count),
             Deed::Add { edits_options } => world.add(edits_options),
             Deed::Remove => world.remove(step),
             Deed::Move { to_other_host } => world.change_address(step, to_other_host),
@@ -95,7 +114,15 @@ fn run(program: Program, generate: fn(u64) -> Plan) {
                 world.make(mistake, step, Duration::from_millis(lasts_ms), obeys);
             }
         }
+        if step.outage == Some(Outage::Immediate) {
+            world.power_cut();
+        }
         world.settle();
+        if step.outage == Some(Outage::WhenReady) {
+            world.power_cut_with_straggler(step);
+            world.settle();
+        }
+        world.must_serve_outdated_client();
     }
     world.end();
     cluster.end();

@@ -44,6 +44,35 @@ pub struct Step {
     pub who: Who,
     /// A fault during the step.
     pub meanwhile: Option<Fault>,
+    /// The operator crashes servers instead of stopping them, and mounts volumes without stopping
+    /// them at all.
+    #[serde(default)]
+    pub is_rough: bool,
+    /// All machines lose power when the step is done.
+    #[serde(default)]
+    pub outage: Option<Outage>,
+}
+
+/// A power cut of all machines after a step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Outage {
+    /// Right after the last command, before the servers are ready.
+    Immediate,
+    /// Once all servers are ready. One of three or more boots only after the others serve again.
+    WhenReady,
+}
+
+/// How a data directory disappears under a running server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Removal {
+    /// The volumes of all servers are unmounted, which leaves empty mount points.
+    Unmounted,
+    /// `rm -r DIR` on one server.
+    Deleted,
+    /// `rm DIR/*` on one server.
+    Emptied,
 }
 
 /// One of the present members.
@@ -65,6 +94,11 @@ pub enum Deed {
     ReplaceDisk,
     ReplaceMachine {
         is_dead: bool,
+    },
+    /// Up to `count` machines die, one after the other. Each is replaced by a new one with the same
+    /// address and id, an empty disk, and `join` in its options.
+    ReplaceInPlace {
+        count: usize,
     },
     /// `edits_options`: a server that lists only itself gets `join` afterwards, as the manual says.
     Add {
@@ -133,6 +167,9 @@ pub enum Mistake {
     },
     /// A server joins through a leader that is cut off, and another one is added first.
     LostChange,
+    Remove(Removal),
+    /// A new machine has the id of a member, which then restarts.
+    CopiedId,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -169,6 +206,8 @@ impl Plan {
         let (edits_options, is_dead) = (random_bool(0.3), random_bool(0.5));
         let history = match servers {
             _ if random_bool(0.3) => vec![],
+            // These servers know their members from neither their options nor their logs.
+            3.. if random_bool(0.2) => vec![Deed::ReplaceInPlace { count: servers as usize }],
             1 => vec![Deed::Add { edits_options }, Deed::Add { edits_options }, Deed::ReplaceDisk],
             _ => vec![Deed::ReplaceMachine { is_dead }],
         };
@@ -180,6 +219,12 @@ impl Plan {
                 Deed::Mistake { mistake, .. } if !mistake.bears_faults() => None,
                 _ => (deed == Deed::Nothing || random_bool(0.5)).then(Fault::generate),
             },
+            is_rough: random_bool(0.5),
+            outage: random_bool(0.25).then(|| match deed {
+                // An empty server that is alone after the outage might bootstrap a second cluster.
+                Deed::ReplaceDisk | Deed::Mistake { .. } => Outage::WhenReady,
+                _ => one_of(&[Outage::Immediate, Outage::WhenReady]),
+            }),
         };
         Plan {
             waits_for_all: random_bool(0.5),
@@ -227,6 +272,7 @@ impl Deed {
                 Deed::ReplaceDisk,
                 Deed::ReplaceDisk,
                 Deed::ReplaceMachine { is_dead: yes },
+                Deed::ReplaceInPlace { count: random_range(1..=3) },
                 Deed::Add { edits_options: yes },
                 Deed::Remove,
                 Deed::Move { to_other_host: yes },
@@ -250,6 +296,8 @@ impl Deed {
             Mistake::FullDisk { free: one_of(&[0, 4_000, 40_000]), restarts: yes },
             Mistake::RemoveBesideBroken { is_full: yes },
             Mistake::LostChange,
+            Mistake::Remove(one_of(&[Removal::Unmounted, Removal::Deleted, Removal::Emptied])),
+            Mistake::CopiedId,
         ]);
         Deed::Mistake { mistake, lasts_ms: one_of(&[500, 4_000, 12_000]), obeys: other }
     }
@@ -271,7 +319,9 @@ impl Fault {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?} on {:?}", self.deed, self.who)?;
-        self.meanwhile.map_or(Ok(()), |fault| write!(f, ", meanwhile {fault}"))
+        f.write_str(if self.is_rough { ", roughly" } else { "" })?;
+        self.meanwhile.map_or(Ok(()), |fault| write!(f, ", meanwhile {fault}"))?;
+        self.outage.map_or(Ok(()), |outage| write!(f, ", then a power cut ({outage:?})"))
     }
 }
 

@@ -8,7 +8,7 @@ use labrt::files::SimFolder;
 use labrt::random_range;
 use labrt::sim::breach;
 
-use super::clients::{Caller, Clients, Counts, KEYS, Request};
+use super::clients::{Caller, Clients, Counts, KEYS, List, Request};
 use super::machines::{Job, MOVED, Machine, ip};
 use super::plan::{Fault, Lost, Step, Who};
 use super::program::{BACKUP, BACKUP_FILE, Program};
@@ -89,6 +89,33 @@ impl World {
         }
     }
 
+    /// A power cut after which one machine stays off until the others serve again.
+    pub fn power_cut_with_straggler(&mut self, step: &Step) {
+        let straggler = self.choose(step.who);
+        self.note("all machines lose power");
+        self.power_cut();
+        if self.members().len() > 2 {
+            self.machines[straggler].starts_at = None;
+            self.must_serve("after a power cut, while one machine is still off");
+            self.start(straggler);
+        }
+    }
+
+    /// "Replace a machine", where the new one takes over the address and the id of the dead one.
+    pub fn replace_in_place(&mut self, step: &Step, count: usize) {
+        let first = self.choose(step.who);
+        if self.members().len() < 3 {
+            return;
+        }
+        for at in [first].into_iter().chain(self.others(first)).take(count) {
+            self.switch_off(at);
+            let listed = self.addresses_of(&self.others(at));
+            (self.machines[at].listed, self.machines[at].joins) = (listed, true);
+            self.empty_the_disk(at);
+            self.settle();
+        }
+    }
+
     /// "Replace a disk". In a cluster of two, the servers then advise a restore.
     pub fn replace_disk(&mut self, step: &Step) {
         let at = self.choose(step.who);
@@ -164,6 +191,11 @@ impl World {
         let id = self.machines[new].id;
         self.machines[new].is_member = true;
         self.member(asked, &format!("add {server}"), &|list| is_listed(list, id));
+        self.pass(Duration::from_secs(1)); // enough to catch up
+        if self.readiness(new).is_ok() {
+            let name = &self.machines[new].name;
+            breach("ready means voting", &format!("{name} is ready before its promotion"));
+        }
         self.member(asked, &format!("promote {id}"), &|list| is_voter(list, server));
     }
 
@@ -293,9 +325,9 @@ impl World {
     /// "Back up". A service has only copies of folders. `at`: the server whose folder is copied.
     pub fn back_up(&mut self, at: usize, from_file: bool) -> Backup {
         let least = self.board.lock().acknowledged;
-        if !from_file || self.program == Program::Service {
+        if !from_file || self.program != Program::Kvd {
             self.await_readiness(at); // so it has what was acknowledged
-            self.stop(at);
+            self.stop_cleanly(at);
             let folder = self.machines[at].folder.after_kill();
             self.start(at);
             return Backup { folder, is_file: false, least };
@@ -381,6 +413,9 @@ impl World {
             machine.right_since = machine.is_member.then(labrt::now);
         }
         let listed = self.addresses();
+        // A rough operator gives `--cluster` to `restore` only, and leaves `join` in the files.
+        let keeps_join = |at: &usize| self.is_rough && self.machines[*at].joins;
+        let joining: Vec<usize> = members.iter().copied().filter(keeps_join).collect();
         for at in &members {
             (self.machines[*at].listed, self.machines[*at].joins) = (listed.clone(), false);
             self.run_restore(*at, backup);
@@ -388,24 +423,27 @@ impl World {
         self.witness.begin_cluster();
         (self.founders, self.heard) = (None, Vec::new());
         self.start_as_cluster(&members);
+        joining.into_iter().for_each(|at| self.machines[at].joins = true);
+        self.board.lock().outdated.clear(); // former members might answer for the old cluster
         self.settle();
         let counts = self.read_counts();
-        let most = self.board.lock().acknowledged.map(|count| count + 1);
+        let most = self.board.lock().attempted;
         if (0..KEYS).any(|key| !(backup.least[key]..=most[key]).contains(&counts[key])) {
             let least = backup.least;
             let detail =
                 format!("a restore has the counts {counts:?}, its backup at least {least:?}");
             breach("procedures work", &detail);
         }
-        self.board.lock().acknowledged = counts;
+        self.board.lock().restart_at(counts);
         self.start_clients();
     }
 
     /// The counts of a cluster that has no clients yet.
     fn read_counts(&mut self) -> Counts {
-        let mut caller = Caller::new(self.program, &self.board);
-        let job =
-            self.command(move || std::array::from_fn(|key| caller.call(Request::Read { key })));
+        let mut caller = Caller::new(self.program, &self.board, List::Current);
+        let keys = self.program.keys();
+        let read = move |key| if key < keys { caller.call(Request::Read { key }) } else { 0 };
+        let job = self.command(move || std::array::from_fn(read));
         let counts = self.wait_for(&job.result, SERVE_LIMIT);
         counts.unwrap_or_else(|| {
             breach("liveness", "the restored servers are ready, and answer no read")

@@ -1,25 +1,27 @@
-//! The two programs that the operator runs, behind the same commands: kvd, and a small service in
-//! daemon's frame. Each function runs on the node of its process.
+//! The programs that the operator runs, through the command lines of their real processes: kvd,
+//! tally, jobs, and a test service that notices a write being executed twice. Each function runs on
+//! the node of its process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use clap::Parser;
 use daemon::config::Members;
-use daemon::{Exit, Process, member_command};
+use daemon::{App, Exit, Process, member_command};
+use jobs::machine::{self as queue, Jobs};
 use kvd::router::Forward;
 use kvd::store::{Compare, Found, Op, OpResult, Operand, Range, Relation, Txn};
+use labrpc::ClientEnd;
 use labrt::net::Stream;
-use parking_lot::Mutex;
 use rsm::StateMachine;
 use rsm::exactly_once::{Clerk, Service};
 use serde::{Deserialize, Serialize};
+use tally::machine::{self as counts, Tally};
 
-use super::clients::{Counts, Request};
+use super::clients::{Counts, KEYS, Request};
 
 /// The addresses of servers, by id.
 pub type Addresses = BTreeMap<u32, String>;
@@ -40,11 +42,11 @@ const PADDING: usize = 200;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Program {
     Kvd,
+    /// [`Counters`].
     Service,
+    Tally,
+    Jobs,
 }
-
-/// A running kvd, whose readiness the operator asks for without a front.
-pub type Running = Arc<Mutex<Weak<kvd::service::Service>>>;
 
 /// The service: the counts of the clients.
 #[derive(Default, Serialize, Deserialize)]
@@ -72,14 +74,6 @@ impl Service for Counters {
 }
 
 #[derive(Parser)]
-struct KvdLine {
-    #[command(flatten)]
-    settings: kvd::config::Settings,
-    #[arg(long)]
-    wait_for_all: bool,
-}
-
-#[derive(Parser)]
 struct MemberLine {
     #[command(subcommand)]
     command: member_command::Command,
@@ -89,15 +83,36 @@ fn words(line: &str) -> impl Iterator<Item = &str> {
     ["program"].into_iter().chain(line.split_whitespace())
 }
 
-fn run_service(line: &str, process: &Process) -> Exit {
-    daemon::run(words(line).map(Into::into), Counters::default(), process)
-}
-
 impl Program {
     pub fn name(self) -> &'static str {
         match self {
             Program::Kvd => "kvd",
             Program::Service => Counters::NAME,
+            Program::Tally => Tally::NAME,
+            Program::Jobs => Jobs::NAME,
+        }
+    }
+
+    /// Whether repeating a [`Request::Raise`] has no further effect.
+    pub fn has_conditional_writes(self) -> bool {
+        matches!(self, Program::Kvd | Program::Service)
+    }
+
+    /// The number of counts. The only count of jobs is the length of its queue.
+    pub fn keys(self) -> usize {
+        if self == Program::Jobs { 1 } else { KEYS }
+    }
+
+    /// Executes a command line, as the program's `main` function does.
+    fn run(self, line: &str, process: &Process) -> Exit {
+        let words = words(line).map(Into::into);
+        match self {
+            Program::Kvd => kvd::command::run(words, process),
+            Program::Service => App::plain(Counters::default()).run(words, process),
+            Program::Tally => App::plain(Tally::default()).run(words, process),
+            Program::Jobs => {
+                App::timed(Jobs::default()).after_restore(Jobs::skip_numbers).run(words, process)
+            }
         }
     }
 
@@ -106,27 +121,16 @@ impl Program {
     }
 
     /// Runs a server with these options until it ends.
-    pub fn serve(self, options: &str, process: &Process, running: &Running) -> Exit {
-        if self == Program::Service {
-            return run_service(&format!("serve {options}"), process);
-        }
-        let KvdLine { settings, wait_for_all } = KvdLine::parse_from(words(options));
-        let founding = settings.founding(wait_for_all);
-        let (founding, config) =
-            match founding.and_then(|founding| Ok((founding, settings.complete_to_serve()?))) {
-                Ok(options) => options,
-                Err(problem) => return Exit::of(Err(problem), 2),
-            };
-        let started = |service: &_| *running.lock() = Arc::downgrade(service);
-        let outcome = kvd::server::run_without_front(&config, founding, process, started);
-        Exit::of(outcome.map(|()| String::new()), 1)
+    pub fn serve(self, options: &str, process: &Process) -> Exit {
+        let command = if self == Program::Kvd { "" } else { "serve" };
+        self.run(&format!("{command} {options}"), process)
     }
 
-    /// The command `member`, with the words after it.
+    /// The command `member`, with the words after it. For kvd, it belongs to the program `kv`.
     pub fn member(self, servers: Addresses, command: &str) -> Exit {
-        if self == Program::Service {
+        if self != Program::Kvd {
             let line = format!("member --cluster {} {command}", Members(servers));
-            return run_service(&line, &Process::default());
+            return self.run(&line, &Process::default());
         }
         let MemberLine { command } = MemberLine::parse_from(words(command));
         let tell = |line: &str| log::info!(target: "operator", "kv: {line}");
@@ -140,33 +144,30 @@ impl Program {
 
     /// The command `restore`, with the options of a server.
     pub fn restore(self, backup: &Path, options: &str) -> Exit {
-        if self == Program::Service {
-            let line = format!("restore {} {options}", backup.display());
-            return run_service(&line, &Process::default());
-        }
-        let config = KvdLine::parse_from(words(options)).settings.complete();
-        Exit::of(config.and_then(|config| kvd::restore::restore(&config.server, backup)), 1)
+        self.run(&format!("restore {} {options}", backup.display()), &Process::default())
     }
 
     /// The command `members`, with the options of a stopped server.
     pub fn members(self, options: &str) -> Exit {
-        if self == Program::Service {
-            return run_service(&format!("members {options}"), &Process::default());
-        }
-        let config = KvdLine::parse_from(words(options)).settings.complete();
-        Exit::of(config.and_then(|config| daemon::identity::change_members(&config.server)), 1)
+        self.run(&format!("members {options}"), &Process::default())
     }
 
     /// A client of these servers.
     pub fn connect(self, servers: Addresses) -> Client {
         let endpoint = wire::Endpoint::start(self.client_of(servers)).expect("valid options");
-        let clerk = Clerk::new(endpoint.ends()).expect("a cluster has servers");
-        Client { clerk: (self == Program::Service).then_some(clerk), endpoint, next: 0 }
+        let (ends, reason) = (endpoint.ends(), "a cluster has servers");
+        let protocol = match self {
+            Program::Kvd => Protocol::Kvd { next: 0 },
+            Program::Service => Protocol::Service(Clerk::new(ends).expect(reason)),
+            Program::Tally => Protocol::Tally(Clerk::new(ends).expect(reason)),
+            Program::Jobs => Protocol::Jobs(Clerk::new(ends).expect(reason)),
+        };
+        Client { endpoint, protocol }
     }
 }
 
-/// What `/readyz` of a service answers. The error is its text.
-pub fn ask_service(address: SocketAddr) -> Result<(), String> {
+/// What `/readyz` answers at a server's `--metrics` address. The error is its text.
+pub fn ask_readiness(address: SocketAddr) -> Result<(), String> {
     let get = || {
         let (mut stream, mut text) = (Stream::connect_timeout(&address, ATTEMPT)?, String::new());
         stream.set_read_timeout(Some(2 * ATTEMPT))?;
@@ -179,43 +180,64 @@ pub fn ask_service(address: SocketAddr) -> Result<(), String> {
     }
 }
 
-/// What `/readyz` of kvd answers. Call it on the node of the server.
-pub fn ask_kvd(running: &Running) -> Result<(), String> {
-    let service = running.lock().upgrade().ok_or("it does not listen yet")?;
-    let (answer, answered) = labrt::channel::bounded(1);
-    service.check_ready(Box::new(move |outcome| _ = answer.try_send(outcome)));
-    answered.recv().unwrap_or(Err("no answer")).map_err(str::to_owned)
-}
-
 pub struct Client {
     endpoint: wire::Endpoint,
-    /// `None` for kvd.
-    clerk: Option<Clerk<Counters>>,
-    /// The position of the server that a client of kvd asks.
-    next: usize,
+    protocol: Protocol,
+}
+
+enum Protocol {
+    /// With the position of the server to ask.
+    Kvd {
+        next: usize,
+    },
+    Service(Clerk<Counters>),
+    Tally(Clerk<Tally>),
+    Jobs(Clerk<Jobs>),
 }
 
 impl Client {
     /// Sends a request. `None`: it may or may not take effect.
     pub fn attempt(&mut self, request: Request) -> Option<u64> {
-        if let Some(clerk) = &self.clerk {
-            let padding = if matches!(request, Request::Read { .. }) { 0 } else { PADDING };
-            let request = (request, labrt::random_u64(), "x".repeat(padding));
-            return clerk.call_until(labrt::now() + ATTEMPT, request).ok();
-        }
-        let ends = self.endpoint.ends();
-        let answer =
-            ends[self.next % ends.len()].call_within::<Forward>(ATTEMPT, &txn(request).into());
-        let Ok(Ok(reply)) = answer else {
-            self.next += 1;
-            return None;
-        };
-        match reply.results.last() {
-            Some(OpResult::Range(Found { entries, .. })) => {
-                Some(entries.first().map_or(0, |(_, entry)| entry.version))
+        let deadline = labrt::now() + ATTEMPT;
+        let is_write = matches!(request, Request::Raise { .. });
+        match &mut self.protocol {
+            Protocol::Kvd { next } => {
+                let ends = self.endpoint.ends();
+                let answer = ask_kvd(&ends[*next % ends.len()], request);
+                *next += usize::from(answer.is_none());
+                answer
             }
-            other => panic!("kvd answers a range with {other:?}"),
+            Protocol::Service(clerk) => {
+                let padding = "x".repeat(if is_write { PADDING } else { 0 });
+                clerk.call_until(deadline, (request, labrt::random_u64(), padding)).ok()
+            }
+            Protocol::Tally(clerk) => {
+                let name = format!("{:PADDING$}", request.key());
+                let request = match is_write {
+                    true => counts::Request::Add { name, amount: 1 },
+                    false => counts::Request::Read { name },
+                };
+                clerk.call_until(deadline, request).ok()
+            }
+            Protocol::Jobs(clerk) => {
+                if is_write {
+                    clerk.call_until(deadline, queue::Request::Put { body: "job".into() }).ok()?;
+                    // A hidden job still counts, and its deadline makes the leader log the time.
+                    clerk.call_until(deadline, queue::Request::Take { hide_ms: 500 }).ok()?;
+                }
+                Some(clerk.query_until(deadline, queue::Query::Count).ok()?? as u64)
+            }
         }
+    }
+}
+
+fn ask_kvd(server: &ClientEnd, request: Request) -> Option<u64> {
+    let reply = server.call_within::<Forward>(ATTEMPT, &txn(request).into()).ok()?.ok()?;
+    match reply.results.last() {
+        Some(OpResult::Range(Found { entries, .. })) => {
+            Some(entries.first().map_or(0, |(_, entry)| entry.version))
+        }
+        other => panic!("kvd answers a range with {other:?}"),
     }
 }
 

@@ -84,6 +84,9 @@ fn smaller_plans(plan: &Plan) -> Vec<Plan> {
     let steps = || (0..plan.steps.len()).rev();
     let shorter = steps().map(|at| changed(&|plan| _ = plan.steps.remove(at)));
     let calmer = steps().map(|at| changed(&|plan| plan.steps[at].meanwhile = None));
+    let gentler = steps().map(|at| changed(&|plan| plan.steps[at].is_rough = false));
+    let powered = steps().map(|at| changed(&|plan| plan.steps[at].outage = None));
     let rest = [changed(&|plan| plan.at_first = None), changed(&|plan| plan.load = Load::None)];
-    shorter.chain(calmer).chain(rest).filter(|smaller| smaller != plan).collect()
+    let all = shorter.chain(calmer).chain(gentler).chain(powered).chain(rest);
+    all.filter(|smaller| smaller != plan).collect()
 }

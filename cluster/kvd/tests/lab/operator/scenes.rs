@@ -4,18 +4,57 @@
 use tester::lab_test;
 
 use super::plan::Deed::{self, Add, Remove, ReplaceDisk, ReplaceMachine, Restore, RollOut};
-use super::plan::{Fault, FaultKind, Load, Lost, Mistake, Plan, Step, Who};
+use super::plan::{Fault, FaultKind, Load, Lost, Mistake, Outage, Plan, Removal, Step, Who};
 use super::program::Program;
 use super::{options, run};
 
 const FIRST: Who = Who::Nth(0);
 
 fn on(who: Who, deed: Deed) -> Step {
-    Step { deed, who, meanwhile: None }
+    Step { deed, who, meanwhile: None, is_rough: false, outage: None }
 }
 
 fn wrong(who: Who, mistake: Mistake) -> Step {
     on(who, Deed::Mistake { mistake, lasts_ms: 4_000, obeys: true })
+}
+
+fn roughly(step: Step) -> Step {
+    Step { is_rough: true, ..step }
+}
+
+#[test]
+fn directories_change_under_running_servers() {
+    lab_test!(options(), || run(Program::Kvd, |seed| {
+        let mistakes = [
+            Mistake::LateVolumes { count: 3, first: true },
+            Mistake::LateVolumes { count: 1, first: false },
+            Mistake::Remove(Removal::Unmounted),
+            Mistake::Remove(Removal::Deleted),
+            Mistake::Remove(Removal::Emptied),
+        ];
+        Plan::of(seed, 3, mistakes.map(|mistake| roughly(wrong(Who::Leader, mistake))).into())
+    }));
+}
+
+/// No server has `[cluster]` any more, and the members have never changed.
+#[test]
+fn machines_replaced_in_place_survive_a_power_cut_and_a_restore() {
+    lab_test!(options(), || run(Program::Tally, |seed| {
+        let replace = on(FIRST, Deed::ReplaceInPlace { count: 3 });
+        let steps = vec![
+            Step { outage: Some(Outage::WhenReady), ..replace },
+            roughly(on(FIRST, Restore { from_file: false, lost: Lost::None })),
+        ];
+        Plan::of(seed, 3, steps)
+    }));
+}
+
+#[test]
+fn crashes_and_a_copied_id_cost_no_data() {
+    lab_test!(options(), || run(Program::Jobs, |seed| {
+        let mistakes = [Mistake::CopiedId, Mistake::OldCopyWithoutWitness];
+        Plan::of(seed, 3, mistakes.map(|mistake| roughly(wrong(FIRST, mistake))).into())
+    }));
 }
 
 #[test]

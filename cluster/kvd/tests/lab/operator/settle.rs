@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use daemon::advice::Advice;
+use daemon::config::Members;
 use labrt::files::SimFolder;
 use labrt::sim::breach;
 
-use super::clients::{KEYS, OPERATORS_KEY, Request};
+use super::clients::{List, OPERATORS_KEY, Request};
 use super::machines::kill;
 use super::plan::Load;
 use super::world::World;
@@ -30,7 +31,7 @@ impl World {
     /// Waits until all members are ready, and checks that they are one cluster.
     pub fn settle(&mut self) {
         self.outlast_faults();
-        self.board.lock().servers = self.addresses();
+        self.board.lock().announce(self.addresses());
         while let Some(at) = self.members().into_iter().find(|at| self.readiness(*at).is_err()) {
             self.await_readiness(at);
         }
@@ -175,13 +176,13 @@ impl World {
         self.note("takes the mistake back");
         for at in 0..self.machines.len() {
             self.machines[at].folder.set_free_bytes(u64::MAX);
-            if !self.machines[at].is_member || self.machines[at].aside.is_some() {
+            if !self.machines[at].is_member {
                 self.stop(at);
             }
         }
         for at in self.members() {
             if let Some(own) = self.machines[at].aside.take() {
-                self.machines[at].folder = own;
+                self.exchange(at, own);
                 self.machines[at].right_since = Some(labrt::now());
             }
         }
@@ -194,9 +195,26 @@ impl World {
 
     /// The cluster must answer a request of the operator. `rule` and `when` are for the report.
     pub fn must_answer(&mut self, request: Request, rule: &'static str, when: &str) {
+        self.must_answer_with(List::Current, request, rule, when);
+    }
+
+    /// All members are ready, so a client that knows only one of them must be served, too.
+    pub fn must_serve_outdated_client(&mut self) {
+        let outdated = self.board.lock().outdated.clone();
+        if outdated != self.addresses() {
+            let request = match self.load {
+                Load::Readers => Request::Read { key: OPERATORS_KEY },
+                _ => self.clients.as_ref().expect("it has begun").next_write(OPERATORS_KEY),
+            };
+            let when = format!("for a client that lists {}", Members(outdated));
+            self.must_answer_with(List::Outdated, request, "outdated lists work", &when);
+        }
+    }
+
+    fn must_answer_with(&mut self, list: List, request: Request, rule: &'static str, when: &str) {
         self.outlast_faults();
         let clients = self.clients.clone().expect("the cluster has begun");
-        let job = self.command(move || clients.call(request));
+        let job = self.command(move || clients.call(list, request));
         if self.wait_for(&job.result, SERVE_LIMIT).is_none() {
             kill(&self.net, &job.node);
             let limit = SERVE_LIMIT.as_secs();
@@ -223,7 +241,7 @@ impl World {
     /// Reads all keys, writes once more, and judges the history.
     pub fn end(&mut self) {
         self.note("the last look");
-        for key in 0..KEYS {
+        for key in 0..self.program.keys() {
             self.must_answer(Request::Read { key }, "liveness", "at the end");
         }
         self.must_store("at the end");

@@ -21,7 +21,7 @@ use tester::{Cluster, FAULT_ROW, Kind};
 use super::clients::{Board, Clients};
 use super::machines::{Job, MOVED, Machine, OPERATOR, ip, kill};
 use super::plan::{Fault, FaultKind, Load, Plan, Step, Who};
-use super::program::{Addresses, Program, ask_kvd, ask_service};
+use super::program::{Addresses, Program, ask_readiness};
 use super::witness::Witness;
 
 /// The interval at which systemd and the faults act.
@@ -69,6 +69,8 @@ pub struct World {
     pub heard: Vec<(usize, Advice)>,
     /// Whether the present step has a fault, so that commands may fail.
     pub has_fault: bool,
+    /// See [`Step::is_rough`].
+    pub is_rough: bool,
     planned: Vec<(Instant, Planned)>,
     /// See [`FaultKind::InNextStart`].
     crash_in_next_start: Option<u64>,
@@ -96,6 +98,7 @@ impl World {
             former_folders: Vec::new(),
             heard: Vec::new(),
             has_fault: false,
+            is_rough: false,
             planned: Vec::new(),
             crash_in_next_start: None,
             homes: Vec::new(),
@@ -150,6 +153,7 @@ impl World {
     /// Shows a step on the page, and plans its fault.
     pub fn begin(&mut self, step: &Step) {
         self.note(&step.to_string());
+        self.is_rough = step.is_rough;
         self.plan(step.meanwhile);
     }
 
@@ -204,8 +208,18 @@ impl World {
         }
     }
 
-    /// `systemctl stop`.
+    /// Stops a server. A rough operator uses `kill -9` or the power switch.
     pub fn stop(&mut self, at: usize) {
+        match self.is_rough {
+            false => return self.stop_cleanly(at),
+            true if labrt::random_bool(0.5) => self.machines[at].kill(&self.net),
+            true => self.machines[at].cut_power(&self.net),
+        };
+        self.machines[at].starts_at = None;
+    }
+
+    /// `systemctl stop`.
+    pub fn stop_cleanly(&mut self, at: usize) {
         if let Some(life) = &self.machines[at].life {
             let (process, node, net) =
                 (life.process.clone(), life.job.node.clone(), self.net.clone());
@@ -272,20 +286,14 @@ impl World {
     /// What `/readyz` of a server answers.
     pub fn readiness(&mut self, at: usize) -> Result<(), String> {
         let machine = &self.machines[at];
-        let Some(life) = &machine.life else {
+        if machine.life.is_none() {
             let end = machine.exit.as_ref().map(|exit| format!("it has ended: {}", exit.text));
             return Err(end.unwrap_or_else(|| "it does not run".to_owned()));
-        };
-        let ((answer, answered), address) = (channel::bounded(1), machine.metrics());
-        let running = life.running.clone();
-        match self.program {
-            Program::Kvd => life.job.node.spawn_detached("readyz", move || {
-                let _ = answer.try_send(ask_kvd(&running)); // it may be too late
-            }),
-            Program::Service => self.monitor.spawn_detached("readyz", move || {
-                let _ = answer.try_send(ask_service(address));
-            }),
         }
+        let ((answer, answered), address) = (channel::bounded(1), machine.metrics());
+        self.monitor.spawn_detached("readyz", move || {
+            let _ = answer.try_send(ask_readiness(address)); // it may be too late
+        });
         self.wait_for(&answered, READY_LIMIT).unwrap_or_else(|| Err("no answer".to_owned()))
     }
 

@@ -1,0 +1,107 @@
+//! Data directories that are mounted over, unmounted or deleted under running servers.
+
+use std::path::Path;
+use std::time::Duration;
+
+use labrt::files::{self, Folder as _, SimFolder};
+use labrt::sim::breach;
+use labrt::{Node, random_range};
+
+use super::plan::Removal;
+use super::program::DATA;
+use super::world::World;
+
+/// The longest time for which a server runs after its directory has left its path.
+const EXIT_LIMIT: Duration = Duration::from_secs(1);
+
+const RULE: &str = "a displaced server exits";
+
+/// The names and contents of the files.
+fn contents(folder: &SimFolder) -> Vec<(String, Option<Vec<u8>>)> {
+    let names = folder.list().expect("no fault is planned");
+    names.into_iter().map(|name| (name.clone(), folder.read(&name))).collect()
+}
+
+impl World {
+    /// Gives a machine another data directory, and returns the previous one. The server is stopped
+    /// afterwards, and its directory counts as wrong. A rough operator does not stop it first.
+    pub fn exchange(&mut self, at: usize, folder: SimFolder) -> SimFolder {
+        let running = if self.is_rough { self.holder_of_directory(at) } else { None };
+        match running {
+            Some(node) => {
+                let before = contents(&folder);
+                folder.mount(&node, DATA);
+                self.await_exit(at, &node);
+                if contents(&folder) != before {
+                    let name = &self.machines[at].name;
+                    breach(RULE, &format!("{name} has changed a volume that it never opened"));
+                }
+            }
+            None => self.stop(at),
+        }
+        self.machines[at].right_since = None;
+        std::mem::replace(&mut self.machines[at].folder, folder)
+    }
+
+    /// Takes a directory away from a running server, and repairs the damage after `lasts`.
+    pub fn remove_directory(&mut self, at: usize, removal: Removal, lasts: Duration) {
+        let members = self.members();
+        let affected = match removal {
+            Removal::Unmounted => members,
+            _ if members.len() > 2 => vec![at],
+            _ => return,
+        };
+        self.settle();
+        self.pass(Duration::from_millis(random_range(0..500)));
+        for at in affected {
+            let node = self.holder_of_directory(at).expect("the server is ready");
+            match removal {
+                Removal::Unmounted => SimFolder::new().mount(&node, DATA),
+                Removal::Deleted | Removal::Emptied => self.machines[at].folder.delete_files(),
+            }
+            if removal == Removal::Deleted {
+                files::unmount(&node, Path::new(DATA));
+            }
+            let since = self.machines[at].right_since;
+            let code = self.await_exit(at, &node);
+            if code != Some(2) {
+                let name = &self.machines[at].name;
+                breach(RULE, &format!("{name} has lost its data, and exits with code {code:?}"));
+            }
+            self.machines[at].right_since = since.filter(|_| removal == Removal::Unmounted);
+        }
+        self.pass(lasts);
+        match removal {
+            Removal::Unmounted => self.take_back(),
+            Removal::Deleted | Removal::Emptied => self.empty_the_disk(at),
+        }
+    }
+
+    /// Waits until the faults are over. Returns the process that then has the machine's directory
+    /// open. A server that is still looking for its members has not opened it yet.
+    fn holder_of_directory(&mut self, at: usize) -> Option<Node> {
+        self.outlast_faults();
+        let machine = &self.machines[at];
+        let life = machine.life.as_ref().filter(|_| machine.folder.lock("lock").is_err())?;
+        Some(life.job.node.clone())
+    }
+
+    /// Waits for the exit of a server whose directory was displaced, and keeps it from restarting.
+    /// Returns its exit code.
+    fn await_exit(&mut self, at: usize, node: &Node) -> Option<u8> {
+        self.machines[at].right_since = None;
+        let deadline = labrt::now() + EXIT_LIMIT;
+        while self.machines[at].life.as_ref().is_some_and(|it| it.job.node.id() == node.id()) {
+            if labrt::now() > deadline {
+                let name = &self.machines[at].name;
+                breach(
+                    RULE,
+                    &format!("{name} runs on, although {DATA} is no longer its directory"),
+                );
+            }
+            self.pass(Duration::from_millis(50));
+        }
+        self.machines[at].starts_at = None;
+        self.machines[at].exit.as_ref().map(|exit| exit.code)
+    }
+}
