@@ -72,8 +72,8 @@ pub(crate) fn list(ids: &[u32]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-const RESTORE: &str = "stop all servers, and restore the folder of a remaining one on all (the \
-                       command `restore`)";
+const RESTORE: &str = "stop all servers, and restore the data directory of a surviving one on all \
+                       of them (the command `restore`)";
 
 impl fmt::Display for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -85,7 +85,7 @@ impl fmt::Display for History {
 impl fmt::Display for Advice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Advice::Wait => f.write_str("This ends by itself"),
+            Advice::Wait => f.write_str("This resolves itself"),
             Advice::Start(ids) => write!(
                 f,
                 "Start server {}. If there was data, check that the volumes are mounted. If these \
@@ -102,21 +102,21 @@ impl fmt::Display for Advice {
             }
             Advice::Refill(id) => write!(
                 f,
-                "Move the data folder of server {id} aside and start it with an empty one, which \
-                 the others refill. A machine that was replaced must stay off"
+                "Move the data directory of server {id} aside and start it with an empty one, so \
+                 that it recovers from the leader. A machine that was replaced must stay off"
             ),
             Advice::Restore => write!(f, "Bring the lost data back, or {RESTORE}"),
             Advice::Retire => f.write_str(
-                "To use the machine again, move its data folder aside and join with a new id",
+                "To use the machine again, move its data directory aside and join with a new id",
             ),
-            Advice::MakeRoom(ids) => write!(f, "Make room on the disk of server {}", list(ids)),
+            Advice::MakeRoom(ids) => write!(f, "Free disk space on server {}", list(ids)),
             Advice::Choose(own, other) => write!(
                 f,
-                "Delete neither folder: each may have the only copy of some writes. To go on with \
-                 the data of {other}, move the folder of server {id} aside, and start that server \
-                 with its right folder or a new one. To go on with the data of {own}, stop all \
-                 servers. Then give the others their right folders (are their volumes mounted?), \
-                 or use the command `restore` with the folder of server {id} on all",
+                "Delete neither data directory: each may have the only copy of some writes. To \
+                 keep the data of {other}, move the directory of server {id} aside, and start that \
+                 server with its correct directory or an empty one. To keep the data of {own}, \
+                 stop all servers. Then give the others their correct directories (are their \
+                 volumes mounted?), or run `restore` on all with the directory of server {id}",
                 id = own.server
             ),
         }

@@ -50,12 +50,12 @@ pub enum Problem {
     Former(u32),
     #[error(
         "{1} is the address of server {0}. If a new machine has taken it over, start that one as \
-         server {0} with an empty folder, or remove server {0} first"
+         server {0} with an empty data directory, or remove server {0} first"
     )]
     Address(u32, String),
-    #[error("server {0} is the only one that counts: promote another one first")]
+    #[error("server {0} is the only voter: promote another one first")]
     Last(u32),
-    #[error("server {0} counts already")]
+    #[error("server {0} is a voter already")]
     Voter(u32),
     #[error("server {0} does not answer the leader: start it, and check its address")]
     Unreachable(u32),
@@ -63,7 +63,7 @@ pub enum Problem {
     Behind { id: u32, entries: usize },
     #[error("server {0} runs an older build, which cannot change members: upgrade it first")]
     OlderBuild(u32),
-    #[error("too few of the remaining servers store entries: start them, or give them room")]
+    #[error("too few of the remaining servers can store entries: start them, or free disk space")]
     NoMajority,
     #[error("{0}")]
     Rejected(ChangeRejected),

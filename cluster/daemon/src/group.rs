@@ -123,8 +123,8 @@ impl Group {
             return Ok(());
         }
         Err(Unfit(format!(
-            "the data folder has lost its file identity.json, which knows the changes of the \
-             members. Copy the folder again, or else: {}",
+            "the data directory has lost its file identity.json, which records the changes of the \
+             members. Copy the directory again, or else: {}",
             Advice::Refill(self.id).give()
         )))
     }

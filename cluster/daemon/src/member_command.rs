@@ -22,14 +22,14 @@ pub type Tell<'a> = &'a dyn Fn(&str);
 pub enum Command {
     /// Prints the members
     List,
-    /// Adds a new server. It receives the log, and does not count yet
+    /// Adds a new server as a learner, which receives the log but does not vote
     Add {
-        /// The id, which no server has had, and the address: 4=host:port
+        /// An id that was never used, and the address: 4=host:port
         server: String,
     },
-    /// Lets a new server count as soon as it has the log
+    /// Makes a learner a voter as soon as it has caught up
     Promote { id: u32 },
-    /// Removes a server, which then ends
+    /// Removes a server, which then exits
     Remove { id: u32 },
     /// Changes the address of a server
     Move {
@@ -157,7 +157,7 @@ fn replace(
     ensure!(
         id != old && !(counts && former.is_member()),
         "server {id} is a member already, and a new server needs a new id. If only the disk of \
-         server {old} was replaced, start server {old} with an empty folder"
+         server {old} was replaced, start server {old} with an empty data directory"
     );
     options.members.entry(id).or_insert_with(|| for_clients(&address).to_owned());
     let add = Wish::Add { id: Some(id), address };
@@ -173,9 +173,8 @@ fn replace(
     }
     if former.is_member() {
         // Another command may have replaced it.
-        change(&cluster, &Wish::Remove(old), tell).with_context(|| {
-            format!("server {id} receives the log, and does not count: promote or remove it")
-        })?;
+        change(&cluster, &Wish::Remove(old), tell)
+            .with_context(|| format!("server {id} is still a learner: promote or remove it"))?;
     }
     if counts { Ok(cluster.list()) } else { change(&cluster, &Wish::Promote(id), tell) }
 }

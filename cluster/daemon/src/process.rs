@@ -66,7 +66,8 @@ impl Process {
         let Exit { code, text } = execute(&process);
         let has_started = process.shut_down.lock().is_some();
         match log {
-            None if code == 0 => drop(std::io::stdout().write_all(text.as_bytes())), // may be closed
+            // The reader of the output may have exited.
+            None if code == 0 => drop(std::io::stdout().write_all(text.as_bytes())),
             Some(_) if code == 0 => {}
             Some(form) if has_started || form == logs::Form::Json => {
                 logs::fatal(form, program, &text)

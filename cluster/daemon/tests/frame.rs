@@ -1,4 +1,4 @@
-//! Servers of a small service as processes, with the commands that `daemon::main` gives them.
+//! Servers of a small service as processes, with the commands that `daemon::App` gives them.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};

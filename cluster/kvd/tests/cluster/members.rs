@@ -300,7 +300,7 @@ fn mistaken_replacements_change_nothing() {
     servers.member(&["remove", "4"]);
     servers.member(&["remove", "2"]);
     let text = servers.refused(&["remove", "1"]);
-    assert!(text.contains("server 1 is the only one that counts"), "{text}");
+    assert!(text.contains("server 1 is the only voter"), "{text}");
 }
 
 /// An operator copies the folder of a server to another disk, but only its log.
@@ -386,7 +386,7 @@ fn a_server_is_replaced_by_two_commands_at_once() {
     servers.run(5);
     assert_eq!(both[1].wait().unwrap().code(), Some(2));
     let text = std::fs::read_to_string(servers.folder.join("replace-5.log")).unwrap();
-    assert!(text.contains("server 5 receives the log, and does not count: promote or"), "{text}");
+    assert!(text.contains("server 5 is still a learner: promote or"), "{text}");
 }
 
 /// A server is down while its address changes. Then all servers start again, and this one is the
@@ -567,7 +567,7 @@ fn acknowledged_writes_survive_changes_of_members() {
                 let text = String::from_utf8_lossy(&stderr).into_owned();
                 let again = servers.command(&step).output().unwrap();
                 let reason = String::from_utf8_lossy(&again.stderr).into_owned();
-                let is_done = ["counts already", "a member already", "is not a member"];
+                let is_done = ["a voter already", "a member already", "is not a member"];
                 let is_done = is_done.iter().any(|end| reason.contains(end));
                 assert!(again.status.success() || is_done, "run {run}, {step:?}: {text}, {reason}");
             }
