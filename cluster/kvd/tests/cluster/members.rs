@@ -445,7 +445,8 @@ fn a_remaining_folder_begins_a_new_cluster() {
     let put = json!({ "key": base64("a"), "value": base64("1") });
     Client::new(servers.all(), TIMEOUT).call("/v3/kv/put", &put).unwrap();
     servers.kill(2);
-    let way_out = || servers.log(1).contains("restore the folder of a remaining one").then_some(());
+    let way_out =
+        || servers.log(1).contains("restore the data directory of a surviving one").then_some(());
     servers.wait("server 1 names the way out", way_out);
     servers.kill(1);
     let backup = servers.folder.join("backup");
