@@ -27,7 +27,10 @@ impl Copy {
         let folder = target.join(format!("test-{name}"));
         let _ = fs::remove_dir_all(&folder); // of a test that was killed
         fs::create_dir_all(folder.join("services")).unwrap();
-        symlink(root.join("services/tally"), folder.join("services/tally")).unwrap();
+        // The tests of kvd depend on both.
+        for service in ["services/tally", "services/jobs"] {
+            symlink(root.join(service), folder.join(service)).unwrap();
+        }
         for entry in fs::read_dir(root).unwrap().map(Result::unwrap) {
             let (from, to) = (entry.path(), folder.join(entry.file_name()));
             if entry.file_type().unwrap().is_file() {
