@@ -58,7 +58,6 @@ impl Copy {
         } else {
             build.args(["--package", name, "--tests"]);
         }
-        build.args(["--example", &format!("{name}_client")]);
         let source = format!("services/{name}/tests/lab/main.rs");
         let built = succeeds(&mut build);
         let executable = built.lines().find_map(|line| {
@@ -68,6 +67,18 @@ impl Copy {
         });
         let mut test = Command::new(executable.expect("the service has tests"));
         succeeds(test.current_dir(&self.folder).arg("--nocapture").env_remove("LAB_SEEDS"))
+    }
+
+    /// Builds the example client of the service `name`, with the features that `test` selects.
+    fn client(&self, name: &str) -> Command {
+        let (mut build, example) = (lab::binaries::cargo(), format!("{name}_client"));
+        build.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target);
+        build.args(["build", "--offline", "--profile", "test", "--example", &example]);
+        if !std::env::var("LAB_BUILD").is_ok_and(|build| build == "workspace") {
+            build.args(["--package", name]);
+        }
+        succeeds(&mut build);
+        Command::new(self.target.join("debug/examples").join(example))
     }
 }
 
@@ -174,7 +185,7 @@ fn the_page_leads_to_three_servers() {
     servers.clear();
     let _servers: Vec<Server> = (1..=3).map(start).collect();
     assert_eq!(call(r#"{"Read":{"name":"pears"}}"#), "2");
-    let mut client = Command::new(copy.target.join("debug/examples/stock_client"));
+    let mut client = copy.client("stock");
     assert_eq!(succeeds(client.arg(&members).arg(&certs)), "there are 3 pears\n");
     let unknown = Command::new(&program).args(["call", "--cluster", &members, "Take"]).output();
     assert_eq!(unknown.unwrap().status.code(), Some(2));
