@@ -86,6 +86,7 @@ impl Log {
             record.write(|bytes| self.builder.push(bytes));
         }
         if new_file {
+            self.check_file()?; // a new file would hide that the previous one is gone
             self.file = Some(self.folder.create(&log_name(number))?);
             self.files.push_back(number);
             (self.number, self.length) = (number, 0);
@@ -103,9 +104,7 @@ impl Log {
         }
         // The caller is about to acknowledge this write, so the next start must be able to find it.
         self.folder.check_path()?;
-        if file.is_deleted() {
-            return Err(io::Error::other(format!("{} was deleted", log_name(number))));
-        }
+        self.check_file()?;
 
         self.length += sectors.len() as u64;
         self.position = position;
@@ -120,6 +119,14 @@ impl Log {
         (self.first, self.next) = (first, cut + write.append.len() as u64);
         self.snapshot = snapshot.unwrap_or(self.snapshot);
         self.remove_old_files()
+    }
+
+    /// Fails if somebody has deleted the last file.
+    fn check_file(&self) -> io::Result<()> {
+        match self.file.as_ref().is_some_and(|file| file.is_deleted()) {
+            true => Err(io::Error::other(format!("{} was deleted", log_name(self.number)))),
+            false => Ok(()),
+        }
     }
 
     /// Removes the log files before the first one that is needed. A power cut may bring them back,

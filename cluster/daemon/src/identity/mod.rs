@@ -62,10 +62,10 @@ use directory::DataDir;
 pub(crate) use directory::open_data;
 pub(crate) use members::{Standing, last_address, standing};
 pub use members::{addresses, change_members, join, locate, members};
+pub(crate) use restore::restore_changed;
 pub use restore::{
     Backup, check_end, describe, digest, is_empty, of_older_build, restore, restore_with,
 };
-pub(crate) use restore::restore_changed;
 use rules::{Caller, Disk, Facts, Objection, Situation, decide, majority};
 pub(crate) use stored::Roster;
 use stored::{Founders, Stored};

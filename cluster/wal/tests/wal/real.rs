@@ -108,12 +108,15 @@ fn no_write_succeeds_that_the_next_start_would_miss() {
         },
     ];
     for (number, change) in changes.into_iter().enumerate() {
-        let directory = Directory::new("gone");
-        let path = directory.0.join("data");
-        let disk = wal::open(&path, Options::default()).unwrap();
-        disk.write(entry()).unwrap();
-        change(&path);
-        assert_eq!(disk.write(entry()), Err(WriteError::Io), "change {number}");
+        // The write goes to the open file, or begins a new one.
+        for file_bytes in [u64::MAX, 1] {
+            let directory = Directory::new("gone");
+            let path = directory.0.join("data");
+            let disk = wal::open(&path, Options { file_bytes, ..Options::default() }).unwrap();
+            disk.write(entry()).unwrap();
+            change(&path);
+            assert_eq!(disk.write(entry()), Err(WriteError::Io), "change {number}, {file_bytes}");
+        }
     }
 }
 

@@ -11,8 +11,9 @@ use super::plan::Removal;
 use super::program::DATA;
 use super::world::World;
 
-/// The longest time for which a server runs after its directory has left its path.
-const EXIT_LIMIT: Duration = Duration::from_secs(1);
+/// The longest time for which a server runs after its directory has left its path. The task
+/// that checks it may first have to wait for the answers of silent servers.
+const EXIT_LIMIT: Duration = Duration::from_secs(3);
 
 const RULE: &str = "a displaced server exits";
 

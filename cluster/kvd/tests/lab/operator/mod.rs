@@ -21,7 +21,7 @@
 //! | a majority serves | a healthy majority answers during a mistake elsewhere, and during a roll-out |
 //! | harmless advice | no advice gives up a member's right folder, or a cluster that has lost nothing |
 //! | a misfit is named | a server with a wrong folder or a full disk is not ready; a wrong folder gets advice or an error |
-//! | a displaced server exits | a server whose data directory is mounted over, unmounted or deleted exits within 1 s, leaves the new directory alone, and is not restarted on an empty one |
+//! | a displaced server exits | a server whose data directory is mounted over, unmounted or deleted exits within 3 s, leaves the new directory alone, and is not restarted on an empty one |
 //! | ready means voting | a server that was added but not promoted is not ready |
 //! | outdated lists work | a client is served as long as its list has one current member |
 //! | procedures work | without faults, the manual's commands succeed; a removed server ends; a restore has what its backup had |

@@ -256,6 +256,8 @@ impl World {
             *own = address;
         }
         (machine.host, machine.port) = (host, port + 1);
+        let has_crashes = step.is_rough || step.meanwhile.is_some() || step.outage.is_some();
+        self.may_lack_address = has_crashes.then_some(at);
         self.start(at);
     }
 

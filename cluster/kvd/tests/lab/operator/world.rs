@@ -71,6 +71,9 @@ pub struct World {
     pub has_fault: bool,
     /// See [`Step::is_rough`].
     pub is_rough: bool,
+    /// A machine that has moved in a step with crashes. If the leader went down before the others
+    /// learned of the commit, its server cannot listen until they have elected a new one.
+    pub may_lack_address: Option<usize>,
     planned: Vec<(Instant, Planned)>,
     /// See [`FaultKind::InNextStart`].
     crash_in_next_start: Option<u64>,
@@ -99,6 +102,7 @@ impl World {
             heard: Vec::new(),
             has_fault: false,
             is_rough: false,
+            may_lack_address: None,
             planned: Vec::new(),
             crash_in_next_start: None,
             homes: Vec::new(),
@@ -153,7 +157,7 @@ impl World {
     /// Shows a step on the page, and plans its fault.
     pub fn begin(&mut self, step: &Step) {
         self.note(&step.to_string());
-        self.is_rough = step.is_rough;
+        (self.is_rough, self.may_lack_address) = (step.is_rough, None);
         self.plan(step.meanwhile);
     }
 
@@ -412,10 +416,13 @@ impl World {
         let is_asked = exit.code == 0;
         let is_restart =
             exit.code == 1 && exit.text.ends_with(&Advice::Restart(machine.id).to_string());
+        let lacks_address = exit.code == 1
+            && self.may_lack_address == Some(at)
+            && exit.text.starts_with("cannot listen at");
         let is_outvoted = exit.code == 2 && self.is_in_doubt() && !self.is_majority_right();
         if machine.is_member
             && machine.right_since.is_some()
-            && !(is_asked || is_restart || is_outvoted)
+            && !(is_asked || is_restart || lacks_address || is_outvoted)
         {
             let (name, Exit { code, text, .. }) = (machine.name.clone(), exit);
             let detail = format!("{name} has its right folder, and ends with code {code}: {text}");
