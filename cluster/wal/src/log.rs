@@ -94,6 +94,7 @@ impl Log {
         let file = self.file.as_ref().ok_or(io::ErrorKind::NotFound)?;
         let (sectors, position) = self.builder.finish(self.position);
         file.write_at(self.length, sectors)?;
+        let written = sectors.len() as u64;
         if self.options.sync {
             let begun = labrt::now();
             file.sync()?;
@@ -106,7 +107,7 @@ impl Log {
         self.folder.check_path()?;
         self.check_file()?;
 
-        self.length += sectors.len() as u64;
+        self.length += written;
         self.position = position;
         if let Some(header) = &write.header {
             self.header.clone_from(header);

@@ -191,7 +191,9 @@ impl World {
         let id = self.machines[new].id;
         self.machines[new].is_member = true;
         self.member(asked, &format!("add {server}"), &|list| is_listed(list, id));
-        self.pass(Duration::from_secs(1)); // enough to catch up
+        if labrt::random_bool(0.5) {
+            self.pass(Duration::from_secs(3)); // enough to join and to catch up
+        }
         if self.readiness(new).is_ok() {
             let name = &self.machines[new].name;
             breach("ready means voting", &format!("{name} is ready before its promotion"));

@@ -53,7 +53,7 @@ fn machines_replaced_in_place_survive_a_power_cut_and_a_restore() {
 fn crashes_and_a_copied_id_cost_no_data() {
     lab_test!(options(), || run(Program::Jobs, |seed| {
         let mistakes = [Mistake::CopiedId, Mistake::OldCopyWithoutWitness];
-        Plan::of(seed, 3, mistakes.map(|mistake| roughly(wrong(FIRST, mistake))).into())
+        Plan::of(seed, 3, mistakes.map(|mistake| roughly(wrong(Who::Leader, mistake))).into())
     }));
 }
 
