@@ -191,7 +191,9 @@ impl World {
         let id = self.machines[new].id;
         self.machines[new].is_member = true;
         self.member(asked, &format!("add {server}"), &|list| is_listed(list, id));
-        self.pass(Duration::from_secs(1)); // enough to catch up
+        if labrt::random_bool(0.5) {
+            self.pass(Duration::from_secs(3)); // enough to join and to catch up
+        }
         if self.readiness(new).is_ok() {
             let name = &self.machines[new].name;
             breach("ready means voting", &format!("{name} is ready before its promotion"));
@@ -256,6 +258,8 @@ impl World {
             *own = address;
         }
         (machine.host, machine.port) = (host, port + 1);
+        let has_crashes = step.is_rough || step.meanwhile.is_some() || step.outage.is_some();
+        self.may_lack_address = has_crashes.then_some(at);
         self.start(at);
     }
 
