@@ -21,6 +21,9 @@ pub enum Cluster {
     Crashed { node: String },
     /// The servers of a group are split into two sides. An empty side ends the partition.
     Partitioned { group: u64, one: Vec<usize>, other: Vec<usize> },
+    /// Declares the role that a node has in the test, such as `controller`. Reports and pages call
+    /// the node by this name.
+    Named { node: String, name: String },
 }
 
 /// The role of a node in its cluster. All numbers count from 0.
@@ -47,11 +50,12 @@ impl fmt::Display for Cluster {
             Cluster::ShutDown { node } => write!(f, "shut down {node}"),
             Cluster::Crashed { node } => write!(f, "crash {node}"),
             Cluster::Partitioned { one, other, .. } => write!(f, "partition {one:?} {other:?}"),
+            Cluster::Named { node, name } => write!(f, "{node} is a {name}"),
         }
     }
 }
 
-/// The faults of a schedule.
+/// The faults of a schedule, and those that a test injects by itself.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -64,6 +68,10 @@ pub enum Fault {
     Crashes { server: usize },
     /// The last fault is over.
     AllEnded,
+    /// The test changes a part of the network: all of it (no `nodes`), the connections of one
+    /// client, or the link from one server to another. `state` describes the fault, and `None` ends
+    /// it. It lasts until the next event with the same `name` and `nodes`.
+    Condition { name: String, nodes: Vec<String>, state: Option<String> },
 }
 
 impl fmt::Display for Fault {
@@ -73,6 +81,10 @@ impl fmt::Display for Fault {
             Fault::Ended { name, targets, .. } => write!(f, "{name}: ends for {targets:?}"),
             Fault::Crashes { server } => write!(f, "S{server} crashes"),
             Fault::AllEnded => f.write_str("all faults have ended"),
+            Fault::Condition { name, nodes, state } => {
+                let (of, state) = (if nodes.is_empty() { "" } else { " of " }, state.as_deref());
+                write!(f, "{name}{of}{}: {}", nodes.join(" -> "), state.unwrap_or("normal"))
+            }
         }
     }
 }

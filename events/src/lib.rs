@@ -224,7 +224,8 @@ impl Event {
         match self {
             Event::Raft(event) => event.level(),
             Event::Rpc(_) | Event::Operation(_) => Level::Debug,
-            Event::Cluster(Cluster::Member { .. }) => Level::Debug,
+            Event::Cluster(Cluster::Member { .. } | Cluster::Named { .. })
+            | Event::Fault(Fault::Condition { .. }) => Level::Debug,
             Event::Cluster(_) | Event::Fault(_) => Level::Info,
             Event::Mark(_) => Level::Trace,
             Event::Log(log) => log.level,
@@ -237,7 +238,8 @@ impl Event {
     pub fn is_declaration(&self) -> bool {
         matches!(
             self,
-            Event::Cluster(Cluster::Member { .. }) | Event::Operation(Operation::Clerk { .. })
+            Event::Cluster(Cluster::Member { .. } | Cluster::Named { .. })
+                | Event::Operation(Operation::Clerk { .. })
         )
     }
 }

@@ -6,6 +6,9 @@
 //! - [`Reporter::report`] after any possible change of the state, at the end of a critical section;
 //! - [`What::Sent`] before a call and [`What::Received`] after it, in the task that makes the call.
 //!   The page matches them with the call by this task.
+//!
+//! The page also draws the logs if it gets [`What::Entries`]. In lab tests, the crate `tester` emits
+//! that event.
 
 use std::fmt;
 
@@ -51,6 +54,28 @@ pub enum What {
     DroppedTornRecord,
     /// It was told to stop.
     Killed,
+    /// Its log has changed: from index `first` on, it now consists of exactly these entries.
+    Entries { first: u64, entries: Vec<Entry> },
+    /// A checker has found that it violates a rule, at this log index if the rule concerns one.
+    Violation { rule: String, index: Option<u64> },
+}
+
+/// A log entry, as a picture of the log shows it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Entry {
+    pub term: u64,
+    /// A hash of the command, which tells different commands with the same description apart.
+    pub hash: u32,
+    /// A short description of the command.
+    pub command: String,
+}
+
+impl Entry {
+    /// An entry that the leader of `term` has created.
+    pub fn new(term: u64, hash: u32, command: String) -> Entry {
+        Entry { term, hash, command }
+    }
 }
 
 /// The state of a server, in numbers.
@@ -301,6 +326,8 @@ impl Raft {
             What::Reported { .. } => Topic::Election,
             What::SavedSnapshot { .. } | What::InstalledSnapshot { .. } => Topic::Snapshot,
             What::Saved { .. } | What::Applied { .. } | What::DroppedTornRecord => Topic::Append,
+            What::Entries { .. } | What::Violation { index: Some(_), .. } => Topic::Append,
+            What::Violation { index: None, .. } => Topic::Election,
             What::Sent { message, .. } => message.topic(),
             What::Received { reply, .. } => reply.topic(),
             What::Members { .. } | What::Killed => Topic::Election,
@@ -315,7 +342,8 @@ impl Raft {
             What::State { .. } | What::Reported { .. } => Level::Debug,
             What::InstalledSnapshot { .. } | What::Members { .. } | What::Killed => Level::Info,
             What::SavedSnapshot { .. } => Level::Debug,
-            What::Saved { .. } | What::Applied { .. } => Level::Trace,
+            What::Saved { .. } | What::Applied { .. } | What::Entries { .. } => Level::Trace,
+            What::Violation { .. } => Level::Error,
             What::Sent { message, .. } if message.topic() == Topic::Append => Level::Trace,
             What::Received { reply, .. } if reply.topic() == Topic::Append => Level::Trace,
             What::Sent { .. } | What::Received { .. } => Level::Debug,
@@ -387,6 +415,15 @@ impl fmt::Display for What {
                 f.write_str("drops a log record that a power cut has left unfinished")
             }
             What::Killed => f.write_str("is killed"),
+            What::Entries { first, entries } => match &entries[..] {
+                [] => write!(f, "has no entries from {first} on"),
+                [Entry { term, command, .. }] => write!(f, "entry {first}@T{term} is {command}"),
+                _ => write!(f, "has {} from {first} on", counted(entries.len() as u64)),
+            },
+            What::Violation { rule, index } => {
+                write!(f, "violates the rule \"{rule}\"")?;
+                index.map_or(Ok(()), |index| write!(f, " at index {index}"))
+            }
         }
     }
 }

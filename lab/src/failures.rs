@@ -1,5 +1,6 @@
 //! The failures of `lab test`: one in detail, the others in a line each.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -15,17 +16,48 @@ const WIDTH: usize = 300;
 /// A test that has failed, and its runs with the same cause.
 pub type Failure = (String, Failed);
 
-/// The failures by cause, those with files first. The cause of most tests comes first, and tests
-/// that were not run come last.
+/// The test with which the guide of each part tells learners to begin.
+const FIRST_TESTS: [&str; 12] = [
+    "wc_1",
+    "reliable_put_2",
+    "initial_election_3a",
+    "basic_agree_3b",
+    "persist1_3c",
+    "snapshot_basic_3d",
+    "basic_4a",
+    "basic_4b",
+    "snapshot_4c",
+    "init_query_5a",
+    "join_leave_5b",
+    "concurrent_reliable_5c",
+];
+
+/// Whether the test has reached a `todo!`.
+fn is_unwritten((_, failed): &Failure) -> bool {
+    failed.report.first().is_some_and(|line| line.contains("not yet implemented"))
+}
+
+/// The failures by cause, the most useful one first.
+///
+/// Code that is not written yet comes first, in the test with which the guide begins. Otherwise the
+/// most specific report leads, and among equally specific ones the cause of most tests. Tests that
+/// were not run come last.
 pub fn by_cause(failures: &[Failure]) -> Vec<Vec<&Failure>> {
     let mut groups: BTreeMap<&Cause, (usize, Vec<&Failure>)> = BTreeMap::new();
     for (place, failure) in failures.iter().enumerate() {
         groups.entry(&failure.1.cause).or_insert((place, Vec::new())).1.push(failure);
     }
+    let is_first_test = |(test, _): &Failure| FIRST_TESTS.contains(&test.as_str());
+    let is_start = |failure: &Failure| is_unwritten(failure) && is_first_test(failure);
     let mut groups: Vec<(usize, Vec<&Failure>)> = groups.into_values().collect();
-    groups.iter_mut().for_each(|(_, group)| group.sort_by_key(|it| it.1.files.is_empty()));
+    for (_, group) in &mut groups {
+        // Only one failure of each cause has files and a story.
+        group.sort_by_key(|it| (!is_start(it), it.1.files.is_empty(), Reverse(it.1.specificity)));
+    }
     groups.sort_by_key(|(place, group)| {
-        (group[0].1.cause.kind == Cause::NOT_RUN, std::cmp::Reverse(group.len()), *place)
+        let (first, Failed { cause, specificity, .. }) = (group[0], &group[0].1);
+        let stub = (!is_start(first), !is_unwritten(first));
+        (cause.kind == Cause::NOT_RUN, stub, Reverse((*specificity, group.len())), *place)
     });
     groups.into_iter().map(|(_, group)| group).collect()
 }
@@ -36,7 +68,7 @@ pub fn describe(failures: &[Failure]) -> String {
     let groups = by_cause(failures);
     // Writing to a string cannot fail.
     for (number, group) in groups.iter().take(1 + OTHERS).enumerate() {
-        let Failed { report, files, seeds, .. } = &group[0].1;
+        let Failed { report, files, seeds, story, .. } = &group[0].1;
         let first = report.first().map_or("", String::as_str);
         if number > 0 {
             let line: String = first.chars().take(WIDTH).collect();
@@ -49,6 +81,9 @@ pub fn describe(failures: &[Failure]) -> String {
             let hidden = report.len().saturating_sub(1 + DETAILS);
             if hidden > 0 {
                 let _ = writeln!(text, "  and {hidden} more lines, which the page shows");
+            }
+            for line in story {
+                let _ = writeln!(text, "  {line}");
             }
             let is_shown = |file: &&String| ["history", "page"].contains(&name(file));
             for file in files.iter().filter(is_shown) {
@@ -90,6 +125,36 @@ mod tests {
             "files": ["trace: /t", "page: /p"], "repeat": format!("repeat {test}"),
         });
         (test.to_owned(), serde_json::from_value(json).unwrap())
+    }
+
+    fn order(failures: &[Failure]) -> Vec<&str> {
+        by_cause(failures).iter().map(|group| group[0].0.as_str()).collect()
+    }
+
+    #[test]
+    fn the_most_specific_failure_leads_with_its_story() {
+        let mut failures =
+            [("often", "x.rs:1"), ("too", "x.rs:1"), ("slow", "y.rs:2"), ("exact", "z.rs:3")]
+                .map(|(test, at)| failure(test, at, &[1]));
+        failures[2].1.specificity = runner::Specificity::Timeout;
+        failures[3].1.specificity = runner::Specificity::Cause;
+        failures[3].1.story = vec!["how it happened:".to_owned()];
+        assert_eq!(order(&failures), ["exact", "often", "slow"]);
+        assert!(describe(&failures).contains("in task #0\n  how it happened:\n  page: /p\n"));
+    }
+
+    #[test]
+    fn a_stub_leads_with_the_first_test_of_the_guide() {
+        let mut failures = [
+            ("a_stall_4a", "x.rs:1"),
+            ("b_4a", "x.rs:1"),
+            ("c_4a", "y.rs:2"),
+            ("basic_4a", "y.rs:2"),
+        ]
+        .map(|(test, at)| failure(test, at, &[1]));
+        failures.iter_mut().for_each(|(_, failed)| failed.report[0] += ": not yet implemented: 4A");
+        failures[3].1.files.clear();
+        assert_eq!(order(&failures), ["basic_4a", "a_stall_4a"]);
     }
 
     #[test]

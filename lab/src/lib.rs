@@ -11,6 +11,7 @@ pub mod code;
 mod determinism;
 pub mod drive;
 mod failures;
+mod figure;
 mod folder;
 mod hunt;
 mod interval;
@@ -90,6 +91,8 @@ enum Command {
     },
     /// Print the last run, or any other one, with one column for each node
     Log(show::LogArgs),
+    /// Draw the Raft logs at one moment of a run, as text or as an SVG figure
+    Figure(figure::Figure),
     /// Check that runs repeat: each test twice under each seed, and once more in another process
     Determinism {
         #[command(flatten)]
@@ -211,6 +214,7 @@ fn execute(command: Command) -> Result<ExitCode> {
             play::play(play::Play { build, variables: Vec::new(), port }).map(done)
         }
         Command::Log(args) => show::show(&args).map(done),
+        Command::Figure(asked) => figure::figure(&asked).map(done),
         Command::Explore(options) => programs::run("lab-explore", &[], options),
         Command::Determinism { asked, other_profile } => {
             let (passed, end) = determinism::determinism(&asked, other_profile.as_deref())?;

@@ -28,14 +28,44 @@ pub struct Replay {
     schedule: Option<PathBuf>,
 }
 
+/// The variables for the process of a test.
+type Variables = Vec<(&'static str, String)>;
+
 /// Repeats a run. Returns whether both runs are equal and pass.
 pub fn replay(asked: &Replay) -> Result<bool> {
+    let (test, seed, variables) = prepare(asked, asked.seed)?;
+    let (status, ended) = run(&test, &variables)?;
+    if status.code().is_none() {
+        log_line_by_line(&test, seed, status)?;
+    } else if !ended {
+        println!("the run ended its process: {}", describe_end(status, &[]).0);
+    }
+    Ok(status.success() && ended)
+}
+
+/// Repeats a run without printing its output, whether it passes or not. Returns its folder.
+pub fn record(asked: &Replay) -> Result<PathBuf> {
+    let (test, seed, variables) = prepare(asked, asked.seed.or(Some(1)))?;
+    let folder = runner::folder_of(test.name(), &seed.unwrap_or(1).to_string());
+    // If the run writes no trace, one of an earlier run must not be taken for it.
+    let _ = std::fs::remove_file(folder.join(view::trace::TRACE_FILE));
+    let status = test.command().envs(variables).stdout(Stdio::null()).status();
+    status.with_context(|| format!("cannot start {}", test.binary.display()))?;
+    Ok(folder)
+}
+
+/// Builds the test. Returns it with the seed, unless it is the test's own, and with its variables.
+fn prepare(asked: &Replay, seed: Option<u64>) -> Result<(Test, Option<u64>, Variables)> {
     let mut variables = vec![("LAB_REPLAY", "1".to_owned())];
     let (selection, name, seed) = match &asked.schedule {
         Some(path) => {
             let head = read_schedule(path)?;
             variables.push(("LAB_SCHEDULE", absolute(path).display().to_string()));
-            (Ok(selection_of(&head)), head.test, Some(head.seed))
+            let selection = match asked.which.lab.as_str() {
+                "" => Ok(selection_of(&head)),
+                lab => Selection::parse("lab", lab),
+            };
+            (selection, head.test, Some(head.seed))
         }
         None => {
             let Some(name) = asked.which.test.clone() else {
@@ -48,7 +78,7 @@ pub fn replay(asked: &Replay) -> Result<bool> {
                 }),
                 lab => Selection::parse("lab", lab),
             };
-            (selection, name, asked.seed)
+            (selection, name, seed)
         }
     };
     let selection = match &asked.which.binary {
@@ -60,13 +90,7 @@ pub fn replay(asked: &Replay) -> Result<bool> {
     let test = the_one(&tests, &name)?;
     variables.extend(seed.map(|seed| ("LAB_SEED", seed.to_string())));
     variables.extend(asked.expect.clone().map(|hash| ("LAB_EXPECT", hash)));
-    let (status, ended) = run(test, &variables)?;
-    if status.code().is_none() {
-        log_line_by_line(test, seed, status)?;
-    } else if !ended {
-        println!("the run ended its process: {}", describe_end(status, &[]).0);
-    }
-    Ok(status.success() && ended)
+    Ok((test.clone(), seed, variables))
 }
 
 fn read_schedule(path: &Path) -> Result<InputHead> {

@@ -125,7 +125,7 @@ pub fn show(asked: &LogArgs) -> Result<()> {
     }
 }
 
-fn nanos(seconds: Option<f64>) -> Result<Option<u64>> {
+pub(crate) fn nanos(seconds: Option<f64>) -> Result<Option<u64>> {
     match seconds {
         None => Ok(None),
         Some(seconds) if (0.0..1e9).contains(&seconds) => Ok(Some((seconds * 1e9).round() as u64)),

@@ -53,12 +53,27 @@ struct Variant {
     command: u64,
 }
 
-/// A broken invariant: its name, and a description.
-pub(crate) type Breach = (&'static str, String);
-pub(crate) type Checked = Result<(), Breach>;
+/// A broken invariant.
+#[derive(Debug)]
+pub(crate) struct Breach {
+    pub(crate) rule: &'static str,
+    /// The log index at which it is broken, if it concerns one entry.
+    pub(crate) index: Option<u64>,
+    pub(crate) detail: String,
+}
 
-pub(crate) fn breach<T>(name: &'static str, detail: String) -> Result<T, Breach> {
-    Err((name, detail))
+/// Boxed, so that the result of a check that holds fits into a register.
+pub(crate) type Checked = Result<(), Box<Breach>>;
+
+#[cold]
+pub(crate) fn breach(rule: &'static str, detail: String) -> Checked {
+    Err(Box::new(Breach { rule, index: None, detail }))
+}
+
+/// A breach that concerns the entry at `index`. The report tells the history of this entry.
+#[cold]
+pub(crate) fn breach_at(rule: &'static str, index: u64, detail: String) -> Checked {
+    Err(Box::new(Breach { rule, index: Some(index), detail }))
 }
 
 fn or_none(term: Option<u64>) -> String {
@@ -190,8 +205,9 @@ impl Group {
             }
             let found = term_at(index);
             if found != Some(committed) {
-                return breach(
+                return breach_at(
                     "leader completeness",
+                    index,
                     format!(
                         "leads T{term} without the entry committed at {index} in T{committed}; has {} there",
                         or_none(found)
@@ -229,7 +245,7 @@ impl Group {
                 or_none(known_before),
                 if known.command == command { "equal" } else { "differ" }
             );
-            return breach("log matching", detail);
+            return breach_at("log matching", index, detail);
         }
         known.before = known_before.or(before);
         Ok(())
@@ -244,7 +260,7 @@ impl Group {
             let detail = format!(
                 "commits an entry of T{term} at {index}, where one of T{known} is committed"
             );
-            return breach("state machine safety", detail);
+            return breach_at("state machine safety", index, detail);
         }
         Ok(())
     }
@@ -270,7 +286,7 @@ impl Group {
                 "the leader of T{term} counts entries up to {matched} on S{peer}, which has \
                  acknowledged {acknowledged}"
             );
-            return breach("match index", detail);
+            return breach_at("match index", matched, detail);
         }
         Ok(())
     }
@@ -291,7 +307,7 @@ impl Group {
             let detail = format!(
                 "leads T{term} without the entry committed at {index} in T{known}; has T{of} there"
             );
-            return breach("leader completeness", detail);
+            return breach_at("leader completeness", index, detail);
         }
         if committed {
             self.commits(index, of, term)?;
@@ -315,7 +331,7 @@ impl Group {
                 "applies another command at {index} than {by}\nhint: a committed entry was \
                  replaced, or an entry is delivered that is not committed, or at a wrong index"
             );
-            return breach("state machine safety", detail);
+            return breach_at("state machine safety", index, detail);
         }
         Ok(())
     }

@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use labrt::events::{self, raft::What};
 use parking_lot::Mutex;
 
-use crate::group::{Checked, Group, breach};
+use crate::group::{Breach, Checked, Group, breach, breach_at};
 use crate::state::{RaftState, Role};
 
 /// One life of one server, from its start to its crash or shutdown. Clones are handles to the same
@@ -209,15 +210,15 @@ impl Server {
             return; // the usual case, without a lock
         }
         self.check(|_, _, _| match state.term_at(index) {
-            Some(mine) if mine != of => breach(
-                "log matching",
+            Some(mine) if mine != of => breach_at(
+                "log matching", index,
                 format!(
                     "acknowledges the log of T{term} up to {index}, an entry of T{of}, but has one of \
                      T{mine} there"
                 ),
             ),
-            None if index > state.last_index() => breach(
-                "log matching",
+            None if index > state.last_index() => breach_at(
+                "log matching", index,
                 format!(
                     "acknowledges the log of T{term} up to {index}, but its own ends at {}",
                     state.last_index()
@@ -236,7 +237,7 @@ impl Server {
             Some(mine) if mine != of => {
                 let detail =
                     format!("sends entry {index} as one of T{of}, but its log has T{mine} there");
-                breach("log matching", detail)
+                breach_at("log matching", index, detail)
             }
             _ => Ok(()),
         });
@@ -320,7 +321,7 @@ impl Server {
                      snapshot (§5.3, §7)",
                     shown.delivered
                 );
-                return breach("monotonic state", detail);
+                return breach_at("monotonic state", index, detail);
             }
             shown.delivered = index;
             group.applies(me, index, command)
@@ -332,7 +333,7 @@ impl Server {
         self.check(|shown, _, _| {
             if index < shown.delivered {
                 let detail = format!("applies a snapshot up to {index} after {}", shown.delivered);
-                return breach("monotonic state", detail);
+                return breach_at("monotonic state", index, detail);
             }
             shown.delivered = index;
             Ok(())
@@ -358,7 +359,7 @@ impl Server {
                     let detail = format!(
                         "read {number} sees {index}, but {committed} was committed before it"
                     );
-                    return breach("reads see what is committed", detail);
+                    return breach_at("reads see what is committed", committed, detail);
                 }
             }
             Ok(())
@@ -378,10 +379,8 @@ impl Server {
         let Some(inner) = self.inner.as_deref() else { return Ok(()) };
         let mut members = inner.group.lock();
         let Members { group, lives } = &mut *members;
-        check(&mut lives[inner.life], group, inner.me).map_err(|(rule, detail)| Violation {
-            rule,
-            detail: format!("{}, S{}: {detail}", group.name(), inner.me),
-        })
+        let checked = check(&mut lives[inner.life], group, inner.me);
+        checked.map_err(|breach| Violation::of(*breach, group, inner.me))
     }
 }
 
@@ -396,6 +395,14 @@ pub struct Violation {
 }
 
 impl Violation {
+    /// Also emits the evidence, from which the report of the run tells its story.
+    #[cold]
+    fn of(Breach { rule, index, detail }: Breach, group: &Group, me: usize) -> Violation {
+        let what = || What::Violation { rule: rule.to_owned(), index };
+        events::emit(|| events::Raft { server: me as u32, what: what() });
+        Violation { rule, detail: format!("{}, S{me}: {detail}", group.name()) }
+    }
+
     #[cold]
     fn report(self) {
         labrt::sim::broken(self.rule, &self.detail);
@@ -493,7 +500,7 @@ impl Shown {
                 "the log ends at {}, though matched up to {acknowledged} in T{of}",
                 state.last_index()
             );
-            return breach("acknowledged entries", detail);
+            return breach_at("acknowledged entries", acknowledged, detail);
         }
         if state.role() == Role::Leader {
             self.counts(group, me, term, state)?;
@@ -573,18 +580,18 @@ impl Shown {
     fn cut(&self, term: u64, first: u64) -> Checked {
         if self.leads && self.term == term {
             let detail = format!("a leader replaced its log from {first} on");
-            return breach("leader append-only", detail);
+            return breach_at("leader append-only", first, detail);
         }
         let (of, acknowledged) = self.acknowledged;
         if of == term && first <= acknowledged {
             let detail =
                 format!("the log was cut at {first}, though matched up to {acknowledged} in T{of}");
-            return breach("acknowledged entries", detail);
+            return breach_at("acknowledged entries", first, detail);
         }
         if first <= self.commit {
             let detail =
                 format!("the log was cut at {first}, below the commit index {}", self.commit);
-            return breach("state machine safety", detail);
+            return breach_at("state machine safety", first, detail);
         }
         Ok(())
     }
@@ -611,7 +618,7 @@ impl Shown {
                 "the leader of T{} commits up to {commit}, an entry of T{of}",
                 state.term()
             );
-            return breach("commit rule", detail);
+            return breach_at("commit rule", commit, detail);
         }
         for index in (known + 1).max(state.first_index().saturating_sub(1))..=commit {
             if let Some(term) = state.term_at(index) {
@@ -636,7 +643,7 @@ impl Shown {
         let end = state.first_index().saturating_sub(1);
         if end > given {
             let detail = format!("the snapshot ends at {end}, applied is {given}");
-            return breach("snapshot within applied", detail);
+            return breach_at("snapshot within applied", end, detail);
         }
         Ok(())
     }

@@ -44,6 +44,43 @@ pub struct Failed {
     /// The files of this run, each with a name: `log: PATH`. Only one run of a test has files.
     pub files: Vec<String>,
     pub repeat: String,
+    /// The numbered steps that led to the failure, the faults in force, and the Raft logs if they
+    /// matter. Only a run with [`files`](Failed::files) has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub story: Vec<String>,
+    /// How closely the report locates the bug. Of several failures, the highest is shown first.
+    #[serde(default)]
+    pub specificity: Specificity,
+}
+
+impl Failed {
+    /// A failure without files and without a story.
+    pub(crate) fn new(
+        cause: Cause,
+        seeds: Vec<u64>,
+        report: Vec<String>,
+        repeat: String,
+    ) -> Failed {
+        let (files, story, specificity) = (Vec::new(), Vec::new(), Specificity::default());
+        Failed { cause, seeds, report, files, repeat, story, specificity }
+    }
+}
+
+/// How closely a report locates its bug, in ascending order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Specificity {
+    /// The run has reached its time limit.
+    Timeout,
+    /// A check of the test has seen a wrong result.
+    #[default]
+    Symptom,
+    /// The report names a broken rule.
+    Rule,
+    /// The report names the moment of the mistake: a violated invariant, the earlier event that an
+    /// observation contradicts, or the line at which a server panics or deadlocks.
+    Cause,
 }
 
 /// `seed 3`, or `seeds 3, 5, 8 and 20 more`.

@@ -10,6 +10,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use view::explain::Step;
+
 /// The beginning of a line with a guess.
 pub(crate) const HINT: &str = "hint: ";
 
@@ -27,14 +29,26 @@ pub struct Finding {
     /// The time at which it was recorded.
     pub(crate) seen_at: Duration,
     pub(crate) hint: Option<String>,
+    pub(crate) steps: Vec<Step>,
+    scenario: Option<String>,
+    pub(crate) lists_tasks: bool,
 }
 
 impl Finding {
     /// `rule` states the rule in a few words: "a shard arrives whole". `observed` is one line of
     /// facts, without a guess: servers, keys, versions, times.
     pub fn new(rule: &'static str, observed: impl Into<String>) -> Finding {
-        let (observed, seen_at) = (observed.into(), Duration::ZERO);
-        Finding { rule, observed, nodes: Vec::new(), caused_at: None, seen_at, hint: None }
+        Finding {
+            rule,
+            observed: observed.into(),
+            nodes: Vec::new(),
+            caused_at: None,
+            seen_at: Duration::ZERO,
+            hint: None,
+            steps: Vec::new(),
+            scenario: None,
+            lists_tasks: false,
+        }
     }
 
     /// Adds the nodes that are involved, by name. The page opens with their lanes.
@@ -47,6 +61,37 @@ impl Finding {
     /// opens on the span from then to the observation.
     pub fn caused_at(mut self, time: Duration) -> Finding {
         self.caused_at = Some(time);
+        self
+    }
+
+    /// Adds a piece of evidence: at this [time](run_time), these nodes did what `text` says, such as
+    /// "G1 accepts version 9 of k". The report numbers the steps in the order of time, and the page
+    /// marks each on the lane of its first node.
+    ///
+    /// A story has at most six steps. If there is room, the report adds the restarts of the finding's
+    /// [`nodes`](Finding::nodes), and the snapshots that they have installed.
+    pub fn step(
+        mut self,
+        time: Duration,
+        nodes: impl IntoIterator<Item = impl fmt::Display>,
+        text: impl Into<String>,
+    ) -> Finding {
+        let nodes = nodes.into_iter().map(|node| node.to_string()).collect();
+        self.steps.push(Step::new(nanos(time), nodes, text.into()));
+        self
+    }
+
+    /// Says what the test was doing at the time. It gets a line of its own, because the same bug
+    /// may also show in other scenarios.
+    pub fn scenario(mut self, scenario: impl Into<String>) -> Finding {
+        self.scenario = Some(scenario.into());
+        self
+    }
+
+    /// Makes the report list where the tasks of the finding's [`nodes`](Finding::nodes) are blocked.
+    /// Use it for a server that has stopped making progress, in a finding that ends the run.
+    pub fn with_tasks(mut self) -> Finding {
+        self.lists_tasks = true;
         self
     }
 
@@ -79,6 +124,11 @@ impl fmt::Display for Finding {
 pub fn run_time() -> Duration {
     let simulated = labrt::sim::task_context().map(|context| context.time);
     simulated.unwrap_or_else(|| Duration::from_nanos(labrt::now().as_nanos()))
+}
+
+/// A time of the run in nanoseconds, as traces have it.
+pub(crate) fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// The findings and hints of a run, in the order in which they were recorded.
@@ -129,6 +179,9 @@ impl Notes {
             line.insert_str(0, "then: ");
         }
         lines.append(&mut facts);
+        if let Some(scenario) = self.first().and_then(|finding| finding.scenario.as_ref()) {
+            lines.insert(lines.len().min(1), format!("test scenario: {scenario}"));
+        }
         let of_finding = self.findings.first().and_then(|finding| finding.hint.as_ref());
         let recorded = of_finding.into_iter().chain(&self.hints);
         for hint in recorded.map(|hint| format!("{HINT}{hint}")).chain(own_hints) {

@@ -161,13 +161,9 @@ static ENDLESS: OnceLock<String> = OnceLock::new();
 fn not_run(test: &TestId, settings: &Settings, other: &str) -> Judgement {
     let what = format!("FAIL {}: not run, because {other} does not end", test.name());
     let seed = settings.seed.unwrap_or(1).to_string();
-    let failed = Failed {
-        cause: Cause { kind: Cause::NOT_RUN.to_owned(), at: None },
-        seeds: Vec::new(),
-        report: vec![what.clone()],
-        files: Vec::new(),
-        repeat: report::repeat_command(test, settings, &seed),
-    };
+    let cause = Cause { kind: Cause::NOT_RUN.to_owned(), at: None };
+    let repeat = report::repeat_command(test, settings, &seed);
+    let failed = Failed::new(cause, Vec::new(), vec![what.clone()], repeat);
     Judgement { text: what + "\n", failures: vec![failed], ..Judgement::default() }
 }
 

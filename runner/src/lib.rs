@@ -28,6 +28,7 @@
 
 mod cause;
 mod clock;
+mod evidence;
 mod finding;
 mod graded;
 mod input;
@@ -46,7 +47,7 @@ mod target;
 mod test_id;
 mod worker;
 
-pub use cause::{Cause, Failed, some_of};
+pub use cause::{Cause, Failed, Specificity, some_of};
 pub use clock::Stopwatch;
 pub use finding::{Finding, run_time};
 pub use input::InputHead;

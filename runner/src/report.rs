@@ -12,6 +12,9 @@
 //! | `run.json` | test, seed, verdict, report, and the point at which the run was stopped |
 //! | `run.html` | the page of the run, which [`view`] makes from the other files |
 //!
+//! The trace is read once. From it and from the [evidence](crate::evidence), [`view`] makes the story
+//! of the failure, which the terminal and the page both show.
+//!
 //! The second run also takes [looks](labrt::sim::look_between_steps) at its servers, so it may have
 //! further findings for the report. If the looks have changed its path, it is repeated without.
 //!
@@ -24,14 +27,16 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use labrt::sim::{Divergence, FailureKind};
 use parking_lot::Mutex;
-use view::HistoryFile;
+use view::explain::Explanation;
 use view::trace::{TEXT_FILE, TRACE_FILE, Writer};
+use view::{HistoryFile, Timeline};
 
 use crate::cause::{Cause, Failed};
+use crate::evidence::{evidence, specificity};
+use crate::finding::nanos;
 use crate::record::{FailedRun, Highlight, Outcome, Written};
 use crate::run::{Case, Keep, run_keeping};
 use crate::settings::{Backend, Settings};
@@ -46,10 +51,11 @@ pub(crate) fn describe(case: Case<'_>, outcome: &Outcome) -> (String, Failed) {
     let seeds = outcome.seed.into_iter().collect();
     let repeat = repeat_command(test, settings, &outcome.name());
     if settings.report.is_some() && !DESCRIBED.lock().insert(cause.clone()) {
-        let (report, files) = (brief(test, outcome, None), Vec::new());
-        return (String::new(), Failed { cause, seeds, report, files, repeat });
+        let failed = Failed::new(cause, seeds, brief(test, outcome, None), repeat);
+        return (String::new(), Failed { specificity: specificity(outcome), ..failed });
     }
-    let Files { lines: files, divergence, second } = write_files(case, outcome);
+    let Files { lines: files, divergence, second, explanation } = write_files(case, outcome);
+    let Explanation { clue, lines: story, .. } = explanation;
     let described = second.as_ref().unwrap_or(outcome);
     let mut text = outcome.output.clone();
     text.push_str(&headline(test, described));
@@ -71,43 +77,24 @@ pub(crate) fn describe(case: Case<'_>, outcome: &Outcome) -> (String, Failed) {
     if outcome.is_endless() {
         actions.clear();
     }
-    let mut notes: Vec<String> = suspect(&folder, test, described).into_iter().collect();
-    notes.extend(divergence.map(|divergence| format!("NOT REPEATABLE: {divergence}")));
+    let mut notes = Vec::from_iter(divergence.map(|it| format!("NOT REPEATABLE: {it}")));
     notes.extend(actions.into_iter().flat_map(|action| action(&failed)));
-    let clue = waiting(&folder, outcome);
     // Writing to a string cannot fail.
-    for line in clue.iter().chain(&files).chain(&notes) {
+    for line in clue.iter().chain(&story).chain(&files).chain(&notes) {
         let _ = writeln!(text, "  {line}");
     }
     let _ = writeln!(text, "repeat with: {repeat}");
     let mut report = brief(test, described, clue);
     report.extend(notes);
-    (text, Failed { cause, seeds, report, files, repeat })
+    (
+        text,
+        Failed { cause, seeds, report, files, repeat, story, specificity: specificity(described) },
+    )
 }
 
 /// The causes with files in this process. The `lab` command shows one failure of each cause, and
 /// writing the files takes longer than the run.
 static DESCRIBED: Mutex<BTreeSet<Cause>> = Mutex::new(BTreeSet::new());
-
-/// The calls that a node has made in vain, if the run has failed because somebody waits.
-fn waiting(folder: &Path, outcome: &Outcome) -> Option<String> {
-    let is_over_time = outcome.kind == Some(FailureKind::TimeLimit);
-    let has_waited = outcome.run.record.lock().has_waited;
-    let in_vain = is_over_time.then(|| view::in_vain(folder).ok()?).flatten();
-    in_vain.or_else(|| (is_over_time || has_waited).then(|| view::longest_wait(folder).ok()?)?)
-}
-
-/// The message that broke a safety rule. Replies to heartbeats follow an election at once, so only
-/// votes can have decided it.
-fn suspect(folder: &Path, test: &TestId, outcome: &Outcome) -> Option<String> {
-    let failure = outcome.failure.as_ref().filter(|it| it.kind == FailureKind::Breach)?;
-    if outcome.run.record.lock().notes.first().is_some() {
-        return None; // the report is about the finding
-    }
-    let is_election = failure.cause.as_deref() == Some("election safety");
-    let method = if is_election { "Vote" } else { "" };
-    view::last_message(folder, &shown(test, outcome).failure?, method).ok()?
-}
 
 /// The tasks that are listed of a run that came to a standstill.
 const TASKS: usize = 6;
@@ -139,7 +126,14 @@ fn brief(test: &TestId, outcome: &Outcome, cause: Option<String>) -> Vec<String>
             more => report.push(format!("and {more} more tasks")),
         }
     }
-    let mut report = outcome.run.record.lock().notes.report(report);
+    let notes = outcome.run.record.lock().notes.clone();
+    if let Some(finding) = notes.first().filter(|finding| finding.lists_tasks) {
+        let mut tasks =
+            Vec::from_iter(failure.tasks.iter().filter(|it| finding.nodes.contains(&it.node)));
+        tasks.sort_by_key(|task| task.since);
+        report.extend(tasks.iter().take(TASKS).map(ToString::to_string));
+    }
+    let mut report = notes.report(report);
     if let Some(first) = report.first_mut() {
         first.insert_str(0, &start(test, outcome));
     }
@@ -188,6 +182,7 @@ struct Files {
     divergence: Option<String>,
     /// The second run, if it has taken the same path.
     second: Option<Outcome>,
+    explanation: Explanation,
 }
 
 /// Repeats a run, and writes its events into `folder`.
@@ -235,7 +230,7 @@ fn write_files(case: Case<'_>, outcome: &Outcome) -> Files {
         let Written { name, path, result } = written;
         let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let result = result.map(|highlight| match name {
-            "history" => {
+            "history" | "timeline" => {
                 let Highlight { marked, focus, text } = highlight;
                 shown.histories.push(HistoryFile { file, marked });
                 shown.focus = shown.focus.or(focus);
@@ -248,16 +243,21 @@ fn write_files(case: Case<'_>, outcome: &Outcome) -> Files {
         });
         note(name, &path, result);
     }
+    let (mut divergence, mut explanation) = (None, Explanation::default());
+    let mut page = Ok(());
+    if let Some(Ok(_)) = traced {
+        // A second run that has taken another path explains nothing about the first.
+        page = draw(&folder, &mut shown, second.as_ref()).map(|found| explanation = found);
+    }
     if let Err(error) = shown.write(&folder) {
         note(view::RUN_FILE, &folder, Err(error));
     }
-    let mut divergence = None;
     let path = folder.join(TEXT_FILE);
     match traced {
         Some(Ok((traced, written))) => {
             note("log", &path, written);
             note("trace", &folder.join(TRACE_FILE), Ok(()));
-            note("page", &folder.join(view::PAGE_FILE), view::draw(&folder).map(drop));
+            note("page", &folder.join(view::PAGE_FILE), page);
             divergence = compare(case, outcome, &traced);
         }
         Some(Err(error)) => note("log", &path, Err(error)),
@@ -266,7 +266,19 @@ fn write_files(case: Case<'_>, outcome: &Outcome) -> Files {
         }
         None => {}
     }
-    Files { lines, divergence, second }
+    Files { lines, divergence, second, explanation }
+}
+
+/// Reads the trace in `folder`, adds the story of the failure to `shown`, and writes the page.
+fn draw(folder: &Path, shown: &mut view::Run, traced: Option<&Outcome>) -> io::Result<Explanation> {
+    shown.read_files(folder)?;
+    let mut timeline = Timeline::open(&folder.join(TRACE_FILE))?;
+    timeline.add_histories(shown);
+    let explanation = traced.and_then(evidence).map(|it| timeline.explain(shown, &it));
+    let explanation = explanation.unwrap_or_default();
+    shown.story.clone_from(&explanation.story);
+    fs::write(folder.join(view::PAGE_FILE), timeline.into_page(shown))?;
+    Ok(explanation)
 }
 
 /// Creates the folder, or removes the files of an earlier run from it. A schedule is kept.
@@ -285,7 +297,6 @@ fn empty_folder(folder: &Path) -> io::Result<()> {
 /// The description of the run for the page.
 pub(crate) fn shown(test: &TestId, outcome: &Outcome) -> view::Run {
     let seed = outcome.seed.map_or_else(String::new, |seed| format!(", seed {seed}"));
-    let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
     let mut shown = view::Run::default();
     if let Some(finding) = outcome.run.record.lock().notes.first() {
         (shown.focus, shown.since) = (Some(nanos(finding.seen_at)), finding.caused_at.map(nanos));
@@ -343,13 +354,13 @@ fn first_difference(case: Case<'_>, seed: u64) -> String {
 /// repeats.
 pub(crate) fn replay(case: Case<'_>, outcome: &Outcome, expect: Option<u64>) -> (String, bool) {
     let test = case.test;
-    let Files { lines, divergence, second } = write_files(case, outcome);
+    let Files { lines, divergence, second, explanation } = write_files(case, outcome);
     let mut text = outcome.output.clone();
     if !outcome.verdict.is_pass() {
         text.push_str(&headline(test, second.as_ref().unwrap_or(outcome)));
     }
     // Writing to a string cannot fail.
-    for line in lines {
+    for line in explanation.lines.iter().chain(&lines) {
         let _ = writeln!(text, "  {line}");
     }
     let (Some(got), Some(seed)) = (outcome.trace_hash, outcome.seed) else {

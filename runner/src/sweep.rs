@@ -112,13 +112,9 @@ fn describe(case: Case<'_>, count: u64, watch: Stopwatch, sums: &Sums) -> (Strin
             group.seeds.push(*seed);
             continue;
         }
-        groups.push(Failed {
-            cause: cause.clone(),
-            seeds: vec![*seed],
-            report: vec![format!("FAIL {name} ({unit} {seed}): {what}")],
-            files: Vec::new(),
-            repeat: report::repeat_command(test, settings, &seed.to_string()),
-        });
+        let report = vec![format!("FAIL {name} ({unit} {seed}): {what}")];
+        let repeat = report::repeat_command(test, settings, &seed.to_string());
+        groups.push(Failed::new(cause.clone(), vec![*seed], report, repeat));
         let _ = writeln!(text, "{name} {unit} {seed}: {what}");
     }
     for group in groups.iter().filter(|group| group.seeds.len() > 1) {

@@ -13,7 +13,7 @@ use raft::Role;
 /// Servers that start elections of one term within this time do so at the same moment.
 const AT_ONCE: Duration = Duration::from_millis(20);
 
-/// A candidate that does not start another election within this time waits for ever.
+/// A candidate that starts no new election within this time is considered stuck.
 const WAITS_FOR_EVER: Duration = Duration::from_secs(2);
 
 /// The elections of a simulated run. Records nothing on threads.
@@ -111,7 +111,7 @@ impl Activity {
         elections
     }
 
-    /// The present leader, as text for a report.
+    /// The present leader, for a failure message.
     pub(crate) fn leader(&self, names: &[String]) -> String {
         let servers = self.servers.lock();
         let leads = |name: &String| servers.get(name)?.leads;
@@ -122,7 +122,7 @@ impl Activity {
         }
     }
 
-    /// Explains, as text for a report, why a group makes no progress: the present or last leader,
+    /// Explains, for a failure message, why a group makes no progress: the present or last leader,
     /// the elections since, the reason for a rejected vote, and the time of the last commit. A
     /// leader that is not `connected` cannot serve.
     pub(crate) fn situation(&self, names: &[String], connected: &[bool]) -> String {

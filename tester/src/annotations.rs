@@ -1,4 +1,4 @@
-//! Annotations of a run: faults, checks and notes with times, shown beside its history.
+//! Annotations of a run: faults, checks and notes, which the page shows on its timeline.
 //!
 //! Each cluster has its own recorder, so tests that run at the same time do not mix. The cluster
 //! records its faults; tests add notes. Times come from [`labrt::now`], as the times of histories

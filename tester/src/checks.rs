@@ -1,4 +1,4 @@
-//! Passes the view that tests have of a Raft to the invariant checker.
+//! Checks a Raft from outside, through its public API, and passes what it sees to `raftcheck`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,19 +14,20 @@ use crate::activity::{self, Activity};
 use crate::inside::{self, Judge, Viewer};
 use crate::invariants;
 
-/// The time between two looks at the state of a Raft. A server leads for longer, because another
-/// leader must first reach it.
+/// How often the state of a Raft is polled. No leadership is shorter than this, because a server
+/// steps down only after a message from a newer term has reached it.
 const POLL_INTERVAL: Duration = Duration::from_millis(4);
 
-/// A term that a server has shown for so long must survive its restart. A task may be held up for a
-/// shorter time between a change and its save.
+/// A term that a server has reported for this long must survive a restart. For a shorter time, a
+/// task may be delayed between changing the term and saving it.
 const SAVED_AFTER: Duration = Duration::from_millis(200);
 
-/// If the answer takes this long, a task of the server waits while it holds a lock: tasks with a
-/// lock are never held up. The observer itself may be, for a shorter time.
+/// If `Raft::state` takes this long, a task of the server must be blocking while it holds the lock,
+/// because the simulator never delays such a task. It may delay the observer, but for less.
 const SLOW: Duration = Duration::from_millis(150);
 
-/// The number of slow answers in a life after which the run fails. A node may be paused meanwhile.
+/// The run fails after this many slow answers from one incarnation of a server. A few can be
+/// innocent, because the node may have been paused.
 const SLOW_ANSWERS: usize = 5;
 
 /// A leader that renews its term does so again within this time.
@@ -67,27 +68,28 @@ impl SavedLog {
     }
 }
 
-/// Checks one life of one server without a view into its Raft: it uses the commands that the
-/// service receives and the state that Raft reports. It is part of
-/// [`ServerSetup`](crate::ServerSetup). On threads it checks nothing.
+/// Checks one incarnation of a server, from its start to its crash or shutdown, without access to
+/// the internals of its Raft. It uses only the commands that the service receives and the state
+/// that Raft reports. You get it from [`ServerSetup`](crate::ServerSetup). On threads it checks
+/// nothing.
 #[derive(Clone, Default)]
 pub struct ServiceChecks {
     server: raftcheck::Server,
     me: usize,
     disk: Option<Persister>,
-    /// Set when this life of the server has ended.
+    /// Set when this incarnation of the server has ended.
     over: Arc<AtomicBool>,
-    /// The term at the last look; 0 before the first one.
+    /// The term at the last poll; 0 before the first one.
     term: Arc<AtomicU64>,
-    /// `None` unless the run takes looks.
+    /// `None` unless the run samples its servers, which only the repetition of a failed run does.
     viewing: Option<Arc<Viewing>>,
 }
 
-/// The inside view of one life.
+/// Samples the internals of one incarnation.
 struct Viewing {
     judge: Arc<Judge>,
-    /// Set from [`show`](ServiceChecks::show) until the life ends. The handle must not keep the
-    /// Raft alive any longer, or the run would differ from one without looks.
+    /// Set from [`show`](ServiceChecks::show) until the server stops. The handle must not keep the
+    /// Raft alive any longer, or the run would differ from one without sampling.
     shown: Mutex<Option<(Raft, Viewer)>>,
 }
 
@@ -104,7 +106,7 @@ impl ServiceChecks {
         ServiceChecks { server, me, disk: Some(disk.clone()), viewing, ..ServiceChecks::default() }
     }
 
-    /// The service was given this command.
+    /// Records that the service has received this command from the apply channel.
     pub fn applied(&self, index: u64, command: &[u8]) {
         self.emit_applied(index);
         self.server.applied(index, raftcheck::hash(command));
@@ -129,13 +131,13 @@ impl ServiceChecks {
         }
     }
 
-    /// Shows the server in the log and on the page of a failed run, whatever its Raft emits: term,
-    /// role, snapshots and the progress in the apply channel, and the log and the indexes if the
-    /// Raft has `inside`. A log that breaks a rule of Figure 3 becomes a finding. Call it on the
-    /// server's node, after its start.
+    /// Makes the server visible in the log and on the page of a failed run, even if its Raft emits
+    /// no events: its term, role, snapshots and progress in the apply channel. If the Raft
+    /// implements `inside`, its log and indexes are shown too, and a log that violates a property
+    /// of Figure 3 becomes a finding. Call this on the server's node, after starting it.
     ///
-    /// This happens only when a run is repeated for its report, so it costs other runs nothing.
-    /// It does nothing if the Raft shows its state to the checker.
+    /// Sampling happens only while a failed run is repeated for its report, so other runs pay
+    /// nothing. It is skipped for a Raft that passes its own steps to the checker.
     pub fn show(&self, raft: &Raft) {
         let (Some(viewing), Some(disk)) = (self.viewing.clone(), self.disk.clone()) else { return };
         if self.server.shows_state() || viewing.shown.lock().is_some() {
@@ -154,7 +156,7 @@ impl ServiceChecks {
         });
     }
 
-    /// Whether looks emit the term and the role of the server.
+    /// Whether sampling already emits the term and the role of the server.
     fn is_shown(&self) -> bool {
         let is_seen =
             |it: &Arc<Viewing>| it.shown.lock().as_ref().is_some_and(|it| it.1.sees_role());
@@ -166,10 +168,9 @@ impl ServiceChecks {
         self.server.leads(term);
     }
 
-    /// Looks at the term and the role of the server every few milliseconds, until it ends. So a
-    /// second leader of a term is noticed, and reports, the log and the page name terms and
-    /// leaders, whatever the Raft shows of itself. It includes [`show`](ServiceChecks::show). Call
-    /// it on the server's node, after its start.
+    /// Polls the term and the role of the server every few milliseconds, until it stops. This
+    /// detects two leaders in one term, and lets reports name terms and leaders for any Raft. It
+    /// includes [`show`](ServiceChecks::show). Call this on the server's node, after starting it.
     ///
     /// Does nothing if the Raft shows its state to the checker, or on threads.
     pub fn watch(&self, raft: &Raft) {
@@ -297,7 +298,7 @@ impl ServiceChecks {
         self.disk.as_ref().is_some_and(Persister::is_instant)
     }
 
-    /// Ends this life.
+    /// Stops watching this incarnation.
     pub(crate) fn end(&self) {
         self.over.store(true, Ordering::Relaxed);
         let shown = self.viewing.as_ref().and_then(|viewing| viewing.shown.lock().take());

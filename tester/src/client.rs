@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use labrpc::{Answer, CallError, ClientEnd, LinkFaults, Method, Network, Request, Transport};
-use labrt::events::{self, Cluster, Member};
+use labrt::events::{self, Cluster, Fault, Member};
 use parking_lot::Mutex;
 
 use crate::must::must;
@@ -62,7 +62,34 @@ impl Client {
         let made = AtomicU64::new(0);
         let client = Client { inner: Arc::new(Inner { network, number, made, reach }) };
         events::emit(|| Cluster::Member { node: client.node(), member: Member::Client { number } });
+        if client.inner.reach.lock().allowed.is_some() {
+            client.emit_reach();
+        }
         client
+    }
+
+    /// Gives the client a role, such as `controller`, by which reports and pages then call it.
+    /// Several clients with the same role are numbered.
+    pub fn set_role(&self, role: &str) {
+        events::emit(|| Cluster::Named { node: self.node(), name: role.to_owned() });
+    }
+
+    /// Tells the report and the page which servers the client can reach from now on.
+    fn emit_reach(&self) {
+        events::emit(|| {
+            let name = |server: &ServerName| match server.group {
+                0 => format!("S{}", server.index),
+                group => format!("G{group}.S{}", server.index),
+            };
+            let reach = self.inner.reach.lock();
+            let state = reach.allowed.as_ref().map(|allowed| {
+                match allowed.iter().map(name).collect::<Vec<_>>().join(", ") {
+                    none if none.is_empty() => "disconnected".to_owned(),
+                    names => format!("reaches only {names}"),
+                }
+            });
+            Fault::Condition { name: "connections".to_owned(), nodes: vec![self.node()], state }
+        });
     }
 
     /// Its number among the clients of the cluster, from 0.
@@ -164,6 +191,7 @@ impl Client {
     /// Connects the client to all servers, including servers of which it has no client end yet.
     pub fn connect_all(&self) {
         self.inner.reach.lock().allowed = None;
+        self.emit_reach();
         self.enable(true, |_, _| true);
     }
 
@@ -171,6 +199,7 @@ impl Client {
     /// as they are.
     pub fn connect_to(&self, servers: &[ServerName]) {
         self.inner.reach.lock().allowed = Some(servers.iter().copied().collect());
+        self.emit_reach();
         self.enable(true, |reach, server| reach.allows(server));
     }
 
@@ -183,6 +212,7 @@ impl Client {
     /// Cuts the client off from all servers, including servers of which it has no client end yet.
     pub fn disconnect_all(&self) {
         self.inner.reach.lock().allowed = Some(BTreeSet::new());
+        self.emit_reach();
         self.enable(false, |_, _| true);
     }
 

@@ -13,6 +13,7 @@ use runner::{CleanUp, Highlight, Run, Stopwatch, cancel_clean_up, current, on_cl
 
 use crate::annotations::{Annotations, Kind};
 use crate::client::Client;
+use crate::conditions;
 use crate::fatal;
 use crate::group::Group;
 use crate::invariants;
@@ -27,12 +28,15 @@ pub const GROUP_0: u64 = 0;
 /// in the course's tests.
 const LEAK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Groups of servers, their clients and the network between them: the course's `Config`. Clones are
-/// handles to the same cluster.
+/// How reports describe an unreliable network.
+const UNRELIABLE: &str = "delays and drops messages";
+
+/// A simulated deployment: groups of servers, their clients, and the network between them. It
+/// corresponds to the course's `Config`. Clones are handles to the same cluster.
 ///
-/// A lab test makes one, calls [`begin`](Cluster::begin), does its work, calls
-/// [`end`](Cluster::end). It is cleaned up after the body of the test, unless the test does so
-/// itself.
+/// A test creates one, calls [`begin`](Cluster::begin), does its work, and calls
+/// [`end`](Cluster::end). The cluster is cleaned up automatically when the body of the test
+/// returns.
 #[derive(Clone)]
 pub struct Cluster {
     inner: Arc<Inner>,
@@ -120,6 +124,9 @@ impl Cluster {
         group.start_servers();
         let start = labrt::now();
         network.set_reliable(options.reliable);
+        if !options.reliable {
+            conditions::network("network", Some(UNRELIABLE));
+        }
         let state = State {
             groups: BTreeMap::from([(GROUP_0, group)]),
             past_lives: BTreeMap::new(),
@@ -149,12 +156,12 @@ impl Cluster {
         cluster
     }
 
-    /// The network, for faults without a method of this type.
+    /// The underlying network, for faults that this type has no method for.
     pub fn network(&self) -> &Network {
         &self.inner.network
     }
 
-    /// The time line of this cluster.
+    /// The timeline of this cluster.
     pub fn annotations(&self) -> &Annotations {
         &self.inner.annotations
     }
@@ -166,6 +173,7 @@ impl Cluster {
 
     /// Makes the network reliable or unreliable.
     pub fn set_reliable(&self, reliable: bool) {
+        conditions::network("network", (!reliable).then_some(UNRELIABLE));
         self.inner.network.set_reliable(reliable);
     }
 
@@ -174,12 +182,13 @@ impl Cluster {
         self.inner.network.is_reliable()
     }
 
-    /// Whether replies may be held back for long.
+    /// Sets whether the network may delay replies for seconds, which reorders them.
     pub fn set_long_reordering(&self, on: bool) {
+        conditions::network("replies", on.then_some("some are delayed for seconds"));
         self.inner.network.set_long_reordering(on);
     }
 
-    /// Whether calls to servers that cannot be reached take long to fail.
+    /// Sets whether a call to an unreachable server takes seconds to fail.
     pub fn set_long_delays(&self, on: bool) {
         self.inner.network.set_long_delays(on);
     }

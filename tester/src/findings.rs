@@ -1,12 +1,16 @@
-//! Observations of a harness, for the report and the page of a run.
+//! Lets a test harness report broken rules and their evidence.
 
 use std::sync::Arc;
 
 use labrt::events::{self, Service};
 use runner::{Finding, Run};
 
-/// Records the observations of a harness. Clones belong to the same run, and any task may use them.
-/// Recording never waits and uses no random numbers.
+/// Collects what a test harness observes, for the report and the page of the run. A bug often shows
+/// long before a check fails, so a harness can record a [`Finding`] at that moment and let the run
+/// continue.
+///
+/// Clones belong to the same run, and any task may use them. Recording never blocks and draws no
+/// random numbers.
 ///
 /// ```
 /// use tester::{Backend, Finding, Findings, ServerName, TestOptions};
@@ -44,9 +48,9 @@ impl Findings {
         labrt::sim::breach(finding.rule(), finding.observed())
     }
 
-    /// Adds a line that begins with `hint:` to the report, if the run fails. Give a hint only if
-    /// its premise has held in this run. A message of [`fatal!`](crate::fatal!) may also contain
-    /// such lines, behind its first one.
+    /// Adds a guess at the cause to the report, as a line that begins with `hint:`. A wrong hint
+    /// sends the reader to correct code, so give one only if something in this run supports it. A
+    /// message of [`fatal!`](crate::fatal!) may also contain such lines after its first one.
     pub fn hint(&self, guess: impl Into<String>) {
         self.0.hint(guess.into());
     }

@@ -42,7 +42,7 @@ struct Inner {
     names: Vec<String>,
     /// The group's identity in the invariant checker, in a simulation.
     checked_as: Option<GroupId>,
-    /// The checker of the inside views, in a run that takes looks.
+    /// Checks the samples of the servers' logs, in a run that takes them.
     judge: Option<Arc<Judge>>,
     starter: Starter,
     annotations: Arc<Annotations>,
@@ -298,7 +298,7 @@ impl Group {
         let slot = &mut servers.slots[i];
         if slot.hosted.is_some() {
             drop(servers);
-            fatal!("{} is running: its disk cannot be exchanged", self.inner.names[i]);
+            fatal!("{} is running: shut it down before you erase its disk", self.inner.names[i]);
         }
         slot.disk = slot.disk.emptied();
     }
@@ -367,7 +367,7 @@ impl Group {
         self.inner.servers.lock().lives.iter().copied().max().unwrap_or(0)
     }
 
-    /// Nodes of earlier lives whose tasks have not ended, with the number of tasks.
+    /// The nodes, including those of earlier incarnations, that still have tasks.
     pub(crate) fn survivors(&self) -> Vec<Node> {
         let servers = self.inner.servers.lock();
         let nodes = servers.slots.iter().map(|slot| &slot.node).chain(&servers.past);
@@ -437,6 +437,17 @@ impl Group {
     pub fn set_link(&self, from: usize, to: usize, faults: LinkFaults) {
         self.check(from);
         self.check(to);
+        if from != to {
+            crate::conditions::link(&self.inner.names[from], &self.inner.names[to], &faults);
+        }
+        self.change_link(from, to, faults);
+    }
+
+    /// Like [`set_link`](Group::set_link), for a fault schedule, which reports its faults itself.
+    #[track_caller]
+    pub(crate) fn change_link(&self, from: usize, to: usize, faults: LinkFaults) {
+        self.check(from);
+        self.check(to);
         let mut servers = self.inner.servers.lock();
         if let Some(end) = servers.slots[from].ends.get(to) {
             must(self.inner.network.set_link(end.as_str(), faults.clone()));
@@ -483,15 +494,15 @@ impl Group {
         self.inner.annotations.servers(self.inner.gid, &connected, &crashed);
     }
 
-    /// The node of the current life of server `i`.
+    /// The node of the current incarnation of server `i`.
     pub fn node(&self, i: usize) -> Node {
         self.check(i);
         self.inner.servers.lock().slots[i].node.clone()
     }
 
-    /// Explains, as text for a report, why the group may make no progress: the last leader,
-    /// rejected votes with their reasons, and the time of the last commit. Empty on threads. A
-    /// guess at the cause becomes a [hint](crate::Findings::hint).
+    /// Describes why the group may be making no progress, for a failure message: the last leader,
+    /// rejected votes with their reasons, and the time of the last commit. If the elections follow
+    /// a known pattern, it also records a [hint](crate::Findings::hint). Empty on threads.
     pub fn situation(&self) -> String {
         match labrt::is_simulated() {
             true => Activity::of_run().situation(&self.inner.names, &self.connected()),

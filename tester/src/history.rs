@@ -1,5 +1,5 @@
-//! Histories of any service: records operations and decides whether a correct service could have
-//! given the answers.
+//! Checks any service for linearizability: records its operations, and decides whether a single
+//! correct server could have given the same answers.
 //!
 //! ```
 //! use porcupine::{Model, Step};
@@ -43,22 +43,16 @@
 
 use std::fmt::Debug;
 use std::fmt::Write as _;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use labrt::events::{self, Operation as Event};
 use parking_lot::Mutex;
 use porcupine::{Budget, Model, Operation, Options, Verdict, check_operations, explain};
-use runner::{Highlight, Stopwatch, current, fatal, inconclusive};
+use runner::{Highlight, Stopwatch, current, fatal};
 
-use crate::Kind;
 use crate::cluster::Cluster;
-
-/// Steps the search may take for one partition of the history.
-const STEPS: u64 = 20_000_000;
-
-/// Bytes the search may hold for one partition.
-const MEMORY: usize = 1 << 30;
+use crate::recording::{self, Contradiction, Recorder};
 
 /// Wall-clock time of a check inside a run. The search never lets other tasks run, and a simulated
 /// task that runs for 10 s of CPU time without a switch counts as an endless loop.
@@ -66,7 +60,8 @@ const TIME: Duration = Duration::from_secs(8);
 
 /// The recorded operations on a cluster. Clones are handles to the same history.
 ///
-/// If the run fails, the history and an explanation are written to `operations.txt` beside the log.
+/// If the run fails, the history and an explanation are written to `operations.txt` next to the log.
+/// The report lists the operations that contradict each other, and the page marks them.
 pub struct History<M: Model> {
     cluster: Cluster,
     model: Arc<M>,
@@ -76,24 +71,16 @@ pub struct History<M: Model> {
 /// Never held across a call to the service.
 struct Ops<M: Model> {
     list: Vec<Op<M>>,
-    clients: i64,
-    /// The last time stamp, in nanoseconds. No two stamps are equal, so the order is known even
-    /// when the clock of the simulation stands still.
-    last: u64,
+    recorder: Recorder,
 }
 
 struct Op<M: Model> {
     client: i64,
+    /// The call has returned an error, so the operation may still take effect at any time.
+    is_abandoned: bool,
     call: u64,
     input: M::Input,
     returned: Option<(u64, M::Output)>,
-}
-
-impl<M: Model> Ops<M> {
-    fn stamp(&mut self) -> u64 {
-        self.last = labrt::now().as_nanos().max(self.last + 1);
-        self.last
-    }
 }
 
 impl<M: Model> Clone for History<M> {
@@ -111,29 +98,53 @@ where
 {
     /// An empty history of a service that `model` describes.
     pub fn new(cluster: &Cluster, model: M) -> History<M> {
-        let ops = Arc::new(Mutex::new(Ops { list: Vec::new(), clients: 0, last: 0 }));
+        let ops = Arc::new(Mutex::new(Ops { list: Vec::new(), recorder: Recorder::default() }));
         let history = History { cluster: cluster.clone(), model: Arc::new(model), ops };
-        let (model, ops) = (Arc::clone(&history.model), Arc::clone(&history.ops));
-        // The cluster belongs to the run, but the artifact is written after the run. So the closure
+        history.write_after_run();
+        history
+    }
+
+    /// Registers the files of a failed or replayed run: one for people, and one for the page.
+    fn write_after_run(&self) {
+        // The cluster belongs to the run, but the files are written after the run. So the closures
         // must not hold the cluster.
+        let (model, ops) = (Arc::clone(&self.model), Arc::clone(&self.ops));
+        let found: Arc<OnceLock<Highlight>> = Arc::default();
+        let explained = Arc::clone(&found);
         current().artifact("operations", "operations.txt", move |path, failed| {
             let operations = operations(&ops.lock());
             if operations.is_empty() {
                 return Ok(None);
             }
-            let explanation = failed.then(|| explanation(&*model, &operations)).flatten();
-            std::fs::write(path, text(&*model, &operations, explanation.as_deref()))?;
-            let text = explanation.unwrap_or_default();
-            Ok(Some(Highlight { text, ..Highlight::default() }))
+            let contradiction = failed.then(|| contradiction(&*model, &operations)).flatten();
+            let explanation = contradiction.as_ref().map(|it| it.text.as_str());
+            std::fs::write(path, text(&*model, &operations, explanation))?;
+            Ok(Some(
+                contradiction
+                    .map(|it| explained.get_or_init(|| it.into()).clone())
+                    .unwrap_or_default(),
+            ))
         });
-        history
+        let ops = Arc::clone(&self.ops);
+        current().artifact("timeline", "operations.jsonl", move |path, _| {
+            let Some(highlight) = found.get() else { return Ok(None) };
+            let line = |op: &Op<M>| {
+                let (returned, answer) =
+                    op.returned.as_ref().map(|(at, it)| (at, format!("{it:?}"))).unzip();
+                let line = serde_json::json!({
+                    "client": op.client, "key": format!("{:?}", op.input), "out_value": answer,
+                    "call": op.call, "return": returned,
+                });
+                format!("{line}\n")
+            };
+            std::fs::write(path, ops.lock().list.iter().map(line).collect::<String>())?;
+            Ok(Some(highlight.clone()))
+        });
     }
 
     /// A new client number. Operations of one client must not overlap.
     pub fn new_client(&self) -> i64 {
-        let mut ops = self.ops.lock();
-        ops.clients += 1;
-        ops.clients - 1
+        self.ops.lock().recorder.new_client()
     }
 
     /// Makes a call and records it with its times and its answer. An error means that the operation
@@ -150,8 +161,14 @@ where
         events::emit(|| Event::Called { clerk: client, request: format!("{input:?}") });
         let at = {
             let mut ops = self.ops.lock();
-            let call = ops.stamp();
-            ops.list.push(Op { client, call, input: input.clone(), returned: None });
+            let call = ops.recorder.stamp();
+            ops.list.push(Op {
+                client,
+                is_abandoned: false,
+                call,
+                input: input.clone(),
+                returned: None,
+            });
             ops.list.len() - 1
         };
         let answer = call(input);
@@ -161,19 +178,19 @@ where
         };
         events::emit(|| Event::Returned { clerk: client, answer: shown(&answer) });
         let mut ops = self.ops.lock();
-        let now = ops.stamp();
+        let now = ops.recorder.stamp();
         match &answer {
             Ok(output) => ops.list[at].returned = Some((now, output.clone())),
-            // The client continues, so the operation that may never end gets a client of its own.
-            Err(_) => ops.list[at].client = -1 - at as i64,
+            Err(_) => ops.list[at].is_abandoned = true,
         }
         drop(ops);
         self.cluster.op();
         answer
     }
 
-    /// Judges the history so far. An illegal history fails the test. If the checker cannot decide,
-    /// the test is inconclusive, which is not a pass. The explanation is written after the run.
+    /// Checks the history so far, and fails the test if it is not linearizable. If the checker runs
+    /// out of budget, the test is inconclusive, which is not a pass. The explanation is written
+    /// after the run.
     #[track_caller]
     pub fn check(&self) {
         let operations = operations(&self.ops.lock());
@@ -181,7 +198,7 @@ where
         annotations.checker_begin("linearizability");
         let watch = Stopwatch::start();
         let stop = move || watch.elapsed() >= TIME;
-        let budget = Budget { steps: Some(STEPS), memory: Some(MEMORY), stop: Some(&stop) };
+        let budget = Budget { stop: Some(&stop), ..recording::budget() };
         let options = Options { budget, ..Options::default() };
         let report = match check_operations(&*self.model, &operations, &options) {
             Ok(report) => report,
@@ -196,13 +213,14 @@ where
                     format!("; it stops making sense at client {}: {text}", op.client)
                 });
                 let what = what.unwrap_or_default();
-                annotations.checker_failure("not linearizable", &what);
-                fatal!("history of {} operations is not linearizable{what}", operations.len());
+                let n = operations.len();
+                let message = format!("history of {n} operations is not linearizable{what}");
+                recording::illegal(annotations, &what, &message);
             }
             Verdict::Unknown => {
-                annotations.checker_end(Kind::Neutral, "undecided", "");
                 let n = operations.len();
-                inconclusive(&format!("no verdict on {n} operations within the checker's budget"));
+                let message = format!("no verdict on {n} operations within the checker's budget");
+                recording::undecided(annotations, "", &message);
             }
         }
     }
@@ -213,23 +231,29 @@ where
     M::Input: Clone,
     M::Output: Clone,
 {
-    let operation = |op: &Op<M>| match &op.returned {
+    let operation = |(place, op): (i64, &Op<M>)| match &op.returned {
         Some((at, output)) => {
             Operation::new(op.client, op.call, op.input.clone(), *at, output.clone())
         }
+        // The client continues, so the operation that may never end gets a client of its own.
+        None if op.is_abandoned => Operation::pending(-1 - place, op.call, op.input.clone()),
         None => Operation::pending(op.client, op.call, op.input.clone()),
     };
-    ops.list.iter().map(operation).collect()
+    (0..).zip(&ops.list).map(operation).collect()
 }
 
-fn explanation<M: Model>(model: &M, operations: &[Operation<M::Input, M::Output>]) -> Option<String>
+fn contradiction<M: Model>(
+    model: &M,
+    operations: &[Operation<M::Input, M::Output>],
+) -> Option<Contradiction>
 where
     M::Input: Clone,
     M::Output: Clone,
 {
-    let budget = Budget { steps: Some(STEPS), memory: Some(MEMORY), ..Budget::default() };
-    let options = Options { budget, ..Options::default() };
-    Some(explain(model, operations, &options).ok()??.text)
+    let options = Options { budget: recording::budget(), ..Options::default() };
+    let found = explain(model, operations, &options).ok()??;
+    let at = operations[found.stuck.operation].return_time();
+    Some(Contradiction { ops: found.operations, at, text: found.text })
 }
 
 fn text<M: Model>(

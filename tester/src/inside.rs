@@ -1,14 +1,14 @@
-//! The inside view of a Raft that does not show its steps, such as a learner's.
+//! Samples the internals of a Raft that does not report its own steps, such as a learner's.
 //!
-//! After a failure, the runner repeats the run with [looks](labrt::sim::look_between_steps). Each
-//! look calls `Raft::state` and, in a handout, `Raft::inside`. Their results go to the log and the
-//! page, and to an invariant checker of their own, whose first violation becomes a finding. Only
-//! the report of a failed run depends on them, and no verdict. Without `inside`, the applied index
-//! comes from the apply channel.
+//! After a failure, the runner repeats the run and [samples](labrt::sim::look_between_steps) each
+//! server between its steps. A sample (a *look*, in labrt's API) calls `Raft::state` and, in a
+//! handout, `Raft::inside`. The results go to the trace, and to a separate invariant checker whose
+//! first violation becomes a finding. They affect only the report, never the verdict. Without
+//! `inside`, the applied index comes from the apply channel.
 //!
-//! Looks see some of the states of a server, not each step. And a Raft may keep its numbers in
-//! harmless other ways than ours: its commit index may fall (AppendEntries, 5), or begin at 0
-//! after a restart. So [`Sample`] shows the checker only what holds for every sound Raft.
+//! Samples miss some intermediate states, and a correct Raft may keep its indexes differently from
+//! ours: its commit index may decrease (AppendEntries, step 5), or begin at 0 after a restart. So
+//! [`Sample`] passes on only what holds forevery correct Raft.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,8 +23,8 @@ use runner::Finding;
 
 use crate::findings::Findings;
 
-/// A look copies the log. For each so many entries, one later look is left out, unless term or
-/// role change.
+/// A sample copies the whole log. To bound the cost, one later sample is skipped forevery this
+/// many entries, unless the term or the role changes.
 const ENTRIES_FOR_A_LOOK: usize = 64;
 
 /// The log and the indexes of a server, as its `Raft::inside` returns them.
@@ -68,7 +68,7 @@ pub(crate) struct Judge {
 }
 
 impl Judge {
-    /// A judge for the servers with these names; `None` unless the run takes looks.
+    /// A checker for the servers with these names; `None` unless the run samples its servers.
     pub(crate) fn of(gid: u64, names: &[String]) -> Option<Arc<Judge>> {
         labrt::sim::takes_looks().then(|| {
             labrt::sim::watch_channels::<ApplyMsg>();
@@ -79,14 +79,14 @@ impl Judge {
     }
 }
 
-/// The looks at one life of one server.
+/// Samples one incarnation of a server.
 pub(crate) struct Viewer {
     judge: Arc<Judge>,
     server: raftcheck::Server,
     me: usize,
     disk: Persister,
     reporter: Reporter,
-    /// The results of the last look.
+    /// The last sample.
     status: Option<Status>,
     inside: Option<Inside>,
     snapshot: Option<Arc<Vec<u8>>>,
@@ -117,7 +117,7 @@ impl Viewer {
         }
     }
 
-    /// Whether a look has got the term and the role. None does if `Raft::state` has to wait.
+    /// Whether any sample has obtained the term and the role. None does while `Raft::state` blocks.
     pub(crate) fn sees_role(&self) -> bool {
         self.status.is_some()
     }
@@ -138,7 +138,7 @@ impl Viewer {
         }
     }
 
-    /// Takes one look at a server with this status.
+    /// Takes one sample of a server that has this status.
     pub(crate) fn look(
         &mut self,
         moment: Moment,
@@ -181,7 +181,7 @@ impl Viewer {
         events::emit(|| events::Raft { server: self.me as u32, what });
     }
 
-    /// Emits the changes since the last look, with the numbers as the Raft has them.
+    /// Emits what has changed since the last sample, with the indexes exactly as the Raft has them.
     fn show(&mut self, status: Status, inside: &Inside) {
         let last_term = inside.entries.last().map_or(inside.base.term, |(term, _)| *term);
         let state = State {
@@ -194,6 +194,12 @@ impl Viewer {
         };
         if let Some(event) = self.reporter.report(state) {
             self.emit(event.what);
+        }
+        let log = self.inside.as_ref().map(|before| inside.changes_since(before).log);
+        if let Log::From(first) = log.unwrap_or(Log::From(inside.base.index.saturating_add(1))) {
+            let entries = (first..=inside.last_index()).filter_map(|index| inside.entry(index));
+            let entries = entries.map(|(term, command)| (*term, command.as_bytes()));
+            self.emit(crate::entries::changed(first, entries));
         }
         if self.inside.as_ref().is_none_or(|before| before.applied != inside.applied) {
             self.emit(What::Applied { index: inside.applied });
@@ -310,18 +316,25 @@ mod tests {
 
     /// The report of a run that fails after its servers have shown these states.
     fn report(name: &str, states: &'static [Shown]) -> Vec<String> {
+        failure(name, states).report
+    }
+
+    fn failure(name: &str, states: &'static [Shown]) -> runner::Failed {
         let mut settings = Settings::default();
         settings.seed = Some(1);
         let body = move || {
             if let Some(judge) = Judge::of(0, &["a", "b", "c"].map(str::to_owned)) {
                 let viewer = |me| Viewer::new(Arc::clone(&judge), me, Persister::new());
+                let nodes = ["a", "b", "c"].map(labrt::Node::new);
                 let mut viewers = [0, 1, 2].map(viewer);
                 for &(me, term, role, base, terms, commit) in states {
                     let entries = terms.iter().map(|&term| (term, Command::new([]))).collect();
                     let base = Position { index: base, term: 0 };
                     let inside = Inside { base, entries, commit, applied: 0 };
                     let status = Status { term: Term::new(term), role };
-                    viewers[me].look(Moment::AfterStep, status, || Some(inside));
+                    labrt::sleep(std::time::Duration::from_secs(1));
+                    nodes[me]
+                        .enter(|| viewers[me].look(Moment::AfterStep, status, || Some(inside)));
                 }
             }
             runner::fatal!("no agreement");
@@ -330,7 +343,7 @@ mod tests {
         let mut judged = runner::judge(&test, &TestOptions::default(), &settings, body);
         let failed = judged.failures.remove(0);
         assert_eq!(failed.cause.kind, "task panic");
-        failed.report
+        failed
     }
 
     #[test]
@@ -341,7 +354,18 @@ mod tests {
             (1, 2, Leader, 0, &[1, 2], 2),
             (0, 3, Leader, 0, &[1, 1, 1], 1),
         ];
-        let report = report("inside_completeness", states);
+        let runner::Failed { report, story, .. } = failure("inside_completeness", states);
+        let steps = [
+            "S0 appends entry 2 of T1",
+            "S1 appends entry 2 of T2",
+            "S1 commits entry 2 of T2 as leader in T2, when 1 of 2 servers have it (S1)",
+            "S0 becomes leader of T3; its log ends with entry 3 of T1",
+            "S0 violates the rule \"leader completeness\" at index 2",
+            "S1 leader T2  [1] [2]!",
+        ];
+        for step in steps {
+            assert!(story.iter().any(|line| line.contains(step)), "{step}: {story:#?}");
+        }
         let first = "FAIL inside_completeness (seed 1): leader completeness: group 0, S0: leads T3 \
                      without the entry committed at 2 in T2; has T1 there";
         assert_eq!(report[0], first);
@@ -369,7 +393,7 @@ mod tests {
         assert!(report[0].contains("(seed 1): no agreement"), "{report:?}");
     }
 
-    /// The life of a server whose Raft has no `inside`, and whose service takes two commands.
+    /// The incarnation of a server whose Raft has no `inside`, and whose service takes two commands.
     #[test]
     fn the_apply_channel_gives_the_applied_index_or_a_count() {
         let seen = |is_numbered: bool| {

@@ -1,4 +1,4 @@
-//! Shows the steps of our own Raft to the invariant checker.
+//! Passes every step of our own Raft to the invariant checker.
 //!
 //! The crate `raftcheck` works on plain values. [`raft::observer`] provides the values of a step.
 //! Any other Raft calls `raftcheck` itself.
@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use labrt::events::{self, Parts};
 use parking_lot::Mutex;
-use raft::consensus::{RoleKind, View};
+use raft::consensus::{Node, RoleKind, View};
 use raft::messages::{AppendOutcome, Reply, Request};
 use raft::observer::{self, Observer, Released, Start, Step};
 use raft::types::Entry;
@@ -28,6 +29,13 @@ pub(crate) fn check_run() {
     let Some(wire) = labrt::sim::local::<Wire>() else { return };
     if !std::mem::replace(&mut *registered.0.lock(), true) {
         labrpc::observer::register(wire);
+        // Before the checker, so that a trace has the entries of the step at which it stops the run.
+        if events::listening(Parts::RAFT) {
+            observer::register(|start| {
+                emit_entries(start.home, start.node, start.node.base().index.next());
+                Box::new(Entries)
+            });
+        }
         let alone = Alone::default();
         observer::register(move |start| Box::new(Life::start(&checker, &alone, start)));
         let activity = Activity::of_run();
@@ -40,7 +48,7 @@ pub(crate) fn add_group(gid: u64, servers: usize) -> Option<GroupId> {
     Some(Checker::of_run()?.add_group(format!("group {gid}"), servers))
 }
 
-/// Records that a new life of server `me` starts on `node` with this disk. Does nothing on threads.
+/// Records that a new incarnation of server `me` starts on `node` with this disk. Does nothing on threads.
 pub(crate) fn assign(node: &labrt::Node, group: GroupId, me: usize, disk: &labrt::Persister) {
     let (Some(checker), Some(wire)) = (Checker::of_run(), labrt::sim::local::<Wire>()) else {
         return;
@@ -297,6 +305,28 @@ impl Life {
         }
         records
     }
+}
+
+/// Emits each change of a server's log.
+struct Entries;
+
+impl Observer for Entries {
+    fn step(&mut self, step: &Step<'_>) {
+        if let Some(write) = step.effects.save.log {
+            emit_entries(step.home, step.node, write.append.first);
+        }
+    }
+}
+
+fn emit_entries(home: &labrt::Node, node: &Node, first: Index) {
+    let first = first.max(node.base().index.next()).get();
+    let entries = (first..).map_while(|index| node.entry(Index::new(index)));
+    let entries = entries.map(|entry| (entry.term.get(), entry.command.as_bytes()));
+    let server = node.id().get() as u32;
+    events::emit_about(home, || events::Raft {
+        server,
+        what: crate::entries::changed(first, entries),
+    });
 }
 
 /// Records the elections and commits of a server.

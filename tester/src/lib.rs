@@ -1,6 +1,10 @@
-//! Clusters, faults, histories and checks for the tests of the labs.
+//! The test framework of the labs. It starts a cluster of your servers on a simulated network,
+//! crashes and partitions them, records what clients observe, and checks the result.
 //!
-//! A lab test in a few lines:
+//! A test describes how to start one server. [`Cluster`] does the rest: it gives each server a disk
+//! and connections to its peers, and calls your function again whenever the server restarts.
+//! [`lab_test!`] runs the test in a deterministic simulation, so the same seed always gives the same
+//! run, and a minute of timeouts takes milliseconds.
 //!
 //! ```
 //! use labrpc::{Method, Service};
@@ -36,42 +40,60 @@
 //!   ... Passed --  time  0.0s #peers 1 #RPCs     1 #Ops    0 (virtual; 0.000s wall)
 //! ```
 //!
-//! The crate `runner` runs the body and reports the result. This crate re-exports the parts of
-//! `runner` that tests need.
+//! # What to use for what
 //!
-//! # Files
+//! | To | use |
+//! |---|---|
+//! | crash, restart, disconnect or partition servers | [`Group`] |
+//! | let the seed choose the faults, and shrink a failing schedule | [`nemesis`] |
+//! | check that a key/value service is linearizable | [`kv`] |
+//! | check the same for any other service, against your own model | [`History`] |
+//! | check Raft's safety properties from outside | [`ServiceChecks`] |
+//! | require progress during faults, within limits on time and resources | [`oracle`] |
+//! | report a broken rule with its evidence | [`Finding`], [`Findings`] |
+//!
+//! # When a test fails
+//!
+//! The crate `runner`, whose main items are re-exported here, repeats the failed run with tracing.
+//! The report then tells in a few numbered steps how the failure came about, lists the faults in
+//! force, and draws the Raft logs if they matter. It also names a page on which you can explore the
+//! run. Passing runs pay nothing for this.
+//!
+//! # Guarantees
+//! - A run passes, fails or is inconclusive, for example because the linearizability checker ran out
+//!   of budget. An inconclusive run never counts as a pass.
+//! - Recording never blocks and draws no random numbers, so it does not change the run.
+//! - A mistake in the test itself, such as starting a running server, fails the test with a message
+//!   that says so.
+//!
+//! The tests of Raft's behaviour are in the crate `raft`, and porcupine draws histories by
+//! themselves; neither is part of this crate.
+//!
+//! # Source files
 //!
 //! ```text
-//!   cluster.rs     network, groups and clients of one test; statistics; the end
+//!   cluster.rs     the network, groups and clients of one test; statistics; clean-up
 //!   options.rs     the settings of a cluster
-//!   group.rs       servers of one group: start, shut down, crash, connect, partition
-//!   server.rs      the parts of a server, and one life of it
-//!   disk.rs        the disk of a server, and its content after a crash
-//!   client.rs      client ends for one clerk
-//!   annotations.rs faults and checks on a time line
-//!   findings.rs    broken rules, hints and configurations, for the report and the page
+//!   group.rs       the servers of one group: start, shut down, crash, connect, partition
+//!   server.rs      the services of a server, and one incarnation of it (from start to crash)
+//!   disk.rs        the disk of a server, and what survives a crash
+//!   client.rs      the connections of one clerk
+//!   annotations.rs faults and checks on a timeline
+//!   conditions.rs  network faults, for the report and the page
+//!   entries.rs     log entries, for the picture of the logs
+//!   findings.rs    broken rules, hints and shard configurations
 //!   stalls.rs      long delays for the tasks of one crate
-//!   checks.rs      passes the service's view of its Raft to the crate raftcheck
-//!   inside.rs      the log and the indexes of a learner's Raft, in the second run of a failure
-//!   invariants.rs  passes the steps of our Raft to the crate raftcheck
-//!   wire.rs        finds messages that leave before their state is saved
+//!   checks.rs      checks any Raft through its public API, with the crate raftcheck
+//!   inside.rs      samples the log of a learner's Raft while a failed run is repeated
+//!   invariants.rs  passes every step of our own Raft to raftcheck
+//!   wire.rs        finds messages that are sent before their state is durable
 //!   nemesis/       fault schedules, generated from a seed
-//!   oracle/        limits for waiting times and resources during faults
-//!   twins.rs       compares a service with one that restarts from its snapshots
-//!   history.rs     recorded operations of any service, and the verdict on them
-//!   kv/            recorded clerks and workloads of key/value services, and the verdict on them
+//!   oracle/        limits on waiting times and resources during faults
+//!   twins.rs       compares a service with a copy that keeps restarting from its snapshots
+//!   recording.rs   what the two kinds of history share
+//!   history.rs     histories of any service
+//!   kv/            clerks, workloads and histories of key/value services
 //! ```
-//!
-//! # Rules
-//! - A verdict is pass, fail or inconclusive; inconclusive is never a pass.
-//! - Recording a run never waits and uses no random numbers, so the run takes the same path with
-//!   and without it.
-//! - Misuse by a test (a server that does not exist, or one that is started twice) fails this test
-//!   with a message.
-//!
-//! # Left out on purpose
-//! Checks of Raft's behaviour, which are in the tests of raft, and pages of histories, which
-//! porcupine renders.
 #![forbid(unsafe_code)]
 
 mod activity;
@@ -79,7 +101,9 @@ mod annotations;
 mod checks;
 mod client;
 mod cluster;
+mod conditions;
 mod disk;
+mod entries;
 mod findings;
 mod group;
 mod history;
@@ -91,6 +115,7 @@ pub mod nemesis;
 mod options;
 pub mod oracle;
 mod randstring;
+mod recording;
 mod report;
 mod server;
 mod stalls;
@@ -103,6 +128,7 @@ pub use checks::ServiceChecks;
 pub use client::Client;
 pub use cluster::{Cluster, GROUP_0};
 pub use disk::DiskKind;
+pub use entries::describe_commands;
 pub use findings::Findings;
 pub use group::Group;
 pub use history::History;

@@ -8,7 +8,7 @@ use crate::fatal;
 pub(crate) fn must<T, E: std::fmt::Display>(result: Result<T, E>) -> T {
     match result {
         Ok(value) => value,
-        Err(error) => fatal!("the network refused: {error}"),
+        Err(error) => fatal!("the test has misused the simulated network: {error}"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Servers: their names, the parts that a test provides, and one life of one server.
+//! Servers: their names, the services that a test provides, and their incarnations.
 
 use std::fmt;
 use std::str::FromStr;
@@ -76,12 +76,12 @@ pub struct ServerSetup {
     pub group: u64,
     /// Index in the group.
     pub me: usize,
-    /// The disk of the server. It is a copy of the content saved so far, so late writes of an
-    /// earlier life have no effect.
+    /// The disk of the server. It is a copy of what has been saved so far, so late writes of an
+    /// earlier incarnation have no effect.
     pub persister: Persister,
     /// Intervals, rules and limits of the server's Raft.
     pub tuning: raft::Tuning,
-    /// For tests that check the service's view of its Raft.
+    /// Checks what the service receives from its Raft.
     pub checks: ServiceChecks,
 }
 
@@ -90,8 +90,8 @@ pub trait Hosted: Send + Sync {
     /// The RPC services of this part. Called once, after the starter has returned.
     fn services(&self) -> Vec<Service>;
 
-    /// Stops this part. Must return soon. The part must not act afterwards, because the name of the
-    /// server may be used again.
+    /// Stops this part, and must return promptly. The part must not act afterwards, because a new
+    /// incarnation may reuse the server's name.
     fn kill(&self);
 }
 
@@ -127,7 +127,7 @@ impl<K: Fn() + Send + Sync> Hosted for Parts<K> {
     }
 }
 
-/// Starts a server. It is called for every start and restart. It must not block for long, and it
+/// Starts a server. It is called forevery start and restart. It must not block for long, and it
 /// must start its tasks on the current [node](Node), which belongs to the new server.
 pub type Starter = Arc<dyn Fn(ServerSetup) -> Vec<Box<dyn Hosted>> + Send + Sync>;
 
@@ -149,8 +149,8 @@ pub(crate) fn tuning_of_environment() -> raft::Tuning {
     }
 }
 
-/// One life of one server, from its start to its shutdown: new client ends, a new copy of the disk,
-/// its own node.
+/// One incarnation of a server, from its start to its crash or shutdown. Each has new client ends,
+/// a new copy of the disk, and its own node.
 pub(crate) struct Incarnation {
     pub(crate) node: Node,
     /// Names of its client ends, by the index of the server to which they lead.
@@ -168,7 +168,7 @@ impl Incarnation {
         Incarnation { node, ends: Vec::new(), disk, checks: ServiceChecks::default(), hosted: None }
     }
 
-    /// Creates the client ends of a new life, all disabled.
+    /// Creates the client ends of a new incarnation, all disabled.
     pub(crate) fn new(
         network: &Network,
         names: &[String],
@@ -189,7 +189,7 @@ impl Incarnation {
         (Incarnation { node, ends: end_names, disk, checks, hosted: None }, ends)
     }
 
-    /// The server that answers RPCs for these services, on the node of this life.
+    /// The server that answers RPCs for these services, on the node of this incarnation.
     pub(crate) fn rpc_server(node: &Node, hosted: &[Box<dyn Hosted>]) -> Server {
         node.enter(|| {
             let services = hosted.iter().flat_map(|hosted| hosted.services());

@@ -1,10 +1,10 @@
-//! Two copies of a service, one of which restarts all the time.
+//! Checks that a snapshot contains the whole state of a service.
 
 use std::fmt::Debug;
 
-/// Executes all requests on two copies of a machine. One of them is replaced by `restart(&copy)`
-/// after each request, which reads the snapshot that it has written. Both must give the same
-/// answers, also to repeated and rejected requests.
+/// Executes all requests on two copies of a state machine, and checks that they give the same
+/// answers, including those to repeated and rejected requests. After each request, one copy is
+/// replaced with `restart(&copy)`, which should take a snapshot and restore it.
 #[track_caller]
 pub fn check_snapshots<M, Q: Clone + Debug, R: PartialEq + Debug>(
     mut machine: M,

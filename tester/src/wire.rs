@@ -31,9 +31,9 @@ pub(crate) struct Wire {
 
 #[derive(Default)]
 struct State {
-    /// The servers' present lives, by node.
+    /// The servers' present incarnations, by node.
     lives: BTreeMap<u64, Life>,
-    /// The node of each server's current life, by name.
+    /// The node of each server's current incarnation, by name.
     nodes: BTreeMap<String, u64>,
 }
 
@@ -44,7 +44,7 @@ struct Life {
 }
 
 impl Wire {
-    /// Records that a new life of a server starts on `node`, with this disk.
+    /// Records that a new incarnation of a server starts on `node`, with this disk.
     pub(crate) fn began(&self, node: &Node, server: Server, disk: Persister) {
         let mut state = self.state.lock();
         state.nodes.insert(node.name().to_owned(), node.id());
@@ -53,7 +53,7 @@ impl Wire {
 }
 
 impl State {
-    /// The life on a node. `None` if its messages need no check.
+    /// The incarnation on a node. `None` if its messages need no check.
     fn to_check(&self, node: u64) -> Option<&Life> {
         self.lives.get(&node).filter(|life| !life.disk.is_instant())
     }

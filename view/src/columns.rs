@@ -195,7 +195,7 @@ fn own_text(event: &Event) -> String {
 
 /// The text without line feeds and with escaped control characters. A key or a value of a clerk may
 /// contain any, and must not change the terminal or forge a line.
-fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for c in text.chars() {
         match c {

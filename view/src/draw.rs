@@ -3,9 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::page::{LIMIT, page};
 use crate::run::Run;
-use crate::trace::{Records, TRACE_FILE};
+use crate::timeline::Timeline;
+use crate::trace::TRACE_FILE;
 
 /// The page of the run.
 pub const PAGE_FILE: &str = "run.html";
@@ -16,15 +16,9 @@ pub const PAGE_FILE: &str = "run.html";
 /// If a file cannot be read or written.
 pub fn draw(folder: &Path) -> io::Result<PathBuf> {
     let run = Run::read(folder)?;
-    let records = Records::open(&folder.join(TRACE_FILE))?;
-    let cut = records.cut();
-    let mut broken = None;
-    let whole = records.map_while(|record| record.map_err(|error| broken = Some(error)).ok());
-    let html = page(&run, whole, cut, LIMIT);
-    if let Some(error) = broken {
-        return Err(error);
-    }
+    let mut timeline = Timeline::open(&folder.join(TRACE_FILE))?;
+    timeline.add_histories(&run);
     let path = folder.join(PAGE_FILE);
-    std::fs::write(&path, html)?;
+    std::fs::write(&path, timeline.into_page(&run))?;
     Ok(path)
 }

@@ -12,7 +12,8 @@ use serde::Deserialize;
 pub struct Op {
     /// The number of the clerk in the history.
     pub client: i64,
-    /// `get`, `put` or `append`.
+    /// `get`, `put` or `append`. For any other service it is empty, and `key` and `out_value`
+    /// describe the whole request and the whole answer.
     pub op: String,
     pub key: String,
     /// The value to store or to add.
@@ -56,6 +57,9 @@ impl Op {
 
     /// The request as a call: `put(k, v, 3)`.
     pub fn request(&self) -> String {
+        if self.op.is_empty() {
+            return self.key.clone();
+        }
         let mut text = format!("{}({}", self.op, cut(&self.key));
         if let Some(value) = &self.value {
             text = format!("{text}, {}", cut(value));
@@ -72,6 +76,7 @@ impl Op {
             _ if self.returned.is_none() => "never returned".to_owned(),
             _ if self.has_failed() => self.err.clone().unwrap_or_default(),
             (Some(value), Some(version)) => format!("{} at version {version}", cut(value)),
+            (Some(value), None) if self.op.is_empty() => value.clone(),
             (Some(value), None) => cut(value).into_owned(),
             (None, _) => "ok".to_owned(),
         }

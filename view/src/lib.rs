@@ -1,4 +1,5 @@
-//! Renders a recorded run as a page ([`page`]) and as text in columns ([`columns`]).
+//! Renders a recorded run as a page ([`page`]) and as text in columns ([`columns`]). It also draws
+//! the Raft logs at any moment of the run, and explains a failure in a few numbered steps.
 //!
 //! The crate reads only the files in the folder of the run, `target/lab/<test>-<seed>/`. It does
 //! not depend on clusters, labs or our Raft: any Raft that emits the same events is shown in the
@@ -10,7 +11,7 @@
 //! | `log.txt` | the same events as text | [`trace`] writes it |
 //! | `history.jsonl` | operations of clerks | [`history`] |
 //! | `annotations.jsonl` | faults and checks | [`annotation`] |
-//! | `run.json` | test, seed, verdict, failure | [`Run`] |
+//! | `run.json` | test, seed, verdict, failure and its story | [`Run`] |
 //! | `run.html` | the page | [`draw`] |
 //!
 //! Rules:
@@ -22,15 +23,25 @@
 pub mod annotation;
 pub mod columns;
 mod draw;
+#[doc(hidden)]
+pub mod explain;
 pub mod history;
+#[doc(hidden)]
+pub mod logs;
 mod members;
 mod merge;
 pub mod page;
 mod run;
+#[cfg(test)]
+#[path = "../tests/synthetic/mod.rs"]
+mod synthetic;
 mod tail_file;
+mod timeline;
 pub mod trace;
 
 pub use draw::{PAGE_FILE, draw};
 pub use merge::draw_recordings;
 pub use page::{in_vain, last_message, longest_wait};
 pub use run::{Failure, HistoryFile, RUN_FILE, Run};
+#[doc(hidden)]
+pub use timeline::Timeline;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use events::{Cluster, Event, Member, Record};
+use events::{Cluster, Event, Member, Operation, Record};
 
 /// The role of a node. The order is that of lanes and columns.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -18,6 +18,12 @@ pub(crate) enum Kind {
 pub(crate) struct Members {
     kinds: BTreeMap<String, Kind>,
     groups: BTreeSet<u64>,
+    /// The roles that the test has given to nodes, and the number of each node within its role.
+    roles: BTreeMap<String, (String, usize)>,
+    /// The number of nodes with each role.
+    counts: BTreeMap<String, usize>,
+    /// The first clerk that has called through each client.
+    clerks: BTreeMap<String, i64>,
 }
 
 /// The nodes of the test itself, in the simulation and on threads. They have no lane and no column.
@@ -42,6 +48,12 @@ impl Members {
                 }
                 self.kinds.insert(node.clone(), kind);
             }
+            Event::Cluster(Cluster::Named { node, name }) if !self.has_role(node) => {
+                let count = self.counts.entry(name.clone()).or_default();
+                *count += 1;
+                self.roles.insert(node.clone(), (name.clone(), *count));
+            }
+            Event::Operation(Operation::Clerk { clerk, node }) => self.learn_clerk(node, *clerk),
             Event::Raft(raft) if !self.kinds.contains_key(record.about()) => {
                 self.groups.insert(0);
                 let kind = Kind::Server(0, raft.server.into());
@@ -51,16 +63,34 @@ impl Members {
         }
     }
 
+    /// Records that the clerk with this number in the history calls through the client `node`.
+    pub(crate) fn learn_clerk(&mut self, node: &str, clerk: i64) {
+        self.clerks.entry(node.to_owned()).or_insert(clerk);
+    }
+
+    pub(crate) fn has_role(&self, name: &str) -> bool {
+        self.roles.contains_key(name)
+    }
+
     pub(crate) fn kind(&self, name: &str) -> Kind {
         self.kinds.get(name).copied().unwrap_or(Kind::Other)
     }
 
-    /// `S1` for a server, `G2.S1` if there are several groups, `C3` for a client.
+    /// The name of a node in reports: its role if the test has given it one (`controller`),
+    /// otherwise `S1`, `G2.S1` if there are several groups, `clerk 0`, or `C3` for another client.
     pub(crate) fn short(&self, name: &str) -> String {
+        match self.roles.get(name) {
+            Some((role, _)) if self.counts[role] == 1 => return role.clone(),
+            Some((role, number)) => return format!("{role} {number}"),
+            None => {}
+        }
         match self.kind(name) {
             Kind::Server(_, server) if self.groups.len() <= 1 => format!("S{server}"),
             Kind::Server(group, server) => format!("G{group}.S{server}"),
-            Kind::Client(number) => format!("C{number}"),
+            Kind::Client(number) => match self.clerks.get(name) {
+                Some(clerk) => format!("clerk {clerk}"),
+                None => format!("C{number}"),
+            },
             Kind::Other => name.to_owned(),
         }
     }

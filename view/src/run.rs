@@ -6,6 +6,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::annotation::{self, Annotation};
+use crate::explain::Story;
 use crate::history::{self, Op};
 
 /// Test, seed, verdict and failure of the run.
@@ -31,6 +32,10 @@ pub struct Run {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<String>,
     pub failure: Option<Failure>,
+    /// The steps that led to the failure. If there are any, the page opens on them.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub story: Option<Story>,
     pub histories: Vec<HistoryFile>,
     pub annotation_files: Vec<String>,
     /// Faults and checks from these files.
@@ -76,14 +81,24 @@ impl Run {
     /// If a file cannot be read.
     pub fn read(folder: &Path) -> io::Result<Run> {
         let mut run: Run = serde_json::from_str(&std::fs::read_to_string(folder.join(RUN_FILE))?)?;
-        for file in &run.annotation_files {
-            run.annotations.extend(annotation::read(&folder.join(file))?);
-        }
-        for HistoryFile { file, marked } in &run.histories {
-            let ops = history::read(&folder.join(file))?;
-            run.marked.extend(marked.iter().map(|line| run.ops.len() + line));
-            run.ops.extend(ops);
-        }
+        run.read_files(folder)?;
         Ok(run)
+    }
+
+    /// Reads the annotations and histories that this run names.
+    ///
+    /// # Errors
+    /// If a file cannot be read.
+    #[doc(hidden)]
+    pub fn read_files(&mut self, folder: &Path) -> io::Result<()> {
+        for file in &self.annotation_files {
+            self.annotations.extend(annotation::read(&folder.join(file))?);
+        }
+        for HistoryFile { file, marked } in &self.histories {
+            let ops = history::read(&folder.join(file))?;
+            self.marked.extend(marked.iter().map(|line| self.ops.len() + line));
+            self.ops.extend(ops);
+        }
+        Ok(())
     }
 }

@@ -194,11 +194,12 @@ fn compare_answers(h: &tester::kv::KvHarness, server: usize, keys: &[String]) {
         read_at(h, i, keys)
     });
     let Some(at) = (0..keys.len()).find(|&at| own[at] != others[at]) else { return };
-    let hint = match [server, other].iter().any(|&i| group.node(i).has_received_snapshot()) {
-        true => {
-            "\nhint: a snapshot was delivered: does it have the whole state, and is it restored?"
+    let has_received = [server, other].iter().any(|&i| group.node(i).has_received_snapshot());
+    let hint = match (&own[at], &others[at]) {
+        (Ok((one, _)), Ok((other, _))) if has_received && one == other => {
+            "\nhint: only the versions differ, and a snapshot was delivered: does it have them?"
         }
-        false => "",
+        _ => "",
     };
     tester::fatal!(
         "the same log gives the same state: Get({}) returns {} at S{server}, and {} at \

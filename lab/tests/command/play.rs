@@ -144,6 +144,41 @@ fn a_crash_shows_who_takes_over_and_a_dragged_block_changes_it() {
     assert_eq!(page.problems, [""; 0]);
 }
 
+/// The scene shows the conflicting entry, and the mouse reveals its command.
+#[test]
+fn the_scene_of_figure_8_shows_the_logs() {
+    let Some((_server, mut page)) = open("logs") else { return };
+    page.value("scenes.value = 2; scenes.onchange()");
+    settle(&mut page);
+    let conflicts = "[...document.querySelectorAll('#logs .conflict')]";
+    let rows = format!("{conflicts}.map((it) => it.closest('tr').firstChild.textContent)");
+    assert_eq!(page.value(&rows), json!(["S4 follower T2"]));
+    page.click(&format!("{conflicts}[0]"));
+    assert_eq!(page.value("$('command').textContent"), "S4, entry 2 of T2: 30");
+    assert_eq!(page.problems, [""; 0]);
+}
+
+/// The same scene as a figure: twice the same file, and a clear error for a moment after its end.
+#[test]
+fn a_scene_can_be_drawn_as_a_figure() {
+    let scene = concat!(env!("CARGO_MANIFEST_DIR"), "/../raft/tests/lab/scenes/2-figure-8.json");
+    let figure = |arguments: &[&str]| {
+        let mut figure = command(false, &["figure", "--lab", "3a", "--schedule", scene]);
+        figure.envs(std::env::var("LAB_BUILD").map(|build| ("LAB_BUILD", build)));
+        super::text(&figure.args(arguments).output().unwrap())
+    };
+    let svg = |name: &str| {
+        let path = format!("{}/{name}", env!("CARGO_TARGET_TMPDIR"));
+        figure(&["--at", "2.9", "--out", &path]);
+        std::fs::read_to_string(path).unwrap()
+    };
+    let first = svg("figure-1.svg");
+    assert!(first.contains("<title>entry 2 of T2: 30</title>"), "{first}");
+    assert_eq!(first, svg("figure-2.svg"));
+    let late = figure(&["--at", "900"]);
+    assert!(late.contains("choose an earlier moment"), "{late}");
+}
+
 /// Moves the focus with the tab key to the element for which the expression is true.
 fn tab_to(page: &mut Browser, wanted: &str) {
     for _ in 0..60 {

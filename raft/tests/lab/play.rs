@@ -47,6 +47,7 @@ fn play() {
 
 /// Runs the cluster and its clients under this schedule.
 fn follow(schedule: &Schedule) {
+    tester::describe_commands::<u64>();
     let n = schedule.servers;
     let rafts: Arc<Mutex<Vec<Option<Raft>>>> = Arc::new(Mutex::new(vec![None; n]));
     let started = Arc::clone(&rafts);

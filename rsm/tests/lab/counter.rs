@@ -48,6 +48,12 @@ pub struct Counter {
 type Saved = (u64, usize, usize, Duration);
 
 impl Counter {
+    /// Whether the last thing that has happened to this machine is a call of `restore`.
+    #[allow(dead_code, reason = "each test program uses a part of this file")]
+    pub fn has_restored(&self) -> bool {
+        matches!(self.watched, Some((_, Life { last: Step::Restore { .. }, .. })))
+    }
+
     fn take_time(&self) {
         let takes = self.takes_millis.load(Ordering::Relaxed);
         if takes > 0 {
@@ -96,7 +102,8 @@ impl Snapshot for Counter {
         let (value, count, maker, made_at): Saved = labgob::decode(snapshot)?;
         self.value = value;
         if let Some((_, life)) = &mut self.watched {
-            (life.count, life.last) = (count, Step::Restore { maker, made_at });
+            (life.count, life.last) =
+                (count, Step::Restore { maker, made_at, at: tester::run_time() });
         }
         self.stall_caller(1.0);
         Ok(())

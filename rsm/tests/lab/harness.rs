@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use rsm::{Options, Rsm, SubmitError};
-use tester::{Cluster, ClusterOptions, Group, Hosted, ServerSetup, fatal, hosted};
+use tester::{
+    Cluster, ClusterOptions, Finding, Findings, Group, Hosted, ServerSetup, fatal, hosted,
+};
 
 use crate::counter::witness::{Life, ONCE, OWN_REPLY, SNAPSHOT, Witness};
 use crate::counter::{Counter, Reply, Request};
@@ -220,19 +222,26 @@ impl Fixture {
         let counters = self.counters();
         let missed =
             |&i: &usize| counters[i] < value && self.group().node(i).has_received_snapshot();
-        if let Some(i) = (0..SERVERS).find(missed) {
-            fatal!(
-                "{SNAPSHOT}: S{i} has received a snapshot, and its counter stays at {}, not \
-                 {value}\nhint: is the machine restored from each `ApplyMsg::Snapshot`?",
-                counters[i]
-            );
-        }
+        let behind = (0..SERVERS).min_by_key(|&i| counters[i]).unwrap_or_default();
+        let (i, rule) = (0..SERVERS).find(missed).map_or((behind, ONCE), |i| (i, SNAPSHOT));
+        let others = (0..SERVERS).filter(|&other| other != i);
+        let others: Vec<String> = others.map(|it| format!("S{it} has {}", counters[it])).collect();
+        let observed = format!(
+            "S{i} has {}executed {} of {value} increments, while {}; the test waited for \
+             {servers} servers to reach {value}",
+            if rule == SNAPSHOT { "received a snapshot, but has " } else { "" },
+            counters[i],
+            others.join(" and ")
+        );
+        let mut finding =
+            Finding::new(rule, observed).nodes([self.group().server_name(i)]).with_tasks();
         let leads = |i: usize| self.server(i).raft().state().is_leader();
-        let hint = match (0..SERVERS).all(|i| (counters[i] >= value) == leads(i)) {
-            true => "\nhint: does a server execute commands whether it leads or not?",
-            false => "",
-        };
-        fatal!("{ONCE}: the counters stay at {counters:?}, but {servers} must reach {value}{hint}");
+        if rule == SNAPSHOT && !self.server(i).with_machine(|counter| counter.has_restored()) {
+            finding = finding.hint("is the machine restored from each `ApplyMsg::Snapshot`?");
+        } else if (0..SERVERS).all(|i| (counters[i] >= value) == leads(i)) && counters[i] == 0 {
+            finding = finding.hint("does a server execute commands whether it leads or not?");
+        }
+        Findings::of_run().fail(finding)
     }
 
     /// Cuts the server off that answered last.

@@ -63,19 +63,21 @@ pub struct Life {
     pub count: usize,
     /// The last thing that has happened to it.
     pub last: Step,
+    started: Duration,
 }
 
 #[derive(Clone, Copy)]
 pub enum Step {
     Start { has_snapshot: bool },
     Request,
-    Restore { maker: usize, made_at: Duration },
+    Restore { maker: usize, made_at: Duration, at: Duration },
 }
 
 impl Life {
     /// Call it on the server's node.
     pub fn new(server: usize, has_snapshot: bool) -> Life {
-        Life { server, node: Node::current(), count: 0, last: Step::Start { has_snapshot } }
+        let last = Step::Start { has_snapshot };
+        Life { server, node: Node::current(), count: 0, last, started: run_time() }
     }
 
     fn has_met_a_snapshot(&self) -> bool {
@@ -84,7 +86,8 @@ impl Life {
     }
 
     /// The finding if this machine executes the request at `place` next, which is the wrong one.
-    fn misplaced(&self, place: usize) -> Finding {
+    /// `order` has the first execution of each request.
+    fn misplaced(&self, place: usize, order: &[Execution]) -> Finding {
         let Life { server, count, .. } = *self;
         let next = place + 1;
         let effect = match place.checked_sub(count) {
@@ -94,7 +97,7 @@ impl Life {
         };
         let skips = place > count;
         let finding = match self.last {
-            Step::Restore { maker, made_at } => {
+            Step::Restore { maker, made_at, at } => {
                 let observed = format!(
                     "S{server} has restored the snapshot that S{maker} took after request {count}, \
                      and {effect}"
@@ -104,14 +107,20 @@ impl Life {
                     false => "was its index too low? Index and state must be read in one step",
                 };
                 let finding = Finding::new(SNAPSHOT, observed).caused_at(made_at).hint(hint);
-                finding.nodes([format!("server-0-{maker}")])
+                let taken = format!("S{maker} takes a snapshot of its state after request {count}");
+                let restored = format!("S{server} restores this snapshot");
+                let maker = format!("server-0-{maker}");
+                let finding = finding.step(made_at, [&maker], taken);
+                finding.step(at, [self.node.name()], restored).nodes([maker])
             }
             Step::Start { has_snapshot: true } if skips => {
                 let observed = format!(
                     "S{server} has started with a snapshot on its disk, has not called `restore`, \
                      and {effect}"
                 );
-                Finding::new(SNAPSHOT, observed).hint("Raft does not deliver the saved snapshot")
+                let hint =
+                    "does rsm restore the saved snapshot when it starts? Raft does not deliver it";
+                Finding::new(SNAPSHOT, observed).caused_at(self.started).hint(hint)
             }
             _ if place > count + 1 && self.node.has_received_snapshot() => {
                 let observed = format!(
@@ -124,7 +133,21 @@ impl Life {
                 Finding::new(ONCE, format!("S{server} has executed {count} requests, and {effect}"))
             }
         };
-        finding.nodes([self.node.name()])
+        // The first request that is missing, or the one that is repeated.
+        let earlier = &order[place.min(count).min(order.len() - 1)];
+        let (by, request) = (earlier.by.server, place.min(count) + 1);
+        finding
+            .step(
+                earlier.at,
+                [earlier.by.node.name()],
+                format!("S{by} is the first to execute request {request}"),
+            )
+            .step(
+                run_time(),
+                [self.node.name()],
+                format!("S{server}, whose state has {count} requests, {effect}"),
+            )
+            .nodes([self.node.name()])
     }
 }
 
@@ -146,15 +169,25 @@ impl Table {
         // If nobody else has executed this request, the table may be wrong: the server that has
         // filled its place may have skipped it.
         let filled = self.order.get(life.count).filter(|_| is_new && !life.has_met_a_snapshot());
-        let Some(first) = filled else { return Some(life.misplaced(place)) };
+        let Some(first) = filled else { return Some(life.misplaced(place, &self.order)) };
         let (one, other, next) = (first.by.server, life.server, life.count + 1);
-        let observed = format!("S{other} and S{one} execute different ones as request {next}");
+        let observed = match one == other {
+            true => {
+                format!("S{one} executes another request as request {next} than before its restart")
+            }
+            false => format!("S{other} and S{one} execute different requests as request {next}"),
+        };
         let finding = match first.by.last {
             Step::Restore { .. } => {
                 Finding::new(SNAPSHOT, format!("{observed}, S{one} directly after a `restore`"))
             }
             _ => Finding::new(ONCE, observed),
         };
+        let executes =
+            |server, number| format!("S{server} executes increment #{number} as request {next}");
+        let finding = finding
+            .step(first.at, [first.by.node.name()], executes(one, first.number))
+            .step(at, [life.node.name()], executes(other, number));
         Some(finding.nodes([first.by.node.name(), life.node.name()]).caused_at(first.at))
     }
 }
@@ -187,10 +220,23 @@ impl Witness {
             Some(own) => format!("this request has set the counter to {own}"),
             None => "no server has executed this request".to_owned(),
         };
-        drop(table);
         let observed = format!("`submit` at S{server} returns the counter {value}, but {observed}");
-        let finding = Finding::new(OWN_REPLY, observed).caused_at(at);
-        let finding = finding.nodes([format!("server-0-{server}")]);
+        let node = [format!("server-0-{server}")];
+        let mut finding = Finding::new(OWN_REPLY, observed).caused_at(at).nodes(&node);
+        finding =
+            finding.step(at, &node, format!("a caller submits increment #{number} to S{server}"));
+        for it in table.order.iter().filter(|it| it.value == value || it.number == number) {
+            let Execution { number, value, at, by } = it;
+            let text =
+                format!("S{} executes increment #{number}; the counter becomes {value}", by.server);
+            finding = finding.step(*at, [by.node.name()], text);
+        }
+        drop(table);
+        finding = finding.step(
+            run_time(),
+            &node,
+            format!("the caller of #{number} gets the reply {value}"),
+        );
         self.report(Some(finding.hint("can another request have the same index, or the same id?")));
     }
 

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use kvapi::{Error, Get, GetReply, Put, PutReply};
 use labrpc::{Answer, ClientEnd, Method, Request, Transport};
+use labrt::events::{self, Fault};
 use parking_lot::Mutex;
 use shardkv::Connect;
 use tester::{Client, ServerName, run_time};
@@ -114,6 +115,20 @@ impl Line {
         self.client.number()
     }
 
+    /// Sets the name by which reports call its client.
+    pub fn set_role(&self, role: &str) {
+        self.client.set_role(role);
+    }
+
+    /// Shows the state of the gate among the faults of a report.
+    fn emit_gate(&self, is_closed: bool) {
+        events::emit(|| Fault::Condition {
+            name: "gate".to_owned(),
+            nodes: vec![node_of(self.number())],
+            state: is_closed.then(|| "the test holds back its calls".to_owned()),
+        });
+    }
+
     pub fn trail(&self) -> Trail {
         self.state.lock().trail
     }
@@ -142,6 +157,7 @@ impl Line {
     /// Holds all calls from now on.
     pub fn close(&self) {
         self.state.lock().is_closed = true;
+        self.emit_gate(true);
     }
 
     /// Sends the held calls, and lets all further calls pass.
@@ -167,6 +183,7 @@ impl Line {
     fn take_held(&self, stays_closed: bool) -> VecDeque<(Call, Answer)> {
         let mut state = self.state.lock();
         state.is_closed &= stays_closed;
+        self.emit_gate(state.is_closed);
         state.stop_after = None;
         std::mem::take(&mut state.held)
     }
@@ -193,6 +210,11 @@ impl Line {
     }
 }
 
+/// The name of a client's node in traces.
+pub fn node_of(client: u64) -> String {
+    format!("client-{client}")
+}
+
 /// The error in a reply to the Get or Put of `kvapi`.
 fn error_in(method: &str, reply: &[u8]) -> Option<Error> {
     match method {
@@ -216,6 +238,9 @@ impl Transport for End {
         if !state.is_closed && state.counted.contains(&call.server) {
             state.is_closed = state.stop_after == Some(state.calls.len());
             state.calls.push(call.clone());
+            if state.is_closed {
+                self.line.emit_gate(true);
+            }
         }
         if state.is_closed {
             let lost = if state.held.len() == MOST_HELD { state.held.pop_front() } else { None };

@@ -75,7 +75,13 @@ impl GenericTest {
         let (log, snapshot) = (group.log_size(), group.snapshot_size());
         match (self.max_raft_state, self.slack) {
             (Some(limit), Some(slack)) if log > slack * limit => {
-                fatal!("raft state was not trimmed: {log} bytes, more than {slack} * {limit}")
+                let has_it = |&i: &usize| group.persister(i).raft_state_size() == log;
+                let server =
+                    (0..group.n()).find(has_it).map_or("a server".to_owned(), |i| format!("S{i}"));
+                fatal!(
+                    "raft state was not trimmed: {server} has saved {log} bytes, but the limit is \
+                     {limit}, and this test tolerates at most {slack} times the limit"
+                )
             }
             (None, _) if snapshot > 0 => {
                 fatal!("there is a snapshot of {snapshot} bytes, although none was asked for")

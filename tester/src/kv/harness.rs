@@ -21,7 +21,7 @@ use crate::cluster::{Cluster, GROUP_0};
 use crate::fatal;
 use crate::group::Group;
 
-/// A kind of key/value service: the type of its clerks, and the judgement of its histories.
+/// A kind of key/value service: the type of its clerks, and how its histories are checked.
 pub trait Api: 'static {
     type Clerk: ?Sized + Send + Sync + 'static;
 
@@ -67,8 +67,8 @@ impl Clerk for TestClerk {
 
 type Maker<A> = dyn Fn(&Client, Vec<ClientEnd>) -> Box<<A as Api>::Clerk> + Send + Sync;
 
-/// The common part of all key/value tests: records operations on a cluster and judges them. Clones
-/// are handles to the same harness.
+/// The common part of all key/value tests. It records the operations of clerks on a cluster, and
+/// checks them for linearizability. Clones are handles to the same harness.
 ///
 /// Functions that check a property fail the test if the property does not hold.
 pub struct Harness<A: Api> {
@@ -106,12 +106,8 @@ fn write_after_run(log: &Arc<OpLog>) {
             return Ok(None);
         }
         log.write_json_lines(path)?;
-        let ops = log.ops();
-        let found = failed.then(|| contradiction(&ops)).flatten().map(|found| {
-            let focus = ops[found.stuck].returned.as_ref().map(|(at, _)| at.as_nanos());
-            Highlight { marked: found.ops, focus, text: found.text }
-        });
-        Ok(Some(found.unwrap_or_default()))
+        let found = failed.then(|| contradiction(&log.ops())).flatten();
+        Ok(Some(found.map(Highlight::from).unwrap_or_default()))
     });
 }
 

@@ -11,8 +11,8 @@
 //! The picture shows the versioned service of the 2025 labs. [`append`] does the same for the
 //! Put/Append/Get service of the earlier editions.
 //!
-//! Histories are judged by porcupine's own model. It shares no code with kvapi, on which the
-//! services are built: a checker that shares code with the service would share its mistakes.
+//! Histories are checked against porcupine's own model. It shares no code with kvapi, on which the
+//! services are built, because a checker that shared code with the service would share its bugs.
 
 pub mod append;
 mod clerk;

@@ -2,7 +2,6 @@
 //!
 //! The file has one JSON object a line. Its fields are described in the README of porcupine.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
 use std::path::Path;
@@ -11,8 +10,10 @@ use kvapi::{Error, Version};
 use labrt::Instant;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use view::history::cut;
 
 use super::text::Text;
+use crate::recording::Recorder;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Request {
@@ -56,17 +57,6 @@ impl Request {
             Request::Set { key, value } => format!("put({}, {})", cut(key), cut(value)),
             Request::Append { key, value } => format!("append({}, {})", cut(key), cut(value)),
         }
-    }
-}
-
-/// The largest number of characters of a key or a value in reports. Of a longer value, the end is
-/// shown, because the end distinguishes it from other values.
-const SHOWN: usize = 24;
-
-fn cut(text: &str) -> Cow<'_, str> {
-    match text.char_indices().rev().nth(SHOWN - 1) {
-        Some((at, _)) if at > 0 => format!("…{}", &text[at..]).into(),
-        _ => text.into(),
     }
 }
 
@@ -132,9 +122,7 @@ struct State {
     /// The last text seen of each key. The next text usually begins with it.
     texts: BTreeMap<String, Text>,
     returns: usize,
-    clients: i64,
-    /// The last stamp given, in nanoseconds.
-    last: u64,
+    recorder: Recorder,
 }
 
 impl State {
@@ -191,10 +179,8 @@ impl State {
         Some(Fallen { observed, has_value, is_read: matches!(op.request, Request::Get { .. }) })
     }
 
-    /// The current time, or one nanosecond after the last stamp if the clock has not moved.
     fn stamp(&mut self) -> Instant {
-        self.last = labrt::now().as_nanos().max(self.last + 1);
-        Instant::from_nanos(self.last)
+        Instant::from_nanos(self.recorder.stamp())
     }
 }
 
@@ -219,9 +205,7 @@ impl OpLog {
     }
 
     pub(crate) fn new_client(&self) -> i64 {
-        let mut state = self.state.lock();
-        state.clients += 1;
-        state.clients - 1
+        self.state.lock().recorder.new_client()
     }
 
     pub(crate) fn call(&self, client: i64, request: Request) -> Open {
@@ -285,7 +269,7 @@ impl OpLog {
     }
 }
 
-/// A history file that is none.
+/// Why a history file cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {

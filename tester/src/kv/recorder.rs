@@ -1,4 +1,4 @@
-//! Records the operations of clerks, and fails the test if their history is illegal.
+//! Records the operations of clerks, and fails the test if their history is not linearizable.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use kvapi::Error;
 use labrt::Instant;
 use labrt::events::{self, Operation};
-use runner::{current, fatal, inconclusive};
+use runner::{current, fatal};
 
 use super::clerk::TestClerk;
 use super::harness::{Api, Harness};
@@ -14,6 +14,7 @@ use super::op_log::{Answer, Fallen, Op, Request};
 use super::verdict::Legality;
 use crate::client::Client;
 use crate::group::Group;
+use crate::recording;
 
 /// A simulated operation fails the test after this time. No fault of a test lasts as long.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -67,8 +68,8 @@ impl<A: Api> Harness<A> {
         if let Some(fallen) = self.log().finish(open, answer) {
             self.give_hints(&fallen);
             let why = fallen.observed;
-            self.cluster().annotations().checker_failure("not linearizable", &why);
-            fatal!("history is not linearizable: {why}");
+            let message = format!("history is not linearizable: {why}");
+            recording::illegal(self.cluster().annotations(), &why, &message);
         }
         if own_number.is_some() {
             clerk.release();
@@ -76,20 +77,22 @@ impl<A: Api> Harness<A> {
         result
     }
 
-    /// Guesses why a version has fallen, as far as this run has the premises.
+    /// Guesses why a version has gone backwards. A snapshot alone is no reason for a hint: a lost
+    /// write may as well be a skipped command, and the story of the failure shows the snapshot.
     fn give_hints(&self, fallen: &Fallen) {
         let groups = self.cluster().groups();
-        if groups.iter().any(Group::has_restored_snapshot) {
-            let content = if fallen.has_value { "the versions" } else { "the whole state" };
-            current().hint(format!("a server had to load a snapshot: has it got {content}?"));
-        }
-        if fallen.is_read && !fallen.has_value && groups.len() == 1 && self.group.n() > 1 {
+        let has_restored = groups.iter().any(Group::has_restored_snapshot);
+        let is_replicated = groups.len() == 1 && self.group.n() > 1;
+        if has_restored && fallen.has_value {
+            current()
+                .hint("a server has restored a snapshot: does it have the versions?".to_owned());
+        } else if !has_restored && fallen.is_read && !fallen.has_value && is_replicated {
             current().hint("does each Get go through the log?".to_owned());
         }
     }
 
-    /// Judges the whole history so far. An illegal history fails the test. If the checker cannot
-    /// decide, the test is inconclusive, which is not a pass.
+    /// Checks the whole history so far, and fails the test if it is not linearizable. If the
+    /// checker runs out of budget, the test is inconclusive, which is not a pass.
     #[track_caller]
     pub fn check_porcupine(&self) {
         let revision = self.log().revision();
@@ -104,17 +107,18 @@ impl<A: Api> Harness<A> {
                 self.judged.store(revision, Ordering::SeqCst);
             }
             Legality::Illegal(why) => {
-                annotations.checker_failure("not linearizable", &why);
-                fatal!("history is not linearizable: {why}");
+                let message = format!("history is not linearizable: {why}");
+                recording::illegal(annotations, &why, &message);
             }
             Legality::Undecided(why) => {
-                annotations.checker_end(crate::Kind::Neutral, "undecided", &why);
-                inconclusive(&format!("the linearizability check came to no verdict {why}"));
+                let message = format!("the linearizability check came to no verdict {why}");
+                recording::undecided(annotations, &why, &message);
             }
         }
     }
 
-    /// Judges the rest of the history, prints the line of the last part, and cleans up the cluster.
+    /// Checks the rest of the history, prints the result of the last part, and cleans up the
+    /// cluster.
     #[track_caller]
     pub fn cleanup(&self) {
         self.check_porcupine();

@@ -1,4 +1,4 @@
-//! Judges a recorded history. Only this module uses porcupine.
+//! Checks a recorded key/value history for linearizability, with porcupine.
 
 use std::borrow::{Borrow, Cow};
 use std::collections::BTreeMap;
@@ -7,17 +7,11 @@ use std::sync::Arc;
 use kvapi::Error;
 use porcupine::models::append_kv::{self, AppendKv};
 use porcupine::models::versioned_kv::{Input, Output, VersionedKv};
-use porcupine::{Budget, Model, Operation, Options, Step, Verdict, check_operations};
+use porcupine::{Model, Operation, Options, Step, Verdict, check_operations};
 
 use super::op_log::{Answer, Op, Request};
 use super::text::Text;
-
-/// The largest number of steps of the search for one key, which takes some seconds. Histories of
-/// the labs need a few steps for each operation.
-const STEPS: u64 = 20_000_000;
-
-/// The largest number of bytes that the search may use for one key.
-const MEMORY: usize = 1 << 30;
+use crate::recording::{self, Contradiction};
 
 /// Whether a service that executes one operation at a time could have produced the history.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,12 +25,12 @@ pub enum Legality {
     Undecided(String),
 }
 
-/// Judges a history of the versioned service.
+/// Checks a history of the versioned service for linearizability.
 pub fn judge_history(ops: &[Op]) -> Legality {
     judge_with(&VersionedKv, ops, versioned)
 }
 
-/// Judges a history of the service with Put, Append and Get.
+/// Checks a history of the service with Put, Append and Get for linearizability.
 pub fn judge_append_history(ops: &[Op]) -> Legality {
     let mut keys: BTreeMap<&str, Vec<&Op>> = BTreeMap::new();
     for op in ops {
@@ -53,16 +47,6 @@ pub fn judge_append_history(ops: &[Op]) -> Legality {
         }
     }
     result
-}
-
-/// Operations that no order explains, whatever the others did.
-pub(crate) struct Contradiction {
-    /// Their places in the history.
-    pub(crate) ops: Vec<usize>,
-    /// The operation at which the search got stuck.
-    pub(crate) stuck: usize,
-    /// The explanation as text of several lines.
-    pub(crate) text: String,
 }
 
 /// The contradiction in a history, if any. The operations show which service the history belongs
@@ -108,14 +92,13 @@ where
     let found = porcupine::explain(model, &history, &options()).ok()??;
     Some(Contradiction {
         ops: found.operations.iter().map(|at| places[*at]).collect(),
-        stuck: places[found.stuck.operation],
+        at: history[found.stuck.operation].return_time(),
         text: found.text,
     })
 }
 
 fn options() -> Options<'static> {
-    let budget = Budget { steps: Some(STEPS), memory: Some(MEMORY), ..Budget::default() };
-    Options { budget, ..Options::default() }
+    Options { budget: recording::budget(), ..Options::default() }
 }
 
 /// An operation in the terms of a model. `None` if the operation proves nothing. An error if the

@@ -144,7 +144,7 @@ const LEADER_FAULTS: [Kind; 9] = [
     Kind::Flap,
 ];
 
-/// An isolation of so many ms is long enough for the election of another leader.
+/// An isolation of this many ms is long enough for the election of another leader.
 const STRANDED_MS: u64 = 1000;
 
 impl Schedule {

@@ -1,5 +1,5 @@
-//! Faults by schedule: generated from a seed, executed, and ended before a phase in which the
-//! cluster must serve again.
+//! Fault injection by schedule. The seed generates a schedule of faults and a *nemesis* task
+//! injects them. After the last fault has ended, the cluster must serve again.
 //!
 //! ```text
 //!   seed ─▶ Schedule::generate ─┐
@@ -43,7 +43,7 @@ pub const LIVENESS: Duration = Duration::from_secs(15);
 /// The schedule of the calling test. It comes from the options of the test or from `LAB_SCHEDULE`.
 /// Without these, the seed generates it from `limits`.
 ///
-/// If the run fails, the schedule is shown, shrunk and written beside the log. An invalid schedule
+/// If the run fails, the schedule is shown, shrunk and written next to the log. An invalid schedule
 /// fails the test.
 #[track_caller]
 pub fn schedule(limits: &Limits) -> Schedule {

@@ -1,5 +1,5 @@
 //! The report on the schedule of a failed nemesis test: the schedule is shown, shrunk, and written
-//! beside the log.
+//! next to the log.
 
 use std::time::Duration;
 

@@ -366,7 +366,7 @@ impl Run {
         for link in before.links.keys().chain(wanted.links.keys()) {
             let (before, after) = (before.links.get(link), wanted.links.get(link));
             if before != after {
-                self.group.set_link(link.0, link.1, after.cloned().unwrap_or_default());
+                self.group.change_link(link.0, link.1, after.cloned().unwrap_or_default());
             }
         }
         for i in before.server_delays.keys().chain(wanted.server_delays.keys()) {

@@ -159,7 +159,7 @@ pub enum FaultKind {
     HeldTasks {
         /// On average, one in this many of these points delays the task.
         one_in: u32,
-        /// For so many ms at most.
+        /// For this many ms at most.
         longest_ms: u64,
     },
     /// A server's clock jumps forward when the fault begins. No effect on threads.
@@ -356,7 +356,7 @@ impl Schedule {
 }
 
 impl FaultKind {
-    /// Whether the fault stops servers, at once or later, so that they must be restarted when it
+    /// Whether the fault stops servers, immediately or later, so that they must be restarted when it
     /// ends.
     pub(super) fn is_crash(&self) -> bool {
         matches!(

@@ -1,5 +1,5 @@
-//! The oracle of availability and resources: a cluster must serve *during* faults that leave a
-//! majority healthy and connected, and must not spend more than its budgets.
+//! Checks availability and resource usage. A cluster must keep serving *during* faults that leave a
+//! majority healthy and connected, and must stay within its budgets.
 //!
 //! ```text
 //!   nemesis ── faults in force ──▶ Situation ──┐
@@ -41,13 +41,13 @@ use crate::cluster::Cluster;
 use crate::group::Group;
 use budgets::{Excess, Load, Usage};
 
-/// Row of the annotation with the largest figures.
+/// The row of the page that shows the peak measurements.
 const ROW: &str = "$ Oracle";
 /// The method by which a Raft of the labs sends a snapshot.
 const SNAPSHOT_METHOD: &str = "InstallSnapshot";
-/// How often waiting clients are looked at.
+/// How often waiting clients are polled.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How often figures are read.
+/// How often resource usage is measured.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The time over which rates are measured.
 const WINDOW: Duration = Duration::from_secs(60);
@@ -105,14 +105,14 @@ struct Watch {
     worst: Worst,
 }
 
-/// The figures of all servers at one moment.
+/// The resource usage of all servers at one moment.
 struct Sample {
     at: Instant,
     servers: Vec<Usage>,
     clients: Load,
 }
 
-/// The largest figures of a run, as a help for setting budgets.
+/// The peak usage of a run, which helps in choosing budgets.
 #[derive(Default)]
 struct Worst {
     waited: Duration,

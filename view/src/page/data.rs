@@ -3,21 +3,21 @@
 //! Times are nanoseconds. In a list, each time is the difference from the one before. A text that
 //! occurs several times is written once.
 
-pub(super) mod clues;
+mod entries;
 mod opening;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::collections::BTreeMap;
 
+use events::raft;
 use serde::Serialize;
 
-use events::{Cluster, Event, Fault, Operation, Record, Service, raft, rpc};
-
+use self::entries::LogRows;
 use self::opening::Opening;
 use crate::Run;
 use crate::annotation::{Annotation, Kind, NEMESIS_ROW};
-use crate::history::Op;
-use crate::members::{self, Members, is_shown};
+use crate::explain::Story;
+use crate::members;
+use crate::timeline::{Call, Configuration, Mark, OpRow, Timeline, lane_or_none};
 
 /// The data of a page. Field names are written only once, but the page's script uses them, so they
 /// are short.
@@ -53,6 +53,10 @@ struct Data<'a> {
     /// Lane, time, messages taken from the apply channel: for servers without an applied index.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     taken: Vec<(usize, u64, u64)>,
+    #[serde(skip_serializing_if = "LogRows::is_empty")]
+    logs: LogRows,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    story: Option<&'a Story>,
     /// The lanes that are not folded at first, unless all are.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     open: Vec<usize>,
@@ -73,435 +77,16 @@ type OperationRow = (usize, u64, i64, usize, usize, u8, bool, bool);
 /// Name, short name, kind.
 type LaneRow = (String, String, u8);
 
-/// As in `Data::configurations`.
-type Configuration = (u64, u64, Vec<Option<u64>>);
-
 /// Lane, time, term, role, last, commit, base, task that changed it, and a text or -1. The three
 /// indexes are `null` for a server that shows only its term and its role.
 type StateRow = (usize, u64, u64, u8, Option<u64>, Option<u64>, Option<u64>, u64, i64);
 
-/// From lane, to lane, method, fate, number, bytes, time of sending. Then, each as the difference
+/// From lane, to lane, method, flags (1 lost, 2 unreachable, 4 heartbeat, 8 retry), number, bytes,
+/// time of sending. Then, each as the difference
 /// from the one before or -1: arrival, departure of the reply, arrival of the reply or failure of
 /// the call. Then how the call ended, the task of the handler, and the texts of request and reply,
 /// or -1.
 type CallRow = (i64, i64, usize, u8, u64, u64, u64, i64, i64, i64, u8, u64, i64, i64);
-
-#[derive(Clone, Copy)]
-#[repr(u8)]
-enum Mark {
-    Save,
-    Snapshot,
-    Install,
-    Start,
-    ShutDown,
-    Crash,
-    Killed,
-    Fault,
-    Members,
-}
-
-/// A call while its events are read. Times are absolute.
-#[derive(Clone, Default)]
-struct Call {
-    from: i64,
-    to: i64,
-    method: usize,
-    number: u64,
-    bytes: u64,
-    lost: bool,
-    unreachable: bool,
-    sent: u64,
-    arrived: Option<u64>,
-    handled: Option<u64>,
-    ended: Option<u64>,
-    end: End,
-    handler: u64,
-    request_text: i64,
-    reply_text: i64,
-}
-
-#[derive(Clone, Copy, Default, PartialEq)]
-#[repr(u8)]
-enum End {
-    /// The call had not ended when the run ended.
-    #[default]
-    Open,
-    Answered,
-    /// Without an answer.
-    Failed,
-    ReplyLost,
-    /// The reply arrived after the call had ended.
-    Late,
-}
-
-struct State {
-    lane: usize,
-    t: u64,
-    state: raft::State,
-    /// Whether the indexes of `state` are known.
-    has_indexes: bool,
-    task: u64,
-    text: i64,
-}
-
-#[derive(Default)]
-struct Table {
-    numbers: BTreeMap<String, usize>,
-    texts: Vec<String>,
-}
-
-impl Table {
-    fn number(&mut self, text: &str) -> usize {
-        if let Some(number) = self.numbers.get(text) {
-            return *number;
-        }
-        let number = self.texts.len();
-        self.numbers.insert(text.to_owned(), number);
-        self.texts.push(text.to_owned());
-        number
-    }
-}
-
-/// Everything in the run, before the part for the page is chosen.
-#[derive(Default)]
-struct Content {
-    words: Words,
-    members: Members,
-    lanes: Table,
-    /// While the events are read, each name begins with that of its service and a dot.
-    methods: Table,
-    targets: Table,
-    texts: Table,
-    calls: Vec<Call>,
-    states: Vec<State>,
-    applied: Vec<(usize, u64, u64)>,
-    marks: Vec<(i64, u64, Mark, usize)>,
-    lines: Vec<(i64, u64, usize, usize)>,
-    configurations: Vec<Configuration>,
-    snapshots: Vec<(usize, u64, u64)>,
-    taken: Vec<(usize, u64, u64)>,
-    /// Time and text.
-    findings: Vec<(u64, String)>,
-    /// The lanes of servers that emit their whole state.
-    show_state: BTreeSet<usize>,
-    /// By number in the history, the clerk's lane.
-    clerks: BTreeMap<i64, usize>,
-    /// Lanes of clerks whose client is not known, with the clerk's number.
-    unnamed_clerks: BTreeMap<usize, i64>,
-    /// The operations among the events. They are shown if the run has no history.
-    ops: Vec<OpRow>,
-    /// By number in the history, the clerk's operation that has not returned.
-    open: BTreeMap<i64, usize>,
-    /// Faults that have begun and not ended: start and text, by number. The annotation is made when
-    /// the fault ends.
-    faults: BTreeMap<usize, (u64, String)>,
-    /// By its number: the position of a call.
-    numbers: BTreeMap<u64, usize>,
-    /// By number of the task: the text of the message that Raft is sending.
-    messages: BTreeMap<u64, usize>,
-    /// By number of the task: the last call that it has made or answered.
-    callers: BTreeMap<u64, usize>,
-    /// Times of the first and the last event.
-    begin: Option<u64>,
-    end: u64,
-}
-
-/// Writes the text of an event.
-#[derive(Clone, Copy)]
-struct Words(fn(&dyn fmt::Display) -> String);
-
-impl Default for Words {
-    fn default() -> Words {
-        Words(|event| event.to_string())
-    }
-}
-
-/// `Get` of `KVServer.Get`.
-fn method_of(name: &str) -> &str {
-    name.rsplit('.').next().unwrap_or(name)
-}
-
-/// The lane, or -1.
-fn lane_or_none(lane: Option<usize>) -> i64 {
-    lane.map_or(-1, |lane| lane as i64)
-}
-
-impl Content {
-    fn read(records: impl Iterator<Item = Record>, words: Words) -> Content {
-        let mut content = Content { words, ..Content::default() };
-        for record in records {
-            let record = &record;
-            content.members.learn(record);
-            if !record.event.is_declaration() {
-                content.begin.get_or_insert(record.t);
-            }
-            content.end = record.t;
-            match &record.event {
-                Event::Rpc(call) => content.call(record, call),
-                Event::Raft(raft) => content.raft(record, raft),
-                Event::Cluster(cluster) => content.cluster(record, cluster),
-                Event::Fault(fault) => content.fault(record, fault),
-                Event::Operation(Operation::Clerk { clerk, node }) => {
-                    if let Some(lane) = content.lane(node) {
-                        content.clerks.insert(*clerk, lane);
-                    }
-                }
-                Event::Operation(Operation::Called { clerk, request }) => {
-                    content.open.insert(*clerk, content.ops.len());
-                    let row = OpRow {
-                        lane: content.lane_of_clerk(*clerk),
-                        call: record.t,
-                        request: content.texts.number(request),
-                        answer: content.texts.number("never returned"),
-                        write: true,
-                        ..OpRow::default()
-                    };
-                    content.ops.push(row);
-                }
-                Event::Operation(Operation::Returned { clerk, answer }) => {
-                    let answer = content.texts.number(answer);
-                    let open = content.open.remove(clerk);
-                    if let Some(op) = open.and_then(|at| content.ops.get_mut(at)) {
-                        (op.returned, op.answer) = (Some(record.t), answer);
-                    }
-                }
-                Event::Service(service) => content.service(record, service),
-                _ => content.line(record),
-            }
-        }
-        content.shorten_methods();
-        content
-    }
-
-    /// Removes the service from the name of each method, unless two services have this method.
-    fn shorten_methods(&mut self) {
-        let names = std::mem::take(&mut self.methods.texts);
-        let shortened = |name: &String| {
-            let same = names.iter().filter(|other| method_of(other) == method_of(name));
-            if same.count() > 1 { name.clone() } else { method_of(name).to_owned() }
-        };
-        self.methods.texts = names.iter().map(shortened).collect();
-    }
-
-    fn service(&mut self, record: &Record, service: &Service) {
-        let mark = match service {
-            Service::Configuration { number, owners } => {
-                let last = self.configurations.last();
-                if last.is_none_or(|(_, before, owned)| (before, owned) != (number, owners)) {
-                    self.configurations.push((record.t, *number, owners.clone()));
-                }
-                return;
-            }
-            Service::Finding { .. } => return self.findings.push((record.t, service.to_string())),
-            Service::Took { messages } => {
-                let lane = self.lane(record.about());
-                return self.taken.extend(lane.map(|lane| (lane, record.t, *messages)));
-            }
-            Service::SavedSnapshot { .. } => Mark::Snapshot,
-            Service::ReceivedSnapshot { .. } => Mark::Install,
-            _ => return self.line(record),
-        };
-        let Some(lane) = self.lane(record.about()) else { return };
-        if let Service::SavedSnapshot { bytes } = service {
-            self.snapshots.push((lane, record.t, *bytes));
-        }
-        let text = self.text(service);
-        self.marks.push((lane as i64, record.t, mark, text));
-    }
-
-    /// The lane of a server or a clerk. `None` for the nodes of the test itself.
-    fn lane(&mut self, name: &str) -> Option<usize> {
-        is_shown(name).then(|| self.lanes.number(name))
-    }
-
-    /// The lane of a clerk, by its number in the history.
-    fn lane_of_clerk(&mut self, client: i64) -> usize {
-        if let Some(lane) = self.clerks.get(&client) {
-            return *lane;
-        }
-        let lane = self.lanes.number(&format!("clerk {client}"));
-        self.unnamed_clerks.insert(lane, client);
-        lane
-    }
-
-    /// The number of the text of an event, or of a part of an event.
-    fn text(&mut self, event: &dyn fmt::Display) -> usize {
-        let text = (self.words.0)(event);
-        self.texts.number(&text)
-    }
-
-    fn line(&mut self, record: &Record) {
-        let lane = lane_or_none(self.lane(record.about()));
-        let target = self.targets.number(record.event.target());
-        let text = self.text(&record.event);
-        self.lines.push((lane, record.t, target, text));
-    }
-
-    fn call(&mut self, record: &Record, rpc: &events::Rpc) {
-        let number = rpc.call;
-        if let rpc::What::Sent { from, to, service, method, bytes, fate } = &rpc.what {
-            let call = Call {
-                from: lane_or_none(self.lane(from)),
-                to: lane_or_none(to.as_deref().and_then(|to| self.lane(to))),
-                method: self.methods.number(&format!("{service}.{method}")),
-                number,
-                bytes: *bytes,
-                lost: *fate == rpc::Fate::Lost,
-                unreachable: *fate == rpc::Fate::Unreachable,
-                sent: record.t,
-                request_text: self.messages.remove(&record.number).map_or(-1, |text| text as i64),
-                reply_text: -1,
-                ..Call::default()
-            };
-            self.numbers.insert(number, self.calls.len());
-            self.callers.insert(record.number, self.calls.len());
-            self.calls.push(call);
-            return;
-        }
-        let at = self.numbers.get(&number);
-        let Some(call) = at.and_then(|at| self.calls.get_mut(*at)) else { return };
-        let method = method_of(&self.methods.texts[call.method]);
-        match &rpc.what {
-            // The words of a Raft that describes its own messages are better.
-            rpc::What::Request { text } if call.request_text < 0 => {
-                call.request_text = self.texts.number(&format!("{method} {text}")) as i64;
-            }
-            rpc::What::Reply { text } if call.reply_text < 0 => {
-                call.reply_text = self.texts.number(&format!("{method}: {text}")) as i64;
-            }
-            // If a request arrives twice, the first arrival counts.
-            rpc::What::Delivered => call.arrived = call.arrived.or(Some(record.t)),
-            rpc::What::Handled if call.handled.is_none() => {
-                call.handled = Some(record.t);
-                call.handler = record.number;
-            }
-            rpc::What::Corrupted { reply: false } => call.lost = true,
-            rpc::What::Corrupted { reply: true } | rpc::What::ReplyLost { .. } => {
-                call.end = End::ReplyLost
-            }
-            rpc::What::ReplyLate if call.end == End::Failed => call.end = End::Late,
-            rpc::What::Answered { .. } => {
-                (call.ended, call.end) = (Some(record.t), End::Answered);
-                self.callers.extend(at.map(|at| (record.number, *at)));
-            }
-            rpc::What::Failed { .. } => {
-                call.ended = Some(record.t);
-                if call.end == End::Open {
-                    call.end = End::Failed;
-                }
-            }
-            _ => {}
-        }
-    }
-
-    fn raft(&mut self, record: &Record, raft: &events::Raft) {
-        let Some(lane) = self.lane(record.about()) else { return };
-        let mark = match &raft.what {
-            raft::What::State { state, change } => {
-                // The page writes lines about indexes by itself.
-                let plain = matches!(change, raft::Change::Commit | raft::Change::Log { .. });
-                let text = if plain { -1 } else { self.text(&raft.what) as i64 };
-                let (task, state) = (record.number, *state);
-                self.show_state.insert(lane);
-                self.states.push(State { lane, t: record.t, state, has_indexes: true, task, text });
-                return;
-            }
-            raft::What::Reported { .. } if self.show_state.contains(&lane) => return,
-            raft::What::Reported { term, role } => {
-                let state = raft::State { term: *term, role: *role, ..raft::State::default() };
-                let (task, text) = (record.number, self.text(&raft.what) as i64);
-                let t = record.t;
-                self.states.push(State { lane, t, state, has_indexes: false, task, text });
-                return;
-            }
-            raft::What::Applied { index } => {
-                self.applied.push((lane, record.t, *index));
-                return;
-            }
-            raft::What::Sent { message, .. } => {
-                let text = self.text(message);
-                self.messages.insert(record.number, text);
-                return;
-            }
-            raft::What::Received { reply, .. } => {
-                let text = self.text(reply);
-                let at = self.callers.get(&record.number);
-                if let Some(call) = at.and_then(|at| self.calls.get_mut(*at)) {
-                    call.reply_text = text as i64;
-                }
-                return;
-            }
-            raft::What::Saved { .. } => Mark::Save,
-            raft::What::SavedSnapshot { .. } => Mark::Snapshot,
-            raft::What::InstalledSnapshot { .. } => Mark::Install,
-            raft::What::Killed => Mark::Killed,
-            raft::What::Members { .. } => Mark::Members,
-            _ => return self.line(record),
-        };
-        let text = self.text(&raft.what);
-        self.marks.push((lane as i64, record.t, mark, text));
-    }
-
-    fn fault(&mut self, record: &Record, fault: &Fault) {
-        match fault {
-            Fault::Began { fault, name, .. } => {
-                self.faults.insert(*fault, (record.t, name.clone()));
-            }
-            Fault::Ended { fault, .. } => {
-                self.faults.remove(fault);
-            }
-            _ => {}
-        }
-        self.line(record);
-    }
-
-    fn cluster(&mut self, record: &Record, cluster: &Cluster) {
-        let (mark, node) = match cluster {
-            Cluster::Member { .. } => return,
-            Cluster::Started { node } => (Mark::Start, Some(node)),
-            Cluster::ShutDown { node } => (Mark::ShutDown, Some(node)),
-            Cluster::Crashed { node } => (Mark::Crash, Some(node)),
-            Cluster::Partitioned { .. } => (Mark::Fault, None),
-            _ => return self.line(record),
-        };
-        let lane = node.and_then(|node| self.lane(node));
-        let text = self.text(cluster);
-        self.marks.push((lane_or_none(lane), record.t, mark, text));
-    }
-}
-
-#[derive(Default)]
-struct OpRow {
-    lane: usize,
-    call: u64,
-    returned: Option<u64>,
-    request: usize,
-    answer: usize,
-    write: bool,
-    failed: bool,
-    marked: bool,
-}
-
-/// The operations of the histories, which have more details than events, or those of the events.
-fn operations(content: &mut Content, ops: &[Op], marked: &[usize]) -> Vec<OpRow> {
-    if ops.is_empty() {
-        return std::mem::take(&mut content.ops);
-    }
-    let mut rows = Vec::with_capacity(ops.len());
-    for (at, op) in ops.iter().enumerate() {
-        rows.push(OpRow {
-            lane: content.lane_of_clerk(op.client),
-            call: op.call,
-            returned: op.returned,
-            request: content.texts.number(&op.request()),
-            answer: content.texts.number(&op.answer()),
-            write: op.is_write(),
-            failed: op.has_failed(),
-            marked: marked.contains(&at),
-        });
-    }
-    rows
-}
 
 /// The first and the last time of a part that fits on the page, and the number of items outside of
 /// it. `None` if the whole run fits.
@@ -535,53 +120,39 @@ fn window(mut items: Vec<(u64, usize)>, focus: u64, limit: usize) -> Option<(u64
     Some((from, to, (items.len() - (last - first)) as u64))
 }
 
-pub(super) fn json(
-    run: &Run,
-    records: impl Iterator<Item = Record>,
-    missing: u64,
-    limit: usize,
-) -> String {
-    json_in(Words::default(), run, records, missing, limit)
-}
-
-fn json_in(
-    words: Words,
-    run: &Run,
-    records: impl Iterator<Item = Record>,
-    missing: u64,
-    limit: usize,
-) -> String {
-    let mut content = Content::read(records, words);
-    let mut ops = operations(&mut content, &run.ops, &run.marked);
-    let end = end_of(run, &content, &ops);
+pub(super) fn json(run: &Run, mut timeline: Timeline, limit: usize) -> String {
+    let (mut ops, missing) = (std::mem::take(&mut timeline.ops), timeline.missing);
+    let end = end_of(run, &timeline, &ops);
     let failure = run.failure.as_ref().map(|failure| {
-        (failure.t, lane_or_none(content.lane(&failure.node)), failure.what.as_str())
+        (failure.t, lane_or_none(timeline.lane(&failure.node)), failure.what.as_str())
     });
     let focus = run.focus.or(failure.map(|(t, _, _)| t));
-    let opening = content.opening(run, &ops, focus);
+    let opening = timeline.opening(run, &ops, focus);
 
     // Each row with the approximate number of its bytes; calls include their texts.
     let mut items: Vec<(u64, usize)> = Vec::new();
-    let bytes = |text: i64| usize::try_from(text).map_or(0, |text| content.texts.texts[text].len());
+    let bytes =
+        |text: i64| usize::try_from(text).map_or(0, |text| timeline.texts.texts[text].len());
     let with_texts =
         |call: &Call| (50 + bytes(call.request_text) + bytes(call.reply_text)).max(110);
-    items.extend(content.calls.iter().map(|call| (call.sent, with_texts(call))));
-    items.extend(content.states.iter().map(|state| (state.t, 45)));
-    items.extend(content.applied.iter().chain(&content.taken).map(|it| (it.1, 20)));
-    items.extend(content.marks.iter().map(|it| (it.1, 45)));
-    items.extend(content.lines.iter().map(|it| (it.1, 110)));
+    items.extend(timeline.calls.iter().map(|call| (call.sent, with_texts(call))));
+    items.extend(timeline.states.iter().map(|state| (state.t, 45)));
+    items.extend(timeline.applied.iter().chain(&timeline.taken).map(|it| (it.1, 20)));
+    items.extend(timeline.marks.iter().map(|it| (it.1, 45)));
+    items.extend(timeline.lines.iter().map(|it| (it.1, 110)));
     items.extend(ops.iter().map(|op| (op.call, 80)));
+    items.extend(entries::costs(&timeline.logs));
     let mut cut = window(items, focus.unwrap_or(end), limit);
     if let Some((from, to, _)) = cut {
-        content.keep(from, to);
+        timeline.keep(from, to);
         ops.retain(|op| op.marked || (from..=to).contains(&op.call));
     }
     if missing > 0 {
-        let (start, to, more) = cut.unwrap_or((content.begin.unwrap_or(0), end, 0));
+        let (start, to, more) = cut.unwrap_or((timeline.begin.unwrap_or(0), end, 0));
         cut = Some((start, to, more + missing));
     }
-    let order = content.sorted_lanes();
-    let data = content.data(run, ops, order, opening, (end, focus, failure, cut));
+    let order = timeline.sorted_lanes();
+    let data = timeline.data(run, ops, order, opening, (end, focus, failure, cut));
     let json = serde_json::to_string(&data).unwrap_or_else(|error| format!("\"{error}\""));
     // The data stands in a script: a literal </script> or <!-- would end it. In JSON, `<` is only
     // ever part of a string.
@@ -591,14 +162,14 @@ fn json_in(
 /// The end, the focus, the failure and the cut of [`Data`].
 type Frame<'a> = (u64, Option<u64>, Option<(u64, i64, &'a str)>, Option<(u64, u64, u64)>);
 
-fn end_of(run: &Run, content: &Content, ops: &[OpRow]) -> u64 {
+fn end_of(run: &Run, timeline: &Timeline, ops: &[OpRow]) -> u64 {
     let notes = run.annotations.iter().map(|note| note.end.unwrap_or(note.start)).max();
     let ops = ops.iter().map(|op| op.returned.unwrap_or(op.call)).max();
     let failure = run.failure.as_ref().map(|failure| failure.t);
-    [Some(content.end), notes, ops, failure].into_iter().flatten().max().unwrap_or(0)
+    [Some(timeline.end), notes, ops, failure].into_iter().flatten().max().unwrap_or(0)
 }
 
-impl Content {
+impl Timeline {
     /// The lanes in the order of the page, and the position there of each.
     fn sorted_lanes(&self) -> (Vec<LaneRow>, Vec<usize>) {
         let kind = |lane: usize| match self.unnamed_clerks.get(&lane) {
@@ -628,7 +199,7 @@ impl Content {
 /// Larger than any number of a client.
 const CLERKS: u64 = 1 << 32;
 
-impl Content {
+impl Timeline {
     /// Removes everything outside of a time range, except for facts that still hold within it:
     /// roles, terms, lives.
     fn keep(&mut self, from: u64, to: u64) {
@@ -649,12 +220,6 @@ impl Content {
         }
     }
 
-    /// The short name of a lane; `?` for no lane.
-    fn name(&self, lane: i64) -> String {
-        let name = usize::try_from(lane).map(|lane| self.members.short(&self.lanes.texts[lane]));
-        name.unwrap_or_else(|_| "?".to_owned())
-    }
-
     fn data<'a>(
         self,
         run: &'a Run,
@@ -663,6 +228,9 @@ impl Content {
         opening: Opening,
         (end, focus, failure, cut): Frame<'a>,
     ) -> Data<'a> {
+        let conditions = self.conditions(|lane| opening.lanes.contains(&lane));
+        let conditions = conditions.iter().map(note).collect::<Vec<_>>();
+        let logs = LogRows::of(&self, cut.map(|(from, to, _)| from..=to), &positions);
         let mut texts = Used::new(self.texts.texts);
         let lane = |lane: usize| positions[lane];
         let maybe = |lane: i64| usize::try_from(lane).map_or(-1, |lane| positions[lane] as i64);
@@ -714,6 +282,7 @@ impl Content {
                 .annotations
                 .iter()
                 .map(note)
+                .chain(conditions)
                 .chain(self.faults.values().map(open_fault))
                 .chain(self.findings.iter().map(finding))
                 .collect(),
@@ -721,6 +290,8 @@ impl Content {
             configurations: self.configurations,
             snapshots: self.snapshots.iter().map(|it| (lane(it.0), it.1, it.2)).collect(),
             taken: self.taken.iter().map(|it| (lane(it.0), it.1, it.2)).collect(),
+            logs,
+            story: run.story.as_ref(),
             open: opening.lanes.into_iter().map(lane).collect(),
             since: opening.since,
             end,
@@ -786,12 +357,13 @@ fn row(call: &Call, since: u64, lane: impl Fn(i64) -> i64, texts: &mut Used) -> 
         (Some(later), Some(earlier)) => later.saturating_sub(earlier) as i64,
         _ => -1,
     };
-    let fate = u8::from(call.lost) + 2 * u8::from(call.unreachable);
+    let flags = [call.lost, call.unreachable, call.is_heartbeat, call.is_retry];
+    let flags = flags.into_iter().rev().fold(0, |bits, flag| 2 * bits + u8::from(flag));
     (
         lane(call.from),
         lane(call.to),
         call.method,
-        fate,
+        flags,
         call.number,
         call.bytes,
         since,
@@ -836,15 +408,14 @@ fn note(note: &Annotation) -> NoteRow {
 }
 
 #[cfg(test)]
-#[path = "../../tests/synthetic/mod.rs"]
-mod synthetic;
-
-#[cfg(test)]
 mod tests {
     use events::raft::{Role, State};
-    use events::{Cluster, Fault, Log};
+    use events::{Cluster, Event, Fault, Log, Operation, Record};
 
     use super::*;
+    use crate::history::Op;
+    use crate::synthetic;
+    use crate::timeline::Words;
 
     fn records() -> Vec<Record> {
         let mut run = synthetic::Run::new(2);
@@ -872,7 +443,7 @@ mod tests {
 
     /// The data without its texts.
     fn picture(words: Words) -> serde_json::Value {
-        let data = json_in(words, &Run::default(), records().into_iter(), 0, usize::MAX);
+        let data = json(&Run::default(), Timeline::read(records().into_iter(), words), usize::MAX);
         let mut data: serde_json::Value = serde_json::from_str(&data).unwrap();
         let texts = data["texts"].take();
         assert!(texts.as_array().is_some_and(|texts| texts.len() > 5), "{texts}");
@@ -895,7 +466,7 @@ mod tests {
         run.add(6_000, "test", 0, Operation::Called { clerk, request: "add 8".to_owned() });
         let data = |shown: &Run| {
             let records = run.records.clone().into_iter();
-            let json = json_in(Words::default(), shown, records, 0, usize::MAX);
+            let json = crate::page::data(shown, records, 0, usize::MAX);
             serde_json::from_str::<serde_json::Value>(&json).unwrap()["ops"].take()
         };
         let ops = data(&Run::default());

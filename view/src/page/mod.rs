@@ -3,22 +3,27 @@
 //! Servers and clerks are lanes over virtual time. Lanes show roles and terms, saves, snapshots and
 //! crashes. Arrows between lanes are messages, from sending to arrival or loss. Bars are operations
 //! of clerks; operations that contradict each other are marked. Strips show the owner of each
-//! shard. The page opens at the failure, with the groups that are involved in it. It needs no
-//! network and no server; the key `?` lists its commands.
+//! shard, and a panel shows the Raft logs at the cursor. The page opens on the story of the failure:
+//! its steps, their nodes and their time span. It needs no network and no server; the key `?` lists
+//! its commands.
 //!
 //! ```text
-//!   trace.jsonl ──▶ data.rs: calls, samples of states, marks, lines ──▶ JSON in page.html
-//!   annotations, histories, the failure ─────┘        (bounded: what lies around the failure)
+//!   trace.jsonl ──▶ Timeline ──▶ data.rs: compact rows ──▶ JSON in page.html, logs.js, story.js
+//!   annotations, histories, the story ───┘   (bounded: what lies around the failure)
 //! ```
 
 mod data;
 
-pub use data::clues::{in_vain, last_message, longest_wait};
 use events::Record;
 
 use crate::Run;
+pub use crate::explain::{in_vain, last_message, longest_wait};
+use crate::timeline::{Timeline, Words};
 
 const PAGE: &str = include_str!("page.html");
+/// Further scripts of the page, and the text in it that they replace.
+const PARTS: &str = concat!(include_str!("logs.js"), include_str!("story.js"));
+const PLACE_OF_PARTS: &str = "/*PARTS*/";
 /// The text in the page that the data replaces.
 const PLACE: &str = "/*DATA*/null";
 
@@ -27,7 +32,10 @@ pub const LIMIT: usize = 6_000_000;
 
 /// The data of a page, as JSON: see [`page`].
 pub fn data(run: &Run, records: impl Iterator<Item = Record>, cut: u64, limit: usize) -> String {
-    data::json(run, records, cut, limit)
+    let mut timeline = Timeline::read(records, Words::default());
+    timeline.missing = cut;
+    timeline.add_histories(run);
+    data::json(run, timeline, limit)
 }
 
 /// Renders a run from its events, of which the first `cut` are missing.
@@ -35,9 +43,22 @@ pub fn data(run: &Run, records: impl Iterator<Item = Record>, cut: u64, limit: u
 /// If the run is long, the page shows the part around its focus (or its end) that fits into about
 /// `limit` bytes, and states what is left out.
 pub fn page(run: &Run, records: impl Iterator<Item = Record>, cut: u64, limit: usize) -> String {
-    let data = data::json(run, records, cut, limit);
+    filled(&data(run, records, cut, limit), "")
+}
+
+impl Timeline {
+    /// Renders the [`page`] of this run.
+    pub fn into_page(self, run: &Run) -> String {
+        filled(&data::json(run, self, LIMIT), "")
+    }
+}
+
+/// The page with its data, and with `more` at the end of its body. The data is inserted last,
+/// because it contains users' text, which must not be searched for placeholders.
+fn filled(data: &str, more: &str) -> String {
     let (before, after) = PAGE.split_once(PLACE).expect("the page has a place for its data");
-    [before, &data, after].concat()
+    let after = after.replace("</body>", &format!("{more}</body>"));
+    [&before.replace(PLACE_OF_PARTS, PARTS), data, &after].concat()
 }
 
 const PLAY: &str = include_str!("play.js");
@@ -46,8 +67,7 @@ const PLAY: &str = include_str!("play.js");
 /// `start` is the JSON that the tools need: see `play.js`.
 pub fn playground(data: &str, start: &str) -> String {
     let start = start.replace('<', "\\u003c");
-    let script = format!("<script>\nconst START = {start};\n{PLAY}</script>\n</body>");
-    PAGE.replace(PLACE, data).replace("</body>", &script)
+    filled(data, &format!("<script>\nconst START = {start};\n{PLAY}</script>\n"))
 }
 
 #[cfg(test)]

@@ -45,8 +45,9 @@ const servers = make("b"), seed = make("b"), took = make("span", { id: "took" })
 const hint = make("div", { id: "hint", ariaLive: "polite" }), terms = make("div", { id: "leaders" }), rules = make("div", { id: "rules", className: "row" });
 const scenes = make("select", { id: "scenes", title: "scenes" }, ...START.scenes.map((scene, i) => make("option", { value: i }, scene.title ?? "free run")));
 const tools = make("div", { id: "tools", className: "row" });
-// The marker stands before the last fault: that is the moment to understand.
-scenes.onchange = () => { const scene = START.scenes[scenes.value]; change(() => scene); pin({ server: 0, at: Math.max(1600, ...scene.faults.map((f) => f.at_ms)) - 100 }); scenes.blur(); };
+// The marker stands at the moment with which the text of the scene begins ("At 2.9 s"), or else before its last fault.
+const momentOf = (scene) => Math.round(1000 * /^At ([\d.]+) s/.exec(scene.text)?.[1]) || Math.max(1600, ...scene.faults.map((f) => f.at_ms)) - 100;
+scenes.onchange = () => { const scene = START.scenes[scenes.value]; change(() => scene); pin({ server: 0, at: momentOf(scene) }); scenes.blur(); };
 scenes.onkeydown = (e) => e.stopPropagation();
 header.prepend(make("div", { className: "row" }, scenes,
   button("fewer", "−", "fewer servers", () => resize(-1)), servers, button("more", "+", "more servers", () => resize(1)),
@@ -158,6 +159,7 @@ function words(f, list) {
   if (list === "placed") return `${f.value === undefined ? "read at" : `write ${f.value} at`} S${f.server}`;
   const who = f.who === undefined ? "" : typeof f.who === "string" ? f.who : `S${f.who.server}`, tool = TOOLS.find((tool) => tool[3].kind === f.kind);
   if (f.kind === "missing-link") return `cut S${f.from} from S${f.to}`;
+  if (f.kind === "clients" && f.patience_ms) return "clients miss their replies";
   return f.kind === "partition" ? `cut off ${f.one.map((i) => `S${i}`).join(", ")}` : `${tool?.[1] ?? f.kind} ${who}`;
 }
 // Each block has the first free row, when the whole run is in view.
@@ -237,7 +239,7 @@ function placeOf(e) {
   return lane && e.offsetX > GUTTER && e.offsetY > top0() ? { server: numberOf(lane.short), at: Math.max(0, Math.min(plan.duration_ms - SHORTEST, Math.round(time(e.offsetX) / MS))) } : null;
 }
 canvas.addEventListener("pointermove", (e) => { pointed = placeOf(e); });
-canvas.addEventListener("pointerleave", () => { pointed = null; });
+canvas.addEventListener("pointerleave", () => { pointed = null; cursor = pinned.at * MS; show(); }); // the logs return to the marker
 canvas.addEventListener("click", (e) => { const place = placeOf(e); if (place && !(pressed && Math.hypot(e.offsetX - pressed[0], e.offsetY - pressed[1]) > 4)) pin(place); });
 marker.onkeydown = (e) => {
   const move = { ArrowLeft: [-stride(), 0], ArrowRight: [stride(), 0], ArrowUp: [0, -1], ArrowDown: [0, 1] }[e.key];

@@ -12,6 +12,7 @@ mod synthetic;
 use browser::{browse, data};
 use events::raft::{Role, State, What};
 use events::{Cluster, Member, Record, Service};
+use view::explain::{Step, Story};
 use view::history::Op;
 use view::page::{LIMIT, page};
 use view::{Failure, Run};
@@ -242,6 +243,65 @@ fn a_sharded_run_opens_on_its_finding_and_invents_no_number() {
     assert!(!part(&dom, "counted").contains("hidden"), "the unit is explained");
     assert!(part(&dom, "near").contains("configuration 2: shard 1 from G1 to G2"));
     assert!(part(&dom, "details").contains("a shard arrives whole: k is gone"));
+}
+
+/// The logs of Figure 8 at 1 ms; at 5 ms the conflict is resolved, and S0 has a snapshot.
+fn with_logs() -> synthetic::Run {
+    let mut events = synthetic::Run::new(3);
+    events.log(1_000_000, 0, (Role::Leader, 4), 0, &[1, 2], 1);
+    events.log(1_000_000, 1, (Role::Follower, 3), 0, &[1, 3], 1);
+    events.raft(1_000_000, 2, 1, What::Reported { term: 3, role: Role::Follower });
+    let long = [[1, 2].as_slice(), &[4; 60]].concat();
+    events.log(5_000_000, 0, (Role::Leader, 4), 2, &long[2..], 62);
+    events.log(5_000_000, 1, (Role::Follower, 4), 0, &long, 62);
+    events
+}
+
+#[test]
+fn the_logs_follow_the_cursor() {
+    let page = draw(&Run::default(), &with_logs().records, LIMIT);
+    let Some((dom, console)) = browse("logs.html", &page, "at=2") else { return };
+    assert_eq!(console, "");
+    let logs = part(&dom, "groups");
+    assert_eq!(logs.matches("conflict").count(), 1, "{logs}");
+    let conflict = "class=\"term3 open conflict\" title=\"entry 2 of T3: ";
+    assert!(logs.contains(conflict) && logs.contains("log unknown"), "{logs}");
+    let (dom, _) = browse("logs.html", &page, "at=5").unwrap();
+    let logs = part(&dom, "groups");
+    assert!(logs.contains(">snapshot ≤ 2<") && logs.contains(">3–62<"), "{logs}");
+    assert!(!logs.contains("conflict") && logs.contains(">4…4<"), "{logs}");
+}
+
+#[test]
+fn the_page_opens_on_the_story_and_hides_the_rest() {
+    let mut events = with_logs();
+    let member = Member::Client { number: 0 };
+    events.add(0, "test", 0, Cluster::Member { node: "client-0".to_owned(), member });
+    events.add(0, "test", 0, events::Operation::Clerk { clerk: 0, node: "client-0".to_owned() });
+    // A heartbeat, and a call with entries.
+    events.call(0, 3_000_000, 0, 1, false);
+    events.call(1, 4_000_000, 0, 1, false);
+    events.call(2, 900_000_000, 0, 1, false);
+    let step = |t, node: &str, text: &str| Step::new(t, vec![node.to_owned()], text.to_owned());
+    let mut story = Story::default();
+    story.steps =
+        vec![step(1_000_000, "server-0-1", "<b>first"), step(5_000_000, "server-0-0", "last")];
+    story.faults = vec!["S0→S1: cut".to_owned()];
+    let mut run = Run::default();
+    (run.story, run.focus) = (Some(story), Some(5_000_000));
+    let page = draw(&run, &events.records, LIMIT);
+    let Some((dom, console)) = browse("story.html", &page, "") else { return };
+    assert_eq!(console, "");
+    let shown = ["open", "steps", "rendered"].map(|name| data(&dom, name));
+    assert_eq!(shown, ["S0,S1,S2", "2", "1"]);
+    let [from, to] = ["from", "to"].map(|name| data(&dom, name).parse::<u64>().unwrap());
+    assert!(from < 1_000_000 && (5_000_000..7_000_000).contains(&to), "{from} to {to}");
+    let list = part(&dom, "story");
+    assert!(list.contains("&lt;b&gt;first") && list.contains("in force: S0→S1: cut"), "{list}");
+    // A click on a step moves the cursor, and with it the logs.
+    let (dom, _) = browse("story.html", &page, "step=1").unwrap();
+    assert_eq!(data(&dom, "selected"), "step0");
+    assert!(part(&dom, "groups").contains("conflict"));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Events of a small artificial run, as another implementation of Raft would emit them.
 
-use events::raft::{Message, Outcome, Position, Reply, Reporter, State, What};
+use events::raft::{Entry, Message, Outcome, Position, Reply, Reporter, Role, State, What};
 use events::{Cluster, Event, Member, Raft, Record, Rpc, rpc};
 
 /// The events so far, in the order of time.
@@ -55,6 +55,27 @@ impl Run {
         if let Some(event) = self.reporters[server as usize].report(state) {
             self.add(t, &self.node(server), 900 + u64::from(server), event);
         }
+    }
+
+    /// A server shows its whole state: its role and term, the end of its snapshot, the terms of the
+    /// entries after that, and its commit index. The command of entry 3 of term 2 is `<3@2>`.
+    #[allow(dead_code, reason = "each test program uses a part of this file")]
+    pub fn log(
+        &mut self,
+        t: u64,
+        server: u32,
+        (role, term): (Role, u64),
+        base: u64,
+        terms: &[u64],
+        commit: u64,
+    ) {
+        let last = Position { index: base + terms.len() as u64, term: *terms.last().unwrap_or(&0) };
+        let entry =
+            |(index, &term): (u64, _)| Entry::new(term, index as u32, format!("<{index}@{term}>"));
+        let entries = (base + 1..).zip(terms).map(entry).collect();
+        let (first, base) = (base + 1, Position { index: base, term: 1 });
+        self.state(t, server, State { term, role, vote: None, last, commit, base });
+        self.raft(t, server, 1, What::Entries { first, entries });
     }
 
     /// An AppendEntries of term 1 with `number` entries, sent at `t`. It is lost if `lost` is set.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvapi::Version;
-use tester::kv::KvHarness;
-use tester::{Finding, Findings, lab_test};
+use tester::kv::{Answer, KvHarness};
+use tester::{Finding, Findings, lab_test, run_time};
 
 use crate::harness::{MAX_RAFT_STATE, Servers, in_words, read_at};
 
@@ -26,7 +26,7 @@ fn write(h: &KvHarness, servers: &[usize], round: usize, written: &mut Written) 
 }
 
 /// Lets `server` lead, and compares its answers with the Puts. `history` says what it has done.
-fn check(h: &KvHarness, server: usize, written: &Written, history: &str, hint: &str) {
+fn check(h: &KvHarness, server: usize, written: &Written, history: &str) {
     // Nothing is committed in this majority before `server` has the whole log.
     let (group, majority) = (h.cluster().group(0), [server, (server + 1) % 3]);
     group.partition(&majority, &[(server + 2) % 3]);
@@ -34,17 +34,40 @@ fn check(h: &KvHarness, server: usize, written: &Written, history: &str, hint: &
     let _ = h.get(&clerk, "absent");
     group.connect_all();
     let keys: Vec<String> = written.keys().cloned().collect();
-    for (found, (key, expected)) in read_at(h, server, &keys).iter().zip(written) {
-        if found.as_ref() != Ok(expected) {
-            let observed = format!(
-                "S{server} {history}, and Get({key}) returns {} there; the last Put left {}",
-                in_words(found),
-                in_words(&Ok(expected.clone()))
-            );
-            let finding = Finding::new("a snapshot has the whole state", observed).hint(hint);
-            Findings::of_run().fail(finding.nodes([group.server_name(server)]));
-        }
+    let answers = read_at(h, server, &keys);
+    let pairs = answers.iter().zip(written);
+    let wrong: Vec<_> =
+        pairs.filter(|(found, (_, expected))| found.as_ref() != Ok(*expected)).collect();
+    let Some(&(found, (key, expected))) = wrong.first() else { return };
+    let (returns, left) = (in_words(found), in_words(&Ok(expected.clone())));
+    let observed = format!(
+        "S{server} {history}, and Get({key}) returns {returns} there; the last Put left {left} \
+         ({} of {} keys are wrong)",
+        wrong.len(),
+        keys.len()
+    );
+    let node = [group.server_name(server)];
+    let mut finding = Finding::new("a snapshot has the whole state", observed).nodes(node);
+    let mut acknowledged = h.log().ops().into_iter().filter(|op| op.request.key() == key);
+    if let Some((at, _)) = acknowledged
+        .rfind(|op| matches!(op.returned, Some((_, Answer::Done))))
+        .and_then(|op| op.returned)
+    {
+        let text = format!("a Put is acknowledged, and leaves {key} = {left}");
+        finding = finding.step(Duration::from_nanos(at.as_nanos()), [""; 0], text);
     }
+    finding =
+        finding.step(run_time(), node, format!("S{server} has answered Get({key}) with {returns}"));
+    // A few wrong keys may as well be commands that rsm has skipped or repeated.
+    if wrong.iter().all(|(found, (_, (value, _)))| found.as_ref().is_ok_and(|it| it.0 == *value))
+        && wrong.len() > 1
+    {
+        finding = finding.hint("the values are right: does the snapshot have the versions, too?");
+    } else if wrong.len() >= 5 {
+        finding =
+            finding.hint("is the snapshot restored, and does `restore` replace the whole state?");
+    }
+    Findings::of_run().fail(finding);
 }
 
 fn set_up(title: &str) -> KvHarness {
@@ -63,8 +86,7 @@ fn a_snapshot_replaces_a_used_state_4c() {
             let others = [(away + 1) % 3, (away + 2) % 3];
             h.cluster().group(0).partition(&others, &[away]);
             write(&h, &others, away + 1, &mut written);
-            let hint = "does `restore` replace all values and versions that the machine had?";
-            check(&h, away, &written, "has missed 70 Puts and caught up", hint);
+            check(&h, away, &written, "has missed 70 Puts and caught up");
         }
         h.cleanup();
     });
@@ -80,8 +102,7 @@ fn a_snapshot_has_all_keys_and_versions_4c() {
             write(&h, &[0, 1, 2], round, &mut written);
             h.cluster().group(0).shutdown();
             h.cluster().group(0).start_servers();
-            let hint = "is the saved snapshot restored, and has it all keys, values and versions?";
-            check(&h, round, &written, "has restarted", hint);
+            check(&h, round, &written, "has restarted");
         }
         h.cleanup();
     });

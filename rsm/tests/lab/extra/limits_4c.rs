@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tester::{fatal, lab_test};
+use tester::{Finding, Findings, lab_test};
 
 use super::{catch_up, strict};
 use crate::harness::{Fixture, SERVERS};
@@ -20,10 +20,10 @@ fn fill_and_check(f: &Fixture, after: &str) {
     for server in (0..SERVERS).filter(|server| f.group().is_connected(*server)) {
         let size = f.group().persister(server).raft_state_size();
         if size > 2 * MAX_RAFT_STATE {
-            fatal!(
-                "the saved Raft state is at most twice the limit: S{server} has {size} bytes with a \
-                 limit of {MAX_RAFT_STATE}, after {after}"
-            );
+            let observed = format!("S{server} has {size} bytes with a limit of {MAX_RAFT_STATE}");
+            let finding = Finding::new("the saved Raft state is at most twice the limit", observed);
+            let finding = finding.nodes([f.group().server_name(server)]);
+            Findings::of_run().fail(finding.scenario(format!("after {after}")));
         }
     }
 }

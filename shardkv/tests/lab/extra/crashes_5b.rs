@@ -19,8 +19,7 @@ fn a_controller_crashes_at_each_step_5b() {
                 (stage.swapped(), stage.informed_clerk(), stage.held_put(1));
             let first = stage.stop_change(&sck, &new, stop);
             let mut what = format!("a controller crashed {}", first.place());
-            let hint = "can the next controller repeat each step, and does the data still exist?";
-            stage.situation(what.clone(), hint);
+            stage.situation(what.clone());
             if labrt::random_bool(0.5) {
                 let (second, _) = stage.s.controller();
                 let stop = stops[labrt::random_range(0..stops.len())];
@@ -29,7 +28,7 @@ fn a_controller_crashes_at_each_step_5b() {
                     ", and the next one {}",
                     stage.start_takeover(&second).run_to_stop().place()
                 );
-                stage.situation(what, hint);
+                stage.situation(what);
             }
             sck = stage.take_over();
             let now = stage.config();
@@ -60,13 +59,10 @@ fn a_group_fails_at_each_step_5b() {
                 let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
                 let called = change.line.calls().pop().filter(|call| !call.is_to_store());
                 let gid = called.map_or(1, |call| call.server.group);
-                stage.situation(
-                    format!(
-                        "G{gid} was down for {down:?} while the controller was {}",
-                        change.place()
-                    ),
-                    "does the controller repeat a step until the group has answered?",
-                );
+                stage.situation(format!(
+                    "G{gid} was down for {down:?} while the controller was {}",
+                    change.place()
+                ));
                 if is_executed {
                     change.line.lose_replies();
                     labrt::sleep(A_WHILE);

@@ -57,15 +57,11 @@ fn writes_at_each_step_of_a_move_5a() {
             let [ahead, behind, late] = [1, 2, 3].map(|nth| stage.held_put(nth));
             let change = stage.stop_change(&stage.sck, &stage.swapped(), stop);
             let what = format!("clerks wrote while the controller was {}", change.place());
-            stage.situation(what.clone(), "");
+            stage.situation(what.clone());
             stage.write_staying(&[1, 2]);
             let used = use_shard(&stage, &stage.s.kv.make_clerk(), &reader);
 
-            stage.situation(
-                what,
-                "does `do_op` reject a Put for a frozen shard, and take the copy of the shard? A \
-                 handler does not see the requests that are ahead in the log",
-            );
+            stage.situation(what);
             set_latency(&stage, from, SLOW_LINK);
             let mut order = [&ahead.line, &change.line, &behind.line];
             order.rotate_left(usize::from(!has_put_ahead));
@@ -97,7 +93,7 @@ fn a_put_loses_its_reply_before_a_move_5a() {
             put.line.lose_replies();
             labrt::sleep(A_WHILE);
             stage.change(&stage.sck, &stage.back_or_forth());
-            stage.situation("the reply to a Put was lost before the move".to_owned(), "");
+            stage.situation("the reply to a Put was lost before the move".to_owned());
             put.line.open();
             stage.wait(put);
             stage.check();
@@ -116,19 +112,12 @@ fn a_controller_loses_each_reply_5a() {
         for stop in stage.stops(&stage.back_or_forth(), |_| true) {
             let [reader, next_writer] = [(); 2].map(|()| stage.informed_clerk());
             let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
-            let hint = match change.line.calls().last() {
-                Some(call) if call.is_to_store() => {
-                    "a Put that returns ErrMaybe may have succeeded"
-                }
-                Some(_) => "does the repeated request change nothing, and get the same answer?",
-                None => "",
-            };
             let what = format!("the controller lost a reply {}", change.place());
-            stage.situation(what.clone(), "");
+            stage.situation(what.clone());
             change.line.lose_replies();
             labrt::sleep(A_WHILE);
             let used = use_shard(&stage, &writer, &reader);
-            stage.situation(what, hint);
+            stage.situation(what);
             change.line.open();
             stage.done(change);
             used();
@@ -171,14 +160,14 @@ fn a_leader_misses_a_move_5a() {
             }
             let what =
                 format!("{leader} was cut off from its group as the leader, before the move");
-            stage.situation(what.clone(), "");
+            stage.situation(what.clone());
             stage.done(stage.start_change(&stage.sck, &new));
             stage.write(&writer, &key(MOVING, 0));
 
-            stage.situation(what.clone(), "does each Get go through the log?");
+            stage.situation(what.clone());
             let read = stage.start_read(&reader, &key(MOVING, 0));
             read.run_for(A_WHILE);
-            stage.situation(what, "");
+            stage.situation(what);
             group.connect_one(leader.index);
             stage.client.connect_all();
             stage.wait(read);
@@ -216,10 +205,7 @@ impl Requests {
     pub fn repeat(&self, stage: &Stage, (ago, at): (usize, usize), when: &str) {
         let (num, calls) = &self.0[self.0.len() - 1 - ago];
         if let Some(call) = calls.get(at) {
-            stage.situation(
-                format!("{call} of configuration {num} was delivered again{when}"),
-                "does the group compare the number in the request with the one of the shard?",
-            );
+            stage.situation(format!("{call} of configuration {num} was delivered again{when}"));
             stage.repeat(call);
         }
     }
@@ -263,7 +249,7 @@ fn requests_arrive_during_a_later_move_5a() {
             change.line.lose_replies();
             labrt::sleep(A_WHILE);
             requests.recent(2).into_iter().for_each(|request| requests.repeat(&stage, request, ""));
-            stage.situation(what, "does the group compare numbers in each of the three requests?");
+            stage.situation(what);
             change.line.open();
             stage.done(change);
             requests.keep_last_move(&stage);

@@ -24,23 +24,17 @@ fn a_controller_is_overtaken_at_each_step_5c() {
             for changes in 0..=2 {
                 let first = stage.stop_change(&stage.take_over(), &rotated(&stage, 1), stop);
                 let place = first.place();
-                stage.situation(
-                    format!("a controller is stopped {place}, and another took over"),
-                    "",
-                );
+                stage.situation(format!("a controller is stopped {place}, and another took over"));
                 let other = stage.take_over();
                 for _ in 0..changes {
                     stage.change(&other, &rotated(&stage, 2));
                 }
                 stage.check();
                 let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
-                stage.situation(
-                    format!(
-                        "a controller continued {place}, after another had taken over and made {}",
-                        ["no change", "a change", "two changes"][changes]
-                    ),
-                    "do the versions in the store and the numbers in the groups stop its requests?",
-                );
+                stage.situation(format!(
+                    "a controller continued {place}, after another had taken over and made {}",
+                    ["no change", "a change", "two changes"][changes]
+                ));
                 first.line.open();
                 let _ = stage.wait(first);
                 stage.check_with(&outdated, late);
@@ -83,10 +77,9 @@ fn a_takeover_is_overtaken_at_each_step_5c() {
                     change.line.open();
                     change.run_for(Duration::from_secs(1));
                 }
-                stage.situation(
-                    format!("{what}, after another controller had begun the next change"),
-                    "do the current and the next configuration that it has read belong together?",
-                );
+                stage.situation(format!(
+                    "{what}, after another controller had begun the next change"
+                ));
                 // The second controller may finish the new change, or wait for it.
                 second.line.open();
                 second.run_for(Duration::from_secs(1));
@@ -114,18 +107,11 @@ fn two_controllers_want_one_number_5c() {
                 let first = stage.stop_change(&one, &wanted[0], stop);
                 let is_put = first.line.calls().pop().is_some_and(|it| it.request.method == "Put");
                 let fate = if is_lost { ", which was lost," } else { "" };
-                let hint = match is_lost && is_put {
-                    true => "after ErrMaybe, does it check that the stored change is its own?",
-                    false => "can a controller replace a change that another one has recorded?",
-                };
                 let num = wanted[0].num();
-                stage.situation(
-                    format!(
-                        "a controller was {}{fate} when another began a change of the same number",
-                        first.place()
-                    ),
-                    hint,
-                );
+                stage.situation(format!(
+                    "a controller was {}{fate} when another began a change of the same number",
+                    first.place()
+                ));
                 // Either controller may wait for the other one.
                 other.line.count(stage.leaders(), Some(0));
                 let second = stage.start_change(&other, &wanted[1]);
@@ -184,16 +170,13 @@ fn overtake_and_remove(stage: &Stage, gives: bool, recovers: bool, stop: usize) 
         stage.change(&other, &leave());
     }
     stage.s.kv.cluster().exit_group(gid);
-    stage.situation(
-        format!("G{gid} was shut down for good while this controller was cut off"),
-        "does the controller read the store again when a group does not answer?",
-    );
+    stage.situation(format!("G{gid} was shut down for good while this controller was cut off"));
     line.open_and_lose();
     match recovery {
         Some(recovery) => stage.wait(recovery),
         None => _ = stage.wait(change),
     }
-    stage.situation(format!("an overtaken controller has returned, and G{gid} has left"), "");
+    stage.situation(format!("an overtaken controller has returned, and G{gid} has left"));
     stage.check();
     stopped_at.is_some()
 }

@@ -11,7 +11,7 @@ fn a_change_may_move_no_shard_5a() {
         let stage = Stage::new("Test (5A): changes that move no shard ...");
         let gid = stage.s.new_gid();
         stage.s.start_group(gid);
-        stage.situation("the change moves no shard".to_owned(), "");
+        stage.situation("the change moves no shard".to_owned());
         stage.change(&stage.sck, &stage.next_config(&[], &[gid], &[]));
         stage.change(&stage.sck, &stage.next_config(&[], &[], &[gid]));
         stage.check();
@@ -28,12 +28,12 @@ fn other_shards_are_served_during_a_move_5a() {
         stage.change(&stage.sck, &stage.back_or_forth());
         let stop = to_new_group.last().copied().unwrap_or_default();
         let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
-        stage.situation(
-            format!("this shard does not move, and the controller is stopped {}", change.place()),
-            "does each shard have a state of its own?",
-        );
+        stage.situation(format!(
+            "this shard does not move, and the controller is stopped {}",
+            change.place()
+        ));
         stage.write_staying(&[1, 2]);
-        stage.situation(format!("the controller continued {}", change.place()), "");
+        stage.situation(format!("the controller continued {}", change.place()));
         change.line.open();
         stage.done(change);
         stage.s.finish();

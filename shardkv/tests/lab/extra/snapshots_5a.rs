@@ -34,10 +34,10 @@ fn groups_restart_from_snapshots_5a() {
             let [reader, outdated] = [(); 2].map(|()| stage.informed_clerk());
             let late = stage.held_put(1);
             let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
-            stage.situation(
-                format!("both groups restarted while the controller was {}", change.place()),
-                "does the snapshot have the data, the state and the number of each shard?",
-            );
+            stage.situation(format!(
+                "both groups restarted while the controller was {}",
+                change.place()
+            ));
             change.line.lose_replies();
             restart_from_snapshots(&stage);
             // The controller may have the data already, so a write must not be accepted now.
@@ -97,7 +97,6 @@ fn servers_catch_up_from_snapshots_5a() {
             stage.situation(
                 "the leaders of G1 and G2 missed the last move, and caught up from snapshots"
                     .into(),
-                "does `restore` replace the whole state, also of shards that have left the group?",
             );
             let down = behind.map(|(gid, server)| (gid, make_leader(&stage, gid, server)));
             stage.check_with(&outdated, late);

@@ -130,6 +130,7 @@ impl Stage {
         s.start_group(1);
         s.new_gids(2).into_iter().for_each(|gid| s.start_group(gid));
         let repeater = s.kv.cluster().make_client();
+        repeater.set_role("repeater");
         let (sck, client) = s.controller();
         let stage = Stage { s, sck, client, repeater, values: Arc::default() };
 
@@ -159,9 +160,9 @@ impl Stage {
         KvHarness::join(running.task)
     }
 
-    /// Sets the words with which reports end from now on, and a hint, which may be empty.
-    pub fn situation(&self, what: String, hint: &'static str) {
-        self.s.witness.situation(what, hint);
+    /// Describes what the test is doing from now on, for the report of a failure.
+    pub fn situation(&self, what: String) {
+        self.s.witness.situation(what);
     }
 
     // ---- configurations and groups ----

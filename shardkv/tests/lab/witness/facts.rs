@@ -9,7 +9,7 @@ use shardkv::{Gid, ShardConfig, ShardId};
 use tester::{Finding, ServerName, run_time};
 
 use super::keys::Seen;
-use crate::line::Trail;
+use crate::line::{Line, STORE_SERVER, Trail, node_of};
 
 /// A report about a call that is stuck ignores replies that are older than this.
 const RECENT: Duration = Duration::from_secs(5);
@@ -39,8 +39,8 @@ pub struct Facts {
     pub proposed: BTreeMap<u64, Dated>,
     /// The last time at which a server of each group started from a snapshot.
     pub restored: BTreeMap<u64, Duration>,
-    /// What the test has just done, and a hint that follows from it.
-    pub situation: Option<(String, &'static str)>,
+    /// What the test is doing. It is not a cause: most bugs show in several situations.
+    pub situation: Option<String>,
 }
 
 fn seconds(time: Duration) -> String {
@@ -74,22 +74,63 @@ impl Facts {
         format!("shard {shard} {verb} from G{from} to G{to} in configuration {num}")
     }
 
-    /// A finding that ends with the situation of the test. Without a `hint`, it has the hint of the
-    /// situation.
+    /// A finding with the situation of the test as its scenario.
     pub fn finding(&self, rule: &'static str, observed: String, hint: Option<&str>) -> Finding {
-        let finding = match &self.situation {
-            Some((what, _)) => Finding::new(rule, format!("{observed}; {what}")),
-            None => Finding::new(rule, observed),
-        };
-        match hint.or(self.hint_of_test()) {
-            Some(hint) => finding.hint(hint),
+        let mut finding = Finding::new(rule, observed);
+        if let Some(situation) = &self.situation {
+            finding = finding.scenario(situation);
+        }
+        hint.into_iter().fold(finding, Finding::hint)
+    }
+
+    /// Adds the steps in which the change to configuration `num` began and, if it has, completed.
+    pub fn with_change(&self, mut finding: Finding, num: u64) -> Finding {
+        if let Some(proposed) = self.proposed.get(&num) {
+            let text = format!("a controller begins the change to configuration {num}");
+            finding = finding.step(proposed.since, [STORE_SERVER], text);
+        }
+        match self.configs.get(&num) {
+            Some(current) => finding.step(
+                current.since,
+                [STORE_SERVER],
+                format!("configuration {num} becomes current"),
+            ),
             None => finding,
         }
     }
 
-    /// The test has created the situation, so its hint is better than one from the facts alone.
-    fn hint_of_test(&self) -> Option<&'static str> {
-        self.situation.as_ref().map(|(_, hint)| *hint).filter(|hint| !hint.is_empty())
+    /// Like [`with_change`](Facts::with_change), for the change in which a shard moves.
+    fn with_move(
+        &self,
+        mut finding: Finding,
+        shard: ShardId,
+        (num, from, to): (u64, u64, u64),
+    ) -> Finding {
+        if let Some(proposed) = self.proposed.get(&num) {
+            let text = format!("a controller begins to move shard {shard} from G{from} to G{to}");
+            finding = finding.step(proposed.since, [STORE_SERVER], text);
+        }
+        match self.configs.get(&num) {
+            Some(current) => {
+                let text = format!("configuration {num} becomes current: G{to} owns shard {shard}");
+                finding.step(current.since, [STORE_SERVER], text)
+            }
+            None => finding,
+        }
+    }
+
+    /// Adds the step in which a clerk gets an answer.
+    fn with_answer(&self, finding: Finding, key: &str, seen: Seen) -> Finding {
+        let group = seen.server.map_or("a group".to_owned(), |it| format!("G{}", self.gid_of(it)));
+        let text = match seen.content.version {
+            0 => format!("{group} answers that {key} does not exist"),
+            version if seen.is_write => {
+                format!("{group} accepts a Put of {key} as version {version}")
+            }
+            version => format!("{group} answers Get({key}) with version {version}"),
+        };
+        let nodes = seen.server.map(|it| it.to_string()).into_iter().chain([node_of(seen.client)]);
+        finding.step(seen.returned, nodes, text)
     }
 
     /// A fact and a hint, if a server of the group has started from a snapshot after this time.
@@ -153,17 +194,25 @@ impl Facts {
         let (restart, about_restart) = self.restart(now.server, before.returned);
         let hint = if old.value == new.value && new.version > 0 {
             Some("the value is there with another version: do versions move with the values?")
-        } else if let Some(hint) = self.hint_of_test().or(about_restart) {
-            Some(hint)
         } else if rule == FORMER {
-            Some("does `do_op` reject a Get or Put for a shard that is frozen or absent?")
+            Some(
+                "the group has served a shard that it had given up: in which states of a shard does \
+                 `do_op` accept a request, and what can bring such a state back?",
+            )
+        } else if about_restart.is_some() {
+            about_restart
         } else if before.is_write && began.is_some_and(|began| began <= before.returned) {
             Some("the Put overlapped the move: can it be executed after the data was handed over?")
         } else {
             None
         };
-        let moved = moved.map_or(String::new(), |it| self.describe_move(shard, it) + "; ");
-        self.finding(rule, format!("{moved}{answers}{restart}"), hint)
+        let described = moved.map_or(String::new(), |it| self.describe_move(shard, it) + "; ");
+        let finding = self.finding(rule, format!("{described}{answers}{restart}"), hint);
+        let finding =
+            moved.into_iter().fold(finding, |finding, it| self.with_move(finding, shard, it));
+        [before, now]
+            .into_iter()
+            .fold(finding, |finding, seen| self.with_answer(finding, key, seen))
             .nodes([before.server, now.server].into_iter().flatten())
             .caused_at(before.called)
     }
@@ -181,12 +230,17 @@ impl Facts {
             "does the clerk remember each attempt that got no reply or ErrWrongLeader, \
              also at the next group?"
         });
-        self.finding("a Put that returns ErrVersion has no effect", observed, hint)
-            .nodes(seen.server)
+        let mut finding =
+            self.finding("a Put that returns ErrVersion has no effect", observed, hint);
+        if let Some(&last) = self.moves(shard).first() {
+            finding = self.with_move(finding, shard, last);
+        }
+        self.with_answer(finding, key, seen).nodes(seen.server)
     }
 
     /// Describes a call that began at `since` and has not returned after `waited`.
-    pub fn stuck(&self, work: &Work, trail: Trail, since: Duration, waited: Duration) -> Finding {
+    pub fn stuck(&self, work: &Work, line: &Line, since: Duration, waited: Duration) -> Finding {
+        let (trail, caller) = (line.trail(), node_of(line.number()));
         let asked = trail.asked.map(|(server, _)| server);
         let reply = trail.reply.filter(|reply| {
             let is_of_group = asked.is_some_and(|asked| asked.group == reply.server.group);
@@ -212,7 +266,19 @@ impl Facts {
         };
         let (waited, last_call) = (waited.as_secs(), last_call(trail));
         let observed = format!("{function} has not returned for {waited} s; {last_call}; {state}");
-        self.finding(rule, observed, hint).nodes(asked).caused_at(since)
+        let mut finding = self.finding(rule, observed, hint).nodes(asked).caused_at(since);
+        if let Work::Operation(_, key) = work {
+            let shard = ShardId::of_key(key);
+            if let Some(&last) = self.moves(shard).first() {
+                finding = self.with_move(finding, shard, last);
+            }
+        }
+        let nodes = [caller.clone()].into_iter().chain(asked.map(|server| server.to_string()));
+        finding.step(since, [caller], format!("{function} is called")).step(
+            run_time(),
+            nodes,
+            format!("{function} has still not returned; {last_call}"),
+        )
     }
 
     fn stuck_clerk(&self, key: &str, trail: Trail) -> Diagnosis<'_> {
@@ -237,11 +303,14 @@ impl Facts {
         }
         let is_rejected = trail.reply.is_some_and(|reply| reply.error == Some(Error::WrongGroup));
         let about_rejection = is_rejected.then_some(match last_move {
-            Some(_) => "was the shard frozen and never moved, or never installed?",
+            Some(_) => "the owner rejects its own shard: was it never installed, or frozen or deleted afterwards?",
             None => "the shard has never moved: does group 1 begin with all shards?",
         });
-        let (restart, about_restart) = self.restart(asked, Duration::ZERO);
-        let hint = self.hint_of_test().or(about_restart).or(about_rejection);
+        let (restart, _) = self.restart(asked, Duration::ZERO);
+        // A restart explains a rejection only if the shard had arrived before it.
+        let arrived = last_move.and_then(|(num, ..)| self.proposed.get(&num)).map(|it| it.since);
+        let (_, since_arrival) = self.restart(asked, arrived.unwrap_or_default());
+        let hint = since_arrival.or(about_rejection);
         ("a reachable owner serves its shard", state + &restart, hint)
     }
 

@@ -30,6 +30,8 @@ pub struct Seen {
     pub is_write: bool,
     /// The server that answered last during the operation.
     pub server: Option<ServerName>,
+    /// The number of the clerk's client.
+    pub client: u64,
     pub called: Duration,
     pub returned: Duration,
 }

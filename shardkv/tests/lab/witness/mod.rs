@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use labrpc::Service;
 use labrt::Node;
+use labrt::events::{self, Cluster};
 use parking_lot::Mutex;
 use shardkv::{Connect, Gid, ShardConfig, ShardController};
 use tester::{Finding, Findings, run_time};
@@ -85,6 +86,10 @@ impl Witness {
 
     /// Starts the store. Call it on the node of its server.
     pub fn start_store(&self) -> Service {
+        events::emit(|| Cluster::Named {
+            node: STORE_SERVER.to_string(),
+            name: "store".to_owned(),
+        });
         let witness = self.clone();
         let (service, direct) = store::start(move || {
             let witness = witness.clone();
@@ -100,9 +105,9 @@ impl Witness {
         self.state.lock().facts.restored.insert(group, run_time());
     }
 
-    /// Sets the words with which findings end from now on, and their hint, which may be empty.
-    pub fn situation(&self, what: String, hint: &'static str) {
-        self.state.lock().facts.situation = Some((what, hint));
+    /// Describes what the test is doing from now on, for the report of a failure.
+    pub fn situation(&self, what: String) {
+        self.state.lock().facts.situation = Some(what);
     }
 
     /// Forgets all answers, because the test has destroyed data on purpose.
@@ -133,8 +138,7 @@ impl Witness {
         let waited = |wait: &Wait| run_time().saturating_sub(wait.since.max(from));
         let stuck = state.waits.values().filter(|it| waited(it) >= limit && chosen(&it.line));
         let first = stuck.min_by_key(|wait| matches!(wait.work, Work::Operation(..)));
-        let finding =
-            first.map(|it| state.facts.stuck(&it.work, it.line.trail(), it.since, waited(it)));
+        let finding = first.map(|it| state.facts.stuck(&it.work, &it.line, it.since, waited(it)));
         drop(state);
         self.report(finding);
     }
@@ -170,7 +174,13 @@ impl Witness {
         let finding = if let Some(before) = before.filter(|before| num < *before) {
             let observed = format!("query returned configuration {before}, and now returns {num}");
             let hint = "does each Put name the version that was read when the change began?";
-            Some(facts.finding("configuration numbers never fall", observed, Some(hint)))
+            let finding = facts.finding("configuration numbers never fall", observed, Some(hint));
+            let finding = facts.with_change(finding, before.get());
+            Some(finding.step(
+                run_time(),
+                [STORE_SERVER],
+                format!("the store has configuration {num} again"),
+            ))
         } else {
             known.filter(|known| known.config != config).map(|known| {
                 let observed = format!(
@@ -178,8 +188,14 @@ impl Witness {
                     owners(&known.config),
                     owners(&config)
                 );
+                let finding = facts.finding("a number has one configuration", observed, None);
                 facts
-                    .finding("a number has one configuration", observed, None)
+                    .with_change(finding, num.get())
+                    .step(
+                        run_time(),
+                        [STORE_SERVER],
+                        format!("the store has another configuration {num}"),
+                    )
                     .caused_at(known.since)
             })
         };
@@ -210,6 +226,7 @@ impl Witness {
             owners(new)
         );
         let finding = state.facts.finding("Done means current", observed, None);
+        let finding = state.facts.with_change(finding, num.get());
         drop(state);
         self.report(Some(finding.nodes([STORE_SERVER])));
     }

@@ -54,8 +54,15 @@ impl WatchedClerk {
         });
 
         let server = self.line.trail().reply.filter(|it| it.at >= called).map(|it| it.server);
-        let seen =
-            |content, is_write| Seen { content, is_write, server, called, returned: run_time() };
+        let client = self.line.number();
+        let seen = |content, is_write| Seen {
+            content,
+            is_write,
+            server,
+            client,
+            called,
+            returned: run_time(),
+        };
         let mut state = witness.state.lock();
         let known = state.keys.entry(key.to_owned()).or_default();
         let breach = match (&result, put) {
@@ -110,6 +117,7 @@ pub struct Controller {
 
 impl Controller {
     pub fn new(witness: &Witness, line: Line) -> Controller {
+        line.set_role("controller");
         let controller = ShardController::new(line.connect(), &STORE_SERVER.to_string());
         Controller { controller: Arc::new(controller), line, witness: witness.clone() }
     }

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::{Content, OpRow};
+use events::raft::Role;
+
 use crate::Run;
-use crate::members::Kind;
+use crate::explain::Story;
+use crate::timeline::{OpRow, Timeline};
 
 /// Without an earlier cause, the calls of so many nanoseconds before the failure matter.
 const RECENT: u64 = 2_000_000_000;
@@ -18,11 +20,15 @@ pub(super) struct Opening {
     pub(super) since: Option<u64>,
 }
 
-impl Content {
-    /// Begins with the nodes of the finding. Without one, it takes the clerks whose operations
+impl Timeline {
+    /// Opens on the story of the run. A run without one begins with the nodes of the finding.
+    /// Without one, it takes the clerks whose operations
     /// contradict each other, or the node that has failed, or the clerks that wait. It adds the
     /// servers that these clerks have called, their whole groups, and the clients of these groups.
     pub(super) fn opening(&self, run: &Run, ops: &[OpRow], focus: Option<u64>) -> Opening {
+        if let Some(story) = &run.story {
+            return self.opening_of(story);
+        }
         let Some(focus) = focus else { return Opening::default() };
         let lane_of = |name: &String| self.lanes.numbers.get(name).copied();
         let mut lanes: BTreeSet<usize> = run.nodes.iter().filter_map(lane_of).collect();
@@ -61,11 +67,26 @@ impl Content {
         Opening { lanes, since }
     }
 
-    /// The group of a server's lane.
-    pub(super) fn group_of(&self, lane: usize) -> Option<u64> {
-        match self.members.kind(&self.lanes.texts[lane]) {
-            Kind::Server(group, _) => Some(group),
-            Kind::Client(_) | Kind::Other => None,
+    /// The nodes of the steps and the other servers of their group. Of several groups, only the
+    /// leaders are added, and the controllers that were active, so that all lanes fit on a screen.
+    fn opening_of(&self, story: &Story) -> Opening {
+        let nodes = story.steps.iter().flat_map(|step| &step.nodes);
+        let mut lanes: BTreeSet<usize> = nodes.filter_map(|node| self.find_lane(node)).collect();
+        let since = story.steps.first().map_or(0, |step| step.t);
+        let end = story.steps.last().map_or(0, |step| step.t);
+        let mut groups = self.groups_of(lanes.iter().copied());
+        if groups.is_empty() {
+            groups = self.groups_of(self.states.iter().map(|state| state.lane));
         }
+        for lane in groups.iter().flat_map(|group| self.servers_of(*group)) {
+            let leads = |t| self.state_at(lane, t).is_some_and(|it| it.state.role == Role::Leader);
+            if groups.len() == 1 || leads(since) || leads(end) {
+                lanes.insert(lane);
+            }
+        }
+        let calls = self.calls.iter().filter(|call| (since..=end).contains(&call.sent));
+        let callers = calls.filter_map(|call| usize::try_from(call.from).ok());
+        lanes.extend(callers.filter(|&lane| self.members.has_role(&self.lanes.texts[lane])));
+        Opening { lanes, since: Some(since) }
     }
 }

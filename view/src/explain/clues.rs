@@ -6,9 +6,9 @@ use std::path::Path;
 
 use events::raft::Role;
 
-use super::{Call, Content, End, Words};
 use crate::Failure;
-use crate::trace::{Records, TRACE_FILE};
+use crate::timeline::{End, Timeline};
+use crate::trace::TRACE_FILE;
 
 /// The calls after which a caller should have asked another server.
 const ENOUGH: u64 = 20;
@@ -16,9 +16,8 @@ const ENOUGH: u64 = 20;
 /// The number of different answers that are listed for a waiting clerk.
 const ANSWERS: usize = 3;
 
-fn read(folder: &Path) -> io::Result<Content> {
-    let records = Records::open(&folder.join(TRACE_FILE))?;
-    Ok(Content::read(records.map_while(Result::ok), Words::default()))
+fn read(folder: &Path) -> io::Result<Timeline> {
+    Timeline::open(&folder.join(TRACE_FILE))
 }
 
 /// The last message that the node of a failure has received before it, in one line. `method` is a
@@ -47,8 +46,8 @@ pub fn longest_wait(folder: &Path) -> io::Result<Option<String>> {
     Ok(read(folder)?.longest_wait())
 }
 
-impl Content {
-    fn longest_wait(&self) -> Option<String> {
+impl Timeline {
+    pub(super) fn longest_wait(&self) -> Option<String> {
         let op = self.ops.iter().find(|op| op.returned.is_none())?;
         let (clerk, since) = (op.lane as i64, op.call + self.end.saturating_sub(op.call) / 2);
         let calls = || self.calls.iter().filter(|call| call.from == clerk && call.sent >= since);
@@ -73,29 +72,14 @@ impl Content {
         Some(format!("since {seconds:.1} s {who} has called {called}, and got {answers}"))
     }
 
-    fn last_message(&mut self, failure: &Failure, method: &str) -> Option<String> {
-        let lane = self.lane(&failure.node)? as i64;
-        let messages = |call: &Call| {
-            let reply = call.ended.filter(|_| call.end == End::Answered);
-            let request = (call.arrived, call.from, call.to, "", call.request_text, call.method);
-            [request, (reply, call.to, call.from, "the reply to ", call.reply_text, call.method)]
-        };
-        let received = self.calls.iter().flat_map(messages).filter(|it| {
-            it.2 == lane
-                && it.0.is_some_and(|at| at <= failure.t)
-                && self.methods.texts[it.5].contains(method)
-        });
-        received.max_by_key(|it| it.0).map(|(at, from, to, what, text, method)| {
-            let text = match usize::try_from(text) {
-                Ok(text) => self.texts.texts[text].clone(),
-                Err(_) => format!("{what}{}", self.methods.texts[method]),
-            };
-            let (from, to, at) = (self.name(from), self.name(to), at.unwrap_or(0) as f64 / 1e9);
-            format!("after this message: {from} → {to} {text}, at {at:.6} s")
-        })
+    fn last_message(&self, failure: &Failure, method: &str) -> Option<String> {
+        let message = self.last_received(self.find_lane(&failure.node)?, failure.t, method)?;
+        let (from, to) = (self.name(message.from), self.members.short(&failure.node));
+        let (text, at) = (message.text, message.t as f64 / 1e9);
+        Some(format!("after this message: {from} → {to} {text}, at {at:.6} s"))
     }
 
-    fn in_vain(&self) -> Option<String> {
+    pub(super) fn in_vain(&self) -> Option<String> {
         let leaders = self.states.iter().filter(|it| it.state.role == Role::Leader);
         let leaders: BTreeMap<Option<u64>, i64> =
             leaders.map(|it| (self.group_of(it.lane), it.lane as i64)).collect();
@@ -129,8 +113,9 @@ impl Content {
 
 #[cfg(test)]
 mod tests {
-    use super::super::synthetic;
     use super::*;
+    use crate::synthetic;
+    use crate::timeline::Words;
 
     #[test]
     fn messages_explain_failures() {
@@ -138,7 +123,7 @@ mod tests {
         for number in 0..30 {
             run.call(number, 1_000_000 * (number + 1), 1, 2, number > 4);
         }
-        let mut content = Content::read(run.records.into_iter(), Words::default());
+        let content = Timeline::read(run.records.into_iter(), Words::default());
         let failure = Failure { t: 3_300_000, node: "server-0-2".to_owned(), what: String::new() };
         let text = content.last_message(&failure, "").unwrap();
         assert!(text.starts_with("after this message: S1 → S2 AppendEntries T1"), "{text}");
@@ -158,7 +143,7 @@ mod tests {
             let to = if number < 5 { 0 } else { 2 };
             run.call(number, 1_000_000_000 * number, 1, to, number == 7);
         }
-        let content = Content::read(run.records.into_iter(), Words::default());
+        let content = Timeline::read(run.records.into_iter(), Words::default());
         let expected =
             "since 5.0 s S1 has called S2, and got 4 × T1: entries matched, 1 × no reply";
         assert_eq!(content.longest_wait().as_deref(), Some(expected));

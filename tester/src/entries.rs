@@ -1,0 +1,80 @@
+//! Emits the entries of Raft logs, from which reports and pages draw the logs. Only a run that is
+//! being traced does this.
+
+use labrt::events::raft::{Entry, What};
+use parking_lot::Mutex;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// The longest description of a command, in characters.
+const LENGTH: usize = 80;
+
+/// The bytes of labgob's fingerprint and length before a short value.
+const FRAME_HEADER: usize = 5;
+
+type Describe = fn(&[u8]) -> Option<String>;
+
+/// The function that describes the commands of this run.
+#[derive(Default)]
+struct Describer(Mutex<Option<Describe>>);
+
+/// Declares that the commands in this run's Raft logs are labgob-encoded values of type `C`, so that
+/// the picture of the logs shows each as its `Debug` text. Call it before the servers start.
+///
+/// For any other command, the picture shows the strings in it and its size. Has no effect on
+/// threads.
+pub fn describe_commands<C: Serialize + DeserializeOwned + std::fmt::Debug + 'static>() {
+    if let Some(describer) = labrt::sim::local::<Describer>() {
+        *describer.0.lock() = Some(|bytes| Some(format!("{:?}", labgob::decode::<C>(bytes).ok()?)));
+    }
+}
+
+/// The event that a log now consists of these terms and commands, from index `first` on.
+pub(crate) fn changed<'a>(first: u64, entries: impl Iterator<Item = (u64, &'a [u8])>) -> What {
+    let describe = labrt::sim::local::<Describer>().and_then(|describer| *describer.0.lock());
+    let entry = |(term, command)| {
+        let mut text = describe.and_then(|it| it(command)).unwrap_or_else(|| outline(command));
+        if let Some((at, _)) = text.char_indices().nth(LENGTH) {
+            text.replace_range(at.., "…");
+        }
+        Entry::new(term, raftcheck::hash(command) as u32, text)
+    };
+    What::Entries { first, entries: entries.map(entry).collect() }
+}
+
+/// Describes a command of an unknown type. labgob does not name types or fields, but it writes a
+/// short string as its length and its bytes, so keys and values can be recognised.
+fn outline(command: &[u8]) -> String {
+    let mut strings = Vec::new();
+    let mut rest = command.get(FRAME_HEADER..).unwrap_or_default();
+    while let Some((&length, after)) = rest.split_first() {
+        let bytes = after.get(..usize::from(length)).filter(|bytes| !bytes.is_empty());
+        let string = bytes.filter(|bytes| bytes.iter().all(|byte| (b' '..=b'~').contains(byte)));
+        strings.extend(string.map(|bytes| format!("{:?}", String::from_utf8_lossy(bytes))));
+        rest = &after[string.map_or(0, <[u8]>::len)..];
+    }
+    match strings.is_empty() {
+        true => format!("a command of {} bytes", command.len()),
+        false => format!("a command of {} bytes with {}", command.len(), strings.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_is_described_by_its_type_or_by_its_strings() {
+        let run = labrt::sim::run(labrt::sim::Config::new(1), || {
+            describe_commands::<u64>();
+            let put = (7_u64, "key".to_owned(), "a value".to_owned(), 3_u64);
+            let commands = [labgob::encode(&20_u64), labgob::encode(&put), Ok(Vec::new())];
+            let commands = commands.map(Result::unwrap);
+            changed(4, commands.iter().map(|command| (2, &command[..])))
+        });
+        let Ok(What::Entries { first: 4, entries }) = run.result else { panic!("no entries") };
+        let texts: Vec<&str> = entries.iter().map(|entry| entry.command.as_str()).collect();
+        let put = r#"a command of 19 bytes with "key", "a value""#;
+        assert_eq!(texts, ["20", put, "a command of 0 bytes"]);
+    }
+}

@@ -1,0 +1,72 @@
+//! What the two kinds of history share, [`History`](crate::History) for any service and
+//! [`OpLog`](crate::kv::OpLog) for key/value services: time stamps, the budget of the
+//! linearizability check, and the way in which a verdict ends a test.
+
+use porcupine::Budget;
+use runner::{Highlight, fatal, inconclusive};
+
+use crate::annotations::{Annotations, Kind};
+
+/// The most steps that the search may take for one partition of a history, which is a few seconds
+/// of work. The histories of the labs need only a few steps for each operation.
+const STEPS: u64 = 20_000_000;
+
+/// The most bytes that the search may use for one partition.
+const MEMORY: usize = 1 << 30;
+
+pub(crate) fn budget<'a>() -> Budget<'a> {
+    Budget { steps: Some(STEPS), memory: Some(MEMORY), ..Budget::default() }
+}
+
+/// Hands out the client numbers and the time stamps of one history.
+#[derive(Debug, Default)]
+pub(crate) struct Recorder {
+    clients: i64,
+    /// The last stamp, in nanoseconds.
+    last: u64,
+}
+
+impl Recorder {
+    pub(crate) fn new_client(&mut self) -> i64 {
+        self.clients += 1;
+        self.clients - 1
+    }
+
+    /// The current time in nanoseconds, or one more than the last stamp if the clock has not moved.
+    /// Equal stamps would mean that two operations overlap, and the simulated clock stands still
+    /// most of the time.
+    pub(crate) fn stamp(&mut self) -> u64 {
+        self.last = labrt::now().as_nanos().max(self.last + 1);
+        self.last
+    }
+}
+
+/// Operations that no order explains, whatever the other operations did.
+pub(crate) struct Contradiction {
+    /// Their positions in the history.
+    pub(crate) ops: Vec<usize>,
+    /// The time, in nanoseconds, at which the operation returned that the search could not place.
+    pub(crate) at: Option<u64>,
+    /// An explanation in several lines.
+    pub(crate) text: String,
+}
+
+impl From<Contradiction> for Highlight {
+    fn from(found: Contradiction) -> Highlight {
+        Highlight { marked: found.ops, focus: found.at, text: found.text }
+    }
+}
+
+/// Fails the test with `message`, because its history is not linearizable.
+#[track_caller]
+pub(crate) fn illegal(annotations: &Annotations, why: &str, message: &str) -> ! {
+    annotations.checker_failure("not linearizable", why);
+    fatal!("{message}")
+}
+
+/// Ends the test as inconclusive, because the checker has used up its budget.
+#[track_caller]
+pub(crate) fn undecided(annotations: &Annotations, why: &str, message: &str) -> ! {
+    annotations.checker_end(Kind::Neutral, "undecided", why);
+    inconclusive(message)
+}

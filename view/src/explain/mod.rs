@@ -1,0 +1,266 @@
+//! The one place that explains a failure: it turns the evidence of a check and the trace of the run
+//! into a story of at most six numbered steps, which the terminal and the page both show.
+//!
+//! | evidence | the steps | file |
+//! |---|---|---|
+//! | a violated rule of Raft | the history of the entry or of the term | `raft.rs` |
+//! | a finding with steps of its own | these steps | this file |
+//! | operations that contradict each other | these operations, and who answered | `operations.rs` |
+//! | none | the last elections, faults and commits | `context.rs` |
+//!
+//! Each source proposes more steps than fit, each with a [`Weight`]. A step states a fact from the
+//! trace and never a guess; guesses are the hints of the report.
+
+mod clues;
+mod context;
+mod operations;
+mod raft;
+#[cfg(test)]
+mod tests;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::clues::{in_vain, last_message, longest_wait};
+use crate::Run;
+use crate::columns::one_line;
+use crate::timeline::{Call, Timeline};
+
+/// The longest story.
+const STEPS: usize = 6;
+/// The longest text of a step, in characters. Requests may contain long values.
+const STEP_LENGTH: usize = 240;
+/// The columns of the logs in a terminal.
+const COLUMNS: usize = 10;
+/// The faults that are listed in a terminal. The page shows all.
+const FAULTS: usize = 6;
+
+/// Something that happened on the way to a failure.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Step {
+    /// In nanoseconds.
+    pub t: u64,
+    /// The nodes that took part. The page marks the step on the lane of the first.
+    pub nodes: Vec<String>,
+    pub text: String,
+    /// The number of the RPC that the step is about.
+    pub call: Option<u64>,
+}
+
+impl Step {
+    pub fn new(t: u64, nodes: Vec<String>, text: String) -> Step {
+        Step { t, nodes, text, call: None }
+    }
+}
+
+/// The steps that led to a failure, in the order of time. The last one is the failure itself.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Story {
+    /// Says whether the steps are the evidence of a check, or only the latest events.
+    pub title: String,
+    pub steps: Vec<Step>,
+    /// The faults in force at the last step.
+    pub faults: Vec<String>,
+    /// The group whose logs matter, if the failure concerns logs or snapshots.
+    pub group: Option<u64>,
+    /// The log index that the failure is about.
+    pub index: Option<u64>,
+}
+
+/// What the check that failed knows, in addition to the [`Run`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Evidence {
+    /// The name of the broken rule, if the check has one.
+    pub rule: Option<String>,
+    pub steps: Vec<Step>,
+    /// The run has failed because a clerk got no answer.
+    pub has_waited: bool,
+    /// The run has reached its time limit.
+    pub is_over_time: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Explanation {
+    /// For a run in which somebody waits: whom it has called, and what came back.
+    pub clue: Option<String>,
+    /// `None` if the trace has nothing to tell.
+    pub story: Option<Story>,
+    /// The story, the faults and the logs, for a terminal.
+    pub lines: Vec<String>,
+}
+
+/// How much a story needs a step. If there are too many, the lightest and earliest are dropped.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Weight {
+    Background,
+    Helpful,
+    Essential,
+}
+
+/// A story while its steps are collected.
+struct Draft<'a> {
+    timeline: &'a Timeline,
+    run: &'a Run,
+    /// The time of the failure, in nanoseconds.
+    end: u64,
+    steps: Vec<(Weight, Step)>,
+    /// The failure itself.
+    last: Option<Step>,
+    /// Whether the steps come from the evidence of a check.
+    has_evidence: bool,
+    group: Option<u64>,
+    index: Option<u64>,
+}
+
+impl Timeline {
+    /// Explains why `run` has failed. Call [`add_histories`](Timeline::add_histories) first.
+    pub fn explain(&self, run: &Run, evidence: &Evidence) -> Explanation {
+        let Evidence { has_waited, is_over_time, .. } = *evidence;
+        let clue = is_over_time.then(|| self.in_vain()).flatten();
+        let clue = clue.or_else(|| (is_over_time || has_waited).then(|| self.longest_wait())?);
+        let story = self.story(run, evidence);
+        let lines = story.as_ref().map(|story| self.lines_of(story)).unwrap_or_default();
+        Explanation { clue, story, lines }
+    }
+
+    fn story(&self, run: &Run, evidence: &Evidence) -> Option<Story> {
+        let end = run.focus.or(run.failure.as_ref().map(|it| it.t)).unwrap_or(self.end);
+        let mut draft = Draft {
+            timeline: self,
+            run,
+            end,
+            steps: Vec::new(),
+            last: None,
+            has_evidence: true,
+            group: None,
+            index: None,
+        };
+        let failed = run.failure.as_ref().map(|failure| &failure.node);
+        let nodes = run.nodes.iter().chain(failed.filter(|_| run.nodes.is_empty()));
+        let lanes: Vec<usize> = nodes.filter_map(|node| self.find_lane(node)).collect();
+        let rule = evidence.rule.as_deref();
+        let violation = self.violation.as_ref().filter(|it| it.t <= end && rule == Some(&it.rule));
+        if let Some(violation) = violation {
+            draft.end = violation.t;
+            draft.violation(violation.lane, &violation.rule, violation.index);
+        } else if !evidence.steps.is_empty() {
+            draft.given(&evidence.steps, &lanes);
+        } else if rule.is_none() && self.ops.iter().any(|op| op.marked) {
+            draft.contradiction();
+        } else {
+            draft.has_evidence = false;
+            draft.latest_events(&lanes, evidence.has_waited || evidence.is_over_time);
+        }
+        let text =
+            rule.map_or("the test fails".to_owned(), |it| format!("this breaks the rule \"{it}\""));
+        let last = draft.last.take().unwrap_or_else(|| draft.step(end, &lanes, text));
+        draft.finish(last)
+    }
+
+    fn lines_of(&self, story: &Story) -> Vec<String> {
+        let mut lines = vec![format!("{}:", story.title)];
+        let time = |step: &Step| format!("{:.4} s", step.t as f64 / 1e9);
+        let width = story.steps.last().map_or(0, |last| time(last).len());
+        for (number, step) in (1..).zip(&story.steps) {
+            lines.push(format!("  {number}. {:>width$}  {}", time(step), one_line(&step.text)));
+        }
+        if !story.faults.is_empty() {
+            let listed = story.faults[..story.faults.len().min(FAULTS)].join("; ");
+            let more = if story.faults.len() > FAULTS { "; …" } else { "" };
+            lines.push(format!("faults in force: {}{more}", one_line(&listed)));
+        }
+        if let (Some(group), Some(last)) = (story.group, story.steps.last()) {
+            lines.extend(self.logs(group, last.t, story.index, COLUMNS).text());
+        }
+        lines
+    }
+}
+
+impl Draft<'_> {
+    fn step(&self, t: u64, lanes: &[usize], text: String) -> Step {
+        let nodes = lanes.iter().map(|&lane| self.timeline.lanes.texts[lane].clone());
+        Step::new(t, nodes.collect(), text)
+    }
+
+    /// Proposes a step of one node. `text` continues a sentence that begins with the node's name.
+    fn add(&mut self, weight: Weight, t: u64, lane: usize, text: &str) {
+        let step = self.step(t, &[lane], format!("{} {text}", self.timeline.short(lane)));
+        self.propose(weight, step);
+    }
+
+    /// Like [`add`](Draft::add), for a step that is about an RPC. The page highlights its arrows.
+    fn add_call(&mut self, weight: Weight, t: u64, lane: usize, call: &Call, text: &str) {
+        let step =
+            self.step_of_call(t, lane, call, format!("{} {text}", self.timeline.short(lane)));
+        self.propose(weight, step);
+    }
+
+    fn step_of_call(&self, t: u64, lane: usize, call: &Call, text: String) -> Step {
+        let other = if call.from == lane as i64 { call.to } else { call.from };
+        let lanes: Vec<usize> = [lane].into_iter().chain(usize::try_from(other)).collect();
+        Step { call: Some(call.number), ..self.step(t, &lanes, text) }
+    }
+
+    fn propose(&mut self, weight: Weight, step: Step) {
+        match self.steps.iter_mut().find(|(_, known)| *known == step) {
+            Some((known, _)) => *known = weight.max(*known),
+            None => self.steps.push((weight, step)),
+        }
+    }
+
+    /// The time of the earliest step so far.
+    fn start(&self) -> u64 {
+        self.steps.iter().map(|(_, step)| step.t).min().unwrap_or(self.end)
+    }
+
+    /// The steps that a check has given, and the snapshots and restarts of its servers since then.
+    fn given(&mut self, steps: &[Step], lanes: &[usize]) {
+        let mut steps = steps.to_vec();
+        steps.sort_by_key(|step| step.t);
+        self.last = steps.pop_if(|last| last.t >= self.end);
+        // The failure may have been noticed a moment after its last step.
+        self.end = self.last.as_ref().map_or(self.end, |last| last.t);
+        // These come first, because Raft installs a snapshot before the service restores it.
+        let since = steps.first().map_or(self.end, |first| first.t);
+        for &lane in lanes {
+            self.recovery(Weight::Helpful, lane, since);
+        }
+        steps.into_iter().for_each(|step| self.propose(Weight::Essential, step));
+    }
+
+    fn finish(mut self, last: Step) -> Option<Story> {
+        self.steps.retain(|(_, step)| step.t <= last.t);
+        if self.steps.is_empty() {
+            return None;
+        }
+        while self.steps.len() >= STEPS {
+            let lightest =
+                (0..self.steps.len()).min_by_key(|&at| (self.steps[at].0, self.steps[at].1.t));
+            self.steps.remove(lightest?);
+        }
+        let end = last.t;
+        let mut steps: Vec<Step> = self.steps.into_iter().map(|(_, step)| step).collect();
+        steps.sort_by_key(|step| step.t);
+        steps.push(last);
+        for step in &mut steps {
+            if let Some((at, _)) = step.text.char_indices().nth(STEP_LENGTH) {
+                step.text.replace_range(at.., "…");
+            }
+        }
+        let names = &self.timeline.lanes.texts;
+        let takes_part = |lane: usize| steps.iter().any(|step| step.nodes.contains(&names[lane]));
+        let faults = self.timeline.all_faults(self.run, takes_part).into_iter();
+        let faults = faults.filter(|it| it.start <= end && it.end.is_none_or(|over| end < over));
+        let faults = faults.map(|fault| fault.text).collect();
+        let title = match self.has_evidence {
+            true => "how it happened",
+            false => "the last events before the failure",
+        };
+        Some(Story { title: title.to_owned(), steps, faults, group: self.group, index: self.index })
+    }
+}

@@ -1,0 +1,98 @@
+//! The story of operations that contradict each other, or of one that failed or never returned.
+
+use events::raft::Role;
+
+use super::Weight::{Background, Essential, Helpful};
+use super::{Draft, Step};
+use crate::timeline::{Call, End, OpRow};
+
+/// The operations that are told in addition to the one that makes the history illegal.
+const EARLIER: usize = 3;
+
+impl<'a> Draft<'a> {
+    /// The marked operations, and what had happened to the server that gave the last answer.
+    pub(super) fn contradiction(&mut self) {
+        let mut marked: Vec<&OpRow> = self.timeline.ops.iter().filter(|op| op.marked).collect();
+        marked.sort_by_key(|op| (op.returned == Some(self.end), op.returned));
+        let Some(illegal) = marked.pop() else { return };
+        self.end = illegal.returned.unwrap_or(self.end);
+        for op in marked.iter().rev().take(EARLIER) {
+            self.propose(Essential, self.operation(op));
+        }
+        let mut last = self.operation(illegal);
+        last.text += "; no order of the operations explains this";
+        self.last = Some(last);
+        let since = self.start().min(illegal.call);
+        marked.iter().chain([&illegal]).for_each(|op| self.lost_reply(op));
+        let Some(server) = self.answered_by(illegal).map(|(_, server)| server) else { return };
+        self.recovery(Essential, server, since);
+        self.recovery(Background, server, 0);
+        self.newer_leader(server);
+    }
+
+    /// The step in which an operation returns, or is called if it does not return in time.
+    pub(super) fn operation(&self, op: &OpRow) -> Step {
+        let timeline = self.timeline;
+        let (clerk, request) = (timeline.short(op.lane), &timeline.texts.texts[op.request]);
+        let Some(returned) = op.returned.filter(|returned| *returned <= self.end) else {
+            let text = format!("{clerk} calls {request}, which has not returned by the end");
+            return self.step(op.call, &[op.lane], text);
+        };
+        let (answer, called) = (&timeline.texts.texts[op.answer], op.call as f64 / 1e9);
+        let text = format!("{clerk}: {request}, called at {called:.4} s, returns {answer}");
+        match self.answered_by(op) {
+            Some((call, server)) => {
+                let text = format!("{text} from {}", timeline.short(server));
+                self.step_of_call(returned, op.lane, call, text)
+            }
+            None => self.step(returned, &[op.lane], text),
+        }
+    }
+
+    pub(super) fn calls_of(
+        &self,
+        op: &OpRow,
+    ) -> impl DoubleEndedIterator<Item = &'a Call> + use<'a> {
+        // A history moves its time stamps by some nanoseconds, so that no two are equal.
+        const NUDGE: u64 = 100;
+        let (lane, span) =
+            (op.lane as i64, op.call.saturating_sub(NUDGE)..op.returned.unwrap_or(u64::MAX));
+        self.timeline
+            .calls
+            .iter()
+            .filter(move |call| call.from == lane && span.contains(&call.sent))
+    }
+
+    /// The last call of an operation that got a reply, and its server.
+    fn answered_by(&self, op: &OpRow) -> Option<(&'a Call, usize)> {
+        let is_answered = |call: &&Call| call.end == End::Answered && call.ended <= op.returned;
+        let call = self.calls_of(op).rfind(is_answered)?;
+        Some((call, usize::try_from(call.to).ok()?))
+    }
+
+    /// The first attempt of a write that reached a server, but whose reply did not come back.
+    pub(super) fn lost_reply(&mut self, op: &OpRow) {
+        let is_lost = |call: &&Call| call.arrived.is_some() && call.end != End::Answered;
+        let Some(call) = self.calls_of(op).find(is_lost).filter(|_| op.write) else { return };
+        let (Some(arrived), Ok(server)) = (call.arrived, usize::try_from(call.to)) else { return };
+        let request = &self.timeline.texts.texts[op.request];
+        let text = format!("receives {request}, but its reply never reaches the clerk");
+        self.add_call(Helpful, arrived, server, call, &text);
+    }
+
+    /// The election of a newer leader, if `server` still considers itself the leader.
+    fn newer_leader(&mut self, server: usize) {
+        let timeline = self.timeline;
+        let own = timeline.state_at(server, self.end).filter(|it| it.state.role == Role::Leader);
+        let (Some(own), Some(group)) = (own, timeline.group_of(server)) else { return };
+        let elections = timeline.elections(&timeline.servers_of(group), self.end);
+        let Some(newer) = elections.iter().find(|it| it.state.term > own.state.term) else {
+            return;
+        };
+        let (old, term, newer_term) = (timeline.short(server), own.state.term, newer.state.term);
+        let text =
+            format!("becomes leader of T{newer_term}, while {old} still acts as leader of T{term}");
+        self.add(Essential, newer.t, newer.lane, &text);
+        self.group = Some(group);
+    }
+}

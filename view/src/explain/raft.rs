@@ -1,0 +1,158 @@
+//! The story of a violated rule of Raft (Figure 3): what happened to the entry, or in the term.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use events::raft::Role;
+
+use super::Draft;
+use super::Weight::{Background, Essential, Helpful};
+use crate::timeline::Mark;
+
+/// At one moment, what one server has at an index: the number of an entry, or none.
+struct Holding {
+    t: u64,
+    lane: usize,
+    entry: Option<usize>,
+}
+
+impl Draft<'_> {
+    /// The server of `lane` has violated `rule`, at `index` if the rule concerns an entry.
+    pub(super) fn violation(&mut self, lane: usize, rule: &str, index: Option<u64>) {
+        let timeline = self.timeline;
+        let group = timeline.group_of(lane);
+        let servers = group.map(|group| timeline.servers_of(group)).unwrap_or_default();
+        let is_election = rule.starts_with("election");
+        // Replies to heartbeats follow an election immediately, but only votes have decided it.
+        let is_about_votes = is_election || rule == "leader completeness";
+        self.last_message(Helpful, lane, if is_about_votes { "Vote" } else { "" });
+        match index {
+            Some(index) => self.entry(&servers, lane, index),
+            None if is_election => self.term(&servers, lane),
+            None => self.elections(&servers, &[Background]),
+        }
+        self.recovery(Helpful, lane, if index.is_some() || is_election { self.start() } else { 0 });
+        (self.group, self.index) = (group.filter(|_| rule != "election safety"), index);
+        let at = index.map(|index| format!(" at index {index}")).unwrap_or_default();
+        let text = format!("{} violates the rule \"{rule}\"{at}", timeline.short(lane));
+        self.last = Some(self.step(self.end, &[lane], text));
+    }
+
+    /// The leaders of the culprit's term, second votes in it, and restarts that may explain them.
+    fn term(&mut self, servers: &[usize], culprit: usize) {
+        let timeline = self.timeline;
+        let Some(term) = timeline.state_at(culprit, self.end).map(|it| it.state.term) else {
+            return;
+        };
+        let states = timeline.states_until(self.end).iter();
+        let mut votes: BTreeMap<usize, Vec<(u64, u32)>> = BTreeMap::new();
+        let mut candidates = BTreeSet::new();
+        for it in states.filter(|it| servers.contains(&it.lane) && it.state.term == term) {
+            if it.state.role == Role::Candidate && candidates.insert(it.lane) {
+                self.add(Helpful, it.t, it.lane, &format!("becomes a candidate in T{term}"));
+            }
+            let cast = votes.entry(it.lane).or_default();
+            let vote = it.state.vote.filter(|vote| cast.iter().all(|(_, known)| known != vote));
+            cast.extend(vote.map(|vote| (it.t, vote)));
+        }
+        for (&voter, cast) in &votes {
+            for (t, vote) in cast.iter().filter(|_| cast.len() > 1) {
+                self.add(Essential, *t, voter, &format!("votes for S{vote} in T{term}"));
+            }
+        }
+        for leader in timeline.elections(servers, self.end) {
+            if leader.state.term == term {
+                self.election(Essential, leader);
+            }
+        }
+        let since = self.start();
+        servers.iter().for_each(|&lane| self.restart(Helpful, lane, since));
+    }
+
+    /// The history of one index: who created, committed, replaced and lost entries there.
+    fn entry(&mut self, servers: &[usize], culprit: usize, index: u64) {
+        let timeline = self.timeline;
+        let history = self.holdings(servers, index);
+        let held =
+            |lane: usize, t: u64| history.iter().rfind(|it| it.lane == lane && it.t <= t)?.entry;
+        let name =
+            |entry: usize| format!("entry {index} of T{}", timeline.logs.entries[entry].term);
+
+        // The first commit of each distinct entry. Normally there is only one.
+        let (mut committed, mut commits) = (Vec::new(), Vec::new());
+        let states = timeline.states_until(self.end).iter();
+        for it in states.filter(|it| servers.contains(&it.lane) && it.state.commit >= index) {
+            let entry = held(it.lane, it.t).filter(|_| it.state.base.index < index);
+            let Some(entry) = entry.filter(|entry| !committed.contains(entry)) else { continue };
+            committed.push(entry);
+            let holders = servers.iter().filter(|&&lane| held(lane, it.t) == Some(entry));
+            let holders: Vec<String> = holders.map(|&lane| timeline.short(lane)).collect();
+            let (role, term) = (it.state.role.word(), it.state.term);
+            let (count, all, holders) = (holders.len(), servers.len(), holders.join(", "));
+            let text = format!(
+                "commits {} as {role} in T{term}, when {count} of {all} servers have it ({holders})",
+                name(entry)
+            );
+            commits.push((it.t, it.lane, text));
+        }
+        let first_applied =
+            timeline.applied.iter().find(|it| servers.contains(&it.0) && it.2 >= index);
+        if let Some(&(lane, t, _)) = first_applied.filter(|_| committed.is_empty()) {
+            self.add(Essential, t, lane, &format!("is the first server to apply index {index}"));
+        }
+
+        let leader = timeline.leader_at(servers, self.end).map(|leader| leader.lane);
+        let disputed = [Some(culprit), leader].map(|lane| held(lane?, self.end));
+        let matters = |entry| committed.contains(&entry) || disputed.contains(&Some(entry));
+        let (mut created, mut now) = (BTreeSet::new(), BTreeMap::new());
+        for &Holding { t, lane, entry } in &history {
+            let before = now.insert(lane, entry).flatten();
+            if let Some(entry) = entry.filter(|entry| created.insert(*entry)) {
+                let command = &timeline.logs.entries[entry].command;
+                let weight = if matters(entry) { Essential } else { Background };
+                let is_twin = created.iter().any(|it| *it != entry && name(*it) == name(entry));
+                let which = if is_twin { "a different " } else { "" };
+                self.add(weight, t, lane, &format!("appends {which}{}: {command}", name(entry)));
+            }
+            let Some(before) = before.filter(|before| Some(*before) != entry) else { continue };
+            let text = match entry.map(|entry| timeline.logs.entries[entry].term) {
+                _ if self.is_first_change(lane, t) => {
+                    format!("restarts without {}, which it had before", name(before))
+                }
+                Some(term) => format!("replaces {} with an entry of T{term}", name(before)),
+                None => format!("removes {} from its log", name(before)),
+            };
+            let weight = match committed.contains(&before) {
+                true => Essential,
+                false if lane == culprit => Helpful,
+                false => Background,
+            };
+            self.add(weight, t, lane, &text);
+        }
+        // Last, because a follower may append and commit an entry in a single step.
+        commits.iter().for_each(|(t, lane, text)| self.add(Essential, *t, *lane, text));
+        self.elections(servers, &[Essential, Background]);
+    }
+
+    /// Each time that one of the servers has written or cut its log at or before `index`.
+    fn holdings(&self, servers: &[usize], index: u64) -> Vec<Holding> {
+        let changes = self.timeline.logs.list.iter().take_while(|change| change.t <= self.end);
+        let holdings = changes.filter(|it| servers.contains(&it.lane)).filter_map(|change| {
+            let offset = usize::try_from(index.checked_sub(change.first)?).ok()?;
+            Some(Holding {
+                t: change.t,
+                lane: change.lane,
+                entry: change.entries.get(offset).copied(),
+            })
+        });
+        holdings.collect()
+    }
+
+    /// Whether the change of a log at time `t` is the one that shows what a server has read from
+    /// its disk.
+    fn is_first_change(&self, lane: usize, t: u64) -> bool {
+        let Some((start, ..)) = self.timeline.last_mark(lane, t, &[Mark::Start]) else {
+            return false;
+        };
+        !self.timeline.logs.list.iter().any(|it| it.lane == lane && (start..t).contains(&it.t))
+    }
+}

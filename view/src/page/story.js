@@ -1,0 +1,93 @@
+// The story of a failure (view/src/explain): its steps as a list, and as numbered marks on the
+// lanes. The page opens on them, and hides what does not belong to them until it is asked for.
+const MARK = 9; // the radius of a step's mark, in pixels
+const CROWD = 60; // with more calls in view, only the story's and rare ones are shown at first
+let steps = [], storyCalls = new Set();
+
+function takeStory() {
+  const laneOf = (name) => lanes.find((lane) => lane.name === name)?.id ?? -1;
+  steps = (D.story?.steps ?? []).map((step, id) => ({
+    kind: "step", id, t: step.t, words: step.text, lane: laneOf(step.nodes[0]),
+    call: calls.find((call) => call.number === step.call),
+  }));
+  storyCalls = new Set(steps.map((step) => step.call).filter(Boolean));
+}
+
+// The filters that apply to a call, besides that of its method.
+function routineKinds(call) {
+  if (storyCalls.has(call)) return [];
+  if (call.heartbeat) return ["heartbeat"];
+  if (call.retry) return ["retry"];
+  const isElection = /Vote|Snapshot|TimeoutNow/.test(D.methods[call.method]);
+  return steps.length && !isElection ? ["routine"] : [];
+}
+
+function listStory() {
+  $("story").hidden = !steps.length;
+  if (!steps.length) return;
+  const list = element("ol", "");
+  for (const step of steps) {
+    const item = element("li", ""), button = element("button", "");
+    const stamp = element("time", "", `${(step.t / 1e9).toFixed(4)} s `);
+    button.append(element("i", "", step.id + 1), stamp, step.words);
+    button.onclick = () => goToStep(step);
+    item.append(button);
+    list.append(item);
+  }
+  const faults = D.story.faults.length ? `Faults in force: ${D.story.faults.join("; ")}` : "";
+  $("story").replaceChildren(element("h2", "", D.story.title), list, element("p", "", faults));
+}
+
+// Zooms in on a step, with the messages around it.
+function goToStep(step) {
+  hide("routine", false);
+  around(step.t);
+  select(step);
+  reveal(step);
+}
+
+// Shows the time span of all steps.
+function openStory() {
+  const end = steps.at(-1).t, begin = Math.min(end - 1e6, Math.max(first, steps[0].t));
+  view(begin - (end - begin) / 12, end + (end - begin) / 8);
+  for (const key of ["heartbeat", "retry"]) hide(key, true);
+  hide("routine", false);
+  hide("routine", calls.filter((c) => c.t >= begin && c.t <= end && shown(c)).length > CROWD);
+  cursor = end;
+}
+
+// Steps may be microseconds apart, so a mark gives way to the left if a later one is in its place.
+function drawSteps() {
+  for (const call of storyCalls) if (shown(call)) strong(call, css.ink, 2);
+  const placed = [];
+  pen.font = "bold 11px system-ui, sans-serif";
+  pen.textAlign = "center";
+  for (const step of [...steps].reverse()) {
+    const isOnLane = step.lane >= 0 && !lanes[step.lane].folded, px = x(step.t);
+    const py = isOnLane ? wire(step.lane) : top0() + MARK + 1;
+    let mx = px;
+    const covers = ([ox, oy]) => Math.abs(oy - py) < 2 * MARK && Math.abs(ox - mx) < 2 * MARK + 2;
+    while (placed.some(covers)) mx -= 2 * MARK + 4;
+    placed.push([mx, py]);
+    step.at = [mx, py];
+  }
+  for (const step of steps) {
+    const [mx, py] = step.at;
+    pen.strokeStyle = css.ink;
+    pen.lineWidth = 1.5;
+    pen.beginPath(); pen.moveTo(mx, py); pen.lineTo(x(step.t), py); pen.stroke();
+  }
+  for (const step of steps) {
+    const [mx, py] = step.at;
+    pen.fillStyle = step === selected ? css.pick : step === steps.at(-1) ? css.bad : css.ink;
+    pen.beginPath(); pen.arc(mx, py, MARK, 0, 7); pen.fill();
+    pen.fillStyle = css.back;
+    pen.fillText(step.id + 1, mx, py + 0.5);
+  }
+  pen.font = "11px ui-monospace, monospace";
+  pen.textAlign = "start";
+  const isInView = ({ at: [px, py] }) => px >= GUTTER && px <= width && py > top0() && py < height;
+  document.body.dataset.steps = steps.filter(isInView).length;
+}
+
+const stepAt = (px, py) => steps.find(({ at }) => at && Math.hypot(at[0] - px, at[1] - py) <= MARK);

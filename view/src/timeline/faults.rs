@@ -1,0 +1,92 @@
+//! The faults that are in force at a moment. They have three sources: the annotations of the run
+//! (partitions and crashes), the events of a fault schedule, and conditions that a test has set.
+
+use std::collections::BTreeMap;
+
+use super::Timeline;
+use crate::Run;
+use crate::annotation::{Annotation, Kind, NEMESIS_ROW};
+
+/// The row of the page in which conditions are shown.
+const ROW: &str = "Network";
+
+/// A fault of the network, of a client's connections, or of a link: see `Fault::Condition`.
+pub(super) struct Condition {
+    name: String,
+    nodes: Vec<String>,
+    state: String,
+    start: u64,
+    end: Option<u64>,
+}
+
+impl Timeline {
+    pub(super) fn set_condition(
+        &mut self,
+        t: u64,
+        name: &str,
+        nodes: &[String],
+        state: Option<&str>,
+    ) {
+        let last = self.conditions.iter_mut().rfind(|it| it.name == name && it.nodes == nodes);
+        match last.filter(|last| last.end.is_none()) {
+            Some(last) if Some(last.state.as_str()) == state => return,
+            Some(last) => last.end = Some(t),
+            None => {}
+        }
+        self.conditions.extend(state.map(|state| Condition {
+            name: name.to_owned(),
+            nodes: nodes.to_vec(),
+            state: state.to_owned(),
+            start: t,
+            end: None,
+        }));
+    }
+
+    /// The conditions as annotations. Equal ones that begin and end together become one. A run may
+    /// have hundreds of clients, so their conditions count only if `is_wanted` accepts their lane.
+    pub(crate) fn conditions(&self, is_wanted: impl Fn(usize) -> bool) -> Vec<Annotation> {
+        let mut merged: BTreeMap<(u64, Option<u64>, &str), Vec<String>> = BTreeMap::new();
+        for Condition { name, nodes, state, start, end } in &self.conditions {
+            let subject = match &nodes[..] {
+                [] => name.clone(),
+                [client] if !self.find_lane(client).is_some_and(&is_wanted) => continue,
+                _ => nodes.iter().map(|it| self.members.short(it)).collect::<Vec<_>>().join("→"),
+            };
+            merged.entry((*start, *end, state)).or_default().push(subject);
+        }
+        let annotation = |((start, end, state), subjects): ((_, _, &str), Vec<String>)| {
+            let (tag, text) = (ROW.to_owned(), format!("{}: {state}", subjects.join(", ")));
+            Annotation { tag, start, end, text, details: String::new(), kind: Kind::Fault }
+        };
+        merged.into_iter().map(annotation).collect()
+    }
+
+    /// All faults of the run, with the conditions of those clients that `is_wanted` accepts.
+    pub(crate) fn all_faults(
+        &self,
+        run: &Run,
+        is_wanted: impl Fn(usize) -> bool,
+    ) -> Vec<Annotation> {
+        let mut faults: Vec<Annotation> =
+            run.annotations.iter().filter(|it| it.kind == Kind::Fault).cloned().collect();
+        faults.extend(self.faults.values().map(|(start, name)| Annotation {
+            tag: NEMESIS_ROW.to_owned(),
+            start: *start,
+            end: None,
+            text: name.clone(),
+            details: String::new(),
+            kind: Kind::Fault,
+        }));
+        // A schedule names its faults one by one, and the row of the group only sums them up.
+        if faults.iter().any(|fault| fault.tag == NEMESIS_ROW) {
+            faults.retain(|fault| fault.tag == NEMESIS_ROW);
+        }
+        for fault in &mut faults {
+            if let Some(group) = fault.tag.strip_prefix("$ Failure ") {
+                fault.text = format!("G{group}: {}", fault.text);
+            }
+        }
+        faults.extend(self.conditions(is_wanted));
+        faults
+    }
+}

@@ -1,0 +1,513 @@
+//! The events of a run, read once and sorted by kind: calls, states, logs, operations, faults.
+//!
+//! The explanation of a failure, the picture of the logs and the page all start from here. Nodes
+//! are identified by *lanes*, which are numbered in the order of their first events.
+
+mod faults;
+mod queries;
+mod routine;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::io;
+use std::path::Path;
+
+use events::{Cluster, Event, Fault, Operation, Record, Service, raft, rpc};
+
+use self::faults::Condition;
+use crate::Run;
+use crate::logs::Changes;
+use crate::members::{Members, is_shown};
+use crate::trace::Records;
+
+/// Time, number, and the group of each shard.
+pub(crate) type Configuration = (u64, u64, Vec<Option<u64>>);
+
+/// The first rule of Raft that a checker has found violated.
+pub(crate) struct Violation {
+    pub(crate) t: u64,
+    pub(crate) lane: usize,
+    pub(crate) rule: String,
+    pub(crate) index: Option<u64>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+#[repr(u8)]
+pub(crate) enum Mark {
+    Save,
+    Snapshot,
+    Install,
+    Start,
+    ShutDown,
+    Crash,
+    Killed,
+    Fault,
+    Members,
+}
+
+/// A call while its events are read. Times are absolute.
+#[derive(Clone, Default)]
+pub(crate) struct Call {
+    pub(crate) from: i64,
+    pub(crate) to: i64,
+    pub(crate) method: usize,
+    pub(crate) number: u64,
+    pub(crate) bytes: u64,
+    pub(crate) lost: bool,
+    pub(crate) unreachable: bool,
+    pub(crate) sent: u64,
+    pub(crate) arrived: Option<u64>,
+    pub(crate) handled: Option<u64>,
+    pub(crate) ended: Option<u64>,
+    pub(crate) end: End,
+    pub(crate) handler: u64,
+    pub(crate) request_text: i64,
+    pub(crate) reply_text: i64,
+    /// For AppendEntries: whether it has no entries, if the sender's Raft reports that.
+    is_empty: Option<bool>,
+    /// An AppendEntries without entries.
+    pub(crate) is_heartbeat: bool,
+    /// One of a series of equal requests, of which another one stands for all.
+    pub(crate) is_retry: bool,
+}
+
+#[derive(Clone, Copy, Default, PartialEq)]
+#[repr(u8)]
+pub(crate) enum End {
+    /// The call had not ended when the run ended.
+    #[default]
+    Open,
+    Answered,
+    /// Without an answer.
+    Failed,
+    ReplyLost,
+    /// The reply arrived after the call had ended.
+    Late,
+}
+
+pub(crate) struct State {
+    pub(crate) lane: usize,
+    pub(crate) t: u64,
+    pub(crate) state: raft::State,
+    /// Whether the indexes of `state` are known.
+    pub(crate) has_indexes: bool,
+    pub(crate) task: u64,
+    pub(crate) text: i64,
+}
+
+#[derive(Default)]
+pub(crate) struct Table {
+    pub(crate) numbers: BTreeMap<String, usize>,
+    pub(crate) texts: Vec<String>,
+}
+
+impl Table {
+    pub(crate) fn number(&mut self, text: &str) -> usize {
+        if let Some(number) = self.numbers.get(text) {
+            return *number;
+        }
+        let number = self.texts.len();
+        self.numbers.insert(text.to_owned(), number);
+        self.texts.push(text.to_owned());
+        number
+    }
+}
+
+/// Everything that happened in a run.
+#[derive(Default)]
+pub struct Timeline {
+    words: Words,
+    pub(crate) members: Members,
+    pub(crate) lanes: Table,
+    /// While the events are read, each name begins with that of its service and a dot.
+    pub(crate) methods: Table,
+    pub(crate) targets: Table,
+    pub(crate) texts: Table,
+    pub(crate) calls: Vec<Call>,
+    pub(crate) states: Vec<State>,
+    pub(crate) applied: Vec<(usize, u64, u64)>,
+    pub(crate) marks: Vec<(i64, u64, Mark, usize)>,
+    pub(crate) lines: Vec<(i64, u64, usize, usize)>,
+    pub(crate) configurations: Vec<Configuration>,
+    pub(crate) snapshots: Vec<(usize, u64, u64)>,
+    pub(crate) taken: Vec<(usize, u64, u64)>,
+    pub(crate) logs: Changes,
+    pub(crate) violation: Option<Violation>,
+    conditions: Vec<Condition>,
+    /// Time and text.
+    pub(crate) findings: Vec<(u64, String)>,
+    /// The lanes of servers that emit their whole state.
+    show_state: BTreeSet<usize>,
+    /// By number in the history, the clerk's lane.
+    clerks: BTreeMap<i64, usize>,
+    /// Lanes of clerks whose client is not known, with the clerk's number.
+    pub(crate) unnamed_clerks: BTreeMap<usize, i64>,
+    /// The operations among the events. They are shown if the run has no history.
+    pub(crate) ops: Vec<OpRow>,
+    /// By number in the history, the clerk's operation that has not returned.
+    open: BTreeMap<i64, usize>,
+    /// Faults that have begun and not ended: start and text, by number. The annotation is made when
+    /// the fault ends.
+    pub(crate) faults: BTreeMap<usize, (u64, String)>,
+    /// By its number: the position of a call.
+    numbers: BTreeMap<u64, usize>,
+    /// By number of the task: the text of the message that Raft is sending, and whether it is
+    /// a heartbeat.
+    messages: BTreeMap<u64, (usize, bool)>,
+    /// By number of the task: the clerk whose operation it runs. Its next call reveals its client.
+    operating: BTreeMap<u64, i64>,
+    /// By number of the task: the last call that it has made or answered.
+    callers: BTreeMap<u64, usize>,
+    /// Times of the first and the last event.
+    pub(crate) begin: Option<u64>,
+    pub(crate) end: u64,
+    /// The number of events that the trace has lost at its beginning.
+    pub(crate) missing: u64,
+}
+
+/// Writes the text of an event.
+#[derive(Clone, Copy)]
+pub(crate) struct Words(pub(crate) fn(&dyn fmt::Display) -> String);
+
+impl Default for Words {
+    fn default() -> Words {
+        Words(|event| event.to_string())
+    }
+}
+
+/// `Get` of `KVServer.Get`.
+fn method_of(name: &str) -> &str {
+    name.rsplit('.').next().unwrap_or(name)
+}
+
+/// The lane, or -1.
+pub(crate) fn lane_or_none(lane: Option<usize>) -> i64 {
+    lane.map_or(-1, |lane| lane as i64)
+}
+
+impl Timeline {
+    /// Reads a `trace.jsonl`.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or if one of its lines is not an event.
+    pub fn open(trace: &Path) -> io::Result<Timeline> {
+        let records = Records::open(trace)?;
+        let (missing, mut broken) = (records.cut(), None);
+        let whole = records.map_while(|record| record.map_err(|error| broken = Some(error)).ok());
+        let timeline = Timeline { missing, ..Timeline::read(whole, Words::default()) };
+        broken.map_or(Ok(timeline), Err)
+    }
+
+    /// Replaces the operations among the events with those of the run's histories, if it has any.
+    /// They have more details, and the ones that contradict each other are marked.
+    pub fn add_histories(&mut self, run: &Run) {
+        if run.ops.is_empty() {
+            return;
+        }
+        self.ops.clear();
+        for (at, op) in run.ops.iter().enumerate() {
+            let row = OpRow {
+                clerk: op.client,
+                lane: self.lane_of_clerk(op.client),
+                call: op.call,
+                returned: op.returned,
+                request: self.texts.number(&op.request()),
+                answer: self.texts.number(&op.answer()),
+                write: op.is_write(),
+                failed: op.has_failed(),
+                marked: run.marked.contains(&at),
+            };
+            self.ops.push(row);
+        }
+    }
+
+    pub(crate) fn read(records: impl Iterator<Item = Record>, words: Words) -> Timeline {
+        let mut timeline = Timeline { words, ..Timeline::default() };
+        for record in records {
+            let record = &record;
+            timeline.members.learn(record);
+            if !record.event.is_declaration() {
+                timeline.begin.get_or_insert(record.t);
+            }
+            timeline.end = record.t;
+            match &record.event {
+                Event::Rpc(call) => timeline.call(record, call),
+                Event::Raft(raft) => timeline.raft(record, raft),
+                Event::Cluster(cluster) => timeline.cluster(record, cluster),
+                Event::Fault(fault) => timeline.fault(record, fault),
+                Event::Operation(operation) => timeline.operation(record, operation),
+                Event::Service(service) => timeline.service(record, service),
+                _ => timeline.line(record),
+            }
+        }
+        for at in 0..timeline.ops.len() {
+            timeline.ops[at].lane = timeline.lane_of_clerk(timeline.ops[at].clerk);
+        }
+        timeline.shorten_methods();
+        timeline.mark_routine();
+        timeline
+    }
+
+    fn operation(&mut self, record: &Record, operation: &Operation) {
+        match operation {
+            Operation::Clerk { clerk, node } => {
+                if let Some(lane) = self.lane(node) {
+                    self.clerks.insert(*clerk, lane);
+                }
+            }
+            Operation::Called { clerk, request } => {
+                if !self.clerks.contains_key(clerk) {
+                    self.operating.insert(record.number, *clerk);
+                }
+                self.open.insert(*clerk, self.ops.len());
+                let row = OpRow {
+                    clerk: *clerk,
+                    call: record.t,
+                    request: self.texts.number(request),
+                    answer: self.texts.number("never returned"),
+                    write: true,
+                    ..OpRow::default()
+                };
+                self.ops.push(row);
+            }
+            Operation::Returned { clerk, answer } => {
+                self.operating.remove(&record.number);
+                let answer = self.texts.number(answer);
+                if let Some(op) = self.open.remove(clerk).and_then(|at| self.ops.get_mut(at)) {
+                    (op.returned, op.answer) = (Some(record.t), answer);
+                }
+            }
+            _ => self.line(record),
+        }
+    }
+
+    /// Removes the service from the name of each method, unless two services have this method.
+    fn shorten_methods(&mut self) {
+        let names = std::mem::take(&mut self.methods.texts);
+        let shortened = |name: &String| {
+            let same = names.iter().filter(|other| method_of(other) == method_of(name));
+            if same.count() > 1 { name.clone() } else { method_of(name).to_owned() }
+        };
+        self.methods.texts = names.iter().map(shortened).collect();
+    }
+
+    fn service(&mut self, record: &Record, service: &Service) {
+        let mark = match service {
+            Service::Configuration { number, owners } => {
+                let last = self.configurations.last();
+                if last.is_none_or(|(_, before, owned)| (before, owned) != (number, owners)) {
+                    self.configurations.push((record.t, *number, owners.clone()));
+                }
+                return;
+            }
+            Service::Finding { .. } => return self.findings.push((record.t, service.to_string())),
+            Service::Took { messages } => {
+                let lane = self.lane(record.about());
+                return self.taken.extend(lane.map(|lane| (lane, record.t, *messages)));
+            }
+            Service::SavedSnapshot { .. } => Mark::Snapshot,
+            Service::ReceivedSnapshot { .. } => Mark::Install,
+            _ => return self.line(record),
+        };
+        let Some(lane) = self.lane(record.about()) else { return };
+        if let Service::SavedSnapshot { bytes } = service {
+            self.snapshots.push((lane, record.t, *bytes));
+        }
+        let text = self.text(service);
+        self.marks.push((lane as i64, record.t, mark, text));
+    }
+
+    /// The lane of a server or a clerk. `None` for the nodes of the test itself.
+    pub(crate) fn lane(&mut self, name: &str) -> Option<usize> {
+        is_shown(name).then(|| self.lanes.number(name))
+    }
+
+    /// The lane of a clerk, by its number in the history.
+    fn lane_of_clerk(&mut self, client: i64) -> usize {
+        if let Some(lane) = self.clerks.get(&client) {
+            return *lane;
+        }
+        let lane = self.lanes.number(&format!("clerk {client}"));
+        self.unnamed_clerks.insert(lane, client);
+        lane
+    }
+
+    /// The number of the text of an event, or of a part of an event.
+    fn text(&mut self, event: &dyn fmt::Display) -> usize {
+        let text = (self.words.0)(event);
+        self.texts.number(&text)
+    }
+
+    fn line(&mut self, record: &Record) {
+        let lane = lane_or_none(self.lane(record.about()));
+        let target = self.targets.number(record.event.target());
+        let text = self.text(&record.event);
+        self.lines.push((lane, record.t, target, text));
+    }
+
+    fn call(&mut self, record: &Record, rpc: &events::Rpc) {
+        let number = rpc.call;
+        if let rpc::What::Sent { from, to, service, method, bytes, fate } = &rpc.what {
+            if let Some(clerk) = self.operating.remove(&record.number)
+                && let Some(lane) = self.lane(from)
+            {
+                self.clerks.insert(clerk, lane);
+                self.members.learn_clerk(from, clerk);
+            }
+            let message = self.messages.remove(&record.number);
+            let call = Call {
+                from: lane_or_none(self.lane(from)),
+                to: lane_or_none(to.as_deref().and_then(|to| self.lane(to))),
+                method: self.methods.number(&format!("{service}.{method}")),
+                number,
+                bytes: *bytes,
+                lost: *fate == rpc::Fate::Lost,
+                unreachable: *fate == rpc::Fate::Unreachable,
+                sent: record.t,
+                request_text: message.map_or(-1, |(text, _)| text as i64),
+                is_empty: message.map(|(_, is_empty)| is_empty),
+                reply_text: -1,
+                ..Call::default()
+            };
+            self.numbers.insert(number, self.calls.len());
+            self.callers.insert(record.number, self.calls.len());
+            self.calls.push(call);
+            return;
+        }
+        let at = self.numbers.get(&number);
+        let Some(call) = at.and_then(|at| self.calls.get_mut(*at)) else { return };
+        let method = method_of(&self.methods.texts[call.method]);
+        match &rpc.what {
+            // The words of a Raft that describes its own messages are better.
+            rpc::What::Request { text } if call.request_text < 0 => {
+                call.request_text = self.texts.number(&format!("{method} {text}")) as i64;
+            }
+            rpc::What::Reply { text } if call.reply_text < 0 => {
+                call.reply_text = self.texts.number(&format!("{method}: {text}")) as i64;
+            }
+            // If a request arrives twice, the first arrival counts.
+            rpc::What::Delivered => call.arrived = call.arrived.or(Some(record.t)),
+            rpc::What::Handled if call.handled.is_none() => {
+                call.handled = Some(record.t);
+                call.handler = record.number;
+            }
+            rpc::What::Corrupted { reply: false } => call.lost = true,
+            rpc::What::Corrupted { reply: true } | rpc::What::ReplyLost { .. } => {
+                call.end = End::ReplyLost
+            }
+            rpc::What::ReplyLate if call.end == End::Failed => call.end = End::Late,
+            rpc::What::Answered { .. } => {
+                (call.ended, call.end) = (Some(record.t), End::Answered);
+                self.callers.extend(at.map(|at| (record.number, *at)));
+            }
+            rpc::What::Failed { .. } => {
+                call.ended = Some(record.t);
+                if call.end == End::Open {
+                    call.end = End::Failed;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn raft(&mut self, record: &Record, raft: &events::Raft) {
+        let Some(lane) = self.lane(record.about()) else { return };
+        let mark = match &raft.what {
+            raft::What::State { state, change } => {
+                // The page writes lines about indexes by itself.
+                let plain = matches!(change, raft::Change::Commit | raft::Change::Log { .. });
+                let text = if plain { -1 } else { self.text(&raft.what) as i64 };
+                let (task, state) = (record.number, *state);
+                self.show_state.insert(lane);
+                self.states.push(State { lane, t: record.t, state, has_indexes: true, task, text });
+                return;
+            }
+            raft::What::Reported { .. } if self.show_state.contains(&lane) => return,
+            raft::What::Reported { term, role } => {
+                let state = raft::State { term: *term, role: *role, ..raft::State::default() };
+                let (task, text) = (record.number, self.text(&raft.what) as i64);
+                let t = record.t;
+                self.states.push(State { lane, t, state, has_indexes: false, task, text });
+                return;
+            }
+            raft::What::Applied { index } => {
+                self.applied.push((lane, record.t, *index));
+                return;
+            }
+            raft::What::Sent { message, .. } => {
+                let text = self.text(message);
+                let is_empty = matches!(message, raft::Message::AppendEntries { entries: 0, .. });
+                self.messages.insert(record.number, (text, is_empty));
+                return;
+            }
+            raft::What::Entries { first, entries } => {
+                return self.logs.add(lane, record.t, *first, entries);
+            }
+            raft::What::Violation { rule, index } => {
+                let (t, rule, index) = (record.t, rule.clone(), *index);
+                self.violation.get_or_insert(Violation { t, lane, rule, index });
+                return;
+            }
+            raft::What::Received { reply, .. } => {
+                let text = self.text(reply);
+                let at = self.callers.get(&record.number);
+                if let Some(call) = at.and_then(|at| self.calls.get_mut(*at)) {
+                    call.reply_text = text as i64;
+                }
+                return;
+            }
+            raft::What::Saved { .. } => Mark::Save,
+            raft::What::SavedSnapshot { .. } => Mark::Snapshot,
+            raft::What::InstalledSnapshot { .. } => Mark::Install,
+            raft::What::Killed => Mark::Killed,
+            raft::What::Members { .. } => Mark::Members,
+            _ => return self.line(record),
+        };
+        let text = self.text(&raft.what);
+        self.marks.push((lane as i64, record.t, mark, text));
+    }
+
+    fn fault(&mut self, record: &Record, fault: &Fault) {
+        match fault {
+            Fault::Began { fault, name, .. } => {
+                self.faults.insert(*fault, (record.t, name.clone()));
+            }
+            Fault::Ended { fault, .. } => {
+                self.faults.remove(fault);
+            }
+            Fault::Condition { name, nodes, state } => {
+                return self.set_condition(record.t, name, nodes, state.as_deref());
+            }
+            _ => {}
+        }
+        self.line(record);
+    }
+
+    fn cluster(&mut self, record: &Record, cluster: &Cluster) {
+        let (mark, node) = match cluster {
+            Cluster::Member { .. } | Cluster::Named { .. } => return,
+            Cluster::Started { node } => (Mark::Start, Some(node)),
+            Cluster::ShutDown { node } => (Mark::ShutDown, Some(node)),
+            Cluster::Crashed { node } => (Mark::Crash, Some(node)),
+            Cluster::Partitioned { .. } => (Mark::Fault, None),
+            _ => return self.line(record),
+        };
+        let lane = node.and_then(|node| self.lane(node));
+        let text = self.text(cluster);
+        self.marks.push((lane_or_none(lane), record.t, mark, text));
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct OpRow {
+    /// The number of the clerk in the history.
+    clerk: i64,
+    pub(crate) lane: usize,
+    pub(crate) call: u64,
+    pub(crate) returned: Option<u64>,
+    pub(crate) request: usize,
+    pub(crate) answer: usize,
+    pub(crate) write: bool,
+    pub(crate) failed: bool,
+    pub(crate) marked: bool,
+}
