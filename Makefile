@@ -71,6 +71,7 @@ A service of your own (docs/your-own-service.md)
   make new-service     NAME=votes: create a replicated service with tests
 Your own solution (docs/LABS.md)
   make handout         OUT=../my-labs: write the labs without solutions; TRACK=rules LABS=4 SOLVED=2-3
+  make test-solutions  LAB=4c SEEDS=n TEST=name: run labs 3 to 5 on the code in solutions/
   make handout-check   LABS=3a-3d: build the handout of each part, and test the solutions
 A class (docs/STAFF.md)
   make grade           POINTS=grade.toml SECRET=@key SUBMISSION="a b.zip" OUT=results
@@ -79,7 +80,8 @@ This repository
   make check           format, lints, docs, licences and tests: must pass before a change lands
   make bench           run the benchmarks (benches/README.md)
   make bench-labs      LAB=4c: measure the cost of a simulated RPC
-  make record          rewrite the recorded output of tests, after an intended change
+  make book            build docs/ as a searchable book in target/book (needs mdBook)
+  make record          regenerate recorded test output, and the excerpts and output in the docs
 endef
 
 .PHONY: handout handout-check record
@@ -224,6 +226,14 @@ handout:
 	@cargo handout $(call given,track,$(TRACK)) \
 	  $(call given,labs,$(LABS)) $(call given,solved,$(SOLVED)) $(call given,out,$(OUT))
 
+# solutions/ holds only the files that a student writes, so the tests run in a handout, which has a
+# build folder of its own.
+.PHONY: test-solutions
+test-solutions:
+	@cargo run --quiet --profile test --package handout -- --model-solutions
+	@cd target/solutions && unset CARGO_TARGET_DIR && \
+	  $(call lab,test $(call quote,$(or $(LAB),3a-5c)) $(TEST_OPTIONS))
+
 .PHONY: grade
 # JOBS=n CSV=file
 grade:
@@ -263,12 +273,18 @@ deny:
 	else echo "cargo-deny is not installed: licences, bans and sources are not checked"; fi
 
 # Scenarios of raft-core; columns, page, reports, summaries of sweeps, the course's test lines.
+# The Markdown pages come last, because they quote some of these files.
 record:
 	UPDATE_GOLDENFILES=1 cargo test --quiet -p raft-core --test scenarios
 	UPDATE_GOLDENFILES=1 cargo test --quiet -p view --test recorded
 	UPDATE_GOLDENFILES=1 cargo test --quiet -p runner -p tester -p lab \
 	  --test runner --test kit --test command -- as_recorded
+	scripts/book.py record
 	git diff --stat
+
+.PHONY: book
+book:
+	@scripts/book.py build
 
 bench:
 	cargo bench -p benches
