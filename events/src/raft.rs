@@ -7,8 +7,8 @@
 //! - [`What::Sent`] before a call and [`What::Received`] after it, in the task that makes the call.
 //!   The page matches them with the call by this task.
 //!
-//! The page also draws the logs if it gets [`What::Entries`]. In lab tests, the crate `tester` emits
-//! that event.
+//! The page also draws the logs if it gets [`What::Entries`]. In lab tests, the crate `tester`
+//! emits that event.
 
 use std::fmt;
 

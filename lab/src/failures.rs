@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::io;
 
 use runner::{Cause, Failed, some_of};
 
@@ -47,23 +48,30 @@ pub fn by_cause(failures: &[Failure]) -> Vec<Vec<&Failure>> {
     for (place, failure) in failures.iter().enumerate() {
         groups.entry(&failure.1.cause).or_insert((place, Vec::new())).1.push(failure);
     }
-    let is_first_test = |(test, _): &Failure| FIRST_TESTS.contains(&test.as_str());
-    let is_start = |failure: &Failure| is_unwritten(failure) && is_first_test(failure);
+    // Lower for code that is not written, and lowest in the first test of the earliest part.
+    let stub = |failure: &Failure| {
+        let part = FIRST_TESTS.iter().position(|test| *test == failure.0);
+        if is_unwritten(failure) { part.unwrap_or(FIRST_TESTS.len()) } else { usize::MAX }
+    };
     let mut groups: Vec<(usize, Vec<&Failure>)> = groups.into_values().collect();
     for (_, group) in &mut groups {
         // Only one failure of each cause has files and a story.
-        group.sort_by_key(|it| (!is_start(it), it.1.files.is_empty(), Reverse(it.1.specificity)));
+        group.sort_by_key(|it| (stub(it), it.1.files.is_empty(), Reverse(it.1.specificity)));
     }
     groups.sort_by_key(|(place, group)| {
         let (first, Failed { cause, specificity, .. }) = (group[0], &group[0].1);
-        let stub = (!is_start(first), !is_unwritten(first));
-        (cause.kind == Cause::NOT_RUN, stub, Reverse((*specificity, group.len())), *place)
+        (cause.kind == Cause::NOT_RUN, stub(first), Reverse((*specificity, group.len())), *place)
     });
     groups.into_iter().map(|(_, group)| group).collect()
 }
 
-/// The text about all failures of a process.
-pub fn describe(failures: &[Failure]) -> String {
+/// Prints the failures, with paths relative to the current directory.
+pub fn print(failures: &[Failure], out: &mut dyn io::Write) -> io::Result<()> {
+    let here = std::env::current_dir()?.display().to_string() + "/";
+    write!(out, "{}", describe(failures).replace(&here, ""))
+}
+
+fn describe(failures: &[Failure]) -> String {
     let mut text = String::new();
     let groups = by_cause(failures);
     // Writing to a string cannot fail.

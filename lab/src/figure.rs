@@ -23,7 +23,8 @@ pub struct Figure {
     /// The group of servers; default: the first one that runs Raft
     #[arg(long)]
     group: Option<u64>,
-    /// The log index to keep in view if the logs do not fit; default: the first conflict, or the end
+    /// The log index to keep in view if the logs do not fit; default: the first conflict, or the
+    /// end
     #[arg(long)]
     index: Option<u64>,
     /// The largest number of columns. Runs of similar entries are folded to fit

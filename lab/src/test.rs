@@ -16,7 +16,7 @@ use runner::{Backend, Mode, Settings};
 use crate::binaries::{
     Binary, Selection, Test, absolute, cargo, profile_for, remove_repetitions, share_runs_folder,
 };
-use crate::failures::Failure;
+use crate::failures::{self, Failure};
 use crate::last_run::{Begun, LastRun};
 use crate::options::{backend, number};
 use crate::parts::PARTS;
@@ -115,6 +115,8 @@ struct Sums {
     problems: Vec<String>,
     /// The failure to repeat, and its test.
     first: Option<Failure>,
+    /// The failures that their processes have not printed.
+    unprinted: Vec<Failure>,
     last: Option<String>,
 }
 
@@ -129,6 +131,7 @@ impl Sums {
         self.rpcs += later.rpcs;
         self.problems.extend(later.problems);
         self.first = self.first.take().or(later.first);
+        self.unprinted.extend(later.unprinted);
         self.last = later.last.or(self.last.take());
     }
 }
@@ -173,6 +176,10 @@ pub fn test(asked: &Asked) -> Result<bool> {
         for process in jobs.into_iter().flat_map(|job| job.processes) {
             sums.add(process.run(false, &mut std::io::stdout())?);
         }
+    }
+    failures::print(&sums.unprinted, &mut std::io::stdout())?;
+    if let Some(clearest) = failures::by_cause(&sums.unprinted).first() {
+        sums.first = Some(clearest[0].clone());
     }
     if sums.failed == 0 && sums.problems.is_empty() {
         sums.problems = check::objections(Path::new("."), &findings);

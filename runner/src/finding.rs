@@ -64,12 +64,12 @@ impl Finding {
         self
     }
 
-    /// Adds a piece of evidence: at this [time](run_time), these nodes did what `text` says, such as
-    /// "G1 accepts version 9 of k". The report numbers the steps in the order of time, and the page
-    /// marks each on the lane of its first node.
+    /// Adds a piece of evidence: at this [time](run_time), these nodes did what `text` says, such
+    /// as "G1 accepts version 9 of k". The report numbers the steps in the order of time, and the
+    /// page marks each on the lane of its first node.
     ///
-    /// A story has at most six steps. If there is room, the report adds the restarts of the finding's
-    /// [`nodes`](Finding::nodes), and the snapshots that they have installed.
+    /// A story has at most six steps. If there is room, the report adds the restarts of the
+    /// finding's [`nodes`](Finding::nodes), and the snapshots that they have installed.
     pub fn step(
         mut self,
         time: Duration,
@@ -88,8 +88,9 @@ impl Finding {
         self
     }
 
-    /// Makes the report list where the tasks of the finding's [`nodes`](Finding::nodes) are blocked.
-    /// Use it for a server that has stopped making progress, in a finding that ends the run.
+    /// Makes the report list where the tasks of the finding's [`nodes`](Finding::nodes) are
+    /// blocked. Use it for a server that has stopped making progress, in a finding that ends the
+    /// run.
     pub fn with_tasks(mut self) -> Finding {
         self.lists_tasks = true;
         self

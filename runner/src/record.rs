@@ -181,8 +181,8 @@ impl Run {
     /// `write` gets the path and whether the run has failed. It returns `None` if there is nothing
     /// to write. If several artifacts have the same file name, the later ones get a number:
     /// `history.jsonl`, `history.2.jsonl`. The page of the run shows artifacts with the names
-    /// `history` or `timeline` ([`view::history`]) and `annotations` ([`view::annotation`]). `LAB_HISTORY` also
-    /// keeps the histories of passing runs.
+    /// `history` or `timeline` ([`view::history`]) and `annotations` ([`view::annotation`]).
+    /// `LAB_HISTORY` also keeps the histories of passing runs.
     pub fn artifact(
         &self,
         name: &'static str,

@@ -12,8 +12,8 @@
 //! | `run.json` | test, seed, verdict, report, and the point at which the run was stopped |
 //! | `run.html` | the page of the run, which [`view`] makes from the other files |
 //!
-//! The trace is read once. From it and from the [evidence](crate::evidence), [`view`] makes the story
-//! of the failure, which the terminal and the page both show.
+//! The trace is read once. From it and from the [evidence](crate::evidence), [`view`] makes the
+//! story of the failure, which the terminal and the page both show.
 //!
 //! The second run also takes [looks](labrt::sim::look_between_steps) at its servers, so it may have
 //! further findings for the report. If the looks have changed its path, it is repeated without.

@@ -76,8 +76,8 @@ impl Disk {
         self.clone()
     }
 
-    /// The disk that the next start would find if the server ended now. Later writes of this incarnation
-    /// do not count.
+    /// The disk that the next start would find if the server ended now. Later writes of this
+    /// incarnation do not count.
     pub(crate) fn at_next_start(&self) -> Disk {
         match &self.files {
             None => Disk { persister: self.persister.copy(), files: None },

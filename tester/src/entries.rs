@@ -18,8 +18,8 @@ type Describe = fn(&[u8]) -> Option<String>;
 #[derive(Default)]
 struct Describer(Mutex<Option<Describe>>);
 
-/// Declares that the commands in this run's Raft logs are labgob-encoded values of type `C`, so that
-/// the picture of the logs shows each as its `Debug` text. Call it before the servers start.
+/// Declares that the commands in this run's Raft logs are labgob-encoded values of type `C`, so
+/// that the picture of the logs shows each as its `Debug` text. Call it before the servers start.
 ///
 /// For any other command, the picture shows the strings in it and its size. Has no effect on
 /// threads.

@@ -60,8 +60,8 @@ const TIME: Duration = Duration::from_secs(8);
 
 /// The recorded operations on a cluster. Clones are handles to the same history.
 ///
-/// If the run fails, the history and an explanation are written to `operations.txt` next to the log.
-/// The report lists the operations that contradict each other, and the page marks them.
+/// If the run fails, the history and an explanation are written to `operations.txt` next to the
+/// log. The report lists the operations that contradict each other, and the page marks them.
 pub struct History<M: Model> {
     cluster: Cluster,
     model: Arc<M>,
@@ -119,11 +119,11 @@ where
             let contradiction = failed.then(|| contradiction(&*model, &operations)).flatten();
             let explanation = contradiction.as_ref().map(|it| it.text.as_str());
             std::fs::write(path, text(&*model, &operations, explanation))?;
-            Ok(Some(
-                contradiction
-                    .map(|it| explained.get_or_init(|| it.into()).clone())
-                    .unwrap_or_default(),
-            ))
+            let highlight = contradiction.map(Highlight::from).unwrap_or_default();
+            if !highlight.marked.is_empty() {
+                explained.get_or_init(|| highlight.clone());
+            }
+            Ok(Some(highlight))
         });
         let ops = Arc::clone(&self.ops);
         current().artifact("timeline", "operations.jsonl", move |path, _| {

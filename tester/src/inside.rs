@@ -323,19 +323,20 @@ mod tests {
         let mut settings = Settings::default();
         settings.seed = Some(1);
         let body = move || {
-            if let Some(judge) = Judge::of(0, &["a", "b", "c"].map(str::to_owned)) {
-                let viewer = |me| Viewer::new(Arc::clone(&judge), me, Persister::new());
-                let nodes = ["a", "b", "c"].map(labrt::Node::new);
-                let mut viewers = [0, 1, 2].map(viewer);
-                for &(me, term, role, base, terms, commit) in states {
-                    let entries = terms.iter().map(|&term| (term, Command::new([]))).collect();
-                    let base = Position { index: base, term: 0 };
-                    let inside = Inside { base, entries, commit, applied: 0 };
-                    let status = Status { term: Term::new(term), role };
-                    labrt::sleep(std::time::Duration::from_secs(1));
-                    nodes[me]
-                        .enter(|| viewers[me].look(Moment::AfterStep, status, || Some(inside)));
-                }
+            // Only the second run has a judge, but both must take the same path.
+            let names = ["a", "b", "c"].map(str::to_owned);
+            let nodes = names.clone().map(labrt::Node::new);
+            let mut viewers = Judge::of(0, &names).map(|judge| {
+                [0, 1, 2].map(|me| Viewer::new(Arc::clone(&judge), me, Persister::new()))
+            });
+            for &(me, term, role, base, terms, commit) in states {
+                labrt::sleep(std::time::Duration::from_secs(1));
+                let Some(viewers) = &mut viewers else { continue };
+                let entries = terms.iter().map(|&term| (term, Command::new([]))).collect();
+                let base = Position { index: base, term: 0 };
+                let inside = Inside { base, entries, commit, applied: 0 };
+                let status = Status { term: Term::new(term), role };
+                nodes[me].enter(|| viewers[me].look(Moment::AfterStep, status, || Some(inside)));
             }
             runner::fatal!("no agreement");
         };
@@ -393,7 +394,8 @@ mod tests {
         assert!(report[0].contains("(seed 1): no agreement"), "{report:?}");
     }
 
-    /// The incarnation of a server whose Raft has no `inside`, and whose service takes two commands.
+    /// The incarnation of a server whose Raft has no `inside`, and whose service takes two
+    /// commands.
     #[test]
     fn the_apply_channel_gives_the_applied_index_or_a_count() {
         let seen = |is_numbered: bool| {

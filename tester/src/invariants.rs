@@ -29,7 +29,8 @@ pub(crate) fn check_run() {
     let Some(wire) = labrt::sim::local::<Wire>() else { return };
     if !std::mem::replace(&mut *registered.0.lock(), true) {
         labrpc::observer::register(wire);
-        // Before the checker, so that a trace has the entries of the step at which it stops the run.
+        // Before the checker, so that a trace has the entries of the step at which it stops the
+        // run.
         if events::listening(Parts::RAFT) {
             observer::register(|start| {
                 emit_entries(start.home, start.node, start.node.base().index.next());
@@ -48,7 +49,8 @@ pub(crate) fn add_group(gid: u64, servers: usize) -> Option<GroupId> {
     Some(Checker::of_run()?.add_group(format!("group {gid}"), servers))
 }
 
-/// Records that a new incarnation of server `me` starts on `node` with this disk. Does nothing on threads.
+/// Records that a new incarnation of server `me` starts on `node` with this disk. Does nothing on
+/// threads.
 pub(crate) fn assign(node: &labrt::Node, group: GroupId, me: usize, disk: &labrt::Persister) {
     let (Some(checker), Some(wire)) = (Checker::of_run(), labrt::sim::local::<Wire>()) else {
         return;

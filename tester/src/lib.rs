@@ -3,8 +3,8 @@
 //!
 //! A test describes how to start one server. [`Cluster`] does the rest: it gives each server a disk
 //! and connections to its peers, and calls your function again whenever the server restarts.
-//! [`lab_test!`] runs the test in a deterministic simulation, so the same seed always gives the same
-//! run, and a minute of timeouts takes milliseconds.
+//! [`lab_test!`] runs the test in a deterministic simulation, so the same seed always gives the
+//! same run, and a minute of timeouts takes milliseconds.
 //!
 //! ```
 //! use labrpc::{Method, Service};
@@ -60,8 +60,8 @@
 //! run. Passing runs pay nothing for this.
 //!
 //! # Guarantees
-//! - A run passes, fails or is inconclusive, for example because the linearizability checker ran out
-//!   of budget. An inconclusive run never counts as a pass.
+//! - A run passes, fails or is inconclusive, for example because the linearizability checker ran
+//!   out of budget. An inconclusive run never counts as a pass.
 //! - Recording never blocks and draws no random numbers, so it does not change the run.
 //! - A mistake in the test itself, such as starting a running server, fails the test with a message
 //!   that says so.

@@ -4,7 +4,8 @@
 //! must have ended, and the test runner must count all selected tests. A process that ends early
 //! fails, whatever its exit code.
 //!
-//! Failures are printed when the process has ended: equal ones once, and only one in detail.
+//! Failures are printed at the end: equal ones once, and only one in detail. A part such as 4C has
+//! several binaries, so their failures are collected, and the clearest of all comes first.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -33,6 +34,8 @@ pub struct Output<'a> {
     pub quiet: bool,
     /// Print the output only if the process fails.
     pub(super) is_brief: bool,
+    /// Leave it to the caller to print the failures, together with those of other binaries.
+    defers_failures: bool,
     lab_tests: u64,
     time_s: f64,
     rpcs: u64,
@@ -54,6 +57,7 @@ impl<'a> Output<'a> {
 
     /// Runs the process and writes the output of its tests to `terminal`.
     pub(super) fn run(&mut self, command: &mut Command, terminal: &mut dyn Write) -> Result<()> {
+        self.defers_failures = !self.is_brief;
         let key = report_key();
         command.env("LAB_REPORT", &key);
         static PROCESSES: AtomicU64 = AtomicU64::new(0);
@@ -106,9 +110,9 @@ impl<'a> Output<'a> {
         if self.has_ended() && self.failed == 0 {
             self.failures.clear(); // of tests that should panic
         }
-        // The paths are longer than they need to be.
-        let here = std::env::current_dir()?.display().to_string() + "/";
-        write!(out, "{}", failures::describe(&self.failures).replace(&here, ""))?;
+        if !self.defers_failures {
+            failures::print(&self.failures, out)?;
+        }
         Ok(out.flush()?)
     }
 
@@ -209,6 +213,9 @@ impl<'a> Output<'a> {
         sums.rpcs += self.rpcs;
         let first = failures::by_cause(&self.failures).first().map(|group| group[0].clone());
         sums.first = sums.first.take().or(first);
+        if self.defers_failures {
+            sums.unprinted.extend(self.failures);
+        }
         sums.last = self.last.or(sums.last.take());
         if lost > 0 || !self.begun.is_empty() {
             let mut names: Vec<&str> = self.begun.iter().map(String::as_str).collect();

@@ -57,6 +57,7 @@ impl Fixture {
     pub fn with_peers(title: &str, options: ClusterOptions, peers: Arc<Peers>) -> Fixture {
         let n = options.servers;
         let starter = Arc::clone(&peers);
+        tester::describe_commands::<Cmd>();
         let cluster = Cluster::new(options, move |setup| starter.start(setup));
         cluster.set_long_delays(true);
         cluster.begin(title);

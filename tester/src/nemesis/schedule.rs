@@ -356,8 +356,8 @@ impl Schedule {
 }
 
 impl FaultKind {
-    /// Whether the fault stops servers, immediately or later, so that they must be restarted when it
-    /// ends.
+    /// Whether the fault stops servers, immediately or later, so that they must be restarted when
+    /// it ends.
     pub(super) fn is_crash(&self) -> bool {
         matches!(
             self,

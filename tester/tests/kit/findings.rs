@@ -2,11 +2,78 @@
 
 use std::time::Duration;
 
+use labrpc::LinkFaults;
 use labrt::sim::FailureKind;
-use tester::{Backend, Finding, Findings, Outcome, TestOptions, fatal};
+use tester::{
+    Backend, Cluster, ClusterOptions, Finding, Findings, History, Outcome, TestOptions, fatal,
+};
 
 fn simulate(body: impl Fn() + Send + Sync + 'static) -> Outcome {
     tester::run(Backend::Sim, 1, &TestOptions::default().without_pauses(), body)
+}
+
+/// The report of a run that fails, as the `lab` command gets it.
+fn failure(name: &str, body: impl Fn() + Send + Sync + 'static) -> runner::Failed {
+    let mut settings = runner::Settings::default();
+    settings.seed = Some(1);
+    let test = runner::TestId::new(name, "tester");
+    runner::judge(&test, &TestOptions::default(), &settings, body).failures.remove(0)
+}
+
+#[test]
+fn the_steps_of_a_finding_are_numbered_and_its_scenario_stands_apart() {
+    let failed = failure("finding_with_steps", || {
+        let cluster = Cluster::new(ClusterOptions::new(2).reliable(false), |_| Vec::new());
+        labrt::sleep(Duration::from_secs(2));
+        cluster.group(0).set_link(0, 1, LinkFaults { cut_replies: true, ..LinkFaults::default() });
+        let finding = Finding::new("order", "S1 skips 4").scenario("a restart");
+        let finding = finding.step(tester::run_time(), ["server-0-1"], "S1 executes 5");
+        let earlier = Duration::from_secs(1);
+        Findings::of_run().fail(finding.step(earlier, ["server-0-0"], "S0 executes 4"));
+    });
+    assert!(failed.report[0].ends_with("order: S1 skips 4"), "{:?}", failed.report);
+    assert_eq!(failed.report[1], "test scenario: a restart");
+    assert_eq!(failed.story[..2], ["how it happened:", "  1. 1.0000 s  S0 executes 4"]);
+    assert!(failed.story[2].ends_with("S1 executes 5"), "{:?}", failed.story);
+    let faults = "faults in force: network: delays and drops messages; S0→S1: replies are dropped";
+    assert_eq!(failed.story[3..], [faults]);
+}
+
+/// A register that keeps the largest number.
+struct Largest;
+
+impl porcupine::Model for Largest {
+    type State = u64;
+    type Input = u64;
+    type Output = u64;
+
+    fn init(&self) -> u64 {
+        0
+    }
+
+    fn step(&self, state: &u64, input: &u64, output: Option<&u64>) -> porcupine::Step<u64> {
+        match *state.max(input) {
+            next if output.is_none_or(|output| *output == next) => porcupine::Step::To(next),
+            _ => porcupine::Step::Illegal,
+        }
+    }
+}
+
+#[test]
+fn the_history_of_any_service_gets_a_story() {
+    let failed = failure("history_with_story", || {
+        let cluster = Cluster::new(ClusterOptions::new(1), |_| Vec::new());
+        let history = History::new(&cluster, Largest);
+        for input in [7, 3] {
+            labrt::sleep(Duration::from_secs(1));
+            let _ = history.record(history.new_client(), input, Ok::<u64, ()>);
+        }
+        history.check();
+    });
+    let has =
+        |line: usize, parts: [&str; 2]| parts.iter().all(|it| failed.story[line].contains(it));
+    assert!(has(1, ["clerk 0: 7", "returns 7"]), "{:?}", failed.story);
+    assert!(has(2, ["clerk 1: 3", "returns 3; no order"]), "{:?}", failed.story);
 }
 
 #[test]

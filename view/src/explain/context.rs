@@ -49,8 +49,8 @@ impl Draft<'_> {
         self.last_fault(&lanes);
     }
 
-    /// The last reply to each client with a role, such as a controller, that has had one in the last
-    /// second. Returns the servers that have sent them.
+    /// The last reply to each client with a role, such as a controller, that has had one in the
+    /// last second. Returns the servers that have sent them.
     fn last_replies(&mut self) -> Vec<usize> {
         let (timeline, recent) = (self.timeline, self.end.saturating_sub(SECOND)..=self.end);
         let mut servers = BTreeMap::new();
@@ -89,12 +89,15 @@ impl Draft<'_> {
     /// The last message that a server has received, of a method whose name contains `method`.
     pub(super) fn last_message(&mut self, weight: Weight, lane: usize, method: &str) {
         let Some(message) = self.timeline.last_received(lane, self.end, method) else { return };
-        let kind = match message.call.from == lane as i64 {
-            true => format!("a reply to {}", self.timeline.methods.texts[message.call.method]),
-            false => "a request".to_owned(),
+        let method = &self.timeline.methods.texts[message.call.method];
+        let (sender, content) = (self.timeline.name(message.from), message.text.as_str());
+        let text = match message.call.from == lane as i64 {
+            true => {
+                let content = content.strip_prefix(&format!("{method}: ")).unwrap_or(content);
+                format!("receives a reply to {method} from {sender}: {content}")
+            }
+            false => format!("receives a request from {sender}: {content}"),
         };
-        let text =
-            format!("receives {kind} from {}: {}", self.timeline.name(message.from), message.text);
         self.add_call(weight, message.t, lane, message.call, &text);
     }
 
@@ -126,6 +129,10 @@ impl Draft<'_> {
         let timeline = self.timeline;
         let start = timeline.last_mark(lane, self.end, &[Mark::Start]);
         let Some((t, ..)) = start.filter(|(t, ..)| *t >= since) else { return };
+        let node = &timeline.lanes.texts[lane];
+        if self.steps.iter().any(|(_, step)| step.t == t && step.nodes.first() == Some(node)) {
+            return; // the story already says what the server has started with
+        }
         let Some((_, how, _)) = timeline.last_mark(lane, t, &[Mark::Crash, Mark::ShutDown]) else {
             return;
         };

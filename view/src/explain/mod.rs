@@ -235,7 +235,7 @@ impl Draft<'_> {
 
     fn finish(mut self, last: Step) -> Option<Story> {
         self.steps.retain(|(_, step)| step.t <= last.t);
-        if self.steps.is_empty() {
+        if self.steps.is_empty() && !self.has_evidence {
             return None;
         }
         while self.steps.len() >= STEPS {
@@ -253,7 +253,16 @@ impl Draft<'_> {
             }
         }
         let names = &self.timeline.lanes.texts;
-        let takes_part = |lane: usize| steps.iter().any(|step| step.nodes.contains(&names[lane]));
+        // A client with a role, such as a controller, takes part while it is active.
+        let since = steps[0].t;
+        let is_active = |lane: usize| {
+            let mut calls = self.timeline.calls.iter();
+            self.timeline.members.has_role(&names[lane])
+                && calls.any(|call| call.from == lane as i64 && (since..=end).contains(&call.sent))
+        };
+        let takes_part = |lane: usize| {
+            steps.iter().any(|step| step.nodes.contains(&names[lane])) || is_active(lane)
+        };
         let faults = self.timeline.all_faults(self.run, takes_part).into_iter();
         let faults = faults.filter(|it| it.start <= end && it.end.is_none_or(|over| end < over));
         let faults = faults.map(|fault| fault.text).collect();

@@ -19,6 +19,14 @@ impl<'a> Draft<'a> {
         for op in marked.iter().rev().take(EARLIER) {
             self.propose(Essential, self.operation(op));
         }
+        // The smallest contradiction may not need the write that the reader expects to see.
+        let writes =
+            self.timeline.ops.iter().filter(|op| op.write && !op.failed && op.key.is_some());
+        let before = writes
+            .filter(|op| op.key == illegal.key && op.returned.is_some_and(|t| t < illegal.call));
+        if let Some(write) = before.max_by_key(|op| op.returned) {
+            self.propose(Helpful, self.operation(write));
+        }
         let mut last = self.operation(illegal);
         last.text += "; no order of the operations explains this";
         self.last = Some(last);

@@ -32,8 +32,16 @@ impl Draft<'_> {
         }
         self.recovery(Helpful, lane, if index.is_some() || is_election { self.start() } else { 0 });
         (self.group, self.index) = (group.filter(|_| rule != "election safety"), index);
-        let at = index.map(|index| format!(" at index {index}")).unwrap_or_default();
-        let text = format!("{} violates the rule \"{rule}\"{at}", timeline.short(lane));
+        let (name, term) =
+            (timeline.short(lane), timeline.state_at(lane, self.end).map(|it| it.state.term));
+        let text = match (index, term) {
+            // The entry may have been committed long ago, so its history need not have this commit.
+            (Some(index), Some(term)) if rule == "commit rule" => format!(
+                "{name} commits index {index} as leader in T{term}, which violates the commit rule"
+            ),
+            (Some(index), _) => format!("{name} violates the rule \"{rule}\" at index {index}"),
+            (None, _) => format!("{name} violates the rule \"{rule}\""),
+        };
         self.last = Some(self.step(self.end, &[lane], text));
     }
 
@@ -89,7 +97,8 @@ impl Draft<'_> {
             let (role, term) = (it.state.role.word(), it.state.term);
             let (count, all, holders) = (holders.len(), servers.len(), holders.join(", "));
             let text = format!(
-                "commits {} as {role} in T{term}, when {count} of {all} servers have it ({holders})",
+                "commits {} as {role} in T{term}, when {count} of {all} servers have it \
+                 ({holders})",
                 name(entry)
             );
             commits.push((it.t, it.lane, text));
@@ -130,7 +139,9 @@ impl Draft<'_> {
         }
         // Last, because a follower may append and commit an entry in a single step.
         commits.iter().for_each(|(t, lane, text)| self.add(Essential, *t, *lane, text));
-        self.elections(servers, &[Essential, Background]);
+        let elected = timeline.elections(servers, self.end).last().map(|leader| leader.t);
+        let weight = if elected >= Some(self.start()) { Essential } else { Background };
+        self.elections(servers, &[weight, Background]);
     }
 
     /// Each time that one of the servers has written or cut its log at or before `index`.

@@ -46,6 +46,7 @@ fn restart(events: &mut synthetic::Run, t: u64, server: u32) {
 #[test]
 fn a_lost_entry_is_followed_from_its_creation() {
     let mut events = synthetic::Run::new(3);
+    events.start(0, 2);
     events.log(SECOND, 0, (Leader, 1), 0, &[1], 0);
     events.log(2 * SECOND, 1, (Follower, 1), 0, &[1], 0);
     events.log(3 * SECOND, 0, (Leader, 1), 0, &[1], 1);
@@ -55,12 +56,13 @@ fn a_lost_entry_is_followed_from_its_creation() {
     let explanation = violation(events, 1, "leader completeness", Some(1));
     let expected = [
         (1, "S0 appends entry 1 of T1: <1@1>"),
+        (1, "S0 becomes leader of T1; its log ends with entry 1 of T1"),
         (3, "S0 commits entry 1 of T1 as leader in T1, when 2 of 3 servers have it (S0, S1)"),
         (4, "S1 restarts without entry 1 of T1, which it had before"),
         (10, "S1 becomes leader of T2 with an empty log"),
         (10, "S1 violates the rule \"leader completeness\" at index 1"),
     ];
-    assert_eq!(steps(&explanation)[1..], expected);
+    assert_eq!(steps(&explanation), expected);
     assert!(explanation.lines.iter().any(|line| line.starts_with("logs at 10.000 s")));
 }
 
@@ -116,7 +118,8 @@ fn a_stale_read_names_the_old_leader_and_the_faults() {
     ];
     let run = Run { ops, marked: vec![0, 2], focus: Some(7 * SECOND), ..Run::default() };
     let explanation = explain(events, run, &Evidence::default());
-    let last = "clerk 1: Read, called at 6.0000 s, returns 0 from S0; no order of the operations explains this";
+    let last = "clerk 1: Read, called at 6.0000 s, returns 0 from S0; no order of the \
+                operations explains this";
     let expected = [
         (3, "S1 becomes leader of T2, while S0 still acts as leader of T1"),
         (5, "clerk 0: Add, called at 4.0000 s, returns 1"),

@@ -3,12 +3,12 @@
 //! Servers and clerks are lanes over virtual time. Lanes show roles and terms, saves, snapshots and
 //! crashes. Arrows between lanes are messages, from sending to arrival or loss. Bars are operations
 //! of clerks; operations that contradict each other are marked. Strips show the owner of each
-//! shard, and a panel shows the Raft logs at the cursor. The page opens on the story of the failure:
-//! its steps, their nodes and their time span. It needs no network and no server; the key `?` lists
-//! its commands.
+//! shard, and a panel shows the Raft logs at the cursor. The page opens on the story of the
+//! failure: its steps, their nodes and their time span. It needs no network and no server; the key
+//! `?` lists its commands.
 //!
 //! ```text
-//!   trace.jsonl ──▶ Timeline ──▶ data.rs: compact rows ──▶ JSON in page.html, logs.js, story.js
+//!   trace.jsonl ──▶ Timeline ──▶ data.rs: compact rows ──▶ JSON for the page's scripts
 //!   annotations, histories, the story ───┘   (bounded: what lies around the failure)
 //! ```
 

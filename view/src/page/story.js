@@ -49,45 +49,44 @@ function goToStep(step) {
 // Shows the time span of all steps.
 function openStory() {
   const end = steps.at(-1).t, begin = Math.min(end - 1e6, Math.max(first, steps[0].t));
-  view(begin - (end - begin) / 12, end + (end - begin) / 8);
+  const [from, to] = [begin - (end - begin) / 12, end + (end - begin) / 8];
+  view(from, to);
   for (const key of ["heartbeat", "retry"]) hide(key, true);
   hide("routine", false);
-  hide("routine", calls.filter((c) => c.t >= begin && c.t <= end && shown(c)).length > CROWD);
+  hide("routine", calls.filter((c) => c.t >= from && c.t <= to && shown(c)).length > CROWD);
   cursor = end;
 }
 
 // Steps may be microseconds apart, so a mark gives way to the left if a later one is in its place.
+// A step without a lane is marked on the time axis.
 function drawSteps() {
-  for (const call of storyCalls) if (shown(call)) strong(call, css.ink, 2);
   const placed = [];
+  for (const step of [...steps].reverse()) {
+    const isOnLane = step.lane >= 0 && !lanes[step.lane].folded;
+    const py = isOnLane ? wire(step.lane) : AXIS / 2;
+    let px = x(step.t);
+    const covers = ({ at }) => Math.abs(at[1] - py) < 2 * MARK && Math.abs(at[0] - px) < 2 * MARK;
+    while (placed.some(covers)) px -= 2 * MARK + 4;
+    const isInView = px >= GUTTER && px <= width && py < height && (!isOnLane || py > top0());
+    step.at = isInView ? [px, py] : null;
+    if (isInView) placed.push(step);
+  }
+  pen.strokeStyle = css.ink;
+  pen.lineWidth = 1.5;
+  for (const { at, t } of placed) {
+    pen.beginPath(); pen.moveTo(...at); pen.lineTo(x(t), at[1]); pen.stroke();
+  }
   pen.font = "bold 11px system-ui, sans-serif";
   pen.textAlign = "center";
-  for (const step of [...steps].reverse()) {
-    const isOnLane = step.lane >= 0 && !lanes[step.lane].folded, px = x(step.t);
-    const py = isOnLane ? wire(step.lane) : top0() + MARK + 1;
-    let mx = px;
-    const covers = ([ox, oy]) => Math.abs(oy - py) < 2 * MARK && Math.abs(ox - mx) < 2 * MARK + 2;
-    while (placed.some(covers)) mx -= 2 * MARK + 4;
-    placed.push([mx, py]);
-    step.at = [mx, py];
-  }
-  for (const step of steps) {
-    const [mx, py] = step.at;
-    pen.strokeStyle = css.ink;
-    pen.lineWidth = 1.5;
-    pen.beginPath(); pen.moveTo(mx, py); pen.lineTo(x(step.t), py); pen.stroke();
-  }
-  for (const step of steps) {
-    const [mx, py] = step.at;
+  for (const step of placed) {
     pen.fillStyle = step === selected ? css.pick : step === steps.at(-1) ? css.bad : css.ink;
-    pen.beginPath(); pen.arc(mx, py, MARK, 0, 7); pen.fill();
+    pen.beginPath(); pen.arc(...step.at, MARK, 0, 7); pen.fill();
     pen.fillStyle = css.back;
-    pen.fillText(step.id + 1, mx, py + 0.5);
+    pen.fillText(step.id + 1, step.at[0], step.at[1] + 0.5);
   }
   pen.font = "11px ui-monospace, monospace";
   pen.textAlign = "start";
-  const isInView = ({ at: [px, py] }) => px >= GUTTER && px <= width && py > top0() && py < height;
-  document.body.dataset.steps = steps.filter(isInView).length;
+  document.body.dataset.steps = placed.length;
 }
 
 const stepAt = (px, py) => steps.find(({ at }) => at && Math.hypot(at[0] - px, at[1] - py) <= MARK);

@@ -17,7 +17,7 @@ use events::{Cluster, Event, Fault, Operation, Record, Service, raft, rpc};
 use self::faults::Condition;
 use crate::Run;
 use crate::logs::Changes;
-use crate::members::{Members, is_shown};
+use crate::members::{Kind, Members, is_shown};
 use crate::trace::Records;
 
 /// Time, number, and the group of each shard.
@@ -208,6 +208,7 @@ impl Timeline {
         for (at, op) in run.ops.iter().enumerate() {
             let row = OpRow {
                 clerk: op.client,
+                key: (!op.op.is_empty()).then(|| self.texts.number(&op.key)),
                 lane: self.lane_of_clerk(op.client),
                 call: op.call,
                 returned: op.returned,
@@ -411,6 +412,9 @@ impl Timeline {
     }
 
     fn raft(&mut self, record: &Record, raft: &events::Raft) {
+        if let raft::What::Violation { rule, index } = &raft.what {
+            return self.violated(record, raft.server, rule, *index);
+        }
         let Some(lane) = self.lane(record.about()) else { return };
         let mark = match &raft.what {
             raft::What::State { state, change } => {
@@ -443,11 +447,6 @@ impl Timeline {
             raft::What::Entries { first, entries } => {
                 return self.logs.add(lane, record.t, *first, entries);
             }
-            raft::What::Violation { rule, index } => {
-                let (t, rule, index) = (record.t, rule.clone(), *index);
-                self.violation.get_or_insert(Violation { t, lane, rule, index });
-                return;
-            }
             raft::What::Received { reply, .. } => {
                 let text = self.text(reply);
                 let at = self.callers.get(&record.number);
@@ -465,6 +464,19 @@ impl Timeline {
         };
         let text = self.text(&raft.what);
         self.marks.push((lane as i64, record.t, mark, text));
+    }
+
+    /// A checker may run in a task of the test, or of another server of the group. So the server is
+    /// found by its number, and the node of the task tells only the group.
+    fn violated(&mut self, record: &Record, server: u32, rule: &str, index: Option<u64>) {
+        if self.violation.is_some() {
+            return;
+        }
+        let group = self.find_lane(record.about()).and_then(|lane| self.group_of(lane));
+        let kind = Kind::Server(group.unwrap_or(0), server.into());
+        let lane = self.lanes.texts.iter().position(|node| self.members.kind(node) == kind);
+        let (t, rule) = (record.t, rule.to_owned());
+        self.violation = lane.map(|lane| Violation { t, lane, rule, index });
     }
 
     fn fault(&mut self, record: &Record, fault: &Fault) {
@@ -502,6 +514,8 @@ impl Timeline {
 pub(crate) struct OpRow {
     /// The number of the clerk in the history.
     clerk: i64,
+    /// The number of the text of its key, if it comes from a key/value history.
+    pub(crate) key: Option<usize>,
     pub(crate) lane: usize,
     pub(crate) call: u64,
     pub(crate) returned: Option<u64>,

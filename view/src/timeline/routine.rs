@@ -1,4 +1,5 @@
-//! Finds the calls that repeat all the time, heartbeats and retries, so that the page can hide them.
+//! Finds the calls that repeat all the time, heartbeats and retries, so that the page can hide
+//! them.
 
 use std::collections::BTreeMap;
 

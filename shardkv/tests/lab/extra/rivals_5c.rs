@@ -105,7 +105,6 @@ fn two_controllers_want_one_number_5c() {
                 let wanted = [rotated(&stage, 1), rotated(&stage, 2)];
                 let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
                 let first = stage.stop_change(&one, &wanted[0], stop);
-                let is_put = first.line.calls().pop().is_some_and(|it| it.request.method == "Put");
                 let fate = if is_lost { ", which was lost," } else { "" };
                 let num = wanted[0].num();
                 stage.situation(format!(

@@ -196,8 +196,8 @@ impl Facts {
             Some("the value is there with another version: do versions move with the values?")
         } else if rule == FORMER {
             Some(
-                "the group has served a shard that it had given up: in which states of a shard does \
-                 `do_op` accept a request, and what can bring such a state back?",
+                "the group has served a shard that it had given up: in which states of a shard \
+                 does `do_op` accept a request, and what can bring such a state back?",
             )
         } else if about_restart.is_some() {
             about_restart
@@ -303,7 +303,7 @@ impl Facts {
         }
         let is_rejected = trail.reply.is_some_and(|reply| reply.error == Some(Error::WrongGroup));
         let about_rejection = is_rejected.then_some(match last_move {
-            Some(_) => "the owner rejects its own shard: was it never installed, or frozen or deleted afterwards?",
+            Some(_) => "was the shard never installed, or was it frozen or deleted afterwards?",
             None => "the shard has never moved: does group 1 begin with all shards?",
         });
         let (restart, _) = self.restart(asked, Duration::ZERO);
