@@ -85,12 +85,15 @@ fn prepare(asked: &Replay, seed: Option<u64>) -> Result<(Test, Option<u64>, Vari
         Some(binary) => Selection::Binary(binary.clone()),
         None => selection?,
     };
-    let tests = Build { selection, profile: asked.which.profile_or(crate::binaries::QUICK) }
-        .tests(Some(&name))?;
-    let test = the_one(&tests, &name)?;
+    let build = Build { selection, profile: asked.which.profile_or(crate::binaries::QUICK) };
+    let test = match asked.schedule.is_some() && !asked.which.lab.is_empty() {
+        // The test of a scene belongs to no part, so the part only says what to build.
+        true => crate::play::find(&build, Some(&name))?,
+        false => the_one(&build.tests(Some(&name))?, &name)?.clone(),
+    };
     variables.extend(seed.map(|seed| ("LAB_SEED", seed.to_string())));
     variables.extend(asked.expect.clone().map(|hash| ("LAB_EXPECT", hash)));
-    Ok((test.clone(), seed, variables))
+    Ok((test, seed, variables))
 }
 
 fn read_schedule(path: &Path) -> Result<InputHead> {

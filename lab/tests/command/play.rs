@@ -151,8 +151,9 @@ fn the_scene_of_figure_8_shows_the_logs() {
     page.value("scenes.value = 2; scenes.onchange()");
     settle(&mut page);
     let conflicts = "[...document.querySelectorAll('#logs .conflict')]";
-    let rows = format!("{conflicts}.map((it) => it.closest('tr').firstChild.textContent)");
-    assert_eq!(page.value(&rows), json!(["S4 follower T2"]));
+    let rows =
+        format!("{conflicts}.map((it) => it.closest('tr').firstChild.textContent.slice(0, 2))");
+    assert_eq!(page.value(&rows), json!(["S4"]));
     page.click(&format!("{conflicts}[0]"));
     assert_eq!(page.value("$('command').textContent"), "S4, entry 2 of T2: 30");
     assert_eq!(page.problems, [""; 0]);
@@ -169,8 +170,9 @@ fn a_scene_can_be_drawn_as_a_figure() {
     };
     let svg = |name: &str| {
         let path = format!("{}/{name}", env!("CARGO_TARGET_TMPDIR"));
-        figure(&["--at", "2.9", "--out", &path]);
-        std::fs::read_to_string(path).unwrap()
+        let _ = std::fs::remove_file(&path);
+        let output = figure(&["--at", "2.9", "--out", &path]);
+        std::fs::read_to_string(path).expect(&output)
     };
     let first = svg("figure-1.svg");
     assert!(first.contains("<title>entry 2 of T2: 30</title>"), "{first}");

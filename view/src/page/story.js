@@ -40,7 +40,7 @@ function listStory() {
 
 // Zooms in on a step, with the messages around it.
 function goToStep(step) {
-  hide("routine", false);
+  for (const key of ["heartbeat", "retry", "routine"]) hide(key, false);
   around(step.t);
   select(step);
   reveal(step);
