@@ -20,8 +20,8 @@ use events::raft::{Entry, State};
 pub(crate) use self::changes::{Changes, Log};
 use crate::timeline::Timeline;
 
-/// Runs of up to so many similar entries get a box each. The first length that fits is used.
-const UNFOLDED: [u64; 3] = [12, 3, 1];
+/// Runs of up to this many similar entries get a box each. The first length that fits is used.
+const UNFOLDED: [u64; 4] = [40, 12, 3, 1];
 
 /// Stands in for the boxes of a server that does not show its log.
 const NOT_SHOWN: &str = "log unknown: this Raft does not implement `Raft::inside`";

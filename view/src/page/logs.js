@@ -1,6 +1,6 @@
 // The Raft logs at the cursor, as in Figures 6 to 8 of the paper. The columns, the folding and the
 // conflicts follow view/src/logs/mod.rs, which explains them.
-const TERM_COLOURS = 8, UNFOLDED = [12, 3, 1];
+const TERM_COLOURS = 8, UNFOLDED = [40, 12, 3, 1];
 let logsShownFor = null;
 
 function element(tag, className, content = "") {

@@ -54,6 +54,7 @@ function openStory() {
   for (const key of ["heartbeat", "retry"]) hide(key, true);
   hide("routine", false);
   hide("routine", calls.filter((c) => c.t >= from && c.t <= to && shown(c)).length > CROWD);
+  reveal(steps.at(-1)); // there may be more lanes than fit
   cursor = end;
 }
 
