@@ -69,7 +69,7 @@ impl Finding {
     /// page marks each on the lane of its first node.
     ///
     /// A story has at most six steps. If there is room, the report adds the restarts of the
-    /// finding's [`nodes`](Finding::nodes), and the snapshots that they have installed.
+    /// finding's [`nodes`](Finding::nodes()), and the snapshots that they have installed.
     pub fn step(
         mut self,
         time: Duration,
@@ -88,7 +88,7 @@ impl Finding {
         self
     }
 
-    /// Makes the report list where the tasks of the finding's [`nodes`](Finding::nodes) are
+    /// Makes the report list where the tasks of the finding's [`nodes`](Finding::nodes()) are
     /// blocked. Use it for a server that has stopped making progress, in a finding that ends the
     /// run.
     pub fn with_tasks(mut self) -> Finding {

@@ -8,7 +8,7 @@
 //! | operations that contradict each other | these operations, and who answered | `operations.rs` |
 //! | none | the last elections, faults and commits | `context.rs` |
 //!
-//! Each source proposes more steps than fit, each with a [`Weight`]. A step states a fact from the
+//! Each source proposes more steps than fit, each with a weight. A step states a fact from the
 //! trace and never a guess; guesses are the hints of the report.
 
 mod clues;
