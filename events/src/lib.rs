@@ -1,4 +1,8 @@
-//! Everything that can happen in a run, as one typed [`Event`].
+//! Everything that can happen in a run, described by one type: [`Event`].
+//!
+//! To explain a failure, a tool has to know what every server did and when. Parsing log lines for
+//! that would break whenever somebody reworded a message. The crates of this project therefore emit
+//! structured events, from which both the log and the timeline are produced:
 //!
 //! ```text
 //!  raft, labrpc, tester, marks, log::info! ──▶ labrt::events::emit ──▶ sinks of the run
@@ -8,17 +12,22 @@
 //!                                                          view: the page and the columns
 //! ```
 //!
-//! Rules:
-//! - An event contains facts: numbers, names, positions. [`Display`](fmt::Display) makes the text
-//!   of a log line from them, in one place.
-//! - A reader of events uses their fields, never the text. So rewording a log line changes no page
-//!   and no verdict.
-//! - A free log line ([`Event::Log`]) contains only text and key-values.
+//! An event holds facts, such as numbers, names and log positions, and its
+//! [`Display`](fmt::Display) implementation is the only place that turns them into text. Consumers
+//! read the fields and never the text, so rewording a log line cannot change a timeline or a
+//! verdict. Only a free-form log line ([`Event::Log`]) consists of nothing but text and key/value
+//! pairs.
 //!
-//! This crate depends on serde alone. `labrt::events` delivers events, and the crate `view` reads
-//! them back from `trace.jsonl`.
+//! # Where to start
+//! - [`Record`] is an event with its time, node and task: one line of `trace.jsonl` or `log.txt`.
+//! - [`Raft`], [`Rpc`], [`Cluster`], [`Fault`], [`Operation`] and [`Service`] are the main kinds of
+//!   event. To make your own Raft appear on the timeline, emit [`Raft`] events as [`raft`]
+//!   describes.
+//! - A [`Sink`] receives events, and chooses the kinds that it wants with [`Parts`].
+//! - [`Topic`] and [`Level`] let a reader filter events.
 //!
-//! A Raft of your own appears on the page if it emits [`Raft`] events: see [`raft`].
+//! This crate only defines the types, and depends on serde alone. `labrt::events` delivers events,
+//! and the `view` crate reads them back from `trace.jsonl`.
 
 mod cluster;
 mod format;
