@@ -28,8 +28,16 @@ TEST_OPTIONS = $(call given,test,$(TEST)) $(call given,seed,$(SEED)) $(call give
 WHICH = $(call given,lab,$(LAB)) $(call given,test,$(TEST)) $(call given,profile,$(PROFILE))
 
 define HELP
+Start here
+  make test-4c         test the key/value service with snapshots (lab 4C)
+  make play            crash servers with the mouse and watch Raft react, in a browser
+  make handout         OUT=../my-labs: write the labs without the solutions, to solve them yourself
+  make new-service     NAME=votes: create a replicated service of your own
+  make book            build the documentation as a searchable site
+
 Tests; each command takes SEED=n, SEEDS=n, BACKEND=threads and TEST=name
   make test            all tests of all crates
+  make test-labs       labs 1 to 5, without building the servers and the tools for staff
   make test-1          MapReduce
   make test-2          a key/value server and a lock
   make test-3a         Raft: leader election
@@ -78,6 +86,7 @@ A class (docs/STAFF.md)
 This repository
   make dist            archives of the programs and of all sources, for machines without a registry
   make check           format, lints, docs, licences and tests: must pass before a change lands
+  make test-endurance  the tests that run for minutes, which `make test` leaves out
   make bench           run the benchmarks (benches/README.md)
   make bench-labs      LAB=4c: measure the cost of a simulated RPC
   make book            build docs/ as a searchable book in target/book (needs mdBook)

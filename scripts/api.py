@@ -8,8 +8,8 @@ A list has one line for each fact on which a program can rely: a path exists, a 
 signature, a type implements this trait, a `match` over these variants is complete. New facts are
 harmless, and each fact of the release must still hold. The facts come from rustdoc's JSON.
 
-Marking an item `#[doc(hidden)]` keeps it out of new lists, but an item that is already on a list is
-still checked.
+Marking an item or a whole crate `#[doc(hidden)]` keeps it out of new lists, but an item that is
+already on a list is still checked.
 
 Types in signatures are compared by their last name, so a type may move to another module or crate.
 It may get a new name if the old one stays as an alias. Behaviour is not compared: the programs in
@@ -173,7 +173,8 @@ class Lister:
     def facts(self) -> set[str]:
         found: set[str] = set()
         for name, crate in self.crates.items():
-            found.update(self.item(crate, crate["index"][str(crate["root"])], name))
+            for root in self.items(crate, [crate["root"]]):
+                found.update(self.item(crate, root, name))
         return found
 
     def find(self, crate: Json, number: int | None) -> tuple[Json, Json] | None:

@@ -2,6 +2,7 @@
 //!
 //! Exit codes: 0 if all runs passed; 1 if some did not; 2 if the command is invalid or cannot be
 //! executed; 130 if it was interrupted before anything failed.
+#![doc(hidden)] // internal: not part of the API reference, and new items are not promised
 
 pub mod binaries;
 mod causes;
@@ -35,6 +36,7 @@ pub mod worker;
 
 /// The former name of [`seed_slice`].
 pub mod share {
+    #[doc(hidden)]
     #[deprecated(note = "use `seed_slice::SeedSlice`")]
     pub type Share = crate::seed_slice::SeedSlice;
 }

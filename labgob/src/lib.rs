@@ -177,6 +177,7 @@ pub use round_trip::{Coverage, Flaw, RoundTrip, check_type};
 /// structure: 64 MiB. It is also the limit for the number of elements that take no bytes.
 pub const LIMIT: usize = 64 << 20;
 
+#[doc(hidden)]
 #[deprecated(note = "use `LIMIT`")]
 pub const DEFAULT_LIMIT: usize = LIMIT;
 

@@ -24,6 +24,7 @@
 //! - A verdict is pass, fail or inconclusive; inconclusive is never a pass.
 //! - Recording a run never waits and uses no random numbers, so the run takes the same path with
 //!   and without it.
+#![doc(hidden)] // internal: not part of the API reference, and new items are not promised
 #![forbid(unsafe_code)]
 
 mod cause;

@@ -3,6 +3,7 @@
 //! There is one source. `lab/handout/data/handout.toml` lists the files of a handout, and
 //! `lab/handout/data/*.cuts` what is left out of them (`cuts.rs`). `lab handout --check` proves
 //! that the result is usable and gives nothing away.
+#![doc(hidden)] // internal: not part of the API reference, and new items are not promised
 
 mod cuts;
 pub mod edits;

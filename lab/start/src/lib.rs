@@ -1,5 +1,6 @@
 //! Deprecated: cargo shows the progress of builds itself, and nothing in this workspace uses this
 //! crate. It stays for programs of earlier releases.
+#![doc(hidden)] // internal: not part of the API reference, and new items are not promised
 #![deprecated(note = "use `cargo run`, the crate cargo_metadata, and `lab::progress::StatusLine`")]
 #![allow(deprecated, reason = "the crate uses its own items")]
 #![forbid(unsafe_code)]

@@ -560,6 +560,7 @@ impl Raft {
         self.shared.wake_stopped();
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use `state().is_stopped()`")]
     pub fn is_killed(&self) -> bool {
         self.state().is_stopped()

@@ -162,6 +162,7 @@ impl Schedule {
         times
     }
 
+    #[doc(hidden)]
     #[deprecated(note = "use `generate`")]
     pub fn draw(seed: u64, limits: &Limits) -> Schedule {
         Schedule::generate(seed, limits)
