@@ -80,6 +80,7 @@ pub use driver::{
     InstallSnapshot, ListMembers, Options, ProposeError, Proposed, Raft, RequestVote, SavedHeader,
     TimeoutNow, TransferError, Tuning, read_log, read_snapshot,
 };
+#[doc(hidden)] // the former paths of these functions
 pub use offline::{begin_era, begin_group, begin_group_with, is_settled, replace_members};
 pub use raft_core::consensus::ReadError;
 pub use raft_core::{consensus, messages, timing, types};

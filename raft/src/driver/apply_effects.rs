@@ -378,10 +378,10 @@ impl Shared {
             Some(Recovery::Begun) => warn!(
                 target: "raft::disk",
                 "this server has an empty disk, but its group has a history. If it is not a new \
-                 one, its disk was lost. It does not vote until a leader has refilled it"
+                 one, its disk was lost. It does not vote until it has recovered from the leader"
             ),
             Some(Recovery::Ended { last }) => {
-                warn!(target: "raft::disk", "this server is refilled up to {last} and votes again");
+                warn!(target: "raft::disk", "this server has recovered the log up to index {last}");
             }
         }
     }

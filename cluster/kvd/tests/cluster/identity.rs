@@ -264,7 +264,7 @@ fn an_emptied_server_does_not_seem_refilled_too_early() {
     let began = labrt::now();
     loop {
         let refilling = !get(cluster.address(empty), "/metrics").contains("\nkvd_refilling 0\n");
-        let is_refilled = std::fs::read_to_string(&log).unwrap().contains("is refilled up to");
+        let is_refilled = std::fs::read_to_string(&log).unwrap().contains("has recovered the log");
         if !refilling {
             assert!(is_refilled, "it counts before it is refilled");
             break;
