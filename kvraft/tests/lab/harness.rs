@@ -66,7 +66,7 @@ impl Servers {
 
     /// Starts servers of the versioned service, and prints the first line.
     pub fn set_up_versioned(self, title: &str, random_keys: bool) -> (KvHarness, Versioned) {
-        let running = Running::default();
+        let (running, has_nemesis) = (Running::default(), self.has_nemesis);
         let started = running.clone();
         let cluster = Cluster::new(self.cluster_options(), move |setup| {
             let (me, checks) = (setup.me, setup.checks.clone());
@@ -76,7 +76,7 @@ impl Servers {
             let server = server.with_reads(self.reads);
             started.host(me, &server, server.services())
         });
-        match self.has_nemesis {
+        match has_nemesis {
             true => cluster.begin_under_faults(title),
             false => cluster.begin(title),
         }
