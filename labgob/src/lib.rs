@@ -147,8 +147,7 @@
 //! disagree (`skip_serializing`, `skip_serializing_if`, a skipped variant). Some of these fail with
 //! [`Error::Unsupported`] when you encode them, but others fail only when you decode them, or come
 //! back as a different value. Call [`check_type`] to find out before you store anything, and use
-//! the crate `labgob-json` to store such a field as JSON. `docs/stored-types.md` has the full
-//! table.
+//! the crate `labgob-json` to store such a field as JSON.
 //!
 //! `HashMap` works, but equal maps may be encoded in different orders. Use a `BTreeMap` if the
 //! bytes must be the same in every run.
