@@ -2,6 +2,7 @@
 //!
 //! Exit codes: 0 if all runs passed; 1 if some did not; 2 if the command is invalid or cannot be
 //! executed; 130 if it was interrupted before anything failed.
+#![doc(hidden)] // internal: not part of the API reference, and new items are not promised
 
 pub mod binaries;
 mod causes;
@@ -11,6 +12,7 @@ pub mod code;
 mod determinism;
 pub mod drive;
 mod failures;
+mod figure;
 mod folder;
 mod hunt;
 mod interval;
@@ -34,6 +36,7 @@ pub mod worker;
 
 /// The former name of [`seed_slice`].
 pub mod share {
+    #[doc(hidden)]
     #[deprecated(note = "use `seed_slice::SeedSlice`")]
     pub type Share = crate::seed_slice::SeedSlice;
 }
@@ -90,6 +93,8 @@ enum Command {
     },
     /// Print the last run, or any other one, with one column for each node
     Log(show::LogArgs),
+    /// Draw the Raft logs at one moment of a run, as text or as an SVG figure
+    Figure(figure::Figure),
     /// Check that runs repeat: each test twice under each seed, and once more in another process
     Determinism {
         #[command(flatten)]
@@ -214,6 +219,7 @@ fn execute(command: Command) -> Result<ExitCode> {
             play::play(play::Play { build, variables: Vec::new(), port }).map(done)
         }
         Command::Log(args) => show::show(&args).map(done),
+        Command::Figure(asked) => figure::figure(&asked).map(done),
         Command::Explore(options) => programs::run("lab-explore", &[], options),
         Command::Determinism { asked, other_profile } => {
             let (passed, end) = determinism::determinism(&asked, other_profile.as_deref())?;

@@ -16,7 +16,7 @@ use runner::{Backend, Mode, Settings};
 use crate::binaries::{
     Binary, Selection, Test, absolute, cargo, profile_for, remove_repetitions, share_runs_folder,
 };
-use crate::failures::Failure;
+use crate::failures::{self, Failure};
 use crate::last_run::{Begun, LastRun};
 use crate::options::{backend, number};
 use crate::parts::PARTS;
@@ -115,6 +115,8 @@ struct Sums {
     problems: Vec<String>,
     /// The failure to repeat, and its test.
     first: Option<Failure>,
+    /// The failures that their processes have not printed.
+    unprinted: Vec<Failure>,
     last: Option<String>,
 }
 
@@ -129,6 +131,7 @@ impl Sums {
         self.rpcs += later.rpcs;
         self.problems.extend(later.problems);
         self.first = self.first.take().or(later.first);
+        self.unprinted.extend(later.unprinted);
         self.last = later.last.or(self.last.take());
     }
 }
@@ -174,6 +177,10 @@ pub fn test(asked: &Asked) -> Result<bool> {
             sums.add(process.run(false, &mut std::io::stdout())?);
         }
     }
+    failures::print(&sums.unprinted, &mut std::io::stdout())?;
+    if let Some(clearest) = failures::by_cause(&sums.unprinted).first() {
+        sums.first = Some(clearest[0].clone());
+    }
     if sums.failed == 0 && sums.problems.is_empty() {
         sums.problems = check::objections(Path::new("."), &findings);
     }
@@ -192,7 +199,8 @@ pub fn test(asked: &Asked) -> Result<bool> {
         sums.failed,
         sums.skips.suffix()
     );
-    if sums.lab_tests > 0 {
+    // Some tests of the whole workspace skip years of virtual time, so their sum says nothing.
+    if sums.lab_tests > 0 && !is_brief {
         print!("; {:.1} s of cluster time, {} RPCs", sums.time_s, sums.rpcs);
     }
     println!();
@@ -247,6 +255,10 @@ const SHRINK: Duration = Duration::from_secs(3);
 /// A part that has passed under so many seeds is done.
 const ENOUGH: u64 = 100;
 
+/// The packages that test the test framework, by making runs fail. The files of those runs go to a
+/// folder of their own, so that `target/lab` holds only real failures.
+const FAIL_ON_PURPOSE: [&str; 4] = ["compat", "lab", "runner", "tester"];
+
 fn process(
     binary: &Binary,
     selected: &[&Test],
@@ -263,6 +275,9 @@ fn process(
         command.arg("--test-threads=1"); // real time cannot be shared
     }
     asked.set_variables(&mut command, settings);
+    if FAIL_ON_PURPOSE.contains(&binary.package.as_str()) {
+        command.env("LAB_RUNS", absolute(&runner::runs_folder().with_file_name("lab-self-tests")));
+    }
     let name = format!("{} ({})", binary.package, binary.path.display());
     Process { name, command, tests: selected.iter().map(|test| test.path.clone()).collect() }
 }

@@ -24,10 +24,12 @@
 //! - A verdict is pass, fail or inconclusive; inconclusive is never a pass.
 //! - Recording a run never waits and uses no random numbers, so the run takes the same path with
 //!   and without it.
+#![doc(hidden)] // internal: not part of the API reference, and new items are not promised
 #![forbid(unsafe_code)]
 
 mod cause;
 mod clock;
+mod evidence;
 mod finding;
 mod graded;
 mod input;
@@ -46,7 +48,7 @@ mod target;
 mod test_id;
 mod worker;
 
-pub use cause::{Cause, Failed, some_of};
+pub use cause::{Cause, Failed, Specificity, some_of};
 pub use clock::Stopwatch;
 pub use finding::{Finding, run_time};
 pub use input::InputHead;
