@@ -184,28 +184,43 @@ impl Flaw {
     }
 }
 
-/// Finds a field that is never read although the bytes fit, because the struct also has a field
-/// that is never written. Such a field has a name that `Deserialize` does not know, and stays
-/// constant while the input at its position varies. A field that is merely renamed varies with it.
+/// Finds a field that is never read although the bytes fit, because a field nearby is never
+/// written. Such a field has a name that `Deserialize` does not know, and it stays constant, unlike
+/// a field that is merely renamed.
 #[derive(Default)]
-pub(super) struct UnreadFields(BTreeMap<Place, [BTreeSet<u64>; 2]>);
+pub(super) struct UnreadFields(BTreeMap<Place, Suspect>);
+
+#[derive(Default)]
+struct Suspect {
+    /// The values that were read at the position of the field, and those that it has written.
+    inputs: BTreeSet<u64>,
+    outputs: BTreeSet<u64>,
+    /// Whether its struct writes more fields than it reads.
+    is_surplus: bool,
+}
 
 impl UnreadFields {
     pub(super) fn note(&mut self, read: &Log, written: &Log) {
         for (read, written) in read.pairs(written) {
+            // An unknown field that takes no bytes, such as a `PhantomData`, does no harm.
+            let counts =
+                |(name, value): &(Name, &Option<u64>)| value.is_some() || read.names.contains(name);
+            let fields = written.names.iter().copied().zip(&written.values);
+            let is_surplus = fields.filter(counts).count() > read.values.len();
             for (at, name) in written.names.iter().enumerate() {
                 if !read.names.contains(name) {
-                    let [inputs, outputs] = self.0.entry(written.owner.field(name)).or_default();
-                    inputs.extend(read.values.get(at).copied().flatten());
-                    outputs.extend(written.values[at]);
+                    let suspect = self.0.entry(written.owner.field(name)).or_default();
+                    suspect.inputs.extend(read.values.get(at).copied().flatten());
+                    suspect.outputs.extend(written.values[at]);
+                    suspect.is_surplus |= is_surplus;
                 }
             }
         }
     }
 
     pub(super) fn flaw(&self) -> Option<Flaw> {
-        let mut fields = self.0.iter();
-        let constant = fields.find(|(_, [inputs, outputs])| inputs.len() > 1 && outputs.len() == 1);
-        constant.map(|(place, _)| Flaw::never_read(*place))
+        let is_unread =
+            |it: &Suspect| it.outputs.len() == 1 && (it.is_surplus || it.inputs.len() > 1);
+        self.0.iter().find(|(_, it)| is_unread(it)).map(|(place, _)| Flaw::never_read(*place))
     }
 }

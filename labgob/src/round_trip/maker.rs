@@ -141,7 +141,7 @@ impl<'p> Maker<'p> {
         let mut parts = Parts { maker: self, count, names, values: Vec::new() };
         let value = to.visit_seq(&mut parts);
         let values = parts.values;
-        if !names.is_empty() {
+        if count == names.len() {
             let owner = self.frame().place;
             self.log.structs.push(Fields { owner, names: names.to_vec(), values });
         }

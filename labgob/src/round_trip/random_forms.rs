@@ -231,7 +231,8 @@ fn try_type(seed: u64) -> bool {
         assert!(is_flawed || is_exact && passes, "{value:?} is not stored: {context}");
         // Behind an opaque part, a flaw shows only in real values. One that settles after a round
         // trip cannot be told from a type that normalises its input.
-        let settles = ["Swapped", "ShiftedToOther"].contains(&names[3]);
+        let settles = ["Swapped", "ShiftedToOther"].contains(&names[3])
+            || names.contains(&"Unwritten") && names.contains(&"Unread");
         assert!(is_exact || !passes || settles, "{value:?} is damaged unnoticed: {context}");
     }
     verdict.is_ok()

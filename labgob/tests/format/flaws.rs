@@ -34,6 +34,8 @@ fn a_flaw_names_its_field_and_the_remedy() {
         enum Status { New, #[serde(skip)] Draft, Paid, Refunded }
         struct Flat { #[serde(flatten)] rest: BTreeMap<String, u8> }
         struct Outer { flat: Flat }
+        struct Nested { #[serde(skip_serializing)] pin: u8, total: Total }
+        struct Total { #[serde(skip_deserializing)] sum: u8 }
         struct Price { #[serde(serialize_with = "as_text")] cents: u8 }
     }
     fn as_text<S: serde::Serializer>(number: &u8, to: S) -> Result<S::Ok, S::Error> {
@@ -47,6 +49,7 @@ fn a_flaw_names_its_field_and_the_remedy() {
     assert_flaw::<Both>("Both.total", "`skip_deserializing` with `skip`");
     assert_flaw::<Request>("Request::Put.tags", "remove its `skip_serializing_if`");
     assert_flaw::<(Uuid, Status)>("Status::Paid", "to the end of the enum");
+    assert_flaw::<Nested>("Total.sum", "`skip_deserializing` with `skip`");
     assert_flaw::<Outer>("Outer.flat", "`flatten`");
     assert_flaw::<Price>("Price.cents", "written as a string but read as u8");
 }
