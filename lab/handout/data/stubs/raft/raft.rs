@@ -137,7 +137,7 @@ impl Raft {
 
     /// Called by the task that reads the apply channel when `data` holds the service's state up to
     /// and including `index`. Keep the snapshot and discard the entries that it covers (§7). Ignore
-    /// the call if you already have a newer snapshot.
+    /// the call if your snapshot already covers `index`.
     pub fn snapshot(&self, index: Index, data: impl Into<Arc<Vec<u8>>>) {
         let _: (Index, Arc<Vec<u8>>) = (index, data.into());
         todo!("3D: keep the snapshot and drop the log up to its index (section 7)")
