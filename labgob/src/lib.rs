@@ -186,14 +186,12 @@ pub const NO_LIMIT: usize = usize::MAX;
 /// The maximum nesting depth of a value. Every struct, tuple, sequence, map, enum and `Some` around
 /// a value counts as one level.
 ///
-/// Decoding must fit the 256 KiB stack of a simulated task, so the limit is lower for recursive
-/// types whose values take more than 100 bytes. An unoptimised build can still need a larger stack
-/// (`labrt::sim::Config::stack_size`) in three cases:
+/// Decoding must fit the 1 MiB stack of a simulated task, so the limit is lower for recursive types
+/// whose values take more than 100 bytes. An unoptimised build can still need a larger stack
+/// (`labrt::sim::Config::stack_size`) in two cases:
 ///
 /// * A value takes more than 4 KiB.
 /// * A large recursive value follows a [type that checks its
 ///   input](crate#types-that-check-their-input) in a map or a tuple, where its size does not lower
 ///   the limit.
-/// * A value carries a hash of its structure, as described there. That takes up to 5 KiB of stack
-///   for each level, so about 50 levels fit.
 pub const MAX_DEPTH: usize = 128;

@@ -61,7 +61,7 @@ const DEPTH_MAX: usize = 64;
 /// The walks over one type end after this many requests, even if the description is incomplete.
 const QUESTIONS_MAX: u64 = 200_000;
 
-/// The stack that decoding a recursive type may use, in bytes. A simulated task has 256 KiB.
+/// The stack that decoding a recursive type may use, in bytes. A simulated task has 1 MiB.
 const STACK_MAX: usize = 192 << 10;
 /// The estimated stack for one level is this many bytes …
 const FRAME: usize = 900;

@@ -271,7 +271,7 @@ fn a_value_without_a_fixed_order_can_be_written_for_early_releases() {
 }
 
 /// Wraps `leaf` until the value behind the key has `MAX_DEPTH` levels. It must pass the codec on
-/// the stack that `MAX_DEPTH` documents, in a map and in a tuple, and one more level must not.
+/// less stack than a simulated task has, in a map and in a tuple, and one more level must not.
 fn check_deepest<T>(levels: usize, leaf: fn() -> T, wrap: fn(T) -> T)
 where
     T: PartialEq + Serialize + serde::de::DeserializeOwned + 'static,

@@ -41,7 +41,7 @@ struct Tree {
     extra: Option<(u8, Box<Tree>)>,
 }
 
-/// The stack size of a task in the simulator, in bytes.
+/// A quarter of a simulated task's stack, in bytes. The rest is left to the caller.
 const STACK: usize = 256 << 10;
 
 fn with_small_stack(body: impl FnOnce() + Send + 'static) {

@@ -77,7 +77,8 @@ pub struct Config {
     pub lock_yield_one_in: u32,
     /// How often and for how long tasks are delayed. Default: never.
     pub pauses: Pauses,
-    /// The size of a task's stack in bytes. Untouched pages cost no memory. Default: 256 KiB.
+    /// The size of a task's stack in bytes. Untouched pages cost no memory. Default: 1 MiB,
+    /// half of an OS thread's, which leaves room for the large frames of unoptimised code.
     pub stack_size: usize,
     /// Whether to keep the list of all events, for comparing runs. Default: off.
     pub record: bool,
@@ -104,7 +105,7 @@ impl Config {
             tasks: 5_000,
             lock_yield_one_in: 8,
             pauses: Pauses::NONE,
-            stack_size: 256 * 1024,
+            stack_size: 1024 * 1024,
             record: false,
             goes_on: false,
             looks: false,

@@ -316,7 +316,7 @@ fn a_stack_overflow_names_task_and_node() {
     assert!(!child.status.success(), "no way to go on after that");
     let text = String::from_utf8_lossy(&child.stderr);
     assert!(
-        text.contains("stack overflow: task recursive of node server-6 overflowed its 256 KiB")
+        text.contains("stack overflow: task recursive of node server-6 overflowed its 1024 KiB")
             && text.contains("(seed 77, virtual time 4000000 ns)"),
         "{text}"
     );
