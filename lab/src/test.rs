@@ -276,7 +276,7 @@ fn process(
     }
     asked.set_variables(&mut command, settings);
     if FAIL_ON_PURPOSE.contains(&binary.package.as_str()) {
-        command.env("LAB_RUNS", absolute(&runner::runs_folder().with_file_name("lab-self-tests")));
+        command.env("LAB_RUNS", absolute(&runner::runs_folder().with_file_name("self-tests/lab")));
     }
     let name = format!("{} ({})", binary.package, binary.path.display());
     Process { name, command, tests: selected.iter().map(|test| test.path.clone()).collect() }

@@ -83,12 +83,11 @@ pub(super) fn decide(initial: i64, partition: &Partition<'_, Input, Output>) -> 
     if !sums.are_within_bounds(initial.into(), partition.positions() as usize) {
         return Some(false);
     }
-    if let Some(coarse) = sums.with_divisible_reserve()
-        && coarse.search(initial.into(), partition) == Some(false)
-    {
-        return Some(false);
-    }
-    sums.search(initial.into(), partition)
+    // The coarse search can only refute a history, so the exact one gets the budget first.
+    sums.search(initial.into(), partition).or_else(|| {
+        let is_legal = sums.with_divisible_reserve()?.search(initial.into(), partition)?;
+        (!is_legal).then_some(false)
+    })
 }
 
 /// The beginning of an order.

@@ -183,8 +183,9 @@ fn a_lost_add_is_found_among_many_timeouts() {
         sum +=
             [5 * i64::from(at > 30 && at % 6 == 0), 2 * i64::from(at != 118), 0][at as usize % 3];
     }
+    // The exact search gives up after some 110,000 of these steps.
     let options = Options {
-        budget: Budget { steps: Some(20_000), ..Budget::default() },
+        budget: Budget { steps: Some(150_000), ..Budget::default() },
         ..Options::default()
     };
     let report = check_operations(&Direct(Counter::new()), &history, &options).unwrap();

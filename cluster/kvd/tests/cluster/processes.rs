@@ -16,6 +16,7 @@ use labrt::Mutex;
 use serde_json::json;
 
 use crate::disturbed::{self, Bug, Disturbance, Setup};
+use crate::protocols::get;
 use crate::proxy::Proxy;
 
 /// The token of clusters with TLS.
@@ -95,7 +96,22 @@ impl Cluster {
             cluster.start_server(server);
         }
         cluster.wait_for_leader();
+        if !secure && program == Program::Kvd {
+            cluster.wait_until_all_vote();
+        }
         cluster
+    }
+
+    /// A server that meets its first leader late cannot vote until it has caught up, so until then
+    /// the cluster would not survive the loss of that leader.
+    fn wait_until_all_vote(&self) {
+        let began = labrt::now();
+        let is_ready = |server| get(self.address(server), "/readyz").starts_with("HTTP/1.1 200");
+        while !(0..self.len()).all(is_ready) {
+            let is_in_time = began.elapsed() < Duration::from_secs(30);
+            assert!(is_in_time, "a server is not ready: {}", self.keep().display());
+            labrt::sleep(Duration::from_millis(20));
+        }
     }
 
     pub fn len(&self) -> usize {
