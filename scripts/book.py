@@ -157,10 +157,12 @@ def excerpt(page: str, path: str, options: dict[str, str]) -> str:
 @functools.cache
 def run(command: str, status: int = 0, with_stderr: bool = False) -> bytes:
     environment = {name: os.environ[name] for name in os.environ if not SETTINGS.fullmatch(name)}
+    # Tests that run in parallel would print in the order in which they happen to finish.
+    environment |= {"NO_COLOR": "1", "CARGO_TERM_QUIET": "true", "RUST_TEST_THREADS": "1"}
     result = subprocess.run(
         ["bash", "-o", "pipefail", "-c", command],
         check=False,
-        env=environment | {"NO_COLOR": "1", "CARGO_TERM_QUIET": "true"},
+        env=environment,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT if with_stderr else subprocess.PIPE,
