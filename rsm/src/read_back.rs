@@ -5,7 +5,8 @@
 //!
 //! 1. A new group checks the types of its requests and its state, and refuses to start with a
 //!    flawed one ([`labgob::check_type`]). A server that has data, or that joins a group, only logs
-//!    the flaw, because refusing would make the data inaccessible.
+//!    the flaw, because refusing would make the data inaccessible. On real machines an empty disk
+//!    does not show that the group is new, so there the server framework calls [`check_types`].
 //! 2. Real values are encoded and decoded on trial. If that fails, a request is rejected, and a
 //!    snapshot is skipped, so the log stays.
 //!
@@ -29,6 +30,16 @@ const FIRST_BYTES_MAX: usize = 64 << 20;
 /// The same before later snapshots, and for a [copy](StateMachine::copy_to_save) of the machine,
 /// which already takes memory of its own.
 const SMALL_BYTES_MAX: usize = 16 << 20;
+
+/// Checks that a group could read back the requests and the state of `machine`.
+///
+/// # Errors
+/// [`Error::Type`], which names the field and the remedy.
+pub fn check_types<M: StateMachine>(machine: &M) -> Result<(), Error> {
+    labgob::check_type::<M::Request>().map_err(Error::Type)?;
+    let values = machine.stored_values();
+    values.into_iter().try_for_each(|value| value.check_type().map(drop)).map_err(Error::Type)
+}
 
 pub(crate) struct ReadBack {
     tries_requests: bool,
@@ -54,9 +65,9 @@ impl ReadBack {
         // Without snapshots, the state is never stored.
         let in_state = state.as_ref().err().filter(|_| options.max_raft_state.is_some());
         if let Some(flaw) = requests.as_ref().err().or(in_state) {
-            let joins = directory.is_some_and(|directory| directory.first.is_empty());
+            let may_join = directory.is_some();
             let disk = &options.persister;
-            if !joins && disk.raft_state_size() == 0 && disk.snapshot_size() == 0 {
+            if !may_join && disk.raft_state_size() == 0 && disk.snapshot_size() == 0 {
                 return Err(Error::Type(flaw.clone()));
             }
             error!(target: "rsm", "{}", Error::Type(flaw.clone()));

@@ -155,8 +155,14 @@ impl<S: Kind> Program for Hosted<'_, S> {
         self.0.version
     }
 
-    /// A cluster that has data already must keep running: a timed server could not read its log.
+    /// Refuses to bootstrap a cluster with a machine that cannot work. A cluster that already
+    /// exists must keep running, and must be able to replace its disks.
     fn configure(&mut self, config: &Config, founding: Founding) -> anyhow::Result<()> {
+        let bootstraps =
+            founding != Founding::Never && config.data.as_deref().is_none_or(identity::is_empty);
+        if bootstraps {
+            exactly_once::check_types(&self.0.machine).map_err(identity::cannot_start)?;
+        }
         if S::ignores_time() {
             let problem = format!(
                 "{} implements Timed, but is started as a service without time, so its deadlines \
@@ -164,8 +170,7 @@ impl<S: Kind> Program for Hosted<'_, S> {
                 Self::NAME
             );
             ensure!(
-                founding == Founding::Never
-                    || !config.data.as_deref().is_none_or(identity::is_empty),
+                !bootstraps,
                 "{problem}. Start it with daemon::App::timed. To add this server to a cluster that \
                  already runs without time, use --join"
             );

@@ -27,7 +27,7 @@ use crate::ground::{Site, bind, open_site_within};
 use crate::group::{Group, Role};
 use crate::health::Readiness;
 use crate::identity::{cannot_start, of_older_build};
-use crate::join::find_members;
+use crate::join::find_cluster;
 use crate::probes::Probes;
 use crate::process::{Process, end_at_panics};
 use crate::snapshot;
@@ -63,7 +63,8 @@ pub trait Program: Sized {
         Ok(Box::new(move || Ok(servers.clone())))
     }
 
-    /// Checks the program's own options, before the data directory is opened.
+    /// Checks the program's own options, before the data directory is opened. `founding` is also
+    /// [`Founding::Never`] if the directory is empty and the cluster is already running.
     ///
     /// # Errors
     /// If the options are invalid. The server then exits with code 2.
@@ -196,10 +197,10 @@ fn prepare<P: Program>(
     // If the server was started twice, `run` gives the better error: the directory is in use.
     let probes = metrics.as_deref().and_then(|at| Probes::start(bind(at).ok()?).ok());
     let lookup = join.map(|servers| program.join(&settings, &servers)).transpose()?;
-    find_members(&mut settings, P::NAME, lookup.as_deref())?;
+    let found = find_cluster(&mut settings, P::NAME, lookup.as_deref())?;
     let (config, founding) =
         (settings.complete(P::NAME)?, Founding::of(lookup.is_some(), wait_for_all));
-    program.configure(&config, founding)?;
+    program.configure(&config, if found.is_running { Founding::Never } else { founding })?;
     let limits = wire::Limits { clients, ..wire::Limits::default() };
     Ok((config, Plan { founding, limits, metrics, probes }))
 }

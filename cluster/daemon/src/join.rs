@@ -14,6 +14,7 @@
 //! All this is a hint. Whether the server takes part is decided when it meets the others
 //! ([`identity`]).
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -46,12 +47,30 @@ pub fn find_members(
     service: &str,
     join: Option<Join<'_>>,
 ) -> anyhow::Result<()> {
-    let (Some(id), Some(folder)) = (settings.id, settings.data.clone()) else { return Ok(()) };
+    find_cluster(settings, service, join).map(drop)
+}
+
+/// What the search for the members has shown besides them.
+#[derive(Default)]
+pub(crate) struct Found {
+    /// The data directory is empty, and a server that belongs to a cluster has answered.
+    pub(crate) is_running: bool,
+}
+
+/// Like [`find_members`], and also tells whether the cluster exists already.
+pub(crate) fn find_cluster(
+    settings: &mut Settings,
+    service: &str,
+    join: Option<Join<'_>>,
+) -> anyhow::Result<Found> {
+    let (Some(id), Some(folder)) = (settings.id, settings.data.clone()) else {
+        return Ok(Found::default());
+    };
     let name = settings.name.clone().unwrap_or_else(|| service.to_owned());
     let tls = settings.tls.as_deref().map(|certs| certs::load(certs, &server_name(id)));
     let options = wire::Options::new(name, wire::CLIENT, BTreeMap::new());
     let options = wire::Options { tls: tls.transpose()?, ..options };
-    let search = Search { id, folder: &folder, options, join };
+    let search = Search { id, folder: &folder, options, join, is_running: Cell::new(false) };
     let written = settings.cluster.clone().map(|Members(members)| members);
     let mut told = String::new();
     // Each attempt reads the data directory again, because its volume may be mounted meanwhile.
@@ -90,7 +109,7 @@ pub fn find_members(
         }
     }
     settings.cluster = Some(Members(members));
-    Ok(())
+    Ok(Found { is_running: search.is_running.get() })
 }
 
 fn can_listen_at(address: &str) -> bool {
@@ -108,6 +127,8 @@ struct Search<'a> {
     /// Those of a client, without members.
     options: wire::Options,
     join: Option<Join<'a>>,
+    /// See [`Found::is_running`].
+    is_running: Cell<bool>,
 }
 
 impl Search<'_> {
@@ -177,6 +198,7 @@ impl Search<'_> {
         if !matches!(identity::standing(self.folder)?, Standing::Empty) {
             return Ok(Err("the data directory is no longer empty, and is read again".to_owned()));
         }
+        self.is_running.set(report.as_ref().is_some_and(|report| !report.is_new));
         let Some(Report { committed, has_changed, .. }) = report else {
             return Ok(fallback.ok_or_else(|| no_answer(id) + &servers.err().unwrap_or_default()));
         };

@@ -391,3 +391,48 @@ fn a_timed_machine_bootstraps_no_cluster_without_time() {
         assert_eq!(cluster.add(&[1], 1), 6);
     });
 }
+
+/// With `SKIPS`, a sum that cannot be stored while it is 0, because serde then leaves the field out.
+/// Both forms have the same fingerprint.
+#[derive(Default, Serialize, Deserialize)]
+struct Flawed<const SKIPS: bool>(#[serde(skip_serializing_if = "skips::<SKIPS>")] u64, u8);
+
+fn skips<const SKIPS: bool>(number: &u64) -> bool {
+    SKIPS && *number == 0
+}
+
+impl<const SKIPS: bool> StateMachine for Flawed<SKIPS> {
+    type Request = (u64, String);
+    type Reply = u64;
+
+    fn do_op(&mut self, (more, _): (u64, String)) -> u64 {
+        self.0 += more;
+        self.0
+    }
+}
+
+impl<const SKIPS: bool> Service for Flawed<SKIPS> {
+    const NAME: &'static str = "Sum";
+}
+
+#[test]
+fn a_flawed_type_bootstraps_no_cluster_but_can_replace_a_disk() {
+    fn program<const SKIPS: bool>(line: &str, process: &Process) -> Exit {
+        App::plain(Flawed::<SKIPS>::default()).run(words(line), process)
+    }
+    simulate(program::<true>, |cluster| {
+        let options = format!("--cluster {}", list(&[1, 2, 3]));
+        cluster.serve(1, &options);
+        let Exit { code, text, .. } = cluster.exit(1);
+        assert!(code == 2 && text.contains("cannot be stored"), "{code}: {text}");
+        // An earlier release did bootstrap such a cluster.
+        cluster.program = program::<false>;
+        cluster.start(&[1, 2, 3], "");
+        cluster.add(&[1, 2, 3], 5);
+        cluster.kill(3);
+        cluster.directories.remove(&3);
+        cluster.program = program::<true>;
+        cluster.serve(3, &options);
+        wait_for_page(3, "/readyz", "200 OK");
+    });
+}

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 
 use daemon::config::{for_clients, for_servers};
 use daemon::group::{Group, Peer, Role};
-use daemon::health::Readiness;
 use labrt::{Instant, Mutex};
 
 use crate::access::Access;
@@ -100,7 +99,10 @@ impl Service {
 
     /// Checks whether this server is ready ([`Group::await_ready`]), by comparing its revision with
     /// that of a linearizable read. `then` gets the result or the obstacle, and must not block.
-    pub fn check_ready(self: &Arc<Service>, then: Readiness) {
+    pub fn check_ready(
+        self: &Arc<Service>,
+        then: Box<dyn FnOnce(Result<(), &'static str>) + Send>,
+    ) {
         let service = Arc::clone(self);
         let answered = move |outcome: crate::router::Outcome| {
             let Ok(reply) = outcome else { return then(Err("no leader answers")) };

@@ -39,6 +39,8 @@ use labrpc::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+#[doc(hidden)] // for the server framework
+pub use crate::read_back::check_types;
 use crate::sessions::{Admission, RequestId, Sessions, Stamp};
 use crate::state_machine::{RestoreError, Snapshot, StateMachine};
 use crate::{Accepts, Request};
