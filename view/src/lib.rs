@@ -12,7 +12,7 @@
 //! | `history.jsonl` | operations of clerks | [`history`] |
 //! | `annotations.jsonl` | faults and checks | [`annotation`] |
 //! | `run.json` | test, seed, verdict, failure and its story | [`Run`] |
-//! | `run.html` | the page | [`draw`] |
+//! | `run.html` | the page | `draw` |
 //!
 //! Rules:
 //! - Readers use the fields of events, never their text.

@@ -63,7 +63,7 @@ fn filled(data: &str, more: &str) -> String {
 
 const PLAY: &str = include_str!("play.js");
 
-/// The page of `lab play`: that of a run with this [`data`], and tools that change its faults.
+/// The page of `lab play`: that of a run with this `data`, and tools that change its faults.
 /// `start` is the JSON that the tools need: see `play.js`.
 pub fn playground(data: &str, start: &str) -> String {
     let start = start.replace('<', "\\u003c");
