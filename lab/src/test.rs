@@ -257,7 +257,7 @@ const ENOUGH: u64 = 100;
 
 /// The packages that test the test framework, by making runs fail. The files of those runs go to a
 /// folder of their own, so that `target/lab` holds only real failures.
-const FAIL_ON_PURPOSE: [&str; 4] = ["compat", "lab", "runner", "tester"];
+const FAIL_ON_PURPOSE: [&str; 5] = ["compat", "lab", "raftcheck", "runner", "tester"];
 
 fn process(
     binary: &Binary,
