@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 
 use events::Record;
 
+use crate::logs::with_entries;
 use crate::page::{LIMIT, page};
 use crate::trace::Records;
 use crate::{PAGE_FILE, Run};
 
 /// Renders the page of a real cluster from its recordings, all `*.jsonl` files in `folder`, and
 /// returns its path. Their times must be nanoseconds of one clock. The page begins with the first
-/// event.
+/// event. It shows the terms of the log entries, but not their commands, which are not recorded.
 ///
 /// # Errors
 /// If there is no recording, or if a file cannot be read or written.
@@ -33,6 +34,6 @@ pub fn draw_recordings(folder: &Path) -> io::Result<PathBuf> {
     records.iter_mut().for_each(|record| record.t -= begin);
     let run = Run { title: format!("recorded in {}", folder.display()), ..Run::default() };
     let path = folder.join(PAGE_FILE);
-    std::fs::write(&path, page(&run, records.into_iter(), 0, LIMIT))?;
+    std::fs::write(&path, page(&run, with_entries(records), 0, LIMIT))?;
     Ok(path)
 }

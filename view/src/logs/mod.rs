@@ -8,6 +8,7 @@
 //! does not even show its indexes gets a note instead of a row of boxes.
 
 mod changes;
+mod inferred;
 mod svg;
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,7 @@ use std::collections::BTreeSet;
 use events::raft::{Entry, State};
 
 pub(crate) use self::changes::{Changes, Log};
+pub(crate) use self::inferred::with_entries;
 use crate::timeline::Timeline;
 
 /// Runs of up to this many similar entries get a box each. The first length that fits is used.

@@ -85,3 +85,31 @@ fn a_figure_marks_the_conflict_and_escapes_commands() {
     // The entry of S2, and the legend.
     assert_eq!(svg.matches("stroke=\"#c62828\"").count(), 2, "{svg}");
 }
+
+#[test]
+fn a_recording_without_entries_shows_their_terms() {
+    let mut run = Run::new(3);
+    // Server, role, term, and the index and term of the last entry.
+    let states = [
+        (0, Follower, 0, 0, 0),
+        (0, Leader, 1, 1, 1),
+        (0, Leader, 1, 3, 1),
+        (1, Follower, 1, 2, 1),
+        (1, Leader, 2, 3, 2),
+        (1, Leader, 2, 4, 2),
+        (2, Follower, 5, 5, 5), // the election of T5 is not in the recording
+        (0, Follower, 2, 4, 2), // replaces entry 3
+    ];
+    for (t, (server, role, term, index, last_term)) in (1..).zip(states) {
+        let last = Position { index, term: last_term };
+        run.state(t, server, State { term, role, last, ..State::default() });
+    }
+    let timeline = Timeline::read(super::with_entries(run.records), Words::default());
+    assert_eq!(rows(&timeline, 6, None, 10)[1], "S0 leader T1 1 1 1! commit 0");
+    let expected = [
+        "S0 follower T2 1 1 2 2 commit 0",
+        "S1 leader T2 1 1 2 2 commit 0",
+        "S2 follower T5 ? ? ? ? 5 commit 0",
+    ];
+    assert_eq!(rows(&timeline, 8, None, 10)[1..], expected);
+}
