@@ -13,60 +13,11 @@ use raft::{Raft, Role};
 use crate::activity::{self, Activity};
 use crate::inside::{self, Judge, Viewer};
 use crate::invariants;
-
-/// How often the state of a Raft is polled. No leadership is shorter than this, because a server
-/// steps down only after a message from a newer term has reached it.
-const POLL_INTERVAL: Duration = Duration::from_millis(4);
+use crate::polled::{BlockedPolls, POLL_INTERVAL, Reelections, SLOW, SavedLog};
 
 /// A term that a server has reported for this long must survive a restart. For a shorter time, a
 /// task may be delayed between changing the term and saving it.
 const SAVED_AFTER: Duration = Duration::from_millis(200);
-
-/// If `Raft::state` takes this long, a task of the server must be blocking while it holds the lock,
-/// because the simulator never delays such a task. It may delay the observer, but for less.
-const SLOW: Duration = Duration::from_millis(150);
-
-/// The run fails after this many slow answers from one incarnation of a server. A few can be
-/// innocent, because the node may have been paused.
-const SLOW_ANSWERS: usize = 5;
-
-/// A leader that renews its term does so again within this time.
-const RENEWS_WITHIN: Duration = Duration::from_secs(2);
-
-/// The size of a server's saved log in its present term.
-///
-/// A log grows only at the end, and all entries before a new one agree with the leader. So in the
-/// term in which a log has grown, it loses no entry (AppendEntries, 3).
-#[derive(Default)]
-struct SavedLog {
-    term: u64,
-    looks: usize,
-    /// The smallest size in this term, until the log grows.
-    least: usize,
-    /// The largest size since the log has grown.
-    most: Option<usize>,
-}
-
-impl SavedLog {
-    /// A change of the saved state by fewer bytes may be one of the vote.
-    const ENTRY: usize = 16;
-
-    /// Records a size in bytes that was read just before `term`. Returns the largest one if the log
-    /// has lost entries that it must keep.
-    fn loses(&mut self, term: u64, bytes: usize) -> Option<usize> {
-        if term != self.term {
-            *self = SavedLog { term, ..SavedLog::default() };
-        }
-        self.looks += 1;
-        match self.most {
-            // The first size may be one of the term before.
-            None if self.looks <= 2 => self.least = bytes,
-            None if bytes < self.least + SavedLog::ENTRY => self.least = self.least.min(bytes),
-            most => self.most = most.max(Some(bytes)),
-        }
-        self.most.filter(|most| bytes + SavedLog::ENTRY <= *most)
-    }
-}
 
 /// Checks one incarnation of a server, from its start to its crash or shutdown, without access to
 /// the internals of its Raft. It uses only the commands that the service receives and the state
@@ -163,7 +114,7 @@ impl ServiceChecks {
         self.viewing.as_ref().is_some_and(is_seen)
     }
 
-    /// Records that Raft reports to lead this term.
+    /// Records that Raft claims to be the leader of this term.
     pub fn leads(&self, term: u64) {
         self.server.leads(term);
     }
@@ -182,7 +133,7 @@ impl ServiceChecks {
         }
         self.show(raft);
         let (checks, raft) = (self.clone(), raft.clone());
-        labrt::spawn_named("observer-of-test", move || checks.look_at(&raft));
+        labrt::spawn_named("observer-of-test", move || checks.observe(&raft));
     }
 
     /// The term that [`watch`](ServiceChecks::watch) has seen last. `None` before the first term,
@@ -191,35 +142,22 @@ impl ServiceChecks {
         Some(self.term.load(Ordering::Relaxed)).filter(|&term| term > 0)
     }
 
-    fn look_at(&self, raft: &Raft) {
+    /// The observer's task. It polls until the server stops, or until a check fails the run.
+    fn observe(&self, raft: &Raft) {
         let (activity, node) = (Activity::of_run(), labrt::Node::current());
         let mut last = None;
-        let mut since = labrt::now();
-        let mut slow = 0;
-        let mut renews = false;
-        let mut renewed: Option<labrt::Instant> = None;
-        let mut log = SavedLog::default();
+        let mut term_since = labrt::now();
+        let (mut blocked, mut log) = (BlockedPolls::default(), SavedLog::default());
+        let mut reelections = Reelections::default();
         loop {
-            let looked = labrt::now();
+            let previous_poll = labrt::now();
             labrt::sleep(POLL_INTERVAL);
             let log_bytes = self.log_bytes();
             let asked = activity::now();
             let status = raft.state();
             let took = activity::now() - asked;
             if took >= SLOW && self.has_instant_disk() {
-                slow += 1;
-                if slow == SLOW_ANSWERS {
-                    let holder = labrt::sim::slow_holder().unwrap_or_else(|| {
-                        "a task sleeps, calls or sends while it holds the lock".to_owned()
-                    });
-                    let detail = format!(
-                        "{}: `Raft::state` has waited for a lock {slow} times, now for {} ms, \
-                         because {holder}",
-                        node.name(),
-                        took.as_millis()
-                    );
-                    labrt::sim::broken("no wait with a lock", &detail);
-                }
+                blocked.count(node.name(), took);
             }
             let (term, role) = (status.term.get(), status.role);
             if self.over.load(Ordering::Relaxed) {
@@ -232,63 +170,33 @@ impl ServiceChecks {
             if last.is_none() {
                 self.server.starts_in(term);
             }
-            if let Some(bytes) = log_bytes
-                && let Some(most) = log.loses(term, bytes)
-            {
-                let detail = format!(
-                    "{}: in T{term} the saved state shrinks from {most} to {bytes} bytes, and there \
-                     is no snapshot: a log loses only entries that conflict with the leader's \
-                     (AppendEntries, 3) or that a saved snapshot includes (§7)",
-                    node.name()
-                );
-                labrt::sim::broken("log matching", &detail);
+            if let Some(bytes) = log_bytes {
+                log.check(node.name(), term, bytes);
             }
             if last.is_none_or(|(before, _)| before != term) {
-                since = labrt::now();
-            } else if since.elapsed() >= SAVED_AFTER && self.has_instant_disk() {
+                term_since = labrt::now();
+            } else if term_since.elapsed() >= SAVED_AFTER && self.has_instant_disk() {
                 self.server.promises(term, None);
             }
             let before = last.replace((term, role));
-            if before == Some((term, role)) {
-                continue;
+            if before != last {
+                reelections.check(node.name(), before, (term, role), previous_poll);
+                activity.is_in(node.name(), term, role);
+                self.report(term, role);
             }
-            // Whoever learns of a later term and starts an election skips that term. With pre-vote,
-            // it may call itself a candidate before, but is not elected in that term. A leader that
-            // has lost its majority may get it back, with pre-votes, between two looks: but only
-            // once.
-            renews = match before {
-                Some((led, Role::Leader)) => {
-                    led + 1 == term
-                        && role != Role::Follower
-                        && looked.elapsed() <= 3 * POLL_INTERVAL
-                }
-                Some((asked, Role::Candidate)) => renews && asked == term,
-                _ => false,
-            };
-            let is_elected = renews && role == Role::Leader;
-            let earlier = if is_elected { renewed.replace(labrt::now()) } else { renewed };
-            if role == Role::Follower {
-                renewed = None;
-            }
-            if is_elected && earlier.is_some_and(|at| at.elapsed() < RENEWS_WITHIN) {
-                let detail = format!(
-                    "{} is elected in T{term} by an election that it began while it led T{}: only \
-                     followers and candidates have an election timer (§5.2)",
-                    node.name(),
-                    term - 1
-                );
-                labrt::sim::broken("a leader starts no election", &detail);
-            }
-            activity.is_in(node.name(), term, role);
-            if !self.is_shown() {
-                let what = What::Reported { term, role: inside::role(role) };
-                events::emit(|| events::Raft { server: self.me as u32, what });
-            }
-            self.server.reports(term, role == Role::Leader);
         }
     }
 
-    /// Bytes of the saved state if it has the whole log, and changes as soon as the server saves.
+    /// Passes a new term or role on to the trace and to the invariant checker.
+    fn report(&self, term: u64, role: Role) {
+        if !self.is_shown() {
+            let what = What::Reported { term, role: inside::role(role) };
+            events::emit(|| events::Raft { server: self.me as u32, what });
+        }
+        self.server.reports(term, role == Role::Leader);
+    }
+
+    /// The size of the saved state, provided that it holds the whole log and that saves are instant.
     fn log_bytes(&self) -> Option<usize> {
         let disk = self.disk.as_ref().filter(|disk| disk.is_instant())?;
         (disk.snapshot_size() == 0).then(|| disk.raft_state_size())
@@ -303,22 +211,5 @@ impl ServiceChecks {
         self.over.store(true, Ordering::Relaxed);
         let shown = self.viewing.as_ref().and_then(|viewing| viewing.shown.lock().take());
         drop(shown);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::SavedLog;
-
-    #[test]
-    fn a_log_that_has_grown_loses_nothing_in_the_same_term() {
-        let mut log = SavedLog::default();
-        let mut looks = |term, sizes: &[usize]| -> Vec<bool> {
-            sizes.iter().map(|&bytes| log.loses(term, bytes).is_some()).collect()
-        };
-        let conflicts_then_grows = [500, 400, 300, 308, 200, 350, 350, 700];
-        assert!(!looks(1, &conflicts_then_grows).contains(&true));
-        assert_eq!(looks(1, &[695, 600]), [false, true]);
-        assert_eq!(looks(2, &[700, 600, 500, 600, 500]), [false, false, false, false, true]);
     }
 }

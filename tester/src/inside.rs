@@ -8,7 +8,7 @@
 //!
 //! Samples miss some intermediate states, and a correct Raft may keep its indexes differently from
 //! ours: its commit index may decrease (AppendEntries, step 5), or begin at 0 after a restart. So
-//! [`Sample`] passes on only what holds forevery correct Raft.
+//! [`Sample`] passes on only what holds for every correct Raft.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +23,7 @@ use runner::Finding;
 
 use crate::findings::Findings;
 
-/// A sample copies the whole log. To bound the cost, one later sample is skipped forevery this
+/// A sample copies the whole log. To bound the cost, one later sample is skipped for each this
 /// many entries, unless the term or the role changes.
 const ENTRIES_FOR_A_LOOK: usize = 64;
 

@@ -114,6 +114,7 @@ mod must;
 pub mod nemesis;
 mod options;
 pub mod oracle;
+mod polled;
 mod randstring;
 mod recording;
 mod report;

@@ -127,7 +127,7 @@ impl<K: Fn() + Send + Sync> Hosted for Parts<K> {
     }
 }
 
-/// Starts a server. It is called forevery start and restart. It must not block for long, and it
+/// Starts a server. It is called for every start and restart. It must not block for long, and it
 /// must start its tasks on the current [node](Node), which belongs to the new server.
 pub type Starter = Arc<dyn Fn(ServerSetup) -> Vec<Box<dyn Hosted>> + Send + Sync>;
 
