@@ -42,6 +42,7 @@ mod record;
 mod report;
 mod run;
 mod settings;
+mod shrink;
 mod state;
 mod sweep;
 mod target;
@@ -57,6 +58,8 @@ pub use judgement::Judgement;
 pub use record::{FailedRun, Highlight, Outcome, Run, Verdict};
 pub use run::{TIME_LIMIT, TestOptions, run};
 pub use settings::{Backend, Mode, Settings, SettingsError};
+#[doc(hidden)]
+pub use shrink::{Label, Saved, Shrinkable};
 #[doc(hidden)]
 pub use state::fail_test;
 pub use state::{CleanUp, cancel_clean_up, current, inconclusive, on_clean_up, spawn, spawn_named};

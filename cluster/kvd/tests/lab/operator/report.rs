@@ -1,17 +1,9 @@
 //! The plan of a run, and its part of the report: a failing plan is shown, shrunk, and written
-//! beside the log.
+//! next to the log.
 
-use std::time::Duration;
-
-use runner::{FailedRun, Stopwatch, Verdict, current, fatal, replay_command};
+use runner::{FailedRun, Label, Shrinkable, current, fatal};
 
 use super::plan::{Load, Plan};
-
-/// Wall-clock time that shrinking may take, unless `LAB_SHRINK` sets another limit.
-const SHRINK_LIMIT: Duration = Duration::from_secs(20);
-
-/// The number of seeds under which a smaller plan is tried, because its run takes another path.
-const SEEDS: u64 = 4;
 
 /// The plan in `LAB_SCHEDULE` or in the options of the test, or else that of the seed.
 pub fn plan(generate: fn(u64) -> Plan) -> Plan {
@@ -32,46 +24,35 @@ pub fn plan(generate: fn(u64) -> Plan) -> Plan {
 fn report(plan: Plan, failed: &FailedRun<'_>) -> Vec<String> {
     let mut text = format!("plan: {plan}");
     if !failed.input_given {
-        let (package, test) = (failed.test.package().to_owned(), failed.test.name().to_owned());
-        let fails = first_line(failed.outcome.verdict.report());
-        let small = shrink(Plan { package, test, fails, ..plan.clone() }, failed);
+        let saved = failed.shrink_and_save(plan.clone());
+        let small = &saved.plan;
         if (&small.steps, small.load, small.at_first) != (&plan.steps, plan.load, plan.at_first) {
             text += &format!("\nshrunk: {small}");
         }
-        let path = failed.folder.join("schedule.json");
-        text += &match std::fs::write(&path, json(&small)) {
-            Ok(()) => format!("\nschedule: {} ({})", path.display(), replay_command(&path)),
-            Err(error) => format!("\nschedule: not written: {error}"),
-        };
+        text += &format!("\n{}", saved.line);
     }
     text.lines().map(str::to_owned).collect()
 }
 
-fn first_line(report: &str) -> String {
-    report.lines().next().unwrap_or_default().to_owned()
-}
+impl Shrinkable for Plan {
+    const SEEDS: u64 = 4;
 
-fn json(plan: &Plan) -> String {
-    serde_json::to_string_pretty(plan).expect("a plan has no maps") + "\n"
-}
-
-/// Removes steps, faults and clients for as long as the run fails in the same way.
-fn shrink(mut best: Plan, failed: &FailedRun<'_>) -> Plan {
-    let (watch, limit) = (Stopwatch::start(), failed.shrink.unwrap_or(SHRINK_LIMIT));
-    let fails = |tried: Plan| {
-        let seeds =
-            (tried.seed..tried.seed.saturating_add(SEEDS)).take_while(|_| watch.elapsed() < limit);
-        seeds.map(|seed| Plan { seed, ..tried.clone() }).find_map(|tried| {
-            let outcome = failed.rerun(tried.seed, &json(&tried));
-            let Verdict::Fail(report) = &outcome.verdict else { return None };
-            let is_same = outcome.cause == failed.outcome.cause;
-            is_same.then(|| Plan { fails: first_line(report), ..tried })
-        })
-    };
-    while let Some(smaller) = smaller_plans(&best).into_iter().find_map(fails) {
-        best = smaller;
+    fn label(&mut self) -> Label<'_> {
+        let Plan { package, test, seed, fails, .. } = self;
+        Label { package, test, seed, fails }
     }
-    best
+
+    fn to_input(&self) -> String {
+        serde_json::to_string_pretty(self).expect("a plan has no maps") + "\n"
+    }
+
+    /// Removes steps, faults and clients for as long as the run fails in the same way.
+    fn shrink(mut self, mut fails: impl FnMut(&Plan) -> Option<Plan>) -> Plan {
+        while let Some(smaller) = smaller_plans(&self).iter().find_map(&mut fails) {
+            self = smaller;
+        }
+        self
+    }
 }
 
 /// The plans that lack one thing, those without a late step first.
