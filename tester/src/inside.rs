@@ -23,8 +23,8 @@ use runner::Finding;
 
 use crate::findings::Findings;
 
-/// A sample copies the whole log. To bound the cost, one later sample is skipped for each this
-/// many entries, unless the term or the role changes.
+/// A sample copies the whole log. To bound the cost, a log of N times this many entries is
+/// then left out of the next N samples, unless the term or the role changes.
 const ENTRIES_FOR_A_LOOK: usize = 64;
 
 /// The log and the indexes of a server, as its `Raft::inside` returns them.
@@ -214,8 +214,9 @@ impl Viewer {
         if inside.entries.first().is_some_and(|(term, _)| *term == 0) {
             is_judging.store(false, Ordering::Relaxed);
             return Findings::of_run().hint(
-                "the logs were not checked, because `Raft::inside` returns an entry of term 0: is \
-                 it the placeholder before the first entry?",
+                "the logs were not checked, because `Raft::inside` returns an entry of term 0. \
+                 Either it includes the placeholder before the first entry, or a placeholder has \
+                 ended up in the log itself, for example during a restart",
             );
         }
         self.commit = self.commit.max(inside.commit.min(inside.last_index()));

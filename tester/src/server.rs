@@ -127,8 +127,8 @@ impl<K: Fn() + Send + Sync> Hosted for Parts<K> {
     }
 }
 
-/// Starts a server. It is called for every start and restart. It must not block for long, and it
-/// must start its tasks on the current [node](Node), which belongs to the new server.
+/// Starts a server. It is called for every start and restart. It must not block for long, and
+/// it must start its tasks on the current [node](Node), which belongs to the new server.
 pub type Starter = Arc<dyn Fn(ServerSetup) -> Vec<Box<dyn Hosted>> + Send + Sync>;
 
 /// The rules that `LAB_RULES` selects, without `Rules::recovery`.
