@@ -196,7 +196,7 @@ impl ServiceChecks {
         self.server.reports(term, role == Role::Leader);
     }
 
-    /// The size of the saved state, provided that it holds the whole log and that saves are instant.
+    /// The size of the saved state, if it holds the whole log and saves are instant.
     fn log_bytes(&self) -> Option<usize> {
         let disk = self.disk.as_ref().filter(|disk| disk.is_instant())?;
         (disk.snapshot_size() == 0).then(|| disk.raft_state_size())
