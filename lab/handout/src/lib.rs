@@ -1,12 +1,15 @@
 //! The labs as a tree of their own, without the solutions.
 //!
 //! There is one source. `lab/handout/data/handout.toml` lists the files of a handout, and
-//! `lab/handout/data/*.cuts` what is left out of them (`cuts.rs`). `lab handout --check` proves
+//! `lab/handout/data/*.cuts` what is left out of them (`cuts.rs`). The declarations of files and
+//! crates that are not listed disappear by themselves (`dropped.rs`). `lab handout --check` proves
 //! that the result is usable and gives nothing away.
 #![doc(hidden)] // internal: not part of the API reference, and new items are not promised
 
 mod cuts;
+mod dropped;
 pub mod edits;
+mod layers;
 mod plan;
 #[cfg_attr(not(test), deprecated(note = "`Plan::new` applies the lists lab/handout/data/*.cuts"))]
 pub mod regions;
@@ -104,6 +107,8 @@ pub fn root() -> Result<PathBuf> {
 /// Removes from `Cargo.lock` what only this repository needs. Otherwise cargo does so at the first
 /// build, and `git diff` shows a thousand lines that the learner has not written.
 fn prune_lock(out: &Path) {
+    // `lab::binaries::cargo` would make this package wait for the simulator to compile. It hides
+    // variables from build scripts, and `cargo update` runs none.
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.args(["update", "--workspace", "--offline", "--quiet"]).current_dir(out);

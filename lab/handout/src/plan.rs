@@ -8,10 +8,15 @@ use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 
 use crate::cuts::Cuts;
+use crate::dropped::Dropped;
+use crate::layers::{FileList, Layer};
 use crate::{git, texts};
 
 /// The list of the learner's files, at the root of a handout. `lab test` and grading read it.
 pub const EDITABLE: &str = "editable.txt";
+
+/// The description of all handouts, relative to the repository.
+const SETTINGS: &str = "lab/handout/data/handout.toml";
 
 /// The labs that no other lab builds on, each with its crate. A handout can do without them.
 pub(crate) const OPTIONAL_LABS: [(&str, &str); 2] = [("1", "mapreduce"), ("5", "shardkv")];
@@ -59,26 +64,6 @@ pub struct Part {
     pub needs_nothing: Vec<String>,
 }
 
-/// Changes of the file list. Layers are applied in order.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Layer {
-    /// Conditions as in those of a region.
-    when: String,
-    /// Files and folders of the repository that the handout has under the same path.
-    #[serde(default)]
-    keep: Vec<String>,
-    /// Files and folders of the handout that are taken out again.
-    #[serde(default)]
-    drop: Vec<String>,
-    /// By path in the handout: the file or folder of the repository whose content it has.
-    #[serde(default)]
-    replace: BTreeMap<String, String>,
-    /// Files and folders that learners write. Grading takes these from a submission, and no others.
-    #[serde(default)]
-    editable: Vec<String>,
-}
-
 /// What is asked for.
 #[derive(Clone, Debug)]
 pub struct Asked {
@@ -120,6 +105,12 @@ pub struct LeftOut {
     pub with_file: bool,
 }
 
+impl LeftOut {
+    fn new(source: &str, line: &str, with_file: bool) -> LeftOut {
+        LeftOut { source: source.into(), line: line.trim().to_owned(), with_file }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct File {
     /// The file of the repository that it is made of.
@@ -149,9 +140,30 @@ impl File {
 
 impl Settings {
     fn read(root: &Path) -> Result<Settings> {
-        let path = root.join("lab/handout/data/handout.toml");
+        let path = root.join(SETTINGS);
         let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-        toml::from_str(&text).context("lab/handout/data/handout.toml")
+        toml::from_str(&text).context(SETTINGS)
+    }
+
+    /// Whether all `conditions` of a layer or a region hold for the handout that is `asked` for,
+    /// which leaves out the labs in `omitted`.
+    fn holds(&self, conditions: &str, asked: &Asked, omitted: &[&str]) -> Result<bool> {
+        let mut all = true;
+        for condition in conditions.split(' ').filter(|condition| *condition != "all") {
+            let optional = condition.strip_prefix("without-");
+            if let Some((lab, _)) = OPTIONAL_LABS.iter().find(|it| Some(it.0) == optional) {
+                all &= omitted.contains(lab);
+                continue;
+            }
+            let track = Track::ALL.iter().find(|track| track.name() == condition);
+            let part = self.part.iter().find(|it| it.name == condition.to_lowercase());
+            all &= match (track, part) {
+                (Some(track), _) => *track == asked.track,
+                (None, Some(part)) => !asked.solved.contains(&part.name),
+                (None, None) => bail!("{condition} is neither a part nor a track"),
+            };
+        }
+        Ok(all)
     }
 }
 
@@ -210,111 +222,47 @@ impl Plan {
         let settings = Settings::read(root)?;
         let cuts = Cuts::read(root)?;
         let tracked = tracked(root)?;
-        let is_open = |part: &Part| !asked.solved.contains(&part.name);
-        let holds = |conditions: &str| -> Result<bool> {
-            let mut all = true;
-            for condition in conditions.split(' ').filter(|condition| *condition != "all") {
-                let optional = condition.strip_prefix("without-");
-                if let Some((lab, _)) = OPTIONAL_LABS.iter().find(|it| Some(it.0) == optional) {
-                    all &= omitted.contains(lab);
-                    continue;
-                }
-                let track = Track::ALL.iter().find(|track| track.name() == condition);
-                let part = settings.part.iter().find(|it| it.name == condition.to_lowercase());
-                all &= match (track, part) {
-                    (Some(track), _) => *track == asked.track,
-                    (None, Some(part)) => is_open(part),
-                    (None, None) => bail!("{condition} is neither a part nor a track"),
-                };
-            }
-            Ok(all)
-        };
+        let holds = |conditions: &str| settings.holds(conditions, &asked, omitted);
+        let list = FileList::new(&settings.layer, &tracked, holds).context(SETTINGS)?;
+        let dropped = Dropped::find(root, &tracked, &list.sources)?;
 
-        let files_in = |folder: &str| -> Result<Vec<&String>> {
-            let files: Vec<_> = tracked.iter().filter(|path| lies_in(path, folder)).collect();
-            if files.is_empty() {
-                bail!("lab/handout/data/handout.toml: there is no {folder}");
-            }
-            Ok(files)
-        };
-        let mut sources: BTreeMap<String, String> = BTreeMap::new();
-        let mut dropped: BTreeSet<String> = BTreeSet::new();
-        let mut editable: Vec<String> = Vec::new();
-        for layer in &settings.layer {
-            if !holds(&layer.when).context("lab/handout/data/handout.toml")? {
-                continue;
-            }
-            for kept in &layer.keep {
-                sources
-                    .extend(files_in(kept)?.into_iter().map(|path| (path.clone(), path.clone())));
-            }
-            for unwanted in &layer.drop {
-                let before = sources.len();
-                sources.retain(|path, source| {
-                    let keeps = !lies_in(path, unwanted);
-                    // What no handout has is no solution.
-                    if !keeps && layer.when != "all" {
-                        dropped.insert(source.clone());
-                    }
-                    keeps
-                });
-                if sources.len() == before {
-                    bail!("lab/handout/data/handout.toml: there is no {unwanted} to drop");
-                }
-                editable.retain(|path| !lies_in(path, unwanted));
-            }
-            for (to, from) in &layer.replace {
-                for path in files_in(from)? {
-                    let rest = &path[from.trim_end_matches('/').len()..];
-                    let to = format!("{}{rest}", to.trim_end_matches('/'));
-                    dropped.extend(sources.insert(to, path.clone()));
-                }
-            }
-            editable.extend(layer.editable.iter().cloned());
-        }
-        // A folder may be empty until learners add a file.
-        editable.retain(|path| path.ends_with('/') || sources.contains_key(path));
-
-        let mut left_out = Vec::new();
-        let mut leave_out = |source: &String, lines: &mut dyn Iterator<Item = &str>, with_file| {
-            left_out.extend(lines.map(|line| LeftOut {
-                source: source.into(),
-                line: line.trim().to_owned(),
-                with_file,
-            }));
-        };
-        let mut files = BTreeMap::new();
-        for (path, source) in &sources {
+        let (mut files, mut left_out) = (BTreeMap::new(), Vec::new());
+        for (path, source) in &list.sources {
             let mut bytes = fs::read(root.join(source)).with_context(|| source.clone())?;
             if let Ok(text) = str::from_utf8(&bytes) {
                 let (text, solution) =
                     cuts.apply(source, text, holds).with_context(|| source.clone())?;
-                leave_out(source, &mut solution.into_iter(), false);
+                left_out.extend(solution.iter().map(|line| LeftOut::new(source, line, false)));
+                let text = dropped.remove_from(path, &text);
                 let text = if path.ends_with(".md") { texts::without_make(&text) } else { text };
                 bytes = text.into_bytes();
             }
             files.insert(path.into(), File { source: source.into(), bytes });
         }
-        // What was replaced as a whole is a solution, too.
-        for source in dropped.iter().filter(|source| source.contains("/src/")) {
-            if !sources.values().any(|used| used == source)
-                && let Ok(text) = fs::read_to_string(root.join(source))
-            {
-                leave_out(source, &mut text.lines(), true);
+        for source in list.solutions() {
+            if let Ok(text) = fs::read_to_string(root.join(source)) {
+                left_out.extend(text.lines().map(|line| LeftOut::new(source, line, true)));
             }
         }
-        let list: String = editable.iter().map(|path| format!("{path}\n")).collect();
-        let list = File { source: "lab/handout/data/handout.toml".into(), bytes: list.into() };
-        files.insert(EDITABLE.into(), list);
-        let listed = |part: &&Part| is_open(part) && asked.labs.contains(&part.name);
-        let parts: Vec<Part> = settings.part.iter().filter(listed).cloned().collect();
-        if let Some(file) = files.get_mut(Path::new("README.md")) {
-            let first = parts.first().map(|part| &part.name).or(asked.labs.first());
+        let is_open =
+            |part: &Part| asked.labs.contains(&part.name) && !asked.solved.contains(&part.name);
+        let parts = settings.part.into_iter().filter(is_open).collect();
+        let mut plan =
+            Plan { parts, files, editable: list.editable, left_out, common: settings.common };
+        plan.describe_tasks(&asked);
+        Ok(plan)
+    }
+
+    /// Adds the list of editable files, and fills in the README.
+    fn describe_tasks(&mut self, asked: &Asked) {
+        let list: String = self.editable.iter().map(|path| format!("{path}\n")).collect();
+        self.files.insert(EDITABLE.into(), File { source: SETTINGS.into(), bytes: list.into() });
+        if let Some(file) = self.files.get_mut(Path::new("README.md")) {
+            let first = self.parts.first().map(|part| &part.name).or(asked.labs.first());
             let first = first.map_or("3a", String::as_str);
-            let rows: Vec<_> = parts.iter().map(|it| (&*it.name, &*it.title)).collect();
-            file.bytes = texts::readme(file.text(), &rows, first, &editable).into_bytes();
+            let rows: Vec<_> = self.parts.iter().map(|it| (&*it.name, &*it.title)).collect();
+            file.bytes = texts::readme(file.text(), &rows, first, &self.editable).into_bytes();
         }
-        Ok(Plan { parts, files, editable, left_out, common: settings.common })
     }
 
     /// Whether learners write a file.

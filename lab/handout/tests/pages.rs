@@ -41,6 +41,37 @@ fn a_handout_has_only_the_labs_that_were_asked_for() {
     }
 }
 
+/// Finds without a build what `make handout-check` would report as a compile error.
+#[test]
+fn a_handout_has_the_modules_that_it_declares() {
+    let solved = Track::ALL.map(|track| (track, plan(track, "1-5c", Some("1-5c"))));
+    for (track, plan) in plans().chain(solved) {
+        let (mut missing, mut checked) = (Vec::new(), 0);
+        for (path, file) in &plan.files {
+            let folder = match path.file_name().and_then(|name| name.to_str()) {
+                Some("lib.rs" | "main.rs" | "mod.rs") => path.with_file_name(""),
+                Some(name) if name.ends_with(".rs") => path.with_extension(""),
+                _ => continue,
+            };
+            let lines: Vec<&str> = file.text().lines().collect();
+            for pair in lines.windows(2).filter(|pair| !pair[0].starts_with("#[path")) {
+                let line = pair[1].trim_start_matches("pub(crate) ").trim_start_matches("pub ");
+                let Some(name) = line.strip_prefix("mod ").and_then(|it| it.strip_suffix(';'))
+                else {
+                    continue;
+                };
+                let files = [format!("{name}.rs"), format!("{name}/mod.rs")];
+                if !files.iter().any(|file| plan.files.contains_key(&folder.join(file))) {
+                    missing.push(format!("{} declares {name}", path.display()));
+                }
+                checked += 1;
+            }
+        }
+        assert!(missing.is_empty(), "{}: {missing:#?}", track.name());
+        assert!(checked > 200, "only {checked} declarations were found");
+    }
+}
+
 #[test]
 fn a_handout_has_the_pages_that_it_names() {
     for (track, plan) in plans() {

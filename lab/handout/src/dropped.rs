@@ -1,0 +1,251 @@
+//! Removes the lines that declare what a handout does not ship, so that dropping a file or a crate
+//! in `handout.toml` needs no cut.
+//!
+//! | dropped | removed | from |
+//! |---|---|---|
+//! | a module's file | `mod name;` and `use name::…;`, with their doc comments | the parent module |
+//! | a crate | its line among members, dependencies and profiles | manifests and `.cargo/` |
+//!
+//! The rules work on lines, and expect Rust as rustfmt writes it and one TOML entry per line. Any
+//! other mention of a dropped item, such as a call, still needs a cut.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+
+/// What the repository has and a handout lacks.
+#[derive(Debug, Default)]
+pub(crate) struct Dropped {
+    /// Modules, by the path of their file without `.rs` or `/mod.rs`.
+    modules: BTreeSet<String>,
+    /// Crates, as the workspace lists them in `members`.
+    members: BTreeSet<String>,
+    /// The package names of these crates.
+    packages: BTreeSet<String>,
+}
+
+impl Dropped {
+    /// Compares the `tracked` files of the repository with those of a handout, which are the keys
+    /// of `shipped`.
+    pub(crate) fn find(
+        root: &Path,
+        tracked: &[String],
+        shipped: &BTreeMap<String, String>,
+    ) -> Result<Dropped> {
+        let kept: BTreeSet<&str> = shipped.keys().filter_map(|path| module_of(path)).collect();
+        let modules = tracked.iter().filter_map(|path| module_of(path));
+        let modules = modules.filter(|module| !kept.contains(module)).map(str::to_owned).collect();
+        let mut dropped = Dropped { modules, ..Dropped::default() };
+
+        let workspace = setting(root, "Cargo.toml", "workspace", "members")?;
+        for member in workspace.as_array().into_iter().flatten().filter_map(toml::Value::as_str) {
+            let manifest = format!("{member}/Cargo.toml");
+            let is_shipped = match member.split_once('*') {
+                Some((folder, _)) => shipped.keys().any(|path| path.starts_with(folder)),
+                None => shipped.contains_key(&manifest),
+            };
+            if is_shipped {
+                continue;
+            }
+            dropped.members.insert(member.to_owned());
+            if tracked.contains(&manifest) {
+                let name = setting(root, &manifest, "package", "name")?;
+                dropped.packages.extend(name.as_str().map(str::to_owned));
+            }
+        }
+        Ok(dropped)
+    }
+
+    /// The text of the handout's file at `path`, without its declarations of dropped items.
+    pub(crate) fn remove_from(&self, path: &str, text: &str) -> String {
+        let lines: Vec<&str> = text.split_inclusive('\n').collect();
+        let unwanted = if let Some(module) = module_of(path) {
+            self.module_lines(module, &lines)
+        } else if path.ends_with("Cargo.toml") || path.starts_with(".cargo/") {
+            self.crate_lines(&lines)
+        } else {
+            BTreeSet::new()
+        };
+        without(&lines, &unwanted)
+    }
+
+    /// The lines of the module `parent` that declare or import a dropped child.
+    fn module_lines(&self, parent: &str, lines: &[&str]) -> BTreeSet<usize> {
+        let crate_root = parent.strip_suffix("/lib").or_else(|| parent.strip_suffix("/main"));
+        let folder = crate_root.unwrap_or(parent);
+        let declared =
+            lines.iter().filter_map(|line| item(line).strip_prefix("mod ")?.strip_suffix(';'));
+        let names: Vec<&str> =
+            declared.filter(|name| self.modules.contains(&format!("{folder}/{name}"))).collect();
+
+        let mut unwanted = BTreeSet::new();
+        for (at, line) in lines.iter().enumerate() {
+            let Some(("mod" | "use", rest)) = item(line).split_once(' ') else { continue };
+            if names.iter().any(|name| rest.split([':', ';']).next() == Some(name)) {
+                let belongs = |line: &&&str| line.starts_with("///") || line.starts_with("#[");
+                let above = lines[..at].iter().rev().take_while(belongs).count();
+                let below = lines[at..].iter().take_while(|it| !it.trim_end().ends_with(';'));
+                unwanted.extend(at - above..=at + below.count());
+            }
+        }
+        unwanted
+    }
+
+    /// The lines of a manifest, or of cargo's configuration, that are about a dropped crate.
+    fn crate_lines(&self, lines: &[&str]) -> BTreeSet<usize> {
+        let mut unwanted = BTreeSet::new();
+        let mut lists_packages = false;
+        for (at, line) in lines.iter().map(|line| line.trim()).enumerate() {
+            if line.starts_with('[') {
+                lists_packages = line.ends_with("dependencies]") || line.ends_with(".package]");
+            }
+            let key = line.split(['.', ' ']).next().unwrap_or_default();
+            let element = line.strip_prefix('"').and_then(|rest| rest.strip_suffix("\","));
+            if lists_packages && self.packages.contains(key)
+                || element.is_some_and(|folder| self.members.contains(folder))
+            {
+                unwanted.insert(at);
+            }
+        }
+        // A comment may describe several entries, so it stays as long as one of them does.
+        let is_comment = |at: &usize| lines[*at].trim_start().starts_with('#');
+        let is_entry = |at: &usize| !is_comment(at) && !["", "]"].contains(&lines[*at].trim());
+        for first in unwanted.clone() {
+            if (first..lines.len()).take_while(is_entry).all(|at| unwanted.contains(&at)) {
+                unwanted.extend((0..first).rev().take_while(is_comment));
+            }
+        }
+        unwanted
+    }
+}
+
+/// `rsm/src/timed` for `rsm/src/timed.rs` and for `rsm/src/timed/mod.rs`.
+fn module_of(path: &str) -> Option<&str> {
+    path.strip_suffix("/mod.rs").or_else(|| path.strip_suffix(".rs"))
+}
+
+/// A line of Rust without its visibility: `mod timed;` for `pub(crate) mod timed;`.
+fn item(line: &str) -> &str {
+    match line.trim_end().split_once(' ') {
+        Some((first, rest)) if first == "pub" || first.starts_with("pub(") => rest,
+        _ => line.trim_end(),
+    }
+}
+
+/// The value of `key` in a table of the manifest at `path`.
+fn setting(root: &Path, path: &str, table: &str, key: &str) -> Result<toml::Value> {
+    let text = fs::read_to_string(root.join(path)).with_context(|| path.to_owned())?;
+    let manifest: toml::Table = text.parse().with_context(|| path.to_owned())?;
+    let value = manifest.get(table).and_then(|table| table.get(key));
+    value.cloned().with_context(|| format!("{path}: [{table}] does not set `{key}`"))
+}
+
+/// Joins the lines that are not `unwanted`. A paragraph that disappears takes one of the empty
+/// lines around it along.
+fn without(lines: &[&str], unwanted: &BTreeSet<usize>) -> String {
+    let mut text = String::new();
+    for (at, line) in lines.iter().enumerate().filter(|(at, _)| !unwanted.contains(at)) {
+        let follows_gap = at > 0 && unwanted.contains(&(at - 1));
+        if !(follows_gap && *line == "\n" && (text.is_empty() || text.ends_with("\n\n"))) {
+            text += line;
+        }
+    }
+    if unwanted.last().is_some_and(|last| last + 1 == lines.len()) && text.ends_with("\n\n") {
+        text.pop();
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn dropped() -> Dropped {
+        let set = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+        Dropped {
+            modules: set(&["a/src/timed", "a/src/play/scenes"]),
+            members: set(&["cluster/kvd", "services/*"]),
+            packages: set(&["kvd", "jobs"]),
+        }
+    }
+
+    #[test]
+    fn a_dropped_module_takes_its_comment_and_its_exports_along() {
+        let source = "\
+//! The crate.
+
+/// Deadlines.
+#[doc(hidden)]
+pub mod timed;
+
+/// Stays.
+mod timed_out;
+
+pub use timed::{
+    LogTime, Timed,
+};
+pub use timed_out::TimedOut;
+
+pub(crate) use timed::tick;
+";
+        let rest = "//! The crate.\n\n/// Stays.\nmod timed_out;\n\npub use timed_out::TimedOut;\n";
+        assert_eq!(dropped().remove_from("a/src/lib.rs", source), rest);
+    }
+
+    #[test]
+    fn a_module_is_looked_up_in_the_folder_of_its_parent() {
+        let source = "mod scenes;\nmod timed;\n";
+        for (path, rest) in [
+            ("a/src/main.rs", "mod scenes;\n"),
+            ("a/src/play.rs", "mod timed;\n"),
+            ("a/src/play/mod.rs", "mod timed;\n"),
+            ("b/src/lib.rs", source),
+            ("a/src/lib.md", source),
+        ] {
+            assert_eq!(dropped().remove_from(path, source), rest, "{path}");
+        }
+    }
+
+    #[test]
+    fn a_dropped_crate_leaves_the_manifests() {
+        let source = r#"members = [
+    "raft",
+    # Servers.
+    "cluster/kvd",
+    "services/*",
+]
+
+[build]
+jobs = 2
+
+[dev-dependencies]
+kvd.workspace = true
+kvd-client.workspace = true
+
+[profile.dev.package]
+# Both are slow.
+kvd = { opt-level = 2 }
+raft.opt-level = 3
+"#;
+        let rest = r#"members = [
+    "raft",
+]
+
+[build]
+jobs = 2
+
+[dev-dependencies]
+kvd-client.workspace = true
+
+[profile.dev.package]
+# Both are slow.
+raft.opt-level = 3
+"#;
+        for path in ["Cargo.toml", "a/Cargo.toml", ".cargo/config.toml"] {
+            assert_eq!(dropped().remove_from(path, source), rest, "{path}");
+        }
+        assert_eq!(dropped().remove_from("clippy.toml", source), source);
+    }
+}

@@ -1,0 +1,102 @@
+//! The layers of `lab/handout/data/handout.toml`, which decide what files a handout has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail};
+use serde::Deserialize;
+
+use crate::plan::lies_in;
+
+/// Changes of the file list. Layers are applied in order.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Layer {
+    /// Conditions as in those of a region.
+    when: String,
+    /// Files and folders of the repository that the handout has under the same path.
+    #[serde(default)]
+    keep: Vec<String>,
+    /// Files and folders of the handout that are taken out again.
+    #[serde(default)]
+    drop: Vec<String>,
+    /// By path in the handout: the file or folder of the repository whose content it has.
+    #[serde(default)]
+    replace: BTreeMap<String, String>,
+    /// Files and folders that learners write. Grading takes these from a submission, and no others.
+    #[serde(default)]
+    editable: Vec<String>,
+}
+
+/// The files of a handout, without their content.
+#[derive(Debug, Default)]
+pub(crate) struct FileList {
+    /// By path in the handout: the file of the repository that it is made of.
+    pub(crate) sources: BTreeMap<String, String>,
+    /// Files and folders that learners write.
+    pub(crate) editable: Vec<String>,
+    /// Files of the repository that were replaced, or that only some handouts drop.
+    withheld: BTreeSet<String>,
+}
+
+impl FileList {
+    /// Applies the layers whose conditions hold to the `tracked` files of the repository.
+    pub(crate) fn new(
+        layers: &[Layer],
+        tracked: &[String],
+        holds: impl Fn(&str) -> Result<bool>,
+    ) -> Result<FileList> {
+        let mut list = FileList::default();
+        for layer in layers {
+            if holds(&layer.when)? {
+                list.apply(layer, tracked)?;
+            }
+        }
+        // A folder may be empty until learners add a file.
+        list.editable.retain(|path| path.ends_with('/') || list.sources.contains_key(path));
+        Ok(list)
+    }
+
+    fn apply(&mut self, layer: &Layer, tracked: &[String]) -> Result<()> {
+        let files_in = |folder: &str| -> Result<Vec<&String>> {
+            let files: Vec<_> = tracked.iter().filter(|path| lies_in(path, folder)).collect();
+            if files.is_empty() {
+                bail!("there is no {folder}");
+            }
+            Ok(files)
+        };
+        for kept in &layer.keep {
+            let files = files_in(kept)?.into_iter();
+            self.sources.extend(files.map(|path| (path.clone(), path.clone())));
+        }
+        for unwanted in &layer.drop {
+            let before = self.sources.len();
+            self.sources.retain(|path, source| {
+                let keeps = !lies_in(path, unwanted);
+                // What no handout has is no solution.
+                if !keeps && layer.when != "all" {
+                    self.withheld.insert(source.clone());
+                }
+                keeps
+            });
+            if self.sources.len() == before {
+                bail!("there is no {unwanted} to drop");
+            }
+            self.editable.retain(|path| !lies_in(path, unwanted));
+        }
+        for (to, from) in &layer.replace {
+            for path in files_in(from)? {
+                let rest = &path[from.trim_end_matches('/').len()..];
+                let to = format!("{}{rest}", to.trim_end_matches('/'));
+                self.withheld.extend(self.sources.insert(to, path.clone()));
+            }
+        }
+        self.editable.extend(layer.editable.iter().cloned());
+        Ok(())
+    }
+
+    /// The sources that are withheld as a whole. They count as solutions, like the lines of a task.
+    pub(crate) fn solutions(&self) -> impl Iterator<Item = &String> {
+        let is_unused = |source: &&String| !self.sources.values().any(|used| used == *source);
+        self.withheld.iter().filter(|source| source.contains("/src/")).filter(is_unused)
+    }
+}
