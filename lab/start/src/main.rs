@@ -8,7 +8,7 @@ fn main() -> ExitCode {
     let mut arguments = std::env::args_os().skip(1).peekable();
     let only_build = arguments.next_if(|first| first == "--build").is_some();
     let name = arguments.next().unwrap_or_default().to_string_lossy().into_owned();
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let mut cargo = lab::binaries::cargo();
     cargo.args(["build", "--quiet", "--message-format=json-render-diagnostics"]);
     cargo.args(["--package", &name, "--bin", &name]);
     let program = match lab_start::build(&mut cargo, &format!("the program {name}")) {
