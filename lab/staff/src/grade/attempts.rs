@@ -52,23 +52,7 @@ pub fn read<'a>(
             return Err(most_likely.map_or(anyhow!("has no files"), |(problem, _)| problem));
         }
     };
-    let digest = |chosen: &Chosen| chosen.versions.last().map(|it| it.submission.digest());
-    for (other, it) in readable {
-        let is_earlier = it.label.student == newest.label.student
-            && it.label.attempt.is_some()
-            && it.label.attempt < newest.label.attempt;
-        if digest(&other) == digest(&chosen) {
-            continue;
-        }
-        if !is_earlier {
-            bail!(
-                "is there several times, with different code: {}, {}. Send or grade only one",
-                it.path.display(),
-                newest.path.display()
-            );
-        }
-        chosen.notes.push(format!("The newest attempt is graded, and not {}.", it.name()));
-    }
+    pass_over(readable, &mut chosen, newest)?;
     for (problem, it) in unreadable {
         match may_have_code(it) {
             true => chosen.notes.push(format!("{} is not graded: it {problem:#}.", it.name())),
@@ -86,6 +70,31 @@ pub fn read<'a>(
         }
     }
     Ok((chosen, newest))
+}
+
+/// Notes the `others` that are earlier attempts than `newest`, which has the `chosen` code.
+///
+/// # Errors
+/// If one of them has different code and is not known to be earlier.
+fn pass_over(others: Vec<(Chosen, &Sent)>, chosen: &mut Chosen, newest: &Sent) -> Result<()> {
+    let digest = |chosen: &Chosen| chosen.versions.last().map(|it| it.submission.digest());
+    for (other, it) in others {
+        let is_earlier = it.label.student == newest.label.student
+            && it.label.attempt.is_some()
+            && it.label.attempt < newest.label.attempt;
+        if digest(&other) == digest(chosen) {
+            continue;
+        }
+        if !is_earlier {
+            bail!(
+                "is there several times, with different code: {}, {}. Send or grade only one",
+                it.path.display(),
+                newest.path.display()
+            );
+        }
+        chosen.notes.push(format!("The newest attempt is graded, and not {}.", it.name()));
+    }
+    Ok(())
 }
 
 fn may_have_code(sent: &Sent) -> bool {

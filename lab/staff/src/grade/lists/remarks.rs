@@ -10,6 +10,7 @@ use crate::grade::class::Class;
 use crate::grade::penalty;
 use crate::grade::report::Status;
 use crate::grade::results::{Counted, Results};
+use crate::grade::roster::Roster;
 
 impl Lists<'_> {
     /// Names that do not match, students without a submission, and settings that contradict.
@@ -22,30 +23,7 @@ impl Lists<'_> {
     ) -> Vec<String> {
         let mut remarks = Vec::new();
         if let Some(roster) = &self.course.roster {
-            for Row { member, .. } in rows.iter().filter(|row| row.member.person.is_none()) {
-                let keys = roster.find(&member.name).into_iter().map(|at| &roster.people[at].key);
-                let problem = match names(keys) {
-                    keys if keys.is_empty() => "is not in the roster".to_owned(),
-                    keys => format!("may be several students of the roster ({keys})"),
-                };
-                remarks.push(format!(
-                    "{} {problem}, and has no points in {GRADEBOOK}. Put the name into a column \
-                     `alias` of the roster.",
-                    member.name
-                ));
-            }
-            // By repository: its first student, and the name under which that one is graded.
-            let mut owners = BTreeMap::new();
-            let people = roster.people.iter().enumerate();
-            for (at, person) in people.filter(|(_, person)| !person.repository.is_empty()) {
-                let graded_as = class.of_person(at).first().map(|member| &member.graded_as);
-                let (one, team) =
-                    *owners.entry(&person.repository).or_insert((&person.key, graded_as));
-                if team != graded_as {
-                    let two = &person.key;
-                    remarks.push(format!("{one} and {two} have one repository, and are no team."));
-                }
-            }
+            remarks.extend(about_roster(roster, class, rows));
         }
         let missing =
             names(rows.iter().filter(|row| row.counted.is_none()).map(|it| &it.member.name));
@@ -83,20 +61,54 @@ impl Lists<'_> {
                 Some(_) => {}
             }
         }
-        let keys = rows.iter().filter_map(|row| Some(&row.counted?.report.key));
-        let keys: BTreeSet<&String> = keys.filter(|key| !key.is_empty()).collect();
-        if keys.len() > 1 {
-            let with = |key: &String| {
-                let rows =
-                    rows.iter().filter(|it| it.counted.is_some_and(|it| it.report.key == *key));
-                rows.map(|row| &row.member.name).collect::<Vec<_>>()
-            };
-            let fewest = keys.into_iter().map(with).min_by_key(Vec::len).unwrap_or_default();
-            let fewest = names(fewest.into_iter());
-            remarks.push(format!("Graded with another key than the others: {fewest}"));
-        }
+        remarks.extend(about_keys(rows));
         remarks
     }
+}
+
+/// Names that match no student or several, and repositories that belong to more than one team.
+fn about_roster(roster: &Roster, class: &Class, rows: &[Row]) -> Vec<String> {
+    let mut remarks = Vec::new();
+    for Row { member, .. } in rows.iter().filter(|row| row.member.person.is_none()) {
+        let keys = roster.find(&member.name).into_iter().map(|at| &roster.people[at].key);
+        let problem = match names(keys) {
+            keys if keys.is_empty() => "is not in the roster".to_owned(),
+            keys => format!("may be several students of the roster ({keys})"),
+        };
+        remarks.push(format!(
+            "{} {problem}, and has no points in {GRADEBOOK}. Put the name into a column \
+             `alias` of the roster.",
+            member.name
+        ));
+    }
+    // By repository: its first student, and the name under which that one is graded.
+    let mut owners = BTreeMap::new();
+    let people = roster.people.iter().enumerate();
+    for (at, person) in people.filter(|(_, person)| !person.repository.is_empty()) {
+        let graded_as = class.of_person(at).first().map(|member| &member.graded_as);
+        let (one, team) = *owners.entry(&person.repository).or_insert((&person.key, graded_as));
+        if team != graded_as {
+            let two = &person.key;
+            remarks.push(format!("{one} and {two} have one repository, and are no team."));
+        }
+    }
+    remarks
+}
+
+/// If several secret keys were used, names those who were graded with the rarest one.
+fn about_keys(rows: &[Row]) -> Option<String> {
+    let keys = rows.iter().filter_map(|row| Some(&row.counted?.report.key));
+    let keys: BTreeSet<&String> = keys.filter(|key| !key.is_empty()).collect();
+    if keys.len() < 2 {
+        return None;
+    }
+    let with = |key: &String| {
+        let rows = rows.iter().filter(|it| it.counted.is_some_and(|it| it.report.key == *key));
+        rows.map(|row| &row.member.name).collect::<Vec<_>>()
+    };
+    let fewest = keys.into_iter().map(with).min_by_key(Vec::len).unwrap_or_default();
+    let fewest = names(fewest.into_iter());
+    Some(format!("Graded with another key than the others: {fewest}"))
 }
 
 /// The submissions without a grade or with a note, and their number.
