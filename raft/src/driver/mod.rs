@@ -69,8 +69,8 @@ pub use members::{Change, ChangeError};
 pub use methods::{
     AppendEntries, ChangeMembers, InstallSnapshot, ListMembers, RequestVote, TimeoutNow,
 };
-use persistence::Loaded;
 pub use persistence::{CorruptState, SavedHeader, read_log, read_snapshot};
+use persistence::{Loaded, Records};
 use reads::{Ended, Reads};
 use saving::Saving;
 use shared::{Contradictions, OwnSnapshots, Shared, State, rng};
@@ -301,26 +301,11 @@ impl Raft {
             _ => return Err(Error::NotAMember { me, peers: most }),
         };
         marks::declare();
-        let Loaded { saved, torn, records } = persistence::load(&persister)?;
-        let commands = saved.entries.iter().map(|entry| &entry.command);
-        let for_service =
-            |command: &&Command| directory.is_none() || Member::decode(command).is_none();
-        check(&mut commands.filter(for_service)).map_err(Error::Unreadable)?;
-        let whole = saved.entries.len();
         let members = directory.as_ref().map(|directory| Members::of(&directory.first));
         let servers = members.map_or(peers.len(), |members| members.voters.len() as usize);
         let servers = u32::try_from(servers).unwrap_or(u32::MAX);
         let config = Config { members, ..tuning.config(id, servers) };
-        let mut node =
-            Node::restore(config, saved, Time::ZERO, &mut rng).map_err(CorruptState::from)?;
-        if persister.release_snapshot() {
-            drop(node.release_snapshot());
-        }
-        if torn {
-            DiskMark::TornWrite.reach();
-            events::dropped_torn_record(&labrt::Node::current(), id);
-            persister.write(Write { keep_records: Some(whole), ..Write::default() })?;
-        }
+        let (node, records) = Raft::restore(&persister, config, check)?;
         let home = labrt::Node::current();
         let observers = Observers::of(&home, &node);
         let (delivery, applied) = Delivery::new();
@@ -366,6 +351,33 @@ impl Raft {
         let writing = Arc::clone(&shared);
         labrt::spawn_named("raft-disk", move || writing.run_writer());
         Ok((Raft { shared }, applied))
+    }
+
+    /// Rebuilds the core from the disk, if the service's `check` accepts the saved commands, and
+    /// removes a record whose write a crash has interrupted.
+    fn restore(
+        persister: &Persister,
+        config: Config,
+        check: &mut dyn FnMut(&mut dyn Iterator<Item = &Command>) -> Result<(), String>,
+    ) -> Result<(Node, Records), Error> {
+        let Loaded { saved, torn, records } = persistence::load(persister)?;
+        let (id, has_fixed_members) = (config.id, config.members.is_none());
+        let commands = saved.entries.iter().map(|entry| &entry.command);
+        let for_service =
+            |command: &&Command| has_fixed_members || Member::decode(command).is_none();
+        check(&mut commands.filter(for_service)).map_err(Error::Unreadable)?;
+        let whole = saved.entries.len();
+        let mut node =
+            Node::restore(config, saved, Time::ZERO, &mut rng).map_err(CorruptState::from)?;
+        if persister.release_snapshot() {
+            drop(node.release_snapshot());
+        }
+        if torn {
+            DiskMark::TornWrite.reach();
+            events::dropped_torn_record(&labrt::Node::current(), id);
+            persister.write(Write { keep_records: Some(whole), ..Write::default() })?;
+        }
+        Ok((node, records))
     }
 
     /// Proposes a command (§5.3), without waiting for the disk or the followers. `Ok` means only
