@@ -11,7 +11,7 @@ use std::path::Path;
 use anyhow::{Result, bail};
 
 pub(crate) use built::share_runs_folder;
-pub use built::{Binary, Built, Test, absolute};
+pub use built::{Binary, Built, Test, absolute, divert_runs};
 pub use profiles::OPTIMISED;
 pub(crate) use profiles::{QUICK, profile_for};
 pub use project::{cargo, crates, mark_versions, workspace};

@@ -14,7 +14,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use clap::ArgAction;
 use events::Format;
 use runner::Cause;
 use serde::{Deserialize, Serialize};
@@ -22,8 +21,8 @@ use serde::{Deserialize, Serialize};
 use crate::binaries::Test;
 use crate::causes::Failure;
 use crate::drive::{End, Interrupts, Listener, Outcome, Plan, drive};
-use crate::options::{jobs_or_cores, minutes, number, yes_or_no};
-use crate::{SILENCE_TIMEOUT, Which, code, programs};
+use crate::options::{jobs_or_cores, minutes, number};
+use crate::{SILENCE_TIMEOUT, Which, code};
 
 #[derive(clap::Args)]
 pub struct Hunt {
@@ -41,9 +40,8 @@ pub struct Hunt {
     /// The file with the known failures; new ones are added to it
     #[arg(long, default_value = "seeds.jsonl")]
     file: PathBuf,
-    /// no: skip the first step, which plants a bug and checks that the tests find it
-    #[arg(long, action = ArgAction::Set, default_value = "yes", value_parser = yes_or_no)]
-    canary: bool,
+    #[command(flatten)]
+    canary: crate::extras::Canary,
 }
 
 /// The number of seeds that are kept for one test and cause. More would show nothing new.
@@ -147,13 +145,7 @@ pub fn hunt(asked: &Hunt) -> Result<bool> {
     let mut database = Database::read(&asked.file)?;
     let tests = build.tests(asked.which.test.as_deref())?;
     let interrupts = Interrupts::catch()?;
-    if asked.canary {
-        let canary = ["canary", "--jobs", &jobs.to_string()].map(Into::into);
-        // An interrupt reaches both programs.
-        if !matches!(programs::start("staff", canary)?, Some(0) | None) {
-            bail!("--canary no leaves this step out");
-        }
-    }
+    asked.canary.run(jobs)?;
     let begin = labrt::now();
     let left = || asked.minutes.saturating_sub(begin.elapsed());
     let run = |test: &Test, seeds: (u64, u64)| -> Result<(Found, End)> {
@@ -170,25 +162,10 @@ pub fn hunt(asked: &Hunt) -> Result<bool> {
         Ok((found, end))
     };
 
-    let (mut failing, mut runs) = (0, 0);
-    for at in 0..database.known.len() {
-        let Known { failure, fixed, .. } = &database.known[at];
-        let is_it = |test: &&Test| test.package == failure.package && test.name() == failure.test;
-        let Some(test) = tests.iter().find(is_it) else { continue };
-        let (found, end) = run(test, (failure.seed, failure.seed + 1))?;
-        match (found.failures.first(), fixed) {
-            _ if end != End::Complete => return finish(asked, end, failing, runs),
-            (Some(now), None) => println!("STILL FAILS {}", now.line()),
-            (Some(now), Some(code)) => println!("REGRESSION since {code}: {}", now.line()),
-            (None, Some(_)) => {}
-            (None, None) => {
-                println!("fixed: {}", failure.line());
-                database.known[at].fixed = Some(code::version().unwrap_or_else(|| "?".to_owned()));
-                database.write()?;
-            }
-        }
-        failing += found.failures.len();
-        runs += found.runs;
+    let mut count = Count::default();
+    let end = run_known(&mut database, &tests, run, &mut count)?;
+    if end != End::Complete {
+        return finish(asked, end, count);
     }
 
     let first = asked.first.unwrap_or_else(|| 1_000_000 * labrt::random_range(1..1_000_000));
@@ -206,8 +183,7 @@ pub fn hunt(asked: &Hunt) -> Result<bool> {
         candidate.runs += found.runs;
         // Runs that ended their process have no CPU time.
         candidate.cpu_s += found.cpu_s.max(turn.elapsed().as_secs_f64());
-        runs += found.runs;
-        failing += found.failures.len();
+        count.add(&found);
         for failure in found.failures {
             if candidate.causes.insert(failure.cause()) {
                 println!("FAIL {}", failure.line());
@@ -215,7 +191,7 @@ pub fn hunt(asked: &Hunt) -> Result<bool> {
             database.add(failure)?;
         }
         if ended != End::Complete {
-            return finish(asked, ended, failing, runs);
+            return finish(asked, ended, count);
         }
         if found.runs == 0 {
             candidates.remove(best);
@@ -223,11 +199,39 @@ pub fn hunt(asked: &Hunt) -> Result<bool> {
     }
 }
 
+/// Runs each known failure of these `tests` again, and marks those that pass now as fixed.
+fn run_known(
+    database: &mut Database,
+    tests: &[Test],
+    run: impl Fn(&Test, (u64, u64)) -> Result<(Found, End)>,
+    count: &mut Count,
+) -> Result<End> {
+    for at in 0..database.known.len() {
+        let Known { failure, fixed, .. } = &database.known[at];
+        let is_it = |test: &&Test| test.package == failure.package && test.name() == failure.test;
+        let Some(test) = tests.iter().find(is_it) else { continue };
+        let (found, end) = run(test, (failure.seed, failure.seed + 1))?;
+        match (found.failures.first(), fixed) {
+            _ if end != End::Complete => return Ok(end),
+            (Some(now), None) => println!("STILL FAILS {}", now.line()),
+            (Some(now), Some(code)) => println!("REGRESSION since {code}: {}", now.line()),
+            (None, Some(_)) => {}
+            (None, None) => {
+                println!("fixed: {}", failure.line());
+                database.known[at].fixed = Some(code::version().unwrap_or_else(|| "?".to_owned()));
+                database.write()?;
+            }
+        }
+        count.add(&found);
+    }
+    Ok(End::Complete)
+}
+
 fn candidate(test: &Test, next: u64) -> Candidate {
     Candidate { test: test.clone(), next, runs: 0, cpu_s: 0.0, causes: BTreeSet::new() }
 }
 
-fn finish(asked: &Hunt, end: End, failing: usize, runs: u64) -> Result<bool> {
+fn finish(asked: &Hunt, end: End, Count { failing, runs }: Count) -> Result<bool> {
     if end == End::Interrupted {
         println!("interrupted");
     }
@@ -237,6 +241,20 @@ fn finish(asked: &Hunt, end: End, failing: usize, runs: u64) -> Result<bool> {
         _ => println!("FAIL: {failing} of {runs} runs; {} has their seeds", asked.file.display()),
     }
     Ok(failing == 0 && runs > 0)
+}
+
+/// The runs of the whole hunt.
+#[derive(Clone, Copy, Default)]
+struct Count {
+    failing: usize,
+    runs: u64,
+}
+
+impl Count {
+    fn add(&mut self, turn: &Found) {
+        self.failing += turn.failures.len();
+        self.runs += turn.runs;
+    }
 }
 
 /// Collects the runs of one turn.

@@ -11,6 +11,7 @@ pub mod chunks;
 pub mod code;
 mod determinism;
 pub mod drive;
+mod extras;
 mod failures;
 mod figure;
 mod folder;
@@ -42,7 +43,7 @@ pub mod share {
 }
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -78,11 +79,6 @@ enum Command {
     Sweep(sweep::Sweep),
     /// Repeat one run, and save its log, its trace and a timeline in target/lab
     Replay(replay::Replay),
-    /// Render the recordings of a real cluster (kvd --record) as a page
-    Page {
-        /// The folder with the recordings
-        folder: PathBuf,
-    },
     /// Open a page on which you break a cluster, and see at once what happens
     Play {
         #[command(flatten)]
@@ -105,28 +101,8 @@ enum Command {
     },
     /// Visit every run of a small Raft group, with all orders of messages, timeouts and crashes
     Explore(programs::Options),
-    /// Plant the bugs of the gallery, one at a time, and print which ones the lab tests catch
-    Gallery(programs::Options),
-    /// Check that tests still reach the cases for which they exist (lab/marks.txt)
-    CheckMarks(programs::Options),
-    /// Measure the cost of a simulated RPC in each part: CPU time, instructions, allocations
-    Bench(programs::Options),
-    /// Write a copy of the labs without the solutions, for learners
-    Handout(programs::Options),
-    /// Grade submissions: build each on a clean tree and run the tests under secret seeds
-    Grade(programs::Options),
-    /// Create a replicated service with tests: in services/NAME, or in NAME outside this workspace
-    NewService {
-        /// Lower-case letters, digits and _
-        name: String,
-        /// Where the crates of the labs are: a URL for git, or a folder; default: where this
-        /// program was installed from
-        #[arg(long)]
-        from: Option<String>,
-        /// Give the service deadlines and queries; a running service cannot get deadlines later
-        #[arg(long)]
-        timed: bool,
-    },
+    #[command(flatten)]
+    Extra(extras::Command),
     /// Print the seeds under which a test was graded, once their key is published
     Seeds(seeds::SeedsArgs),
     /// Run the known failures again, then new seeds until the time is up
@@ -188,7 +164,7 @@ fn execute(command: Command) -> Result<ExitCode> {
     match command {
         Command::Test(asked) => test::test(&asked).map(verdict),
         Command::Watch { arguments } => watch::watch(&arguments).map(done),
-        Command::Check => check::check(std::path::Path::new(".")).map(verdict),
+        Command::Check => check::check(Path::new(".")).map(verdict),
         Command::Sweep(asked) => {
             if let Some(folder) = &asked.folder {
                 // Only all parts together have a verdict: see `lab merge`.
@@ -205,11 +181,6 @@ fn execute(command: Command) -> Result<ExitCode> {
             })
         }
         Command::Replay(asked) => replay::replay(&asked).map(verdict),
-        Command::Page { folder } => {
-            let page = view::draw_recordings(&folder)?;
-            println!("{}", page.display());
-            Ok(ExitCode::SUCCESS)
-        }
         Command::Play { mut which, port } => {
             if which.lab.is_empty() && matches!(Selection::all(), Selection::Parts(_)) {
                 which.lab = "3a".to_owned(); // the tests of raft
@@ -228,37 +199,33 @@ fn execute(command: Command) -> Result<ExitCode> {
                 _ => verdict(passed),
             })
         }
-        Command::Gallery(options) => programs::run("staff", &["gallery"], options),
-        Command::CheckMarks(options) => programs::run("staff", &["check-marks"], options),
-        Command::Bench(options) => programs::run("staff", &["bench"], options),
-        Command::Handout(options) => programs::run("staff", &["handout"], options),
-        Command::Grade(options) => programs::run("staff", &["grade"], options),
-        Command::NewService { name, from, timed } => {
-            service::new_service(&name, from.as_deref(), timed).map(done)
-        }
+        Command::Extra(command) => extras::execute(command),
         Command::Seeds(args) => seeds::print(&args).map(done),
         Command::Hunt(asked) => hunt::hunt(&asked).map(verdict),
-        Command::Merge { reports, json } => {
-            let read = |path: &PathBuf| Ok((path.display().to_string(), Report::read(path)?));
-            let Reports { reports, missing } = match &*reports {
-                [folder] if folder.is_dir() => folder::read(folder)?,
-                files => Reports {
-                    reports: files.iter().map(read).collect::<Result<_>>()?,
-                    missing: Vec::new(),
-                },
-            };
-            let mut sum = Report::merge(reports)?;
-            sum.complete &= missing.is_empty();
-            print!("{}", sum.text());
-            if !missing.is_empty() {
-                println!("MISSING: part {}", folder::names(&missing));
-            }
-            if let Some(path) = json {
-                sum.write(&path)?;
-            }
-            Ok(verdict(sum.is_pass() && missing.is_empty()))
-        }
+        Command::Merge { reports, json } => merge(&reports, json.as_deref()).map(verdict),
     }
+}
+
+/// Prints the sum of the reports in these files, or in one folder, and writes it to `json`. Returns
+/// whether the whole sweep has passed.
+fn merge(paths: &[PathBuf], json: Option<&Path>) -> Result<bool> {
+    let read = |path: &PathBuf| Ok((path.display().to_string(), Report::read(path)?));
+    let Reports { reports, missing } = match paths {
+        [folder] if folder.is_dir() => folder::read(folder)?,
+        files => {
+            Reports { reports: files.iter().map(read).collect::<Result<_>>()?, missing: Vec::new() }
+        }
+    };
+    let mut sum = Report::merge(reports)?;
+    sum.complete &= missing.is_empty();
+    print!("{}", sum.text());
+    if !missing.is_empty() {
+        println!("MISSING: part {}", folder::names(&missing));
+    }
+    if let Some(path) = json {
+        sum.write(path)?;
+    }
+    Ok(sum.is_pass() && missing.is_empty())
 }
 
 fn check_seeds(option: &str, first: u64, count: u64) -> Result<()> {

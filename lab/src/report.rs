@@ -269,6 +269,19 @@ impl Report {
     /// for each test; the total.
     pub fn text(&self) -> String {
         let mut text = String::new();
+        self.write_causes(&mut text);
+        if !text.is_empty() {
+            text.push('\n');
+        }
+        self.write_tests(&mut text);
+        if !self.marks.is_empty() {
+            self.write_marks(&mut text);
+        }
+        self.write_total(&mut text);
+        text
+    }
+
+    fn write_causes(&self, text: &mut String) {
         // Writing to a string cannot fail.
         for (cause, failures) in by_cause(&self.failures) {
             let _ = writeln!(text, "\n{} × {cause}", failures.len());
@@ -288,9 +301,9 @@ impl Report {
             }
             let _ = writeln!(text, "    {}", self.replay_command(first));
         }
-        if !text.is_empty() {
-            text.push('\n');
-        }
+    }
+
+    fn write_tests(&self, text: &mut String) {
         let width = self.tests.iter().map(|test| test.test.len()).max().unwrap_or(0);
         for test in &self.tests {
             let _ = write!(text, "{:width$}  {:>6} runs", test.test, test.runs);
@@ -302,26 +315,26 @@ impl Report {
             }
             let _ = writeln!(text, "; {} RPCs, {:.1} s virtual", test.rpcs, test.virtual_s);
         }
-        if !self.marks.is_empty() {
-            let never: Vec<&str> = self
-                .marks
-                .iter()
-                .filter(|(_, count)| **count == 0)
-                .map(|it| it.0.as_str())
-                .collect();
-            let (all, reached) = (self.marks.len(), self.marks.len() - never.len());
-            let _ = writeln!(
-                text,
-                "{reached} of {all} marks reached{}",
-                if never.is_empty() { "" } else { "; never:" }
-            );
-            for name in never.iter().take(SHOWN_MARKS) {
-                let _ = writeln!(text, "    {name}");
-            }
-            if let Some(more @ 1..) = never.len().checked_sub(SHOWN_MARKS) {
-                let _ = writeln!(text, "    and {more} more: {} lists all", typed("json", "FILE"));
-            }
+    }
+
+    fn write_marks(&self, text: &mut String) {
+        let never: Vec<&str> =
+            self.marks.iter().filter(|(_, count)| **count == 0).map(|it| it.0.as_str()).collect();
+        let (all, reached) = (self.marks.len(), self.marks.len() - never.len());
+        let _ = writeln!(
+            text,
+            "{reached} of {all} marks reached{}",
+            if never.is_empty() { "" } else { "; never:" }
+        );
+        for name in never.iter().take(SHOWN_MARKS) {
+            let _ = writeln!(text, "    {name}");
         }
+        if let Some(more @ 1..) = never.len().checked_sub(SHOWN_MARKS) {
+            let _ = writeln!(text, "    and {more} more: {} lists all", typed("json", "FILE"));
+        }
+    }
+
+    fn write_total(&self, text: &mut String) {
         let (runs, passed) = (self.runs(), self.passed());
         let (low, high) = wilson(passed, runs);
         let rate = if runs == 0 { 0.0 } else { passed as f64 / runs as f64 };
@@ -349,7 +362,6 @@ impl Report {
             let _ = write!(text, "; {:.0} RPCs per CPU second", rpcs / cpu);
         }
         text.push('\n');
-        text
     }
 
     fn replay_command(&self, failure: &Failure) -> String {

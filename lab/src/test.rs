@@ -14,7 +14,8 @@ use anyhow::Result;
 use runner::{Backend, Mode, Settings};
 
 use crate::binaries::{
-    Binary, Selection, Test, absolute, cargo, profile_for, remove_repetitions, share_runs_folder,
+    Binary, Selection, Test, absolute, cargo, divert_runs, profile_for, remove_repetitions,
+    share_runs_folder,
 };
 use crate::failures::{self, Failure};
 use crate::last_run::{Begun, LastRun};
@@ -151,14 +152,7 @@ pub fn test(asked: &Asked) -> Result<bool> {
     if asked.seeds.is_some() && !is_whole {
         remove_repetitions(&mut tests);
     }
-    let mut jobs = Vec::new();
-    for binaries in built.binaries.chunk_by(|a, b| a.package == b.package) {
-        let processes = binaries.iter().filter_map(|binary| {
-            let selected: Vec<&Test> = tests.iter().filter(|it| it.binary == binary.path).collect();
-            (!selected.is_empty()).then(|| process(binary, &selected, is_whole, asked, &settings))
-        });
-        jobs.push(Job { name: binaries[0].package.clone(), processes: processes.collect() });
-    }
+    let mut jobs = jobs_by_package(&built.binaries, &tests, is_whole, asked, &settings);
     let is_brief = is_whole && matches!(selection, Selection::Workspace) && jobs.len() > 1;
     if built.library && is_whole {
         // Only cargo can run the tests in the documentation.
@@ -255,9 +249,27 @@ const SHRINK: Duration = Duration::from_secs(3);
 /// A part that has passed under so many seeds is done.
 const ENOUGH: u64 = 100;
 
-/// The packages that test the test framework, by making runs fail. The files of those runs go to a
-/// folder of their own, so that `target/lab` holds only real failures.
+/// The packages that test the test framework, by making runs fail.
 const FAIL_ON_PURPOSE: [&str; 5] = ["compat", "lab", "raftcheck", "runner", "tester"];
+
+/// One job for each package, with a process for each of its `binaries` that has any of the `tests`.
+fn jobs_by_package(
+    binaries: &[Binary],
+    tests: &[Test],
+    is_whole: bool,
+    asked: &Asked,
+    settings: &Settings,
+) -> Vec<Job> {
+    let mut jobs = Vec::new();
+    for binaries in binaries.chunk_by(|a, b| a.package == b.package) {
+        let processes = binaries.iter().filter_map(|binary| {
+            let selected: Vec<&Test> = tests.iter().filter(|it| it.binary == binary.path).collect();
+            (!selected.is_empty()).then(|| process(binary, &selected, is_whole, asked, settings))
+        });
+        jobs.push(Job { name: binaries[0].package.clone(), processes: processes.collect() });
+    }
+    jobs
+}
 
 fn process(
     binary: &Binary,
@@ -276,7 +288,7 @@ fn process(
     }
     asked.set_variables(&mut command, settings);
     if FAIL_ON_PURPOSE.contains(&binary.package.as_str()) {
-        command.env("LAB_RUNS", absolute(&runner::runs_folder().with_file_name("self-tests/lab")));
+        divert_runs(&mut command);
     }
     let name = format!("{} ({})", binary.package, binary.path.display());
     Process { name, command, tests: selected.iter().map(|test| test.path.clone()).collect() }

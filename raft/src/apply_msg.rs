@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::types::Snapshot;
 use crate::types::{Command, Index, Term};
 
 /// One message on the apply channel. Each command comes once, in index order. A snapshot replaces
@@ -28,16 +27,6 @@ impl ApplyMsg {
     pub fn index(&self) -> Index {
         match self {
             ApplyMsg::Command { index, .. } | ApplyMsg::Snapshot { index, .. } => *index,
-        }
-    }
-}
-
-impl From<Snapshot> for ApplyMsg {
-    fn from(snapshot: Snapshot) -> ApplyMsg {
-        ApplyMsg::Snapshot {
-            index: snapshot.last.index,
-            term: snapshot.last.term,
-            data: snapshot.data,
         }
     }
 }

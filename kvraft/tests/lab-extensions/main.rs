@@ -1,10 +1,14 @@
 //! Tests that belong to no part of the course: `make test-4c` need not compile them.
 
+#[path = "../lab/append/harness.rs"]
+mod append_harness;
 mod distant;
+#[allow(dead_code, reason = "tests/lab uses the rest")]
 #[path = "../lab/harness.rs"]
 mod harness;
 mod reads;
 mod regressions;
+mod running;
 mod sessions;
 mod slow_disk;
 mod traced;

@@ -10,12 +10,8 @@ use tester::{assert_eq, lab_test};
 
 use crate::harness::Servers;
 
-fn read_index(servers: usize) -> Servers {
-    Servers { reads: Reads::ReadIndex, ..Servers::new(servers) }
-}
-
 fn generic(test: &GenericTest) {
-    test.run_append(&Servers { reads: Reads::ReadIndex, ..Servers::of(test) }.set_up().0);
+    test.run_append(&Servers::of(test).set_up_reading(Reads::ReadIndex).0);
 }
 
 /// Five clients, with leaders that are cut off, and restarted.
@@ -50,7 +46,7 @@ fn read_index_with_everything_and_shared_keys() {
 #[test]
 fn read_index_writes_nothing() {
     lab_test!(|| {
-        let (h, running) = read_index(3).set_up();
+        let (h, running) = Servers::new(3).set_up_reading(Reads::ReadIndex);
         h.cluster().begin("Test: Gets without log entries");
         let ck = h.make_clerk();
         h.put(&ck, "k", "v");
@@ -71,7 +67,7 @@ fn read_index_writes_nothing() {
 #[test]
 fn a_new_leader_serves_no_stale_read() {
     lab_test!(|| {
-        let (h, running) = read_index(3).set_up();
+        let (h, running) = Servers::new(3).set_up_reading(Reads::ReadIndex);
         let group = h.cluster().group(0);
         h.cluster().begin("Test: a new leader's first read");
         let ck = h.make_clerk();
@@ -100,7 +96,7 @@ fn a_new_leader_serves_no_stale_read() {
 fn a_deposed_leader_serves_no_stale_read() {
     lab_test!(|| {
         let tuning = Some(raft::Tuning::paper());
-        let (h, running) = Servers { tuning, ..read_index(5) }.set_up();
+        let (h, running) = Servers { tuning, ..Servers::new(5) }.set_up_reading(Reads::ReadIndex);
         let group = h.cluster().group(0);
         h.cluster().begin("Test: a deposed leader's read");
         let ck = h.make_clerk();
@@ -135,7 +131,7 @@ fn a_deposed_leader_serves_no_stale_read() {
 #[test]
 fn a_follower_serves_no_read() {
     lab_test!(|| {
-        let (h, running) = read_index(3).set_up();
+        let (h, running) = Servers::new(3).set_up_reading(Reads::ReadIndex);
         let group = h.cluster().group(0);
         h.cluster().begin("Test: a follower's read");
         let ck = h.make_clerk();
@@ -155,7 +151,7 @@ fn a_follower_serves_no_read() {
 #[test]
 fn a_pending_read_ends_with_the_leader() {
     lab_test!(|| {
-        let (h, running) = read_index(3).set_up();
+        let (h, running) = Servers::new(3).set_up_reading(Reads::ReadIndex);
         let group = h.cluster().group(0);
         h.cluster().begin("Test: pending reads");
         let ck = h.make_clerk();
@@ -199,8 +195,10 @@ fn read_index_in_the_versioned_service() {
             max_raft_state: Some(1000),
             ..GenericTest::new("ReadIndex")
         };
-        let servers = Servers { reads: Reads::ReadIndex, ..Servers::of(&test) };
-        let (harness, _) = servers.set_up_versioned(&test.title(), test.random_keys);
+        let (harness, _) =
+            Servers::of(&test).set_up_versioned_with(&test.title(), test.random_keys, |server| {
+                server.with_reads(Reads::ReadIndex)
+            });
         let clerk = harness.make_clerk();
         assert_eq!(clerk.get("nothing"), Err(kvapi::Error::NoKey));
         test.run(&harness);

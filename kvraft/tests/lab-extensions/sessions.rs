@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kvapi::Error;
 use kvapi::append::Clerk as _;
+use kvraft::Reads;
 use kvraft::append::{
     Change, Clerk, Machine, PutAppend, PutAppendArgs, PutAppendError, PutAppendReply, RequestId,
     SessionId, Sessions, Stamp, Time, TimeReply,
@@ -31,7 +32,7 @@ fn a_late_duplicate_of_an_ended_session_is_refused() {
         lab_test!(move || {
             const WINDOW: u64 = 20;
             let (h, running) =
-                Servers { max_raft_state, session_window: WINDOW, ..Servers::new(3) }.set_up();
+                Servers { max_raft_state, ..Servers::new(3) }.set_up_with(Reads::Logged, WINDOW);
             let group = h.cluster().group(0);
             h.cluster().begin("Test: a late duplicate of an ended session");
             let ck = h.make_clerk();
@@ -96,13 +97,8 @@ fn a_late_duplicate_of_an_ended_session_is_refused() {
 fn appends_are_executed_once_while_sessions_end() {
     lab_test!(|| {
         const CLIENTS: usize = 5;
-        let (h, _) = Servers {
-            reliable: false,
-            max_raft_state: Some(500),
-            session_window: 3,
-            ..Servers::new(3)
-        }
-        .set_up();
+        let (h, _) = Servers { reliable: false, max_raft_state: Some(500), ..Servers::new(3) }
+            .set_up_with(Reads::Logged, 3);
         let group = h.cluster().group(0);
         h.cluster().begin("Test: sessions end while clients append");
         // Not recorded in the history. The check below is exact, whereas a history with so many
@@ -187,7 +183,7 @@ fn a_refusal_is_not_taken_for_a_promise() {
 fn a_client_that_was_idle_writes_with_certainty() {
     lab_test!(|| {
         const WINDOW: u64 = 5;
-        let (h, running) = Servers { session_window: WINDOW, ..Servers::new(3) }.set_up();
+        let (h, running) = Servers::new(3).set_up_with(Reads::Logged, WINDOW);
         let group = h.cluster().group(0);
         h.cluster().begin("Test: a client that was idle");
         let (ck, idle) = (h.make_clerk(), h.make_clerk());
@@ -243,7 +239,7 @@ fn a_snapshot_has_all_answers() {
 fn the_first_append_after_a_restart_has_a_known_result() {
     lab_test!(|| {
         let (h, _) =
-            Servers { max_raft_state: None, session_window: 5, ..Servers::new(3) }.set_up();
+            Servers { max_raft_state: None, ..Servers::new(3) }.set_up_with(Reads::Logged, 5);
         let group = h.cluster().group(0);
         h.cluster().begin("Test: the first append after a restart");
         let ck = h.make_clerk();

@@ -36,8 +36,10 @@ fn a_traced_run_takes_the_same_path() {
         assert!(judgement.passed, "{}", judgement.text);
         assert!(judgement.text.contains("both runs are equal"), "{}", judgement.text);
         let path = judgement.text.lines().find_map(|line| line.trim().strip_prefix("trace: "));
-        let records = Records::open(Path::new(path.unwrap())).unwrap();
-        check(&records.map(Result::unwrap).collect::<Vec<_>>());
+        let trace = Path::new(path.unwrap());
+        check(&Records::open(trace).unwrap().map(Result::unwrap).collect::<Vec<_>>());
+        // Users look for their own failures in `target/lab`, so only a failed check leaves files.
+        std::fs::remove_dir_all(trace.parent().unwrap()).unwrap();
     }
 }
 

@@ -22,8 +22,9 @@ const LIMIT: Duration = Duration::from_secs(4);
 fn a_leader_that_is_cut_off_keeps_no_client() {
     for reads in [Reads::Logged, Reads::ReadIndex] {
         lab_test!(move || {
-            let servers = Servers { reads, ..Servers::new(5) };
-            let (h, running) = servers.set_up_versioned("Test: cut off", false);
+            let (h, running) =
+                Servers::new(5)
+                    .set_up_versioned_with("Test: cut off", false, move |it| it.with_reads(reads));
             let ck = h.make_clerk();
             let first = h.put(&ck, "k", "old", Version::ZERO);
             assert_eq!(first, Ok(()), "the first Put of a key, while nothing fails");
@@ -43,7 +44,7 @@ fn a_leader_that_is_cut_off_keeps_no_client() {
 fn a_leader_that_is_cut_off_keeps_no_client_of_the_early_service() {
     for reads in [Reads::Logged, Reads::ReadIndex] {
         lab_test!(move || {
-            let (h, running) = Servers { reads, ..Servers::new(5) }.set_up();
+            let (h, running) = Servers::new(5).set_up_reading(reads);
             h.cluster().begin("Test: cut off");
             let ck = h.make_clerk();
             h.append(&ck, "k", "old");

@@ -1,19 +1,14 @@
 //! Clusters of key/value servers, each with a test harness.
-#![allow(dead_code, reason = "tests/lab-extensions uses this file, too")]
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
-use kvraft::append::SESSION_WINDOW;
-use kvraft::{Reads, append};
 use kvraft::{Replica, versioned};
 use labrpc::LinkFaults;
 use raft::Raft;
 use rsm::StateMachine;
-use tester::Lines;
-use tester::kv::append::AppendHarness;
 use tester::kv::{GenericTest, KvHarness};
 use tester::{Cluster, ClusterOptions, Hosted, ServerSetup, fatal, hosted};
 
@@ -26,8 +21,6 @@ pub struct Servers {
     pub servers: usize,
     pub reliable: bool,
     pub max_raft_state: Option<usize>,
-    pub session_window: u64,
-    pub reads: Reads,
     pub tuning: Option<raft::Tuning>,
     /// Whether a nemesis will inject faults, which the test's first line should say.
     pub has_nemesis: bool,
@@ -36,15 +29,7 @@ pub struct Servers {
 impl Servers {
     /// This number of servers on a reliable network, without snapshots.
     pub fn new(servers: usize) -> Servers {
-        Servers {
-            servers,
-            reliable: true,
-            max_raft_state: None,
-            session_window: SESSION_WINDOW,
-            reads: Reads::Logged,
-            tuning: None,
-            has_nemesis: false,
-        }
+        Servers { servers, reliable: true, max_raft_state: None, tuning: None, has_nemesis: false }
     }
 
     /// The servers for a test with these parameters.
@@ -53,12 +38,12 @@ impl Servers {
         Servers { reliable, max_raft_state, ..Servers::new(servers) }
     }
 
-    fn options(&self, setup: ServerSetup) -> rsm::Options {
+    pub fn options(&self, setup: ServerSetup) -> rsm::Options {
         let ServerSetup { peers, me, persister, tuning, .. } = setup;
         rsm::Options { peers, me, persister, max_raft_state: self.max_raft_state, tuning }
     }
 
-    fn cluster_options(&self) -> ClusterOptions {
+    pub fn cluster_options(&self) -> ClusterOptions {
         let options = ClusterOptions::new(self.servers).reliable(self.reliable);
         let tuning = self.tuning.unwrap_or(options.tuning);
         options.tuning(tuning)
@@ -66,6 +51,16 @@ impl Servers {
 
     /// Starts servers of the versioned service, and prints the first line.
     pub fn set_up_versioned(self, title: &str, random_keys: bool) -> (KvHarness, Versioned) {
+        self.set_up_versioned_with(title, random_keys, |server| server)
+    }
+
+    /// The same, but each server passes through `configure` before it serves requests.
+    pub fn set_up_versioned_with(
+        self,
+        title: &str,
+        random_keys: bool,
+        configure: impl Fn(versioned::KvServer) -> versioned::KvServer + Send + Sync + 'static,
+    ) -> (KvHarness, Versioned) {
         let (running, has_nemesis) = (Running::default(), self.has_nemesis);
         let started = running.clone();
         let cluster = Cluster::new(self.cluster_options(), move |setup| {
@@ -73,7 +68,7 @@ impl Servers {
             let server = versioned::KvServer::start(self.options(setup));
             let server = server.unwrap_or_else(|error| panic!("server {me}: {error}"));
             checks.watch(server.rsm().raft());
-            let server = server.with_reads(self.reads);
+            let server = configure(server);
             started.host(me, &server, server.services())
         });
         match has_nemesis {
@@ -82,23 +77,6 @@ impl Servers {
         }
         let clerk = |_: &_, servers| versioned::Clerk::new(servers).expect("there are servers");
         (KvHarness::new(cluster, clerk, random_keys), running)
-    }
-
-    /// Starts servers of the service with Put, Append and Get.
-    pub fn set_up(self) -> (AppendHarness, Running<append::Machine>) {
-        let running = Running::default();
-        let started = running.clone();
-        let options = self.cluster_options().lines(Lines::Bare);
-        let cluster = Cluster::new(options, move |setup| {
-            let (me, reads, session_window) = (setup.me, self.reads, self.session_window);
-            let options = append::Options::new(self.options(setup));
-            let server = append::KvServer::start(append::Options { session_window, ..options });
-            let server = server.unwrap_or_else(|error| panic!("server {me}: {error}"));
-            let server = server.with_reads(reads);
-            started.host(me, &server, server.services())
-        });
-        let clerk = |_: &_, servers| append::Clerk::new(servers).expect("there are servers");
-        (AppendHarness::new(cluster, clerk), running)
     }
 }
 
@@ -126,7 +104,8 @@ impl<M: StateMachine> Default for Running<M> {
 }
 
 impl<M: StateMachine> Running<M> {
-    fn host(
+    /// Records a server that has just started, and hands it to the cluster.
+    pub fn host(
         &self,
         me: usize,
         server: &Replica<M>,
@@ -165,6 +144,7 @@ impl<M: StateMachine> Running<M> {
     }
 
     /// A server.
+    #[allow(dead_code, reason = "not every program that shares this file needs it")]
     pub fn server(&self, i: usize) -> Replica<M> {
         self.servers.lock()[&i].0.clone()
     }
@@ -172,18 +152,6 @@ impl<M: StateMachine> Running<M> {
     /// The node on which a server runs.
     pub fn node(&self, i: usize) -> labrt::Node {
         self.servers.lock()[&i].1.clone()
-    }
-
-    /// Waits for a leader other than `old`, and returns its number.
-    pub fn leader_besides(&self, old: usize) -> usize {
-        for _ in 0..1000 {
-            let leads = |(i, raft): &(usize, Raft)| *i != old && raft.state().is_leader();
-            if let Some((leader, _)) = self.rafts().into_iter().find(leads) {
-                return leader;
-            }
-            labrt::sleep(Duration::from_millis(10));
-        }
-        panic!("no leader besides {old} in ten seconds")
     }
 }
 
@@ -246,14 +214,4 @@ pub fn generic(test: &GenericTest) {
 /// A thousand Puts, one after the other.
 pub fn speed(test: &GenericTest) {
     test.run_speed(&set_up(test).0);
-}
-
-/// Runs the common scenario for the service with Put, Append and Get.
-pub fn generic_append(test: &GenericTest) {
-    test.run_append(&Servers::of(test).set_up().0);
-}
-
-/// A thousand Appends, one after the other.
-pub fn speed_append(test: &GenericTest) {
-    test.run_append_speed(&Servers::of(test).set_up().0);
 }

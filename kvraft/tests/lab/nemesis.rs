@@ -1,17 +1,16 @@
 //! Key/value servers under faults generated from the seed, then healed: every history is judged,
 //! and the cluster must agree and serve again.
 
+mod append;
+mod lasting;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kvapi::{Error, Version};
-use kvraft::Reads;
 use rsm::StateMachine;
-use tester::TestOptions;
-use tester::kv::append::element;
 use tester::kv::make_keys;
-use tester::nemesis::Lasting;
 use tester::nemesis::{self, LIVENESS, Limits, Nemesis, Schedule};
 use tester::{Cluster, lab_test};
 
@@ -50,86 +49,6 @@ fn nemesis_leader_with_a_hanging_disk_4c() {
     lab_test!(nemesis::replay(include_str!("schedules/leader_with_a_hanging_disk.json")), || {
         versioned("the leader's disk hangs", &nemesis::schedule(&Limits::default()))
     });
-}
-
-/// The service with Put, Append and Get, with snapshots, and requests that arrive twice. Catches
-/// also: sessions forgotten over a crash or a snapshot, late copies that are executed again.
-#[test]
-fn nemesis_kv3b() {
-    lab_test!(|| append(Reads::Logged, &drawn()));
-}
-
-/// The same, with Gets that are not in the log.
-#[test]
-fn nemesis_read_index_kv3b() {
-    lab_test!(|| append(Reads::ReadIndex, &drawn()));
-}
-
-/// Faults for a service that executes a request once, however often it arrives.
-fn drawn() -> Schedule {
-    nemesis::schedule(&Limits::default().client_duplicates(true))
-}
-
-/// Tests under a fault that stays for the whole run: each service must go on serving.
-macro_rules! lasting {
-    ($($kind:ident: $versioned:ident, $append:ident, $read_index:ident;)*) => {$(
-        #[test]
-        fn $versioned() {
-            lab_test!(|| versioned(stringify!($kind), &nemesis::lasting(Lasting::$kind, &[3, 5])));
-        }
-
-        #[test]
-        fn $append() {
-            lab_test!(|| append(Reads::Logged, &nemesis::lasting(Lasting::$kind, &[3, 5])));
-        }
-
-        #[test]
-        fn $read_index() {
-            lab_test!(|| append(Reads::ReadIndex, &nemesis::lasting(Lasting::$kind, &[3, 5])));
-        }
-    )*};
-}
-
-lasting! {
-    DeadServer: nemesis_dead_server, nemesis_append_dead_server, nemesis_reads_dead_server;
-    DeafServer: nemesis_deaf_server, nemesis_append_deaf_server, nemesis_reads_deaf_server;
-    DeafLeader: nemesis_deaf_leader, nemesis_append_deaf_leader, nemesis_reads_deaf_leader;
-    MuteLeader: nemesis_mute_leader, nemesis_append_mute_leader, nemesis_reads_mute_leader;
-    Star: nemesis_star, nemesis_append_star, nemesis_reads_star;
-    Chain: nemesis_chain, nemesis_append_chain, nemesis_reads_chain;
-    MissingLink: nemesis_missing_link, nemesis_append_missing_link, nemesis_reads_missing_link;
-    FlappingServer: nemesis_flapping, nemesis_append_flapping, nemesis_reads_flapping;
-    SlowDisk: nemesis_slow_disk, nemesis_append_slow_disk, nemesis_reads_slow_disk;
-    HangingDisk: nemesis_hanging_disk, nemesis_append_hanging_disk, nemesis_reads_hanging_disk;
-    FailedDisk: nemesis_failed_disk, nemesis_append_failed_disk, nemesis_reads_failed_disk;
-    EmptiedDisks: nemesis_emptied_disks, nemesis_append_emptied_disks, nemesis_reads_emptied_disks;
-    FrozenLeader: nemesis_frozen_leader, nemesis_append_frozen_leader, nemesis_reads_frozen_leader;
-    FastClock: nemesis_fast_clock, nemesis_append_fast_clock, nemesis_reads_fast_clock;
-    HundredDays: nemesis_hundred_days, nemesis_append_hundred_days, nemesis_reads_hundred_days;
-    DistantServers: nemesis_distant, nemesis_append_distant, nemesis_reads_distant;
-    CorruptedMessages: nemesis_corrupted, nemesis_append_corrupted, nemesis_reads_corrupted;
-    LargeSnapshots: nemesis_large, nemesis_append_large, nemesis_reads_large;
-    Crowd: nemesis_crowd, nemesis_append_crowd, nemesis_reads_crowd;
-}
-
-/// Under this seed, a leader replicated a large value while the oracle took its figures. The oracle
-/// then counted the bytes of the leader, and not those of the client.
-#[test]
-fn nemesis_large_value_in_a_sample() {
-    lab_test!(TestOptions::default().seed(522), || {
-        versioned("large snapshots", &nemesis::lasting(Lasting::LargeSnapshots, &[3, 5]));
-    });
-}
-
-/// Under these seeds, all servers ran for leader within the time of one message, and votes split
-/// again and again.
-#[test]
-fn nemesis_distant_candidates() {
-    let options = |seed| TestOptions::default().seed(seed);
-    let schedule = || nemesis::lasting(Lasting::DistantServers, &[3, 5]);
-    lab_test!(options(20), move || versioned("distant servers", &schedule()));
-    lab_test!(options(24), move || append(Reads::Logged, &schedule()));
-    lab_test!(options(107), move || append(Reads::Logged, &schedule()));
 }
 
 pub fn leader_of<M: StateMachine>(
@@ -266,37 +185,4 @@ fn versioned_client(
             Err(error) => panic!("Put({key}) gave {error}"),
         }
     }
-}
-
-fn append(reads: Reads, schedule: &Schedule) {
-    let (h, running) = Servers { reads, ..servers_of(schedule) }.set_up();
-    h.cluster().begin("Test: nemesis (3B)");
-    let nemesis = Nemesis::start(h.cluster(), schedule, leader_of(h.cluster(), &running));
-    let (theirs, plan) = (h.clone(), schedule.clone());
-    let clients = h.spawn_clients(schedule.clients, move |me, clerk| {
-        let (keys, padding) = (keys_of(&plan), plan.padding());
-        for number in plan.rounds() {
-            let key = &keys[labrt::random_range(0..keys.len())];
-            let text = element(me, number as usize) + &padding;
-            match labrt::random_range(0..10) {
-                0..4 => drop(theirs.get(clerk, key)),
-                4 => theirs.put(clerk, key, &text),
-                _ => theirs.append(clerk, key, &text),
-            }
-        }
-    });
-    nemesis.finish();
-    let last = h.clone();
-    let differing = liveness(&running, &clients, move || {
-        let clerk = last.make_clerk();
-        for key in make_keys(KEYS) {
-            last.append(&clerk, &key, "last");
-            let value = last.get(&clerk, &key);
-            assert!(value.ends_with("last"), "{key}: {value}");
-        }
-    });
-    if let Some(server) = differing {
-        tester::fatal!("liveness: the servers have not come to agree: S{server} has another state");
-    }
-    h.cleanup();
 }

@@ -1,5 +1,7 @@
 //! Part 4C: the same service with snapshots.
 
+mod seeds;
+
 use std::time::Duration;
 
 use kvapi::Version;
@@ -122,13 +124,6 @@ fn snapshot_recover_4c() {
 #[test]
 fn snapshot_recover_many_clients_4c() {
     lab_test!(restarts_with_many_clients);
-}
-
-/// Under this seed, the simulation delayed a follower until it lacked 230 entries. The servers were
-/// then shut down, and the test concluded that the follower's log was never trimmed.
-#[test]
-fn snapshot_recover_many_clients_seed_56_4c() {
-    lab_test!(tester::TestOptions::default().seed(56), restarts_with_many_clients);
 }
 
 fn restarts_with_many_clients() {

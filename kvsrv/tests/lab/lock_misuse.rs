@@ -24,16 +24,3 @@ fn only_the_holder_releases_2() {
         h.cleanup();
     });
 }
-
-/// This lock promises it. The lab does not ask for it.
-#[test]
-fn the_holder_does_not_wait_for_itself() {
-    lab_test!(|| {
-        let h = set_up("Test: the holder acquires again", true);
-        let lock = Lock::new(h.make_clerk(), "l");
-        let acquire = || lock.acquire_until(labrt::now() + Duration::from_secs(10));
-        assert_eq!(acquire(), Ok(()), "a lock that nobody holds");
-        assert_eq!(acquire(), Ok(()), "a lock that this client holds already");
-        h.cleanup();
-    });
-}

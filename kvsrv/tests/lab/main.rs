@@ -5,6 +5,7 @@ mod extra;
 mod harness;
 mod lock_2;
 mod lock_misuse;
+mod lock_reentry;
 mod reliable_2;
 mod unreliable_2;
 

@@ -51,6 +51,12 @@ pub(crate) fn share_runs_folder(command: &mut Command) {
     command.env("LAB_RUNS", absolute(&runner::runs_folder()));
 }
 
+/// Makes a test process that fails on purpose write the files of its runs to a folder of their own,
+/// so that `target/lab` holds only real failures.
+pub fn divert_runs(command: &mut Command) -> &mut Command {
+    command.env("LAB_RUNS", absolute(&runner::runs_folder().with_file_name("self-tests/lab")))
+}
+
 /// The absolute path of a test binary, which is valid in any folder.
 pub fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf())

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use handout::{Asked, File, LeftOut, Plan, Track, Wanted, write_tree};
-use lab::binaries::{Selection, Test, cargo};
+use lab::binaries::{Selection, Test, cargo, divert_runs};
 use lab::parts::{self, Part};
 
 use crate::solutions;
@@ -375,7 +375,7 @@ fn names_todo(tests: &[Test], part: &Part) -> Result<Vec<String>> {
         // The machine may be busy: a slow run is repeated.
         for _ in 0..3 {
             let started = labrt::now();
-            let run = test.command().output()?;
+            let run = divert_runs(&mut test.command()).output()?;
             best = best.min(started.elapsed());
             let text = [run.stdout, run.stderr].concat();
             let text = String::from_utf8_lossy(&text);
@@ -447,6 +447,23 @@ mod tests {
             let is_reported = |leak: &String| leak.starts_with(place) && leak.contains(source);
             assert!(leaks(&plan).iter().any(is_reported), "{source} in {place}");
         }
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn the_failures_of_stubs_stay_out_of_the_users_folder() {
+        let folder = tempfile::tempdir().unwrap();
+        let [script, binary] = ["script", "test"].map(|name| folder.path().join(name));
+        fs::write(&script, "#!/bin/sh\nprintf %s \"$LAB_RUNS\" >runs\nexit 1\n").unwrap();
+        // A child of another test could inherit a file that this process writes, and Linux does not
+        // execute a file that is open for writing.
+        let mut install = std::process::Command::new("install");
+        assert!(install.args([&script, &binary]).status().unwrap().success());
+        let [package, part, path] = ["raft", "3a", "stub_3a"].map(str::to_owned);
+        let test = Test { package, part, path, binary, folder: folder.path().to_owned() };
+        names_todo(&[test], &parts::PARTS[2]).unwrap();
+        let runs = PathBuf::from(fs::read_to_string(folder.path().join("runs")).unwrap());
+        assert!(runs.is_absolute() && runs != runner::runs_folder(), "{}", runs.display());
     }
 
     /// `cargo test --package raft` after `cargo test` compiles nothing.

@@ -56,3 +56,13 @@ impl Delivery {
         while self.undelivered.try_recv().is_ok() {}
     }
 }
+
+impl From<Snapshot> for ApplyMsg {
+    fn from(snapshot: Snapshot) -> ApplyMsg {
+        ApplyMsg::Snapshot {
+            index: snapshot.last.index,
+            term: snapshot.last.term,
+            data: snapshot.data,
+        }
+    }
+}

@@ -1,5 +1,7 @@
 //! Part 3C: the history of the paper's Figure 8, repeated many times.
 
+mod seeds;
+
 use crate::harness::{ELECTION_TIMEOUT, Fixture, ms, random_command};
 use crate::servers::Cmd;
 use tester::lab_test;
@@ -60,20 +62,6 @@ fn small_command() -> Cmd {
 #[test]
 fn figure8_unreliable_3c() {
     lab_test!(figure8_unreliable);
-}
-
-/// Under this seed and the next one, a follower did not catch up within the 10 s of the last
-/// agreement. Heartbeats that overtook the entries were rejected with the first hint again. The
-/// leader then discarded the progress that it had made since that hint.
-#[test]
-fn figure8_unreliable_seed_297_3c() {
-    lab_test!(tester::TestOptions::default().seed(297), figure8_unreliable);
-}
-
-/// See above.
-#[test]
-fn figure8_unreliable_seed_487_3c() {
-    lab_test!(tester::TestOptions::default().seed(487), figure8_unreliable);
 }
 
 fn figure8_unreliable() {

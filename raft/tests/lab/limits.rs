@@ -9,6 +9,29 @@ use crate::harness::{ELECTION_TIMEOUT, Fixture, ms, random_command};
 use crate::returning;
 use crate::servers::Cmd;
 
+/// Requests that wait for a hanging disk need no task each. On threads, each of these tasks was a
+/// thread.
+#[test]
+fn a_hung_disk_holds_no_tasks() {
+    lab_test!(|| {
+        let f = Fixture::new("Test: requests to a server whose disk hangs", 3, true);
+        f.one(&random_command(), 3, true);
+        let leader = f.leader();
+        let follower = (leader + 1) % 3;
+        let before = f.group().node(follower).live_tasks();
+        f.disk(follower).set_hanging(true);
+        for _ in 0..100 {
+            f.start(leader, &random_command()).expect("it leads");
+            labrt::sleep(ms(50));
+        }
+        let tasks = f.group().node(follower).live_tasks();
+        assert!(tasks <= before + 5, "{tasks} tasks, and {before} before the disk hung");
+        f.disk(follower).set_hanging(false);
+        f.one(&random_command(), 3, true);
+        f.finish();
+    });
+}
+
 /// A leader accepts commands until ten of them, or ten times their bytes, wait for a majority.
 /// Committed commands do not count. Catches: a limit that is never reached, or never left again.
 #[test]

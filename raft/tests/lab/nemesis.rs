@@ -1,14 +1,14 @@
 //! Raft under random faults. After the faults have ended, every acknowledged command must be there,
 //! and the cluster must accept commands again.
 
+mod extensions;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use labrpc::{Method, Service};
-use raft::ServerId;
 use raft::Tuning;
-use tester::nemesis::Lasting;
 use tester::nemesis::{self, LIVENESS, Limits, Nemesis, Schedule};
 use tester::oracle::Budgets;
 use tester::{Client, Cluster, ClusterOptions, GROUP_0, ServerName, hosted, lab_test};
@@ -34,79 +34,6 @@ impl Method for Propose {
 #[test]
 fn nemesis_raft() {
     lab_test!(|| under(&nemesis::schedule(&Limits::default().stranded_leaders(true)), None));
-}
-
-/// Like `nemesis_raft`, but one server may also lose its disk. Acknowledged commands must still be
-/// there.
-///
-/// There is no oracle, because a server that starts late must be refilled before it votes, and this
-/// needs both other servers of three.
-#[test]
-fn nemesis_emptied_disk_raft() {
-    lab_test!(|| {
-        let schedule = nemesis::schedule(&Limits::default().empty_disks(true));
-        under_with(&schedule, schedule.tuning(), None, None);
-    });
-}
-
-/// Like `nemesis_raft`, while an operator transfers the leadership again and again. There is no
-/// oracle, because each transfer is an election. Catches: targets that lack committed entries,
-/// requests to take over that arrive late.
-#[test]
-fn nemesis_leadership_transfers_raft() {
-    lab_test!(|| {
-        let schedule = nemesis::schedule(&Limits::default());
-        run(&schedule, schedule.tuning(), None, None, Some(transfer_leadership));
-    });
-}
-
-/// Asks the leader to hand over to a random server, several times a second, until `stop` is set.
-fn transfer_leadership(cluster: &Cluster, peers: &Peers, stop: &AtomicBool) {
-    while !stop.load(Ordering::SeqCst) {
-        labrt::sleep(ms(labrt::random_range(30..500)));
-        let leader = labrt::random_range(0..cluster.n());
-        let target = ServerId::new(labrt::random_range(0..cluster.n()) as u32);
-        if let Some(raft) = peers.raft(leader) {
-            // On the server's node, so that the call ends if the server crashes. A server that does
-            // not lead rejects it.
-            cluster.group(0).node(leader).spawn_detached("operator", move || {
-                let _ = raft.transfer_leadership(Some(target));
-            });
-        }
-    }
-}
-
-/// Defines tests under a fault that lasts for the whole run. Raft must continue to commit.
-macro_rules! lasting {
-    ($($name:ident: $kind:ident,)*) => {$(
-        #[test]
-        fn $name() {
-            lab_test!(|| under(&nemesis::lasting(Lasting::$kind, &[3, 5]), None));
-        }
-    )*};
-}
-
-lasting! {
-    nemesis_lasting_dead_server: DeadServer,
-    nemesis_lasting_deaf_server: DeafServer,
-    nemesis_lasting_deaf_leader: DeafLeader,
-    nemesis_lasting_mute_leader: MuteLeader,
-    nemesis_lasting_star: Star,
-    nemesis_lasting_chain: Chain,
-    nemesis_lasting_missing_link: MissingLink,
-    nemesis_lasting_flapping_server: FlappingServer,
-    nemesis_lasting_slow_disk: SlowDisk,
-    nemesis_lasting_hanging_disk: HangingDisk,
-    nemesis_lasting_failed_disk: FailedDisk,
-    nemesis_lasting_emptied_disks: EmptiedDisks,
-    nemesis_lasting_power_cuts: PowerCuts,
-    nemesis_lasting_frozen_leader: FrozenLeader,
-    nemesis_lasting_fast_clock: FastClock,
-    nemesis_lasting_hundred_days: HundredDays,
-    nemesis_lasting_distant_servers: DistantServers,
-    nemesis_lasting_corrupted_messages: CorruptedMessages,
-    nemesis_lasting_large_snapshots: LargeSnapshots,
-    nemesis_lasting_crowd: Crowd,
 }
 
 fn set_up(servers: usize, options: ClusterOptions) -> (Cluster, Arc<Peers>) {

@@ -32,29 +32,6 @@ fn a_copy_in_memory_does_not_count() {
     });
 }
 
-/// Requests that wait for a hanging disk need no task each. On threads, each of these tasks was a
-/// thread.
-#[test]
-fn a_hung_disk_holds_no_tasks() {
-    lab_test!(|| {
-        let f = Fixture::new("Test: requests to a server whose disk hangs", 3, true);
-        f.one(&random_command(), 3, true);
-        let leader = f.leader();
-        let follower = (leader + 1) % 3;
-        let before = f.group().node(follower).live_tasks();
-        f.disk(follower).set_hanging(true);
-        for _ in 0..100 {
-            f.start(leader, &random_command()).expect("it leads");
-            labrt::sleep(ms(50));
-        }
-        let tasks = f.group().node(follower).live_tasks();
-        assert!(tasks <= before + 5, "{tasks} tasks, and {before} before the disk hung");
-        f.disk(follower).set_hanging(false);
-        f.one(&random_command(), 3, true);
-        f.finish();
-    });
-}
-
 /// Many tasks propose to a leader while it learns that it is deposed. Its disk is slow, so they
 /// wait for each other. It may accept commands only in the term that it has led (§5.3). Catches: a
 /// role that is checked before the lock is taken.

@@ -4,7 +4,8 @@ use tester::kv::append::AppendHarness;
 use tester::kv::{ELECTION_TIMEOUT, GenericTest};
 use tester::lab_test;
 
-use crate::harness::{MAX_RAFT_STATE, Servers, generic_append as generic, speed_append as speed};
+use super::{generic, speed};
+use crate::harness::{MAX_RAFT_STATE, Servers};
 
 /// One client, five servers, snapshots.
 fn with_snapshots() -> GenericTest {

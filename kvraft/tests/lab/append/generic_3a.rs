@@ -9,7 +9,8 @@ use tester::kv::append::{AppendHarness, check_concurrent_appends, element};
 use tester::kv::{ELECTION_TIMEOUT, GenericTest};
 use tester::lab_test;
 
-use crate::harness::{Servers, generic_append as generic, speed_append as speed};
+use super::{generic, speed};
+use crate::harness::Servers;
 
 /// Creates the tests of 3A, and the same tests with `maxraftstate` = 1, from one list of
 /// parameters.

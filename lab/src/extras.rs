@@ -1,0 +1,80 @@
+//! The commands that handouts leave out: those for staff, for real clusters and for new services.
+//! A command that is added here needs no entry in `lab/handout/data`.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Result, bail};
+use clap::ArgAction;
+
+use crate::options::yes_or_no;
+use crate::{programs, service};
+
+#[derive(clap::Subcommand)]
+pub enum Command {
+    /// Plant the bugs of the gallery, one at a time, and print which ones the lab tests catch
+    Gallery(programs::Options),
+    /// Check that tests still reach the cases for which they exist (lab/marks.txt)
+    CheckMarks(programs::Options),
+    /// Measure the cost of a simulated RPC in each part: CPU time, instructions, allocations
+    Bench(programs::Options),
+    /// Write a copy of the labs without the solutions, for learners
+    Handout(programs::Options),
+    /// Grade submissions: build each on a clean tree and run the tests under secret seeds
+    Grade(programs::Options),
+    /// Create a replicated service with tests: in services/NAME, or in NAME outside this workspace
+    NewService {
+        /// Lower-case letters, digits and _
+        name: String,
+        /// Where the crates of the labs are: a URL for git, or a folder; default: where this
+        /// program was installed from
+        #[arg(long)]
+        from: Option<String>,
+        /// Give the service deadlines and queries; a running service cannot get deadlines later
+        #[arg(long)]
+        timed: bool,
+    },
+    /// Render the recordings of a real cluster (kvd --record) as a page
+    Page {
+        /// The folder with the recordings
+        folder: PathBuf,
+    },
+}
+
+pub fn execute(command: Command) -> Result<ExitCode> {
+    match command {
+        Command::Gallery(options) => programs::run("staff", &["gallery"], options),
+        Command::CheckMarks(options) => programs::run("staff", &["check-marks"], options),
+        Command::Bench(options) => programs::run("staff", &["bench"], options),
+        Command::Handout(options) => programs::run("staff", &["handout"], options),
+        Command::Grade(options) => programs::run("staff", &["grade"], options),
+        Command::NewService { name, from, timed } => {
+            service::new_service(&name, from.as_deref(), timed).map(|()| ExitCode::SUCCESS)
+        }
+        Command::Page { folder } => {
+            let page = view::draw_recordings(&folder)?;
+            println!("{}", page.display());
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+// The first step of `lab hunt`, which needs the gallery. Not a doc comment: clap would show that.
+#[derive(clap::Args)]
+pub struct Canary {
+    /// no: skip the first step, which plants a bug and checks that the tests find it
+    #[arg(long, action = ArgAction::Set, default_value = "yes", value_parser = yes_or_no)]
+    canary: bool,
+}
+
+impl Canary {
+    /// Plants one bug, unless the user has declined, and fails if the tests do not find it.
+    pub fn run(&self, jobs: usize) -> Result<()> {
+        let arguments = ["canary", "--jobs", &jobs.to_string()].map(Into::into);
+        // An interrupt reaches both programs.
+        if self.canary && !matches!(programs::start("staff", arguments)?, Some(0) | None) {
+            bail!("--canary no leaves this step out");
+        }
+        Ok(())
+    }
+}
