@@ -1,14 +1,12 @@
 //! Three server processes with data get a new build, one after the other, while clients write.
 
 use std::collections::BTreeMap;
-use std::net::TcpListener;
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use daemon::config::{Members, Settings};
+use daemon::config::Settings;
+use rig::Servers;
 use rsm::StateMachine;
 use rsm::exactly_once::{CallError, Clerk, Server, Service};
 use serde::{Deserialize, Serialize};
@@ -111,6 +109,7 @@ fn serve<M: Service>(settings: Settings, machine: M) {
     let server = Server::start(ground.options, machine).unwrap_or_else(|error| panic!("{error}"));
     let services = server.services().into_iter();
     ground.endpoint.serve(services.fold(labrpc::Server::new(), labrpc::Server::add));
+    println!("server {} listens at {}", config.id, ground.listener.local_addr().unwrap());
     ground.endpoint.listen(ground.listener).unwrap();
     while !server.rsm().raft().state().is_stopped() {
         labrt::sleep(Duration::from_millis(50));
@@ -118,53 +117,23 @@ fn serve<M: Service>(settings: Settings, machine: M) {
     panic!("the server has stopped");
 }
 
-struct Cluster {
-    members: Members,
-    data: std::path::PathBuf,
-    servers: Vec<Child>,
+fn start(servers: &Servers, id: usize, build: &str) {
+    let options = format!("{build} {id} {} {}", servers.members(1..=3), servers.data(id).display());
+    servers.spawn(id, rig::this_test("server_process").env(SERVER, options));
 }
 
-impl Cluster {
-    fn start(&mut self, id: usize, build: &str) {
-        let options =
-            format!("{build} {id} {} {}", self.members, self.data.join(id.to_string()).display());
-        let server = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "server_process", "--nocapture"])
-            .env(SERVER, options)
-            .stdout(Stdio::null()) // it would count as output of this test
-            .spawn()
-            .unwrap();
-        if id > self.servers.len() {
-            self.servers.push(server);
-        } else {
-            self.servers[id - 1] = server;
-        }
-    }
-
-    fn stop(&mut self, id: usize) {
-        let server = &mut self.servers[id - 1];
-        assert!(server.try_wait().unwrap().is_none(), "server {id} has stopped");
-        server.kill().unwrap();
-        server.wait().unwrap();
-    }
-
-    fn clerk<M: Service>(&self) -> Clerk<M> {
-        let options = wire::Options::new(M::NAME, wire::CLIENT, self.members.0.clone());
-        let endpoint = wire::Endpoint::start(options).unwrap();
-        let clerk = Clerk::new(endpoint.ends()).unwrap();
-        std::mem::forget(endpoint); // until the end of the process
-        clerk
-    }
+fn stop(servers: &Servers, id: usize) {
+    assert!(servers.is_running(id), "server {id} has stopped");
+    servers.kill(id);
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for server in &mut self.servers {
-            let _ = server.kill();
-            let _ = server.wait();
-        }
-        let _ = std::fs::remove_dir_all(&self.data);
-    }
+fn clerk<M: Service>(servers: &Servers) -> Clerk<M> {
+    let members = (1..=3).map(|id| (id, servers.addresses[id as usize].to_string())).collect();
+    let endpoint =
+        wire::Endpoint::start(wire::Options::new(M::NAME, wire::CLIENT, members)).unwrap();
+    let clerk = Clerk::new(endpoint.ends()).unwrap();
+    std::mem::forget(endpoint); // until the end of the process
+    clerk
 }
 
 /// Calls with a deadline that is longer than an election.
@@ -191,43 +160,31 @@ fn add_pieces<M: Service>(
 
 #[test]
 fn three_servers_are_upgraded_while_clients_write() {
-    let ports: Vec<TcpListener> =
-        (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-    let address = |port: &TcpListener| port.local_addr().unwrap().to_string();
-    let members = Members((1..).zip(ports.iter().map(address)).collect());
-    drop(ports);
-    let data =
-        Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("upgrade-{}", std::process::id()));
-    let mut cluster = Cluster { members, data, servers: Vec::new() };
-    (1..=3).for_each(|id| cluster.start(id, "old"));
-    let first = cluster.clerk::<old::Stock>();
+    let launch = |servers: &Servers| (1..=3).for_each(|id| start(servers, id, "old"));
+    let servers = Servers::start("upgrade", Duration::from_secs(10), launch);
+    let first = clerk::<old::Stock>(&servers);
     let before = (0..1000).map(|_| call(&first, old::Request::Add(1)).unwrap()).last();
     assert_eq!(before, Some(1000));
 
     // Two clients of the old build and one of the new build add pieces, one by one.
     let is_over = Arc::new(AtomicBool::new(false));
     let mut clients = vec![
-        add_pieces(cluster.clerk::<old::Stock>(), || old::Request::Add(1), &is_over),
-        add_pieces(cluster.clerk::<old::Stock>(), || old::Request::Add(1), &is_over),
+        add_pieces(clerk::<old::Stock>(&servers), || old::Request::Add(1), &is_over),
+        add_pieces(clerk::<old::Stock>(&servers), || old::Request::Add(1), &is_over),
     ];
-    clients.push(add_pieces(cluster.clerk::<new::Stock>(), || new::Request::Add(1), &is_over));
-    let newest = cluster.clerk::<new::Stock>();
+    clients.push(add_pieces(clerk::<new::Stock>(&servers), || new::Request::Add(1), &is_over));
+    let newest = clerk::<new::Stock>(&servers);
     for id in 1..=3 {
         // Some member does not know the request yet.
         let rejected = call(&newest, new::Request::Take(0)).unwrap_err().to_string();
         assert!(rejected.contains("older") || rejected.contains("version 0"), "{rejected}");
-        cluster.stop(id);
-        cluster.start(id, "new");
+        stop(&servers, id);
+        start(&servers, id, "new");
         labrt::sleep(Duration::from_secs(1));
     }
-    let begun = labrt::now();
-    let additions = loop {
-        match call(&newest, new::Request::Additions) {
-            Ok(additions) => break additions,
-            // A server that was just started may not answer yet.
-            Err(problem) => assert!(begun.elapsed() < Duration::from_secs(10), "{problem}"),
-        }
-    };
+    // A server that was just started may not answer yet.
+    let ask = || call(&newest, new::Request::Additions);
+    let additions = rig::wait_for_ok("a new request", Duration::from_secs(10), ask);
     is_over.store(true, Ordering::Relaxed);
     let added: u64 = clients.into_iter().map(|client| client.join().unwrap()).sum();
     let total = call(&newest, new::Request::Take(0)).unwrap();
@@ -235,9 +192,9 @@ fn three_servers_are_upgraded_while_clients_write() {
     // The new field counts from the same entry on all servers, whichever answers.
     let counted = call(&newest, new::Request::Additions).unwrap();
     for id in 1..=3 {
-        cluster.stop(id);
+        stop(&servers, id);
         assert_eq!(call(&newest, new::Request::Additions), Ok(counted), "without server {id}");
-        cluster.start(id, "new");
+        start(&servers, id, "new");
         labrt::sleep(Duration::from_secs(1));
     }
     assert!(additions <= counted && counted <= added);

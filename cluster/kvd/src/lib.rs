@@ -29,8 +29,6 @@ mod join;
 mod limit;
 pub mod local;
 pub mod members;
-#[cfg(test)]
-mod next_tests;
 pub mod restore;
 mod room;
 pub mod router;
@@ -38,3 +36,7 @@ pub mod server;
 pub mod service;
 pub mod stats;
 pub mod store;
+#[cfg(test)]
+mod tests {
+    mod next_release;
+}

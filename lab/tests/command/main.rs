@@ -1,7 +1,5 @@
 //! Tests of the command itself. It runs the misbehaving tests of this test binary.
 
-#[cfg(unix)]
-mod browser;
 mod crates;
 mod last;
 mod merge;

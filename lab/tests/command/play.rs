@@ -1,27 +1,20 @@
 //! `lab play` on the tests of raft, in a real browser: a mouse, a keyboard, and windows of several
 //! sizes. The tests do not depend on who leads when.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::process::{Child, ChildStdout, Stdio};
+use std::time::Duration;
 
+use rig::Process;
+use rig::browser::Browser;
 use serde_json::{Value, json};
 
-use super::browser::Browser;
 use super::command;
 
 /// The program `lab play`, and the address of its page.
 struct Server {
-    child: Child,
+    _process: Process,
     address: String,
-    _output: BufReader<ChildStdout>,
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 impl Server {
@@ -29,12 +22,11 @@ impl Server {
         let mut command = command(false, &["play", "--port", "0"]);
         // So that cargo does not build the tests again, with other features.
         command.envs(std::env::var("LAB_BUILD").map(|build| ("LAB_BUILD", build)));
-        let mut child = command.args(arguments).stdout(Stdio::piped()).spawn().unwrap();
-        let mut output = BufReader::new(child.stdout.take().unwrap());
-        let mut line = String::new();
-        output.read_line(&mut line).unwrap();
+        let process = Process::spawn(command.args(arguments));
+        // It may have to build the tests first.
+        let line = process.line_with("", Duration::from_secs(1800)).expect("lab play starts");
         let address = line.strip_prefix("Open http://").and_then(|rest| rest.split('/').next());
-        Server { child, address: address.expect("an address").to_owned(), _output: output }
+        Server { address: address.expect("an address").to_owned(), _process: process }
     }
 
     /// Sends a request with these headers. Returns the status and the body.
@@ -60,10 +52,9 @@ impl Server {
 }
 
 /// The page in a browser. `None` without a browser.
-fn open(name: &str) -> Option<(Server, Browser)> {
-    let mut browser = Browser::start(name)?;
+fn open() -> Option<(Server, Browser)> {
+    let mut browser = Browser::start()?;
     let server = Server::start(&[]);
-    browser.resize(1400, 800, false);
     browser.call("Page.navigate", json!({ "url": format!("http://{}/", server.address) }));
     browser.wait_for("document.body?.dataset.ready === '1'");
     Some((server, browser))
@@ -92,7 +83,7 @@ const BLOCK: &str = "document.querySelector('.block')";
 /// A learner's first minute: crash the leader, drag the block, take it back.
 #[test]
 fn a_crash_shows_who_takes_over_and_a_dragged_block_changes_it() {
-    let Some((_server, mut page)) = open("mouse") else { return };
+    let Some((_server, mut page)) = open() else { return };
     let [first] = &leaders(&mut page)[..] else { panic!("one server leads from the start on") };
     let first = first.clone();
     let hint = page.value("hint.textContent").to_string();
@@ -147,7 +138,7 @@ fn a_crash_shows_who_takes_over_and_a_dragged_block_changes_it() {
 /// The scene shows the conflicting entry, and the mouse reveals its command.
 #[test]
 fn the_scene_of_figure_8_shows_the_logs() {
-    let Some((_server, mut page)) = open("logs") else { return };
+    let Some((_server, mut page)) = open() else { return };
     page.value("scenes.value = 2; scenes.onchange()");
     settle(&mut page);
     let conflicts = "[...document.querySelectorAll('#logs .conflict')]";
@@ -194,7 +185,7 @@ fn tab_to(page: &mut Browser, wanted: &str) {
 
 #[test]
 fn everything_works_with_the_keyboard() {
-    let Some((_server, mut page)) = open("keyboard") else { return };
+    let Some((_server, mut page)) = open() else { return };
     tab_to(&mut page, "it === marker");
     let before = page.value("pinned.at").as_u64().unwrap();
     page.press("ArrowRight", 0);
@@ -226,7 +217,7 @@ fn everything_works_with_the_keyboard() {
 /// Each fault at 2.5 s, and an operation, with 3 and 5 servers: all events before are equal.
 #[test]
 fn a_change_leaves_the_past_as_it_is() {
-    let Some((_server, mut page)) = open("past") else { return };
+    let Some((_server, mut page)) = open() else { return };
     let changes = r#"(async () => {
         const who = { server: 1 }, early = [], kinds = [
           { kind: "crash", who }, { kind: "crash-at-switch", who, nth: 9 }, { kind: "crash-in-write", who, nth: 2, written: 500 },
@@ -254,7 +245,7 @@ fn a_change_leaves_the_past_as_it_is() {
 /// A projector, a laptop and a phone, in both colours: nothing is cut off, and the lanes have room.
 #[test]
 fn windows_of_all_sizes_have_room_for_the_lanes() {
-    let Some((_server, mut page)) = open("sizes") else { return };
+    let Some((_server, mut page)) = open() else { return };
     page.click(&tool("crash"));
     settle(&mut page);
     for (width, height, phone) in [(1920, 1080, false), (1024, 768, false), (390, 844, true)] {
@@ -329,7 +320,7 @@ fn the_server_survives_its_runs() {
 /// The page shows broken rules, and the first one as the failure.
 #[test]
 fn broken_rules_are_shown() {
-    let Some((_server, mut page)) = open("rules") else { return };
+    let Some((_server, mut page)) = open() else { return };
     page.value(
         r#"swap({ ...D, targets: [...D.targets, "broken rule"], texts: [...D.texts, "commit rule: early"],
              lines: [...D.lines, [1, 2e9, D.targets.length, D.texts.length]] })"#,
@@ -380,7 +371,7 @@ fn only_the_page_itself_is_answered() {
 /// because other tests may keep the machine busy.
 #[test]
 fn times() {
-    let Some((_server, mut page)) = open("times") else { return };
+    let Some((_server, mut page)) = open() else { return };
     for (servers, seconds) in [(3, 10), (5, 20)] {
         let changes = format!(
             r#"(async () => {{
@@ -415,7 +406,7 @@ fn decode(text: &str) -> Vec<u8> {
 fn the_picture_in_the_documents_as_recorded() {
     let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/pictures/play.png");
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-        let Some((_server, mut page)) = open("picture") else { return };
+        let Some((_server, mut page)) = open() else { return };
         page.resize(1100, 620, false);
         page.click(&tool("crash"));
         settle(&mut page);

@@ -2,12 +2,13 @@
 //! the workspace.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
+use std::time::Duration;
 
+use rig::Servers;
 use serde_json::Value;
 
 use super::{command, text};
@@ -127,16 +128,6 @@ fn succeeds(command: &mut Command) -> String {
     text(&output)
 }
 
-/// Ends with the test.
-struct Server(Child);
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// The steps of a reader: a new service, a new request, the tests, three servers.
 #[test]
 fn the_page_leads_to_three_servers() {
@@ -154,36 +145,35 @@ fn the_page_leads_to_three_servers() {
     assert!(tested.contains("... Passed --"), "{tested}");
 
     let program = copy.target.join("debug/stock");
-    let free = || TcpListener::bind("127.0.0.1:0").unwrap();
-    let ports = [free(), free(), free()].map(|port| port.local_addr().unwrap());
-    let members: Vec<String> =
-        ports.iter().enumerate().map(|(i, port)| format!("{}={port}", i + 1)).collect();
-    let members = members.join(",");
-    let certs = copy.folder.join("certs");
-    succeeds(Command::new(&program).arg("certs").arg(&certs).args(["--cluster", &members]));
-    let start = |id: usize| {
+    let timeout = Duration::from_secs(60);
+    let serve = |servers: &Servers, id: usize| {
         let mut server = Command::new(&program);
-        server.args(["serve", "--id", &id.to_string(), "--cluster", &members, "--data"]);
-        server.arg(copy.folder.join(format!("data-{id}"))).arg("--tls").arg(&certs);
-        let mut server = server.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-        let mut line = String::new();
-        BufReader::new(server.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        assert!(line.starts_with(&format!("server {id} listens at ")), "{line}");
-        Server(server)
+        server.arg("serve").args(servers.options(id, 3));
+        servers.spawn(id, server.arg("--tls").arg(servers.folder.join("certs")));
     };
+    let servers = Servers::start("stock", timeout, |servers| {
+        let mut certs = Command::new(&program);
+        certs.arg("certs").arg(servers.folder.join("certs"));
+        succeeds(certs.args(["--cluster", &servers.members(1..=3)]));
+        (1..=3).for_each(|id| serve(servers, id));
+    });
+    let (members, certs) = (servers.members(1..=3), servers.folder.join("certs"));
     let call = |request: &str| {
         let mut call = Command::new(&program);
         call.args(["call", "--cluster", &members, request, "--tls"]).arg(&certs);
         succeeds(&mut call).trim_end().to_owned()
     };
-    let mut servers: Vec<Server> = (1..=3).map(start).collect();
     assert_eq!(call(r#"{"Add":{"name":"pears","amount":5}}"#), "5");
     assert_eq!(call(r#"{"Take":{"name":"pears","amount":3}}"#), "2");
     // One server is killed, whether it leads or not. All servers start again from their disks.
-    drop(servers.remove(0));
+    servers.kill(1);
     assert_eq!(call(r#"{"Take":{"name":"pears","amount":3}}"#), "2");
-    servers.clear();
-    let _servers: Vec<Server> = (1..=3).map(start).collect();
+    (2..=3).for_each(|id| servers.kill(id));
+    for id in 1..=3 {
+        serve(&servers, id);
+        let line = servers.process(id).line_with("", timeout).unwrap_or_default();
+        assert!(line.starts_with(&format!("server {id} listens at ")), "{line}");
+    }
     assert_eq!(call(r#"{"Read":{"name":"pears"}}"#), "2");
     let mut client = copy.client("stock");
     assert_eq!(succeeds(client.arg(&members).arg(&certs)), "there are 3 pears\n");

@@ -4,13 +4,11 @@
 //! Needs Chromium (`chromium`, or the program that `CHROMIUM` names). If there is none, the tests
 //! print a message and pass.
 
-mod browser;
-
-use browser::{browse, data};
 use porcupine::models::versioned_kv::{Input, Output, VersionedKv};
 use porcupine::{
     Annotation, Operation, Options, PictureOptions, check_operations_verbose, explain, picture,
 };
+use rig::browser::{browse, data};
 
 /// One key, three clients, and a get of an old value at the end.
 fn stale() -> Vec<Operation<Input, Output>> {

@@ -3,15 +3,13 @@
 //! Needs Chromium (`chromium`, or the program that `CHROMIUM` names). If there is none, the tests
 //! print a message and pass.
 
-#[path = "../../../porcupine/tests/picture/browser.rs"]
-mod browser;
 #[path = "../kit/service.rs"]
 #[expect(dead_code, reason = "another test uses the rest")]
 mod service;
 
 use std::path::PathBuf;
 
-use browser::{browse, data};
+use rig::browser::{browse, data};
 use runner::{Settings, TestId, TestOptions};
 use tester::kv::KvHarness;
 

@@ -4,14 +4,12 @@
 //! Needs Chromium (`chromium`, or the program that `CHROMIUM` names). If there is none, the tests
 //! print a message and pass.
 
-#[path = "../../../porcupine/tests/picture/browser.rs"]
-mod browser;
 #[path = "../synthetic/mod.rs"]
 mod synthetic;
 
-use browser::{browse, data};
 use events::raft::{Role, State, What};
 use events::{Cluster, Member, Record, Service};
+use rig::browser::{browse, data};
 use view::explain::{Step, Story};
 use view::history::Op;
 use view::page::{LIMIT, page};

@@ -36,8 +36,6 @@ mod members;
 mod place;
 mod restore;
 mod rules;
-#[cfg(test)]
-mod search;
 mod stored;
 #[cfg(test)]
 mod tests;

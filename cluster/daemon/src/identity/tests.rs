@@ -1,3 +1,5 @@
+mod search;
+
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::TcpListener;

@@ -58,7 +58,7 @@ pub struct Store {
     bytes: u64,
     /// [`MAX_STORE_BYTES`], but for tests.
     max_bytes: u64,
-    #[cfg(test)] // crate::next_tests
+    #[cfg(test)] // crate::tests::next_release
     #[serde(default)]
     writes: i64,
 }

@@ -204,7 +204,7 @@ pub enum Op {
     },
     Delete(Keys),
     Range(Range),
-    #[cfg(test)] // crate::next_tests
+    #[cfg(test)] // crate::tests::next_release
     Lease {
         key: Bytes,
         lease: u64,
@@ -274,7 +274,7 @@ pub struct Entry {
     pub mod_revision: u64,
     /// The number of writes since the key was created. At least 1.
     pub version: u64,
-    #[cfg(test)] // crate::next_tests
+    #[cfg(test)] // crate::tests::next_release
     #[serde(default)]
     pub lease: u64,
 }

@@ -9,7 +9,7 @@ use crate::servers::Servers;
 fn backups_and_restored_folders_are_private() {
     let servers = Servers::start(1);
     // An interrupted backup has left a file that everybody can read.
-    std::fs::write(servers.folder.join("second.part"), "old").unwrap();
+    std::fs::write(servers.rig.folder.join("second.part"), "old").unwrap();
     let script = r#"umask 0
         "$KV" --servers "$ADDRESS" backup first
         "$KVD" backup second --cluster "1=$ADDRESS"
@@ -18,12 +18,12 @@ fn backups_and_restored_folders_are_private() {
         .args(["-ec", script])
         .envs([("KV", env!("CARGO_BIN_EXE_kv")), ("KVD", env!("CARGO_BIN_EXE_kvd"))])
         .env("ADDRESS", &servers.addresses[0])
-        .current_dir(&servers.folder)
+        .current_dir(&*servers.rig.folder)
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
-    let restored = std::fs::read_dir(servers.folder.join("restored")).unwrap();
-    let named = ["first", "second", "restored"].map(|name| servers.folder.join(name));
+    let restored = std::fs::read_dir(servers.rig.folder.join("restored")).unwrap();
+    let named = ["first", "second", "restored"].map(|name| servers.rig.folder.join(name));
     for path in restored.map(|file| file.unwrap().path()).chain(named) {
         let mode = path.metadata().unwrap().permissions().mode();
         assert_eq!(mode & 0o077, 0, "{} has the mode {mode:o}", path.display());

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::servers::{Servers, is_installed, wait_for};
+use crate::servers::{Servers, wait_for};
 
 const PAGE: &str = include_str!("../../../../docs/CLIENTS.md");
 
@@ -22,18 +22,17 @@ fn commands(section: &str) -> Vec<(String, String)> {
 
 /// The output of a command of the page, whose servers have the ports from 7001 on. `None`: it has
 /// failed.
-fn run(servers: &Servers, command: &str) -> Option<String> {
+fn run(servers: &rig::Servers, command: &str) -> Option<String> {
     let mut command = command.to_owned();
     if command.starts_with("kv ") && !command.contains("--servers") {
         command += " --servers 127.0.0.1:7001";
     }
-    let address = &servers.addresses[0];
-    let port = address.rsplit(':').next().unwrap();
+    let port = servers.addresses[1].port().to_string();
     let programs = Path::new(env!("CARGO_BIN_EXE_kv")).parent().unwrap().display();
     let output = Command::new("sh")
-        .args(["-c", &command.replace("7001", port)])
+        .args(["-c", &command.replace("7001", &port)])
         .env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()))
-        .current_dir(&servers.folder)
+        .current_dir(&*servers.folder)
         .output()
         .unwrap();
     eprint!("{}", String::from_utf8_lossy(&output.stderr));
@@ -47,8 +46,9 @@ fn check(servers: &Servers, section: &str, count: usize) {
     for (command, expected) in commands {
         let program =
             command.split(' ').find(|word| ["redis-cli", "etcdctl", "curl"].contains(word));
-        if program.is_none_or(is_installed) {
-            let output = run(servers, &command).unwrap_or_else(|| panic!("{command}: it fails"));
+        if program.is_none_or(rig::is_installed) {
+            let output =
+                run(&servers.rig, &command).unwrap_or_else(|| panic!("{command}: it fails"));
             let has_parts = || expected.split('…').all(|part| output.contains(part));
             let is_right = output == expected || expected.contains('…') && has_parts();
             assert!(is_right, "{command}: {output:?} instead of {expected:?}");
@@ -59,11 +59,11 @@ fn check(servers: &Servers, section: &str, count: usize) {
 #[test]
 fn clients_connect_with_tls_and_a_token() {
     let servers = Servers::start_with(1, |servers| {
-        run(servers, &format!("kvd certs certs --cluster {}", servers.members())).unwrap();
+        run(servers, "kvd certs certs --cluster 1=127.0.0.1:7001").unwrap();
         std::fs::write(servers.folder.join("token"), "a-token-for-the-manual\n").unwrap();
         ["--tls", "certs", "--token-file", "token"].map(str::to_owned).to_vec()
     });
-    wait_for("a leader", || run(&servers, "kv --tls certs put ready yes"));
+    wait_for("a leader", || run(&servers.rig, "kv --tls certs put ready yes"));
     check(&servers, "Connect with TLS and a token", 8);
 }
 

@@ -14,7 +14,7 @@ const MAX_MIB: u64 = 256;
 
 fn assert_little_memory(servers: &Servers) {
     for server in 0..servers.addresses.len() {
-        let status = format!("/proc/{}/status", servers.process_id(server));
+        let status = format!("/proc/{}/status", servers.rig.process(server + 1).child.id());
         let status = std::fs::read_to_string(status).unwrap();
         let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
         let peak = peak.trim_end_matches("kB").trim().parse::<u64>().unwrap() >> 10;

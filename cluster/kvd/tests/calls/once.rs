@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use rig::is_installed;
+
 use crate::http2::{self, field};
-use crate::servers::{Servers, etcdctl, is_installed, printed, until_closed, wait_for};
+use crate::servers::{Servers, etcdctl, printed, wait_for};
 
 /// The leader has both writes in its log, and cannot tell their outcome.
 #[test]
@@ -56,7 +58,7 @@ fn an_orderly_stop_finishes_open_grpc_calls() {
     servers.signal(leader, "STOP");
     let stream = servers.send(follower, http2::calls("KV/Put", &field(1, b"k"), 1));
     wait_for("the call", || {
-        let metrics = until_closed(servers.send(follower, "GET /metrics HTTP/1.0\r\n\r\n"));
+        let metrics = rig::get(&servers.addresses[follower], "/metrics")?;
         metrics.contains("kvd_grpc_calls_total 1").then_some(())
     });
     servers.signal(follower, "TERM");

@@ -1,51 +1,26 @@
 //! What an operator sees of a server: its log, its probes, and the command `snapshot`.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::io::Read as _;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use daemon::certs;
 use kvd::client::{Client, Credentials, base64};
-use rustix::process::{Pid, Signal, kill_process};
+use rig::{Folder, Ports, Process, get};
 use serde_json::{Value, json};
 
-use crate::servers::{Servers, until_closed, wait_for};
+use crate::servers::{Servers, TIMEOUT, wait_for};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// A process that is killed when the test ends.
-struct Kvd(Child);
-
-impl Kvd {
-    /// Starts a server whose output goes to pipes.
-    fn start(options: &str) -> Kvd {
-        let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
-        kvd.args(options.split(' ')).stdout(Stdio::piped()).stderr(Stdio::piped());
-        Kvd(kvd.env_remove("RUST_LOG").spawn().unwrap())
-    }
-
-    fn address(&mut self) -> String {
-        let line = BufReader::new(self.0.stdout.as_mut().unwrap()).lines().next();
-        line.expect("it starts").unwrap().rsplit(' ').next().unwrap().to_owned()
-    }
+/// Starts a server whose log goes to a pipe.
+fn start(options: &str) -> Process {
+    let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+    Process::spawn(kvd.args(options.split(' ')).stderr(Stdio::piped()).env_remove("RUST_LOG"))
 }
 
-impl Drop for Kvd {
-    fn drop(&mut self) {
-        let _ = (self.0.kill(), self.0.wait()); // it may have exited
-    }
-}
-
-fn free_address() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
-}
-
-fn get(address: &str, path: &str) -> Option<String> {
-    let mut stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-    write!(stream, "GET {path} HTTP/1.1\r\nConnection: close\r\n\r\n").ok()?;
-    Some(until_closed(stream))
+fn address(kvd: &Process) -> String {
+    kvd.listens_at().expect("it starts").to_string()
 }
 
 #[test]
@@ -53,8 +28,7 @@ fn the_log_names_the_version_and_each_leader() {
     let servers = Servers::start(3);
     let first = servers.leader();
     let other = (first + 1) % 3;
-    let log =
-        || std::fs::read_to_string(servers.folder.join(format!("{}.log", other + 1))).unwrap();
+    let log = || servers.rig.log(other + 1);
     let names = |leader: usize| {
         let (own, id) = (if leader == other { " (this server)" } else { "" }, leader + 1);
         log().find(&format!("server {id}{own} is the leader in term "))
@@ -70,7 +44,7 @@ fn the_log_names_the_version_and_each_leader() {
 #[test]
 fn a_log_in_json_ends_with_the_reason_in_json() {
     let mut log = String::new();
-    Kvd::start("--log json --id 1").0.stderr.take().unwrap().read_to_string(&mut log).unwrap();
+    start("--log json --id 1").child.stderr.take().unwrap().read_to_string(&mut log).unwrap();
     let line: Value = serde_json::from_str(&log).unwrap();
     assert!(line["level"] == "error" && log.contains("--cluster"), "{log}");
 }
@@ -78,8 +52,8 @@ fn a_log_in_json_ends_with_the_reason_in_json() {
 /// Each refused connection is logged with the name of its cluster, so a thousand fill the pipe.
 #[test]
 fn a_server_whose_log_is_not_read_keeps_serving() {
-    let mut kvd = Kvd::start("--id 1 --cluster 1=127.0.0.1:0 --unsafe-memory");
-    let address = kvd.address();
+    let mut kvd = start("--id 1 --cluster 1=127.0.0.1:0 --unsafe-memory");
+    let address = address(&kvd);
     let options = wire::Options::new("x".repeat(64), wire::CLIENT, [(1, address.clone())].into());
     for _ in 0..20 {
         let start = |_| wire::Endpoint::start(options.clone()).unwrap();
@@ -89,36 +63,34 @@ fn a_server_whose_log_is_not_read_keeps_serving() {
     }
     let mut client = Client::new(vec![address], Duration::from_secs(10));
     wait_for("a write", || client.call("/v3/kv/put", &json!({ "key": base64("k") })).ok());
-    kill_process(Pid::from_child(&kvd.0), Signal::TERM).unwrap();
-    assert!(wait_for("its exit", || kvd.0.try_wait().unwrap()).success());
+    kvd.signal("TERM");
+    assert_eq!(kvd.exit_code(TIMEOUT), Some(0));
 }
 
 #[test]
 fn a_server_that_waits_to_join_is_alive_and_not_ready() {
     let servers = Servers::start(1);
-    let (data, metrics) = (servers.folder.join("2"), free_address());
+    let (data, metrics) = (servers.rig.data(2), servers.rig.addresses[3]);
     let (join, data) = (&servers.addresses[0], data.display());
-    let _kvd = Kvd::start(&format!("--id 2 --join {join} --data {data} --metrics {metrics}"));
-    assert!(wait_for("/livez", || get(&metrics, "/livez")).starts_with("HTTP/1.1 200"));
-    assert!(get(&metrics, "/readyz").unwrap().starts_with("HTTP/1.1 503"));
-    kv(&servers, &["member", "add", &format!("2={}", free_address())]);
-    wait_for("a learner", || get(&metrics, "/readyz")?.find("has no vote"));
+    let _kvd = start(&format!("--id 2 --join {join} --data {data} --metrics {metrics}"));
+    assert!(wait_for("/livez", || get(metrics, "/livez")).starts_with("HTTP/1.1 200"));
+    assert!(get(metrics, "/readyz").unwrap().starts_with("HTTP/1.1 503"));
+    kv(&servers, &["member", "add", &servers.rig.members([2])]);
+    wait_for("a learner", || get(metrics, "/readyz")?.find("has no vote"));
     kv(&servers, &["member", "promote", "2"]);
-    wait_for("a voter", || get(&metrics, "/readyz")?.find("200 OK"));
+    wait_for("a voter", || get(metrics, "/readyz")?.find("200 OK"));
 }
 
 fn kv(servers: &Servers, words: &[&str]) -> String {
     let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"));
-    let output = kv.args(["--servers", &servers.addresses.join(",")]).args(words).output().unwrap();
-    assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
+    rig::succeeds(kv.args(["--servers", &servers.addresses.join(",")]).args(words))
 }
 
 #[test]
 fn the_command_snapshot_leaves_a_snapshot_on_every_disk() {
     let servers = Servers::start(3);
     let has_snapshot = |id: usize| {
-        let mut files = std::fs::read_dir(servers.folder.join(id.to_string())).unwrap();
+        let mut files = std::fs::read_dir(servers.rig.data(id)).unwrap();
         files.any(|file| file.unwrap().file_name().to_string_lossy().starts_with("snapshot-"))
     };
     assert!(!has_snapshot(servers.leader() + 1));
@@ -129,21 +101,19 @@ fn the_command_snapshot_leaves_a_snapshot_on_every_disk() {
 /// Each of the two servers is a cluster of its own, so both have a leader.
 #[test]
 fn an_expired_certificate_takes_only_its_server_out_of_service() {
-    let folder = std::env::temp_dir().join(format!("kvd-expired-{}", std::process::id()));
+    let (folder, ports) = (Folder::new("kvd-expired"), Ports::reserve(1));
     certs::create(&folder, &"2=127.0.0.1:0".parse().unwrap(), 10).unwrap();
     certs::create(&folder, &"1=127.0.0.1:0".parse().unwrap(), 0).unwrap();
-    let metrics = free_address();
+    let metrics = ports[0];
     let options = |id| {
         format!("--id {id} --cluster {id}=127.0.0.1:0 --unsafe-memory --tls {}", folder.display())
     };
-    let mut servers =
-        [format!("{} --metrics {metrics}", options(1)), options(2)].map(|it| Kvd::start(&it));
-    let addresses: Vec<String> = servers.iter_mut().map(Kvd::address).collect();
+    let servers = [format!("{} --metrics {metrics}", options(1)), options(2)].map(|it| start(&it));
+    let addresses: Vec<String> = servers.iter().map(address).collect();
     wait_for("the reason", || {
-        get(&metrics, "/readyz")?.find("certificate of this server has expired")
+        get(metrics, "/readyz")?.find("certificate of this server has expired")
     });
     let credentials = Credentials::load(&folder, None).ok();
     let mut client = Client::new(addresses, Duration::from_secs(10)).with_credentials(credentials);
     wait_for("a write", || client.call("/v3/kv/put", &json!({ "key": base64("k") })).ok());
-    std::fs::remove_dir_all(folder).unwrap();
 }

@@ -1,20 +1,19 @@
 //! Servers as processes that keep their addresses, and the programs that call them.
 
-use std::fs::File;
-use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
-use std::path::PathBuf;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use kvd::client::{Client, base64, number};
 use serde_json::{Value, json};
 
+pub const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The methods take an index in `addresses`, which is the server's id minus one.
 pub struct Servers {
-    pub folder: PathBuf,
+    pub rig: rig::Servers,
     pub addresses: Vec<String>,
-    processes: Vec<Child>,
 }
 
 impl Servers {
@@ -26,47 +25,19 @@ impl Servers {
     }
 
     /// Starts servers with the further options that `prepare` returns.
-    pub fn start_with(count: usize, prepare: impl Fn(&Servers) -> Vec<String>) -> Servers {
-        static NUMBER: AtomicU32 = AtomicU32::new(0);
-        // Another program may take a port before its server does.
-        for _ in 0..5 {
-            let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-            let name = format!("kvd-calls-{}-{number}", std::process::id());
-            let folder = std::env::temp_dir().join(name);
-            std::fs::create_dir_all(&folder).unwrap();
-            let free: Vec<_> =
-                (0..count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-            let addresses = free.into_iter().map(|it| it.local_addr().unwrap().to_string());
-            let mut servers =
-                Servers { folder, addresses: addresses.collect(), processes: Vec::new() };
-            let options = prepare(&servers);
-            if (1..=count).all(|id| servers.start_one(id, &options)) {
-                return servers;
+    pub fn start_with(count: usize, prepare: impl Fn(&rig::Servers) -> Vec<String>) -> Servers {
+        let rig = rig::Servers::start("kvd-calls", TIMEOUT, |rig| {
+            let options = prepare(rig);
+            for id in 1..=count {
+                let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+                kvd.current_dir(&*rig.folder).args(rig.options(id, count)).args(&options);
+                rig.spawn(id, &mut kvd);
             }
+        });
+        Servers {
+            addresses: rig.addresses[1..=count].iter().map(ToString::to_string).collect(),
+            rig,
         }
-        panic!("the servers do not start");
-    }
-
-    /// Returns whether the server listens.
-    fn start_one(&mut self, id: usize, options: &[String]) -> bool {
-        let mut process = Command::new(env!("CARGO_BIN_EXE_kvd"))
-            .current_dir(&self.folder)
-            .args(["--id", &id.to_string(), "--cluster", &self.members()])
-            .args(["--data", &id.to_string()])
-            .args(options)
-            .stdout(Stdio::piped())
-            .stderr(File::create(self.folder.join(format!("{id}.log"))).unwrap())
-            .spawn()
-            .unwrap();
-        let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
-        self.processes.push(process);
-        lines.any(|line| line.unwrap().contains("listens at"))
-    }
-
-    /// The value of `--cluster`.
-    pub fn members(&self) -> String {
-        let members = (1..).zip(&self.addresses).map(|(id, address)| format!("{id}={address}"));
-        members.collect::<Vec<String>>().join(",")
     }
 
     /// Repeats a call until it succeeds.
@@ -92,7 +63,7 @@ impl Servers {
     /// Sends `request` on a new connection.
     pub fn send(&self, server: usize, request: impl AsRef<[u8]>) -> TcpStream {
         let mut stream = TcpStream::connect(&self.addresses[server]).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let _ = stream.write_all(request.as_ref()); // the server may refuse it before its end
         stream
     }
@@ -103,50 +74,15 @@ impl Servers {
         answers.strip_suffix("+OK\r\n").unwrap_or(&answers).to_owned()
     }
 
-    pub fn process_id(&self, server: usize) -> u32 {
-        self.processes[server].id()
-    }
-
     /// Sends a signal by name, such as `STOP`.
     pub fn signal(&self, server: usize, signal: &str) {
-        let arguments = [format!("-{signal}"), self.process_id(server).to_string()];
-        assert!(Command::new("kill").args(arguments).status().unwrap().success());
+        self.rig.signal(server + 1, signal);
     }
 }
 
-impl Drop for Servers {
-    fn drop(&mut self) {
-        for process in &mut self.processes {
-            let _ = (process.kill(), process.wait()); // it may have ended
-        }
-        if !std::thread::panicking() {
-            let _ = std::fs::remove_dir_all(&self.folder); // nobody needs it
-        }
-    }
-}
-
-/// Repeats `attempt` until it returns something, for at most a minute.
-pub fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    let began = labrt::now();
-    loop {
-        if let Some(found) = attempt() {
-            return found;
-        }
-        assert!(began.elapsed() < Duration::from_secs(60), "waited in vain for {what}");
-        labrt::sleep(Duration::from_millis(20));
-    }
-}
-
-/// Whether a program is installed. Prints a line if it is not.
-pub fn is_installed(program: &str) -> bool {
-    let missing = matches!(
-        Command::new(program).arg("--help").output(),
-        Err(error) if error.kind() == ErrorKind::NotFound
-    );
-    if missing {
-        println!("SKIPPED: {program} is not installed");
-    }
-    !missing
+#[track_caller]
+pub fn wait_for<T>(what: &str, poll: impl FnMut() -> Option<T>) -> T {
+    rig::wait_for(what, TIMEOUT, poll)
 }
 
 /// Starts `etcdctl` with this standard input.
@@ -165,8 +101,7 @@ pub fn etcdctl(address: &str, words: &[&str], input: &str) -> Child {
 
 /// Everything that a process prints until its end.
 pub fn printed(process: Child) -> String {
-    let output = process.wait_with_output().unwrap();
-    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    rig::text(&process.wait_with_output().unwrap())
 }
 
 /// Everything that arrives until the server closes the connection.

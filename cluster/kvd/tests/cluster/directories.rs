@@ -1,30 +1,24 @@
 //! Data directories that change under a running server, and crashes where the manual has a clean
 //! stop. Renaming a directory stands in for mounting a volume, which needs root.
 
-use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
 
 use crate::disks::copy;
-use crate::members::Servers;
-use crate::protocols::get;
+use crate::members::{Servers, TIMEOUT, run_as};
 
 impl Servers {
-    fn directory(&self, id: usize) -> PathBuf {
-        self.folder.join(id.to_string())
-    }
-
     /// Puts `volume` at the path of a server's data directory, without stopping the server. The
     /// server is paused meanwhile, because a mount is one step and this takes two.
     fn mount(&self, id: usize, volume: &str) {
         self.signal(id, "STOP");
         let hidden = self.folder.join(format!("hidden-{id}"));
-        if self.directory(id).exists() {
-            std::fs::rename(self.directory(id), hidden).unwrap();
+        if self.data(id).exists() {
+            std::fs::rename(self.data(id), hidden).unwrap();
         }
-        std::fs::rename(volume, self.directory(id)).unwrap();
+        std::fs::rename(volume, self.data(id)).unwrap();
         self.signal(id, "CONT");
     }
 
@@ -35,19 +29,17 @@ impl Servers {
     }
 
     fn wait_for_readiness(&self, id: usize) {
-        let address = self.addresses[id];
-        self.wait("a port", || TcpStream::connect(address).ok());
-        self.wait("/readyz", || get(address, "/readyz").contains("200 OK").then_some(()));
+        rig::wait_until_ready(self.addresses[id], TIMEOUT);
     }
 
     /// The commit index in a server's `identity.json`.
     fn saved_commit(&self, id: usize) -> u64 {
-        let text = std::fs::read(self.directory(id).join("identity.json")).unwrap_or_default();
+        let text = std::fs::read(self.data(id).join("identity.json")).unwrap_or_default();
         serde_json::from_slice::<Value>(&text).unwrap_or_default()["end"].as_u64().unwrap_or(0)
     }
 
     fn wait_for_commit(&self, id: usize, index: u64) {
-        self.wait("a saved commit index", || (self.saved_commit(id) >= index).then_some(()));
+        self.wait_until("a saved commit index", || self.saved_commit(id) >= index);
     }
 }
 
@@ -64,9 +56,9 @@ fn servers_exit_when_their_volumes_arrive_and_restart_on_them() {
         let identity = |path: &Path| std::fs::read(path.join("identity.json")).unwrap();
         let before = identity(Path::new(volume));
         servers.mount(id, volume);
-        assert_eq!(servers.end(id), Some(1));
+        assert_eq!(servers.exit_code(id), Some(1));
         servers.wait_for_log(id, "the path now leads to another directory. Restart the server");
-        assert_eq!(identity(&servers.directory(id)), before);
+        assert_eq!(identity(&servers.data(id)), before);
     }
     (1..=3).for_each(|id| servers.run(id));
     assert!(servers.has(1, "old") && !servers.has(1, "second"));
@@ -79,14 +71,14 @@ fn servers_whose_data_vanishes_exit_and_stay_down() {
     servers.put(1, "old");
     (1..=3).for_each(|id| servers.wait_for_commit(id, 1));
     (1..=3).for_each(|id| servers.signal(id, "STOP"));
-    std::fs::remove_dir_all(servers.directory(1)).unwrap();
-    std::fs::rename(servers.directory(2), servers.folder.join("moved")).unwrap();
-    for file in std::fs::read_dir(servers.directory(3)).unwrap() {
+    std::fs::remove_dir_all(servers.data(1)).unwrap();
+    std::fs::rename(servers.data(2), servers.folder.join("moved")).unwrap();
+    for file in std::fs::read_dir(servers.data(3)).unwrap() {
         std::fs::remove_file(file.unwrap().path()).unwrap();
     }
     for id in 1..=3 {
         servers.signal(id, "CONT");
-        assert_eq!(servers.end(id), Some(2), "{}", servers.log(id));
+        assert_eq!(servers.exit_code(id), Some(2), "{}", servers.log(id));
         servers.wait_for_log(id, "changed while the server ran");
     }
 }
@@ -126,11 +118,10 @@ fn machines_that_have_joined_survive_a_power_cut() {
     let file = servers.folder.join("backup");
     let mut backup = Command::new(env!("CARGO_BIN_EXE_kvd"));
     backup.arg("backup").arg(&file).args(["--join", &servers.others(1), "--data"]);
-    let output = backup.arg(servers.directory(1)).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    rig::succeeds(backup.arg(servers.data(1)));
     for id in 1..=3 {
         servers.kill(id);
-        std::fs::remove_dir_all(servers.directory(id)).unwrap();
+        std::fs::remove_dir_all(servers.data(id)).unwrap();
         servers.prepare(id, &["restore", file.to_str().unwrap()], &servers.list(&[1, 2, 3]));
     }
     (1..=3).for_each(join);
@@ -148,7 +139,7 @@ fn a_crashed_server_keeps_the_last_copy_of_a_write() {
     let stale = servers.folder.join("stale");
     std::fs::create_dir(&stale).unwrap();
     servers.signal(2, "STOP");
-    copy(&servers.directory(2), &stale);
+    copy(&servers.data(2), &stale);
     servers.signal(2, "CONT");
     // Each write takes at least one entry, so this index is beyond the end of the copy.
     let beyond = wal::check(&stale).unwrap().entries as u64 + 1;
@@ -156,11 +147,11 @@ fn a_crashed_server_keeps_the_last_copy_of_a_write() {
     servers.wait_for_commit(1, beyond);
     servers.kill(1);
     servers.take_folder(2);
-    std::fs::rename(stale, servers.directory(2)).unwrap();
+    std::fs::rename(stale, servers.data(2)).unwrap();
     (2..=3).for_each(|id| servers.run(id));
     servers.put(2, "another history");
     servers.run(1);
-    assert_eq!(servers.end(1), Some(2));
+    assert_eq!(servers.exit_code(1), Some(2));
     servers.wait_for_log(1, "a leader has contradicted entry");
 }
 
@@ -172,7 +163,7 @@ fn a_copied_id_does_not_end_the_real_server() {
     (1..=3).for_each(|id| servers.wait_for_readiness(id));
     servers.kill(3);
     let listen = servers.addresses[4].to_string();
-    servers.run_as(4, 3, &["--listen", &listen, "--join", &servers.others(3)]);
+    run_as(&servers, 4, 3, &["--listen", &listen, "--join", &servers.others(3)]);
     (1..=2).for_each(|id| servers.wait_for_log(id, "give it an id of its own"));
     servers.run(3);
     servers.wait_for_readiness(3);

@@ -156,12 +156,9 @@ fn fill(folder: &Path, left: u64) -> PathBuf {
     folder.join("other-file")
 }
 
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let began = labrt::now();
-    while !is_so() {
-        assert!(began.elapsed() < Duration::from_secs(20), "{what}");
-        labrt::sleep(Duration::from_millis(20));
-    }
+#[track_caller]
+fn wait_until(what: &str, holds: impl FnMut() -> bool) {
+    rig::wait_until(what, Duration::from_secs(20), holds);
 }
 
 fn put(number: u32) -> serde_json::Value {
@@ -185,17 +182,14 @@ fn a_server_waits_for_room_on_its_disk() {
     // 2 MB of data, and snapshots of it.
     let mut others = client([leader, other]);
     (0..80).for_each(|number| drop(others.call("/v3/kv/put", &put(number % 20)).unwrap()));
-    let log = cluster.file(&format!("{}.log", full + 1));
     // A follower that is slow may get just one snapshot, which fits. So the writes go on.
     let mut waits = |times| {
         others.call("/v3/kv/put", &put(20)).unwrap();
-        let log = std::fs::read_to_string(&log).unwrap();
-        log.matches("this server waits for room").count() >= times
+        cluster.rig.log(full + 1).matches("this server waits for room").count() >= times
             && get(cluster.address(full), "/metrics").contains("\nkvd_disk_full 1\n")
     };
     wait_until("the disk is not full", || waits(1));
-    cluster.signal(full, "TERM");
-    assert_eq!(cluster.wait(full), Some(0));
+    cluster.stop(full);
     cluster.start_server(full);
     wait_until("the disk is not full after a restart", || waits(2));
 
@@ -350,13 +344,9 @@ fn a_backup_is_restored_on_all_servers() {
     };
     let put = |key| json!({ "key": base64(key), "value": base64("x") });
     client().call("/v3/kv/put", &put("before")).unwrap();
-    let began = labrt::now();
-    while !get(cluster.address(saved), "/metrics").contains("\nkvd_keys 1\n") {
-        assert!(began.elapsed() < Duration::from_secs(10), "the server does not get the entry");
-        labrt::sleep(Duration::from_millis(20));
-    }
-    cluster.signal(saved, "TERM");
-    assert_eq!(cluster.wait(saved), Some(0));
+    let has_entry = || get(cluster.address(saved), "/metrics").contains("\nkvd_keys 1\n");
+    rig::wait_until("the server does not get the entry", Duration::from_secs(10), has_entry);
+    cluster.stop(saved);
     let backup = cluster.file("backup");
     std::fs::create_dir_all(&backup).unwrap();
     copy(&cluster.folder(saved), &backup);

@@ -60,8 +60,7 @@ pub enum Disturbance {
 
 /// Starts such a process.
 pub fn command(setup: &Setup) -> Command {
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", "disturbed::a_server_in_a_process", "--nocapture"]);
+    let mut command = rig::this_test("disturbed::a_server_in_a_process");
     command.env(VARIABLE, serde_json::to_string(setup).unwrap());
     command
 }

@@ -33,11 +33,6 @@ fn assert_has(cluster: &Cluster, server: usize, keys: &[String]) {
     }
 }
 
-fn stop(cluster: &Cluster, server: usize) {
-    cluster.signal(server, "TERM");
-    assert_eq!(cluster.wait(server), Some(0));
-}
-
 fn replace(folder: &Path, by: &Path) {
     std::fs::remove_dir_all(folder).unwrap();
     std::fs::create_dir_all(folder).unwrap();
@@ -46,14 +41,8 @@ fn replace(folder: &Path, by: &Path) {
 
 /// Waits for the end of a server that must not take part. Returns its log.
 fn ends_as_unfit(cluster: &Cluster, server: usize) -> String {
-    let log = || std::fs::read_to_string(cluster.file(&format!("{}.log", server + 1))).unwrap();
-    let began = labrt::now();
-    while cluster.is_running(server) {
-        assert!(began.elapsed() < Duration::from_secs(20), "it takes part: {}", log());
-        labrt::sleep(Duration::from_millis(20));
-    }
-    assert_eq!(cluster.wait(server), Some(2));
-    log()
+    assert_eq!(cluster.rig.process(server + 1).exit_code(Duration::from_secs(20)), Some(2));
+    cluster.rig.log(server + 1)
 }
 
 #[test]
@@ -62,8 +51,8 @@ fn the_folder_of_another_cluster_is_refused() {
     let keys = [put(&cluster)];
     put(&other);
     let wrong = (cluster.wait_for_leader() + 1) % 3;
-    stop(&cluster, wrong);
-    stop(&other, wrong);
+    cluster.stop(wrong);
+    other.stop(wrong);
     replace(&cluster.folder(wrong), &other.folder(wrong));
     cluster.start_server(wrong);
     let log = ends_as_unfit(&cluster, wrong);
@@ -81,18 +70,13 @@ fn an_old_copy_is_refused() {
     let leader = cluster.wait_for_leader();
     let (old, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let mut keys = vec![put(&cluster)];
-    stop(&cluster, old);
+    cluster.stop(old);
     let backup = cluster.file("copy");
     std::fs::create_dir_all(&backup).unwrap();
     copy(&cluster.folder(old), &backup);
     cluster.start_server(old);
-    let ready = || get(cluster.address(old), "/readyz").contains("200 OK");
-    let began = labrt::now();
-    while !ready() {
-        assert!(began.elapsed() < Duration::from_secs(20), "it does not become ready");
-        labrt::sleep(Duration::from_millis(20));
-    }
-    stop(&cluster, other);
+    rig::wait_until_ready(cluster.address(old), Duration::from_secs(20));
+    cluster.stop(other);
     keys.push(put(&cluster));
     cluster.kill(old);
     cluster.kill(leader);
@@ -160,7 +144,7 @@ fn a_new_folder_around_or_inside_the_data_is_refused() {
 fn an_incomplete_copy_is_refused() {
     let cluster = Cluster::start(3);
     (0..20).for_each(|_| drop(put(&cluster)));
-    stop(&cluster, 0);
+    cluster.stop(0);
     let files = std::fs::read_dir(cluster.folder(0)).unwrap().map(|entry| entry.unwrap().path());
     let last = files.filter(|path| path.to_str().unwrap().contains("/log-")).max().unwrap();
     let file = std::fs::File::options().write(true).open(&last).unwrap();
@@ -215,7 +199,7 @@ fn backups_and_restores_exclude_each_other() {
     let (_, text) = fails(&words, &["--cluster", &members]);
     assert!(text.contains("another backup writes to"), "{text}");
     let folder = cluster.folder(0);
-    stop(&cluster, 0);
+    cluster.stop(0);
     let restore = ["restore".as_ref(), folder.as_os_str(), "--data".as_ref(), new.as_ref()];
     let (_, text) = fails(&restore, &FIRST);
     assert!(text.contains("another `restore` is running"), "{text}");
@@ -229,7 +213,7 @@ fn backups_and_restores_exclude_each_other() {
 fn files_of_another_user_are_named() {
     let cluster = Cluster::start(3);
     put(&cluster);
-    stop(&cluster, 0);
+    cluster.stop(0);
     let nobody = 65534;
     let folder = cluster.folder(0);
     if chown(&folder, Some(nobody), None).is_err() {
@@ -260,11 +244,10 @@ fn an_emptied_server_does_not_seem_refilled_too_early() {
     cluster.kill(empty);
     std::fs::remove_dir_all(cluster.folder(empty)).unwrap();
     cluster.start_server(empty);
-    let log = cluster.file(&format!("{}.log", empty + 1));
     let began = labrt::now();
     loop {
         let refilling = !get(cluster.address(empty), "/metrics").contains("\nkvd_refilling 0\n");
-        let is_refilled = std::fs::read_to_string(&log).unwrap().contains("has recovered the log");
+        let is_refilled = cluster.rig.log(empty + 1).contains("has recovered the log");
         if !refilling {
             assert!(is_refilled, "it counts before it is refilled");
             break;

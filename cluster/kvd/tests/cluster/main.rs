@@ -164,17 +164,16 @@ fn run(plan: &Schedule) -> Result<Outcome, String> {
         if enough { Ok(()) } else { Err("hardly anything was executed".to_owned()) }
     });
     let Err(problem) = judged else { return Ok(Outcome { occurred, operations, unknown }) };
-    let file = cluster.keep().join("schedule.json");
+    let folder = cluster.rig.folder.keep();
+    let file = folder.join("schedule.json");
     std::fs::write(&file, Schedule { fails: problem.clone(), ..plan.clone() }.to_json()).unwrap();
-    let (seed, file) = (plan.seed, file.display());
+    let (seed, folder, file) = (plan.seed, folder.display(), file.display());
     Err(format!(
         "seed {seed}: {problem}\n\
-         data, logs and schedule: {}\n\
-         what happened: cargo lab page {}/events\n\
+         data, logs and schedule: {folder}\n\
+         what happened: cargo lab page {folder}/events\n\
          again: CLUSTER_SCHEDULE={file} cargo test -p kvd --test cluster acknowledged\n\
-         in the simulation: LAB_SCHEDULE={file} LAB_SEEDS=1000 cargo test -p kvd --test lab",
-        cluster.keep().display(),
-        cluster.keep().display()
+         in the simulation: LAB_SCHEDULE={file} LAB_SEEDS=1000 cargo test -p kvd --test lab"
     ))
 }
 

@@ -14,7 +14,6 @@
 //! each procedure, every acknowledged write must be there.
 
 use std::collections::BTreeSet;
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -23,9 +22,13 @@ use std::time::Duration;
 
 use kvd::client::{Client, Credentials, base64, bytes};
 use labrt::{JoinHandle, Mutex};
+use rig::{Folder, Ports};
 use serde_json::json;
 
 const PAGE: &str = include_str!("../../../../docs/CLUSTER.md");
+
+/// The longest time until the cluster serves.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Takes the place of the machine's own programs. `R`: the machine's folder.
 const PRELUDE: &str = r#"
@@ -58,7 +61,7 @@ systemctl() {
             touch "$R/running"
             setsid bash -c '
                 while [ ! -e "$R/stopped" ]; do
-                    "$R/bin/kvd" --config "$R/etc/kvd.toml" 2>>"$R/log" &
+                    "$R/bin/kvd" --config "$R/etc/kvd.toml" 2>>"$R.log" &
                     echo $! >"$R/pid"
                     status=0
                     wait $! || status=$?
@@ -94,9 +97,11 @@ fn blocks(heading: &str) -> Vec<Block> {
 }
 
 struct Machines {
-    folder: PathBuf,
+    folder: Folder,
     /// By id, from 0 on. The last one is the new address of server 3.
-    ports: Vec<[u16; 2]>,
+    addresses: Ports,
+    /// The addresses of `--metrics`, by id.
+    metrics: Ports,
     /// The ids of the running machines.
     ids: Vec<u32>,
     servers: Arc<Mutex<Vec<String>>>,
@@ -104,16 +109,10 @@ struct Machines {
 
 impl Machines {
     fn new() -> Machines {
-        let folder = std::env::temp_dir().join(format!(
-            "kvd-manual-{}-{}",
-            std::process::id(),
-            labrt::random_u64()
-        ));
-        let free = || TcpListener::bind("127.0.0.1:0").unwrap();
-        let listeners: Vec<_> = (0..10).map(|_| [free(), free()]).collect();
-        let port = |listener: TcpListener| listener.local_addr().unwrap().port();
-        let ports = listeners.into_iter().map(|pair| pair.map(port)).collect();
-        let machines = Machines { folder, ports, ids: Vec::new(), servers: Arc::default() };
+        let (folder, [addresses, metrics]) =
+            (Folder::new("kvd-manual"), [10, 10].map(Ports::reserve));
+        let machines =
+            Machines { folder, addresses, metrics, ids: Vec::new(), servers: Arc::default() };
         std::fs::create_dir_all(machines.root(0)).unwrap();
         machines
     }
@@ -135,11 +134,11 @@ impl Machines {
         ] {
             text = text.replace(from, &format!("{root}{to}"));
         }
-        for (id, [port, _]) in self.ports.iter().enumerate() {
-            text = text.replace(&format!("10.0.0.{id}:7001"), &format!("127.0.0.1:{port}"));
+        for (id, address) in self.addresses.iter().enumerate() {
+            text = text.replace(&format!("10.0.0.{id}:7001"), &address.to_string());
         }
-        text.replace("127.0.0.1:9479", &format!("127.0.0.1:{}", self.ports[id as usize][1]))
-            .replace("127.0.0.1:7009", &format!("127.0.0.1:{}", self.ports[0][0]))
+        text.replace("127.0.0.1:9479", &self.metrics[id as usize].to_string())
+            .replace("127.0.0.1:7009", &self.addresses[0].to_string())
     }
 
     /// Runs commands on a machine.
@@ -153,27 +152,12 @@ impl Machines {
             .stdin(Stdio::null())
             .output()
             .unwrap();
-        assert!(
-            output.status.success(),
-            "machine {id}: {script}\n{}{}\n{}",
-            String::from_utf8_lossy(&output.stdout),
-            String::from_utf8_lossy(&output.stderr),
-            self.logs()
-        );
+        assert!(output.status.success(), "machine {id}: {script}\n{}", rig::text(&output));
     }
 
     fn path(&self) -> String {
         let programs = std::path::Path::new(env!("CARGO_BIN_EXE_kvd")).parent().unwrap();
         format!("{}:{}", programs.display(), std::env::var("PATH").unwrap_or_default())
-    }
-
-    fn logs(&self) -> String {
-        let log = |id: &u32| {
-            let text = std::fs::read_to_string(self.root(*id).join("log")).unwrap_or_default();
-            let lines: Vec<&str> = text.lines().rev().take(8).collect();
-            format!("log of {id}:\n{}\n", lines.into_iter().rev().collect::<Vec<_>>().join("\n"))
-        };
-        self.ids.iter().map(log).collect()
     }
 
     /// Follows a section of the page on these machines.
@@ -223,7 +207,7 @@ impl Machines {
         self.configure(id, members);
         self.run(id, &blocks("Set up three machines")[1].commands);
         self.ids.push(id);
-        self.servers.lock().push(format!("127.0.0.1:{}", self.ports[id as usize][0]));
+        self.servers.lock().push(self.addresses[id as usize].to_string());
     }
 
     /// A machine is no longer used.
@@ -276,22 +260,11 @@ impl Machines {
         let mut client = Client::new(self.servers.lock().clone(), Duration::from_secs(5))
             .with_credentials(Some(self.credentials()));
         let all = json!({ "key": base64("\0"), "range_end": base64("\0"), "keys_only": true });
-        let began = labrt::now();
-        let found = loop {
-            match client.call("/v3/kv/range", &all) {
-                Ok(found) => break found,
-                Err(problem) => assert!(
-                    began.elapsed() < Duration::from_secs(30),
-                    "{heading}: {problem}\n{}",
-                    self.logs()
-                ),
-            }
-            labrt::sleep(Duration::from_millis(50));
-        };
+        let found = rig::wait_for_ok(heading, TIMEOUT, || client.call("/v3/kv/range", &all));
         let found = found["kvs"].as_array().expect("there are keys");
         let found: BTreeSet<Vec<u8>> = found.iter().map(|entry| bytes(&entry["key"])).collect();
         let lost = keys.iter().filter(|key| !found.contains(key.as_bytes())).count();
-        assert_eq!(lost, 0, "{heading}: of {} writes\n{}", keys.len(), self.logs());
+        assert_eq!(lost, 0, "{heading}: of {} writes", keys.len());
     }
 
     /// Follows a section while clients write. Adds the acknowledged keys.
@@ -316,9 +289,6 @@ impl Drop for Machines {
             let script = format!("{PRELUDE}\nsystemctl stop");
             let _ = Command::new("bash").args(["-c", &script]).env("R", self.root(id)).output();
         }
-        if !std::thread::panicking() {
-            let _ = std::fs::remove_dir_all(&self.folder); // nobody needs it
-        }
     }
 }
 
@@ -331,21 +301,17 @@ fn follow_all(crashes: bool) {
         machines.set_up(id, &[1, 2, 3]);
     }
     let greeting = json!({ "key": base64("greeting"), "value": base64("hello") });
-    let began = labrt::now();
     let servers = machines.servers.lock().clone();
     let mut client =
         Client::new(servers, Duration::from_secs(5)).with_credentials(Some(machines.credentials()));
-    while let Err(problem) = client.call("/v3/kv/put", &greeting) {
-        assert!(began.elapsed() < Duration::from_secs(30), "{problem}\n{}", machines.logs());
-        labrt::sleep(Duration::from_millis(50));
-    }
+    rig::wait_for_ok("the first write", TIMEOUT, || client.call("/v3/kv/put", &greeting));
     let three = [1, 2, 3];
     machines.under_load("Restart, and roll out a new build", &three, crashes, &mut keys);
     machines.under_load("Replace a disk", &three, crashes, &mut keys);
     machines.follow("Certificates and tokens", &[]);
     machines.under_load("Restart, and roll out a new build", &[3], crashes, &mut keys);
     machines.under_load("Change an address", &three, crashes, &mut keys);
-    machines.servers.lock()[2] = format!("127.0.0.1:{}", machines.ports[9][0]);
+    machines.servers.lock()[2] = machines.addresses[9].to_string();
 
     let new = "4=10.0.0.4:7001,5=10.0.0.5:7001";
     machines.run(0, &[format!("kvd certs certs --cluster {new}")]);

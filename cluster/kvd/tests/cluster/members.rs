@@ -1,10 +1,10 @@
 //! Members come and go while clients use the cluster. Servers have fixed ports, because their
 //! addresses are in the log.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::path::PathBuf;
-use std::process::{Child, Command, Output, Stdio};
+use std::ops::Deref;
+use std::process::{Command, Output};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -19,35 +19,45 @@ use crate::{CLIENTS, clients, judge, variable};
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Servers {
-    pub folder: PathBuf,
-    /// By id, from 0 on, which no server has.
-    pub addresses: Vec<SocketAddr>,
-    processes: Vec<Mutex<Option<Child>>>,
+    pub rig: rig::Servers,
     /// The end of a connection. Its port accepts no calls, and no other test can get it.
     dead_end: (TcpListener, TcpStream),
+}
+
+impl Deref for Servers {
+    type Target = rig::Servers;
+
+    fn deref(&self) -> &rig::Servers {
+        &self.rig
+    }
+}
+
+/// Starts a server with the files of server `id`, and with `claimed` as its `--id`.
+pub fn run_as(servers: &rig::Servers, id: usize, claimed: usize, options: &[&str]) {
+    let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+    kvd.args(options).args(["--id", &claimed.to_string(), "--log-bytes", "100000", "--data"]);
+    servers.spawn(id, kvd.arg(servers.data(id)));
 }
 
 impl Servers {
     /// Starts servers 1 to 3. Up to nine can run.
     pub fn start() -> Servers {
-        let servers = Servers::none();
-        (1..=3).for_each(|id| servers.run(id));
+        let servers = Servers::on(rig::Servers::start("kvd-members", TIMEOUT, |rig| {
+            (1..=3).for_each(|id| run_as(rig, id, id, &["--cluster", &rig.members(1..=3)]));
+        }));
         servers.leader();
         servers
     }
 
     /// Chooses the addresses, and starts no server.
     pub fn none() -> Servers {
-        let ports: Vec<_> = (0..10).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let name = format!("kvd-members-{}-{:x}", std::process::id(), labrt::random_u64());
-        let folder = std::env::temp_dir().join(name);
-        std::fs::create_dir_all(&folder).unwrap();
-        let addresses = ports.iter().map(|port| port.local_addr().unwrap()).collect();
-        let processes = ports.iter().map(|_| Mutex::new(None)).collect();
-        drop(ports);
+        Servers::on(rig::Servers::new("kvd-members", TIMEOUT))
+    }
+
+    fn on(rig: rig::Servers) -> Servers {
         let other = TcpListener::bind("127.0.0.1:0").unwrap();
         let end = TcpStream::connect(other.local_addr().unwrap()).unwrap();
-        Servers { folder, addresses, processes, dead_end: (other, end) }
+        Servers { rig, dead_end: (other, end) }
     }
 
     /// An address at which nobody answers, and nobody can listen.
@@ -56,18 +66,17 @@ impl Servers {
     }
 
     pub fn server(&self, id: usize) -> String {
-        format!("{id}={}", self.addresses[id])
+        self.members([id])
     }
 
     /// Starts a server. Servers 1 to 3 know each other, and later ones join at one of them. Their
     /// option also lists a server that does not run.
     pub fn run(&self, id: usize) {
-        let first: Vec<String> = (1..=3).map(|id| self.server(id)).collect();
         let running = [3, 2, 1].into_iter().filter(|id| self.is_running(*id));
         let at = [self.dead_address()].into_iter().chain(running.map(|id| self.addresses[id]));
         let at: Vec<String> = at.map(|address| address.to_string()).collect();
         let (option, value) = match id {
-            1..=3 => ("--cluster", first.join(",")),
+            1..=3 => ("--cluster", self.members(1..=3)),
             _ => ("--join", at.join(",")),
         };
         self.run_with(id, &[option, &value]);
@@ -75,66 +84,7 @@ impl Servers {
 
     /// Starts a server with these options.
     pub fn run_with(&self, id: usize, options: &[&str]) {
-        self.run_as(id, id, options);
-    }
-
-    /// Starts a server with the files of server `id`, and with `claimed` as its `--id`.
-    pub fn run_as(&self, id: usize, claimed: usize, options: &[&str]) {
-        let log = OpenOptions::new().create(true).append(true).open(self.log_file(id)).unwrap();
-        let process = Command::new(env!("CARGO_BIN_EXE_kvd"))
-            .args(options)
-            .args(["--id", &claimed.to_string(), "--log-bytes", "100000", "--data"])
-            .arg(self.folder.join(id.to_string()))
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn();
-        *self.processes[id].lock() = Some(process.unwrap());
-    }
-
-    pub fn log_file(&self, id: usize) -> PathBuf {
-        self.folder.join(format!("{id}.log"))
-    }
-
-    pub fn log(&self, id: usize) -> String {
-        std::fs::read_to_string(self.log_file(id)).unwrap_or_default()
-    }
-
-    pub fn is_running(&self, id: usize) -> bool {
-        let mut process = self.processes[id].lock();
-        process.as_mut().is_some_and(|process| process.try_wait().unwrap().is_none())
-    }
-
-    pub fn kill(&self, id: usize) {
-        if let Some(mut process) = self.processes[id].lock().take() {
-            process.kill().unwrap();
-            process.wait().unwrap();
-        }
-    }
-
-    /// Sends a signal by name, such as `STOP`.
-    pub fn signal(&self, id: usize, signal: &str) {
-        let process = self.processes[id].lock().as_ref().unwrap().id().to_string();
-        assert!(
-            Command::new("kill").args([format!("-{signal}"), process]).status().unwrap().success()
-        );
-    }
-
-    /// Waits until a server ends by itself. Returns its exit code.
-    pub fn end(&self, id: usize) -> Option<i32> {
-        self.wait(&format!("the end of server {id}"), || (!self.is_running(id)).then_some(()));
-        self.processes[id].lock().take().unwrap().wait().unwrap().code()
-    }
-
-    pub fn wait<T>(&self, what: &str, look: impl Fn() -> Option<T>) -> T {
-        let began = labrt::now();
-        loop {
-            if let Some(found) = look() {
-                return found;
-            }
-            assert!(began.elapsed() < TIMEOUT, "{what}: see {}", self.folder.display());
-            labrt::sleep(Duration::from_millis(20));
-        }
+        run_as(self, id, id, options);
     }
 
     pub fn all(&self) -> Vec<String> {
@@ -144,7 +94,7 @@ impl Servers {
 
     /// The id of the server that leads in the highest term.
     pub fn leader(&self) -> usize {
-        self.wait("a leader", || {
+        self.wait_for("a leader", || {
             let leads = |id: usize| {
                 let address = self.addresses[id].to_string();
                 let mut client = Client::new(vec![address], Duration::from_millis(300));
@@ -178,10 +128,7 @@ impl Servers {
 
     /// Runs `kv member …`, and returns its output.
     pub fn member(&self, words: &[&str]) -> String {
-        let Output { status, stdout, stderr } = self.command(words).output().unwrap();
-        let text = String::from_utf8_lossy(&stderr);
-        assert!(status.success(), "{words:?}: {text}; see {}", self.folder.display());
-        String::from_utf8_lossy(&stdout).into_owned()
+        rig::succeeds(&mut self.command(words))
     }
 
     /// Runs `kv member …`, which must fail. Returns the reason.
@@ -193,27 +140,14 @@ impl Servers {
 
     /// Runs a command of kvd on the folder of a stopped server.
     pub fn prepare(&self, id: usize, words: &[&str], members: &[String]) {
-        let Output { status, stderr, .. } = Command::new(env!("CARGO_BIN_EXE_kvd"))
-            .args(words)
-            .args(["--id", &id.to_string(), "--cluster", &members.join(","), "--data"])
-            .arg(self.folder.join(id.to_string()))
-            .output()
-            .unwrap();
-        assert!(status.success(), "{}", String::from_utf8_lossy(&stderr));
+        let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
+        kvd.args(words).args(["--id", &id.to_string(), "--cluster", &members.join(",")]);
+        rig::succeeds(kvd.arg("--data").arg(self.data(id)));
     }
 
     pub fn ids(&self) -> Vec<String> {
         let list = self.member(&["list"]);
         list.lines().filter_map(|line| Some(line.split_once('=')?.0.to_owned())).collect()
-    }
-}
-
-impl Drop for Servers {
-    fn drop(&mut self) {
-        (1..self.addresses.len()).for_each(|id| self.kill(id));
-        if !std::thread::panicking() {
-            let _ = std::fs::remove_dir_all(&self.folder); // nobody needs it
-        }
     }
 }
 
@@ -228,7 +162,7 @@ fn members_are_changed_by_commands() {
     assert!(servers.refused(&["promote", "4"]).contains("server 4 is not a member"));
     // It waits until it is added.
     servers.run(4);
-    servers.wait("server 4 waits", || servers.log(4).contains("not a member yet").then_some(()));
+    servers.wait_until("server 4 waits", || servers.log(4).contains("not a member yet"));
     let listed = servers.member(&["add", &four]);
     assert!(listed.contains(&format!("{four} (receives the log")), "{listed}");
     assert!(servers.refused(&["add", &four]).contains("server 4 is a member already"));
@@ -240,11 +174,11 @@ fn members_are_changed_by_commands() {
     // The leader is removed, and hands its leadership over first.
     let leader = servers.leader();
     servers.member(&["remove", &leader.to_string()]);
-    assert_eq!(servers.end(leader), Some(3));
+    assert_eq!(servers.exit_code(leader), Some(3));
     let reason = format!("server {leader} was removed from this cluster");
     assert!(servers.log(leader).contains(&reason), "{}", servers.log(leader));
     servers.run(leader);
-    assert_eq!(servers.end(leader), Some(3), "it must not start again");
+    assert_eq!(servers.exit_code(leader), Some(3), "it must not start again");
     let back = servers.server(leader);
     assert!(servers.refused(&["add", &back]).contains("no id is used again"));
 
@@ -253,16 +187,16 @@ fn members_are_changed_by_commands() {
     let moved = format!("4={}", servers.addresses[5]);
     assert!(servers.member(&["move", &moved]).contains(&moved));
     let mut servers = servers;
-    servers.addresses.swap(4, 5);
+    servers.rig.addresses.swap(4, 5);
     servers.run(4);
     let count = || {
         let mut four = Client::new(vec![servers.addresses[4].to_string()], TIMEOUT);
         let found = four.call("/v3/kv/range", &json!({ "key": base64("a") })).ok()?;
         Some(number(&found["count"]))
     };
-    assert_eq!(servers.wait("server 4 answers at its new address", count), 1);
+    assert_eq!(servers.wait_for("server 4 answers at its new address", count), 1);
     let address = format!("4={}", servers.addresses[4]);
-    servers.wait("server 4 knows it", || servers.log(4).contains(&address).then_some(()));
+    servers.wait_until("server 4 knows it", || servers.log(4).contains(&address));
 
     // The old options list server 4 nowhere, and the removed one still.
     let others: Vec<usize> = (1..=3).filter(|id| *id != leader).collect();
@@ -275,7 +209,7 @@ fn members_are_changed_by_commands() {
         // Nobody leads for a moment if the leader is down.
         let range = json!({ "key": base64("a") });
         let ask = || Client::new(servers.all(), TIMEOUT).call("/v3/kv/range", &range).ok();
-        let found = servers.wait("two servers answer", ask);
+        let found = servers.wait_for("two servers answer", ask);
         assert_eq!(number(&found["count"]), 1, "without server {down}");
         servers.run(down);
         servers.leader();
@@ -310,7 +244,7 @@ fn a_folder_without_its_identity_is_refused_after_changes() {
     servers.run(4);
     servers.member(&["replace", "1", &servers.server(4)]);
     let has_saved = || servers.log(2).contains(&servers.server(4)).then_some(());
-    servers.wait("server 2 knows server 4", has_saved);
+    servers.wait_for("server 2 knows server 4", has_saved);
     servers.kill(2);
     let folder = servers.folder.join("2");
     std::fs::remove_file(folder.join("identity.json")).unwrap();
@@ -359,7 +293,7 @@ fn a_removed_server_sends_its_clients_away() {
     servers.member(&["promote", "4"]);
     is_removed.store(true, Ordering::Relaxed);
     servers.member(&["remove", &old.to_string()]);
-    assert_eq!(servers.end(old), Some(3));
+    assert_eq!(servers.exit_code(old), Some(3));
     is_over.store(true, Ordering::Relaxed);
     let counts: Vec<(u32, u64)> = writers.into_iter().map(|it| it.join().unwrap()).collect();
     let most = 1 + servers.term() - term;
@@ -376,7 +310,7 @@ fn a_server_is_replaced_by_two_commands_at_once() {
         let mut command = servers.command(&["replace", "3", &servers.server(new)]);
         let process = command.stderr(log).spawn().unwrap();
         // The new server has not started, so the command waits.
-        servers.wait("it is added", || servers.ids().contains(&new.to_string()).then_some(()));
+        servers.wait_until("it is added", || servers.ids().contains(&new.to_string()));
         process
     });
     servers.run(4);
@@ -399,9 +333,9 @@ fn a_server_learns_its_new_address_from_the_log() {
     (1..=2).for_each(|id| servers.kill(id));
     servers.run(3);
     let connect = |at: usize| TcpStream::connect(servers.addresses[at]).ok();
-    servers.wait("server 3 listens at its old address", || connect(3));
+    servers.wait_for("server 3 listens at its old address", || connect(3));
     (1..=2).for_each(|id| servers.run(id));
-    servers.wait("server 3 listens at its new address", || connect(5));
+    servers.wait_for("server 3 listens at its new address", || connect(5));
 }
 
 /// All machines move to another network, after the members have changed.
@@ -416,9 +350,9 @@ fn all_servers_move_at_once() {
         let log = servers.log(id);
         log.rsplit_once("the members are").is_some_and(|(_, last)| !last.contains(",4="))
     };
-    servers.wait("all have saved it", || (1..=3).all(has_saved).then_some(()));
+    servers.wait_until("all have saved it", || (1..=3).all(has_saved));
     (1..=3).for_each(|id| servers.kill(id));
-    servers.addresses.rotate_right(5);
+    servers.rig.addresses.rotate_right(5);
     let members: Vec<String> = (1..=3).map(|id| servers.server(id)).collect();
     for id in 1..=3 {
         servers.prepare(id, &["members"], &members);
@@ -428,10 +362,10 @@ fn all_servers_move_at_once() {
         let mut client = Client::new(servers.all(), TIMEOUT);
         client.call("/v3/kv/range", &json!({ "key": base64("a") })).ok()
     };
-    assert_eq!(number(&servers.wait("the cluster serves", ask)["count"]), 1);
+    assert_eq!(number(&servers.wait_for("the cluster serves", ask)["count"]), 1);
     // The log has the new addresses, too.
     let is_written = || (servers.member(&["list"]).trim() == members.join("\n")).then_some(());
-    servers.wait("the members are listed at their new addresses", is_written);
+    servers.wait_for("the members are listed at their new addresses", is_written);
 }
 
 /// Most servers are lost for good, after the members have changed. New ones begin with the folder
@@ -447,7 +381,7 @@ fn a_remaining_folder_begins_a_new_cluster() {
     servers.kill(2);
     let way_out =
         || servers.log(1).contains("restore the data directory of a surviving one").then_some(());
-    servers.wait("server 1 names the way out", way_out);
+    servers.wait_for("server 1 names the way out", way_out);
     servers.kill(1);
     let backup = servers.folder.join("backup");
     std::fs::rename(servers.folder.join("1"), &backup).unwrap();
@@ -458,7 +392,7 @@ fn a_remaining_folder_begins_a_new_cluster() {
     new.iter().for_each(|id| servers.run(*id));
     let range = json!({ "key": base64("a") });
     let ask = || Client::new(servers.all(), TIMEOUT).call("/v3/kv/range", &range).ok();
-    assert_eq!(number(&servers.wait("the new cluster serves", ask)["count"]), 1);
+    assert_eq!(number(&servers.wait_for("the new cluster serves", ask)["count"]), 1);
     assert_eq!(servers.member(&["list"]).trim(), members.join("\n"));
     servers.run(7);
     servers.member(&["replace", "5", &servers.server(7)]);
@@ -507,7 +441,7 @@ fn a_dead_server_is_replaced_under_load() {
     let new = servers.server(4);
     let log = File::create(servers.folder.join("replace.log")).unwrap();
     let mut interrupted = servers.command(&["replace", "3", &new]).stderr(log).spawn().unwrap();
-    servers.wait("the command waits for server 4", || {
+    servers.wait_for("the command waits for server 4", || {
         let text = std::fs::read_to_string(servers.folder.join("replace.log")).unwrap();
         text.contains("start it with --id 4 --join").then_some(())
     });
@@ -574,7 +508,7 @@ fn acknowledged_writes_survive_changes_of_members() {
             }
         }
         for id in gone.iter().map(|id| id.parse().unwrap()) {
-            assert_eq!(servers.end(id), Some(3), "run {run}: {}", servers.log(id));
+            assert_eq!(servers.exit_code(id), Some(3), "run {run}: {}", servers.log(id));
         }
         assert_eq!(servers.ids().len(), 3, "run {run}");
         servers.leader();
@@ -583,7 +517,7 @@ fn acknowledged_writes_survive_changes_of_members() {
         operations += history.len();
         unknown += history.iter().filter(|op| op.output().is_none()).count();
         if let Err(problem) = judge(&history) {
-            panic!("run {run}: {problem}; see {}", servers.folder.display());
+            panic!("run {run}: {problem}");
         }
         assert!(enough, "run {run}: hardly anything was executed");
     }
@@ -603,7 +537,7 @@ fn an_older_build_is_named() {
     let endpoint = wire::Endpoint::start(wire::Options::new("kvd", old as u32, members)).unwrap();
     endpoint.serve(labrpc::Server::new().add(labrpc::Service::new("Raft")));
     endpoint.listen(TcpListener::bind(servers.addresses[old]).unwrap()).unwrap();
-    let refused = servers.wait("a refusal that names the build", || {
+    let refused = servers.wait_for("a refusal that names the build", || {
         let text = servers.refused(&["add", &servers.server(4)]);
         text.contains("older build").then_some(text)
     });
@@ -652,7 +586,7 @@ fn etcd_changes_members() {
     if etcdctl(&["version"]).is_none() {
         return; // it is not installed
     }
-    let promoted = servers.wait("a promotion", || etcdctl(&["member", "promote", "4"]));
+    let promoted = servers.wait_for("a promotion", || etcdctl(&["member", "promote", "4"]));
     assert!(promoted.starts_with("Member                4 promoted"), "{promoted}");
     let added = etcdctl(&["member", "add", "five", "--peer-urls", &url(5)]).unwrap();
     assert!(added.starts_with("Member                5 added"), "{added}");

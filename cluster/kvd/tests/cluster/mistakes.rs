@@ -18,7 +18,7 @@ impl Servers {
     /// Repeats a request to one server until it is answered.
     fn ask(&self, id: usize, path: &str, body: &Value) -> Value {
         let call = || Client::new(vec![self.addresses[id].to_string()], TIMEOUT).call(path, body);
-        self.wait(&format!("an answer of server {id}"), || call().ok())
+        self.wait_for(&format!("an answer of server {id}"), || call().ok())
     }
 
     /// Returns the revision of the write.
@@ -35,12 +35,12 @@ impl Servers {
     pub fn take_folder(&self, id: usize) -> String {
         self.kill(id);
         let aside = self.folder.join(format!("aside-{id}"));
-        std::fs::rename(self.folder.join(id.to_string()), &aside).unwrap();
+        std::fs::rename(self.data(id), &aside).unwrap();
         aside.to_str().unwrap().to_owned()
     }
 
     pub fn wait_for_log(&self, id: usize, words: &str) {
-        self.wait(words, || self.log(id).contains(words).then_some(()));
+        self.wait_until(words, || self.log(id).contains(words));
     }
 }
 
@@ -91,8 +91,8 @@ fn late_volumes_begin_no_cluster_with_wait_for_all() {
     servers.run_with(3, &options);
     for id in 1..=2 {
         servers.kill(id);
-        std::fs::remove_dir_all(servers.folder.join(id.to_string())).unwrap();
-        std::fs::rename(&aside[id - 1], servers.folder.join(id.to_string())).unwrap();
+        std::fs::remove_dir_all(servers.data(id)).unwrap();
+        std::fs::rename(&aside[id - 1], servers.data(id)).unwrap();
         servers.run_with(id, &options);
     }
     assert!((1..=3).all(|id| servers.has(id, "old")));
@@ -107,7 +107,7 @@ fn a_server_asks_for_its_address_before_it_listens() {
     servers.member(&["move", &format!("3={}", servers.addresses[5])]);
     let _gone = TcpListener::bind(servers.addresses[3]).unwrap();
     servers.run(3);
-    servers.addresses.swap(3, 5);
+    servers.rig.addresses.swap(3, 5);
     assert!(servers.has(3, "old"));
 }
 
@@ -136,11 +136,11 @@ fn no_revision_is_used_again_after_a_restore() {
     let leader = servers.leader();
     (1..=3).for_each(|id| servers.kill(id));
     std::fs::create_dir(&folder).unwrap();
-    copy(&servers.folder.join(leader.to_string()), &folder);
+    copy(&servers.data(leader), &folder);
     for backup in [file, folder] {
         for id in 1..=3 {
             servers.kill(id);
-            std::fs::remove_dir_all(servers.folder.join(id.to_string())).unwrap();
+            std::fs::remove_dir_all(servers.data(id)).unwrap();
             servers.prepare(id, &["restore", backup.to_str().unwrap()], &servers.list(&[1, 2, 3]));
         }
         (1..=3).for_each(|id| servers.run(id));

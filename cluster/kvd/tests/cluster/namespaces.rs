@@ -8,10 +8,8 @@
 //! In the other tests, links hold bytes back. Here the system's TCP loses packets, sends them
 //! again, and waits longer each time. Needs root, `ip` and `iptables`.
 
-use std::fs::File;
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,14 +17,15 @@ use kvd::client::{Client, number};
 use labrt::Mutex;
 use serde_json::json;
 
-use crate::protocols::get;
 use crate::{clients, judge};
+
+/// The longest time for an election or a start.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Machines {
     /// Part of all names and addresses.
     number: u32,
-    folder: PathBuf,
-    servers: Vec<Child>,
+    servers: rig::Servers,
 }
 
 /// Runs a command of words without spaces.
@@ -43,8 +42,7 @@ fn run(line: &str) -> Result<(), String> {
 impl Machines {
     fn start() -> Result<Machines, String> {
         let number = std::process::id() % 250;
-        let folder = std::env::temp_dir().join(format!("kvd-machines-{}", std::process::id()));
-        let mut machines = Machines { number, folder, servers: Vec::new() };
+        let machines = Machines { number, servers: rig::Servers::new("kvd-machines", TIMEOUT) };
         let n = number;
         run(&format!("ip link add kvd{n} type bridge"))?;
         run(&format!("ip address add 10.213.{n}.254/24 dev kvd{n}"))?;
@@ -60,18 +58,12 @@ impl Machines {
         }
         let member = |id| format!("{id}={}", machines.address(id));
         let members: Vec<String> = (1..=3).map(member).collect();
-        std::fs::create_dir_all(&machines.folder).unwrap();
         for id in 1..=3 {
-            let log = File::create(machines.folder.join(format!("{id}.log"))).unwrap();
-            let server = Command::new("ip")
+            let mut server = Command::new("ip");
+            server
                 .args(["netns", "exec", &format!("kvd{n}-{id}"), env!("CARGO_BIN_EXE_kvd")])
-                .args(["--insecure", "--id", &id.to_string(), "--cluster", &members.join(",")])
-                .arg("--data")
-                .arg(machines.folder.join(id.to_string()))
-                .stdout(Stdio::null())
-                .stderr(log)
-                .spawn();
-            machines.servers.push(server.map_err(|error| error.to_string())?);
+                .args(["--insecure", "--id", &id.to_string(), "--cluster", &members.join(",")]);
+            machines.servers.spawn(id, server.arg("--data").arg(machines.servers.data(id)));
         }
         Ok(machines)
     }
@@ -84,37 +76,26 @@ impl Machines {
         format!("10.213.{}.{id}:7001", self.number).parse().unwrap()
     }
 
-    /// The leader among these, within 30 s.
     fn wait_for_leader(&self, among: &[u32]) -> u32 {
-        let began = labrt::now();
-        loop {
-            for &id in among {
-                let address = self.address(id).to_string();
-                let mut client = Client::new(vec![address], Duration::from_millis(200));
-                let status = client.call_here("/v3/maintenance/status", &json!({}));
-                if status.is_ok_and(|status| number(&status["leader"]) == u64::from(id)) {
-                    return id;
-                }
-            }
-            assert!(began.elapsed() < Duration::from_secs(30), "nobody of {among:?} leads");
-            labrt::sleep(Duration::from_millis(20));
-        }
+        let leads = |id: &u32| {
+            let address = self.address(*id).to_string();
+            let mut client = Client::new(vec![address], Duration::from_millis(200));
+            let status = client.call_here("/v3/maintenance/status", &json!({}));
+            status.is_ok_and(|status| number(&status["leader"]) == u64::from(*id))
+        };
+        self.servers
+            .wait_for(&format!("a leader in {among:?}"), || among.iter().copied().find(leads))
     }
 }
 
 impl Drop for Machines {
     fn drop(&mut self) {
-        for server in &mut self.servers {
-            let _ = (server.kill(), server.wait()); // it may have ended
-        }
+        (1..=3).for_each(|id| self.servers.kill(id));
         let n = self.number;
         for id in 1..=3 {
             let _ = run(&format!("ip netns delete kvd{n}-{id}")); // the start may have failed before
         }
         let _ = run(&format!("ip link delete kvd{n}"));
-        if !std::thread::panicking() {
-            let _ = std::fs::remove_dir_all(&self.folder); // nobody needs it
-        }
     }
 }
 
@@ -127,11 +108,7 @@ fn lost_packets_lose_no_writes() {
     let all = [1, 2, 3];
     machines.wait_for_leader(&all);
     // A server that has missed the first election does not vote until the leader has filled it.
-    let began = labrt::now();
-    while !all.iter().all(|id| get(machines.address(*id), "/readyz").starts_with("HTTP/1.1 200")) {
-        assert!(began.elapsed() < Duration::from_secs(30), "a server is not ready");
-        labrt::sleep(Duration::from_millis(20));
-    }
+    (1..=3).for_each(|id| rig::wait_until_ready(machines.address(id), TIMEOUT));
     let addresses = all.map(|id| Arc::new(Mutex::new(machines.address(id))));
     let load = clients::start(&addresses, 4);
     for lost in ["", " -m statistic --mode random --probability 0.3"] {

@@ -26,23 +26,13 @@ fn exchange(stream: &mut TcpStream, request: &str, expected: &str) {
 
 /// Runs a program. `None`, with a message, if it is not installed.
 pub fn tool(program: &str, arguments: &[&str]) -> Option<Output> {
-    match Command::new(program).args(arguments).output() {
-        Ok(output) => Some(output),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            let test = std::thread::current();
-            println!("SKIPPED: {program} is not installed [{}]", test.name().unwrap_or("?"));
-            None
-        }
-        Err(error) => panic!("{program}: {error}"),
-    }
+    rig::is_installed(program).then(|| Command::new(program).args(arguments).output().unwrap())
 }
 
+/// Like `rig::get`, for a server that must respond.
+#[track_caller]
 pub fn get(address: SocketAddr, path: &str) -> String {
-    let mut stream = connect(address);
-    write!(stream, "GET {path} HTTP/1.0\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer
+    rig::get(address, path).expect("the server responds")
 }
 
 #[test]
@@ -118,8 +108,7 @@ fn etcdctl_is_answered() {
     let other = cluster.address((leader + 1) % 3).to_string();
     let etcdctl = |words: &[&str]| {
         let output = tool("etcdctl", &[&["--endpoints", &other], words].concat())?;
-        let text = [output.stdout, output.stderr].concat();
-        Some(String::from_utf8_lossy(&text).trim().to_owned())
+        Some(rig::text(&output).trim().to_owned())
     };
     let Some(put) = etcdctl(&["put", "foo", "bar"]) else { return };
     assert_eq!(put, "OK");
@@ -154,8 +143,7 @@ fn etcdctl_is_answered() {
     // The backup of the leader, through another server. A server of its own opens it.
     let backup = cluster.file("etcd-backup");
     answered(&["snapshot", "save", backup.to_str().unwrap()], "Snapshot saved at");
-    cluster.signal(leader, "TERM");
-    assert_eq!(cluster.wait(leader), Some(0));
+    cluster.stop(leader);
     std::fs::remove_dir_all(cluster.folder(leader)).unwrap();
     cluster.restore(leader, &backup);
     let data = wal::read(cluster.folder(leader)).unwrap().read_snapshot();
@@ -203,9 +191,8 @@ fn a_server_that_is_asked_to_end_hands_over() {
     let leader = cluster.wait_for_leader();
     let mut client = Client::new(vec![cluster.address(leader).to_string()], Duration::from_secs(5));
     client.call("/v3/kv/put", &json!({ "key": base64("k"), "value": base64("v") })).unwrap();
-    cluster.signal(leader, "TERM");
     let began = labrt::now();
-    assert_eq!(cluster.wait(leader), Some(0));
+    cluster.stop(leader);
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
     let next = cluster.wait_for_leader();
     assert_ne!(next, leader);
@@ -254,13 +241,11 @@ fn a_folder_belongs_to_one_server() {
         let folder = folder.to_str().unwrap();
         let arguments = arguments.iter().map(|word| if *word == "DIR" { folder } else { word });
         let output = Command::new(env!("CARGO_BIN_EXE_kvd")).args(arguments).output().unwrap();
-        let text = [output.stdout, output.stderr].concat();
-        (output.status.code(), String::from_utf8_lossy(&text).into_owned())
+        (output.status.code(), rig::text(&output))
     };
     let (code, text) = kvd(&["--id", "1", "--cluster", "1=127.0.0.1:0", "--data", "DIR"]);
     assert!(code == Some(1) && text.contains("in use"), "{code:?}: {text}");
-    cluster.signal(0, "TERM");
-    assert_eq!(cluster.wait(0), Some(0));
+    cluster.stop(0);
     let (code, text) = kvd(&["check", "DIR"]);
     assert!(code == Some(0) && text.contains(" entries ("), "{code:?}: {text}");
 }

@@ -69,11 +69,8 @@ fn tools_connect_with_tls() {
     let certified = Credentials::load(Path::new(&folder), None).unwrap();
     let put = json!({ "key": base64("a"), "value": base64("1") });
     client(&cluster, cluster.wait_for_leader(), Some(certified)).call("/v3/kv/put", &put).unwrap();
-    let run = |program: &str, words: &[&str]| {
-        let output = tool(program, words)?;
-        let text = [output.stdout, output.stderr].concat();
-        Some(String::from_utf8_lossy(&text).trim().to_owned())
-    };
+    let run =
+        |program: &str, words: &[&str]| Some(rig::text(&tool(program, words)?).trim().to_owned());
     // Python 3.13 and later are as strict.
     let strict = ["verify", "-x509_strict", "-CAfile", &ca, &path("server-1.pem"), &own];
     if let Some(verdict) = run("openssl", &strict) {

@@ -3,10 +3,10 @@
 //! The test writes 300 MB and needs an optimised server, so `make test` leaves it to
 //! `make test-endurance`. With `CLUSTER_STORE=600` it measures stores of 600 MB instead of 100.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use kvd::client::{Client, base64};
@@ -16,48 +16,21 @@ use serde_json::json;
 /// under way.
 const OTHERS: u64 = 40_000_000;
 
-struct Server(Child, std::path::PathBuf);
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = (self.0.kill(), self.0.wait(), std::fs::remove_dir_all(&self.1)); // nobody needs it
-    }
-}
-
-fn connect(address: SocketAddr) -> TcpStream {
-    let stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
-    stream
-}
-
-fn metrics(address: SocketAddr) -> String {
-    let (mut stream, mut answer) = (connect(address), String::new());
-    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
-    stream.read_to_string(&mut answer).unwrap();
-    answer
-}
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Fills a store. Returns its size, and the largest size of the process.
 fn fill(store: u64, value: u64) -> (u64, u64) {
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let name = format!("kvd-memory-{value}-{}", std::process::id());
-    let folder = std::env::temp_dir().join(name);
-    let server = Command::new(env!("CARGO_BIN_EXE_kvd"))
-        .args(["--id", "1", "--cluster", &format!("1=127.0.0.1:{port}"), "--data"])
-        .arg(&folder)
+    let servers = rig::Servers::start("kvd-memory", TIMEOUT, |servers| {
+        let mut kvd = Command::new(env!("CARGO_BIN_EXE_kvd"));
         // The default is about a tenth of 600 MB.
-        .args(["--log-bytes", &(store / 10).to_string()])
-        .stdout(Stdio::piped())
-        .spawn();
-    let mut server = Server(server.unwrap(), folder);
-    let mut line = String::new();
-    BufReader::new(server.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
-    let address = SocketAddr::from(([127, 0, 0, 1], port));
+        kvd.args(servers.options(1, 1)).args(["--log-bytes", &(store / 10).to_string()]);
+        servers.spawn(1, &mut kvd);
+    });
+    let (address, mut line) = (servers.addresses[1], String::new());
     let put = json!({ "key": base64("00000000"), "value": base64("") });
-    Client::new(vec![address.to_string()], Duration::from_secs(10))
-        .call("/v3/kv/put", &put)
-        .unwrap();
-    let mut stream = connect(address);
+    Client::new(vec![address.to_string()], TIMEOUT).call("/v3/kv/put", &put).unwrap();
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut answers = BufReader::new(stream.try_clone().unwrap());
     // Commands that are sent together.
     let batch = (1_000_000 / value).clamp(1, 1000);
@@ -81,9 +54,10 @@ fn fill(store: u64, value: u64) -> (u64, u64) {
         let line = text.lines().find_map(|line| line.strip_prefix(name)).unwrap();
         line.split_whitespace().next().unwrap().parse::<u64>().unwrap()
     };
-    let status = Path::new("/proc").join(server.0.id().to_string()).join("status");
+    let status = Path::new("/proc").join(servers.process(1).child.id().to_string()).join("status");
     let status = std::fs::read_to_string(status).unwrap();
-    (number(&metrics(address), "kvd_store_bytes "), 1024 * number(&status, "VmHWM:"))
+    let metrics = rig::get(address, "/metrics").unwrap();
+    (number(&metrics, "kvd_store_bytes "), 1024 * number(&status, "VmHWM:"))
 }
 
 #[test]

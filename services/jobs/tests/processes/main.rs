@@ -2,71 +2,34 @@
 
 mod guide;
 
-use std::net::TcpListener;
-use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
+use rig::{Servers, succeeds};
 use serde_json::{Value, json};
 
-/// Its servers are killed, and its data is removed, when it is dropped.
-struct Cluster {
-    members: String,
-    folder: PathBuf,
-    servers: Vec<Child>,
+fn command(name: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_jobs"));
+    command.arg(name);
+    command
 }
 
-impl Cluster {
-    /// Tests that run at the same time need different numbers.
-    fn new(number: u16) -> Cluster {
-        // Below the ports of outgoing connections, which could take one while its server restarts.
-        let first = 21300 + 100 * number;
-        let ports = (first..first + 100).cycle().skip(std::process::id() as usize % 100).take(100);
-        let free = ports.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
-        let members: Vec<String> =
-            (1..=3).zip(free).map(|(id, port)| format!("{id}=127.0.0.1:{port}")).collect();
-        let name = format!("jobs-{number}-{}", std::process::id());
-        let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
-        std::fs::create_dir_all(&folder).unwrap();
-        Cluster { members: members.join(","), folder, servers: Vec::new() }
-    }
-
-    fn command(&self, name: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_jobs"));
-        command.args([name, "--cluster", &self.members]);
-        command
-    }
-
-    fn start(&mut self) {
-        for id in ["1", "2", "3"] {
-            let mut serve = self.command("serve");
-            serve.args(["--id", id, "--data"]).arg(self.folder.join(id)).stdout(Stdio::null());
-            self.servers.push(serve.env("RUST_LOG", "error").spawn().unwrap());
-        }
-    }
-
-    fn kill(&mut self) {
-        for mut server in self.servers.drain(..) {
-            let _ = server.kill(); // it may have ended
-            server.wait().unwrap();
-        }
-    }
-
-    fn begin_call(&self, words: &[&str]) -> Child {
-        let mut call = self.command("call");
-        call.args(words).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
-    }
-
-    fn call(&self, words: &[&str]) -> Value {
-        reply(self.begin_call(&[words, &["--seconds", "60"]].concat()))
-    }
+fn serve(servers: &Servers) {
+    (1..=3).for_each(|id| servers.spawn(id, command("serve").args(servers.options(id, 3))));
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        self.kill();
-        let _ = std::fs::remove_dir_all(&self.folder);
-    }
+fn kill(servers: &Servers) {
+    (1..=3).for_each(|id| servers.kill(id));
+}
+
+fn begin_call(servers: &Servers, words: &[&str]) -> Child {
+    let mut call = command("call");
+    call.args(["--cluster", &servers.members(1..=3)]).args(words);
+    call.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+}
+
+fn call(servers: &Servers, words: &[&str]) -> Value {
+    reply(begin_call(servers, &[words, &["--seconds", "60"]].concat()))
 }
 
 fn reply(call: Child) -> Value {
@@ -77,57 +40,52 @@ fn reply(call: Child) -> Value {
 
 #[test]
 fn receipts_keep_growing_after_a_restore() {
-    let mut cluster = Cluster::new(1);
-    let take = |cluster: &Cluster| {
-        cluster.call(&[r#"{"Put":{"body":"bake"}}"#]);
-        cluster.call(&[r#"{"Take":{"hide_ms":600000}}"#])["Job"]["receipt"].as_u64().unwrap()
+    let servers = Servers::start("jobs", Duration::from_secs(60), serve);
+    let take = || {
+        call(&servers, &[r#"{"Put":{"body":"bake"}}"#]);
+        call(&servers, &[r#"{"Take":{"hide_ms":600000}}"#])["Job"]["receipt"].as_u64().unwrap()
     };
-    cluster.start();
-    take(&cluster);
+    take();
     // Afterwards, server 1 certainly has the job.
-    assert!(cluster.command("snapshot").output().unwrap().status.success());
-    cluster.kill();
-    let backup = cluster.folder.join("backup");
-    let copied = Command::new("cp").arg("-R").args([&cluster.folder.join("1"), &backup]).status();
-    assert!(copied.unwrap().success());
-    cluster.start();
-    assert_eq!([take(&cluster), take(&cluster)], [2, 3]);
-    cluster.kill();
-    for id in ["1", "2", "3"] {
-        let (data, mut restore) = (cluster.folder.join(id), cluster.command("restore"));
-        std::fs::remove_dir_all(&data).unwrap();
-        restore.arg(&backup).args(["--id", id, "--data"]).arg(data);
-        assert!(restore.status().unwrap().success());
+    succeeds(command("snapshot").args(["--cluster", &servers.members(1..=3)]));
+    kill(&servers);
+    let backup = servers.folder.join("backup");
+    succeeds(Command::new("cp").arg("-R").args([&servers.data(1), &backup]));
+    serve(&servers);
+    assert_eq!([take(), take()], [2, 3]);
+    kill(&servers);
+    for id in 1..=3 {
+        std::fs::remove_dir_all(servers.data(id)).unwrap();
+        succeeds(command("restore").arg(&backup).args(servers.options(id, 3)));
     }
-    cluster.start();
-    assert_eq!(take(&cluster), (1 << 40) + 2);
+    serve(&servers);
+    assert_eq!(take(), (1 << 40) + 2);
 }
 
 #[test]
 fn a_job_wakes_a_waiter_and_returns_after_all_servers_were_killed() {
-    let mut cluster = Cluster::new(0);
-    cluster.start();
-    assert_eq!(cluster.call(&["--query", r#""Count""#]), json!(0));
-    assert_eq!(cluster.call(&["--query", r#""Ready""#]), json!(null));
+    let servers = Servers::start("jobs", Duration::from_secs(60), serve);
+    assert_eq!(call(&servers, &["--query", r#""Count""#]), json!(0));
+    assert_eq!(call(&servers, &["--query", r#""Ready""#]), json!(null));
     for (words, code) in [(["--wait", r#""Ready""#], 1), (["--query", r#""Steady""#], 2)] {
-        let call = cluster.begin_call(&[&words[..], &["--seconds", "1"]].concat());
+        let call = begin_call(&servers, &[&words[..], &["--seconds", "1"]].concat());
         assert_eq!(call.wait_with_output().unwrap().status.code(), Some(code), "{words:?}");
     }
 
-    let waiter = cluster.begin_call(&["--wait", r#""Ready""#, "--seconds", "60"]);
-    assert_eq!(cluster.call(&[r#"{"Put":{"body":"bake"}}"#]), json!({"Added": 1}));
+    let waiter = begin_call(&servers, &["--wait", r#""Ready""#, "--seconds", "60"]);
+    assert_eq!(call(&servers, &[r#"{"Put":{"body":"bake"}}"#]), json!({"Added": 1}));
     assert_eq!(reply(waiter), json!(1));
 
     let (take, begun) = (r#"{"Take":{"hide_ms":2000}}"#, labrt::now());
     let job = |receipt| json!({"Job": {"id": 1, "receipt": receipt, "body": "bake"}});
-    assert_eq!(cluster.call(&[take]), job(1));
-    cluster.kill();
-    cluster.start();
-    assert_eq!(cluster.call(&["--wait", r#""Ready""#]), json!(1));
+    assert_eq!(call(&servers, &[take]), job(1));
+    kill(&servers);
+    serve(&servers);
+    assert_eq!(call(&servers, &["--wait", r#""Ready""#]), json!(1));
     assert!(begun.elapsed() >= Duration::from_secs(2), "the job returns early");
 
-    assert_eq!(cluster.call(&[r#"{"Take":{"hide_ms":600000}}"#]), job(2));
-    assert_eq!(cluster.call(&[r#"{"Ack":{"receipt":1}}"#]), json!("TooLate"));
-    assert_eq!(cluster.call(&[r#"{"Ack":{"receipt":2}}"#]), json!("Done"));
-    assert_eq!(cluster.call(&["--wait", r#""Empty""#]), json!(0));
+    assert_eq!(call(&servers, &[r#"{"Take":{"hide_ms":600000}}"#]), job(2));
+    assert_eq!(call(&servers, &[r#"{"Ack":{"receipt":1}}"#]), json!("TooLate"));
+    assert_eq!(call(&servers, &[r#"{"Ack":{"receipt":2}}"#]), json!("Done"));
+    assert_eq!(call(&servers, &["--wait", r#""Empty""#]), json!(0));
 }

@@ -1,4 +1,4 @@
-//! Tries the [rules](super::rules) in all orders of meetings, crashes and mistakes of an operator.
+//! Tries `identity::rules` in all orders of meetings, crashes and mistakes of an operator.
 //!
 //! Raft is a model here: a majority of servers that admit each other commits, and so begins a
 //! *history*, or refills an empty server with its own. In each state:
@@ -15,10 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
 
-use super::rules::{Caller, Disk, Facts, Situation, decide, facts, majority};
-use super::stored::{Founders, Roster, Start, Stored};
 use crate::advice::Advice;
 use crate::config::Founding;
+use crate::identity::rules::{Caller, Disk, Facts, Situation, decide, facts, majority};
+use crate::identity::stored::{Founders, Roster, Start, Stored};
 use crate::peer::{Peer, Role, present};
 
 /// The history of the operator's cluster, of another cluster, and of a restored folder on which

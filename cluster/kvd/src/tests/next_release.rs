@@ -2,19 +2,16 @@
 //!
 //! In unit tests, the store has parts that the program kvd lacks: two steps, a field of each entry,
 //! and a field of the store that old requests change. So this test is a next release of kvd. It
-//! also runs as a server.
+//! also runs as a server. It cannot move to `tests/`, where the library is built without them.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Parser;
 use labrt::JoinHandle;
-use rustix::process::{Pid, Signal, kill_process};
+use rig::Servers;
 use serde_json::json;
 
 use crate::client::{Client, Error, base64, number};
@@ -50,7 +47,7 @@ fn server_process() {
         stopper.stop();
     };
     ctrlc::set_handler(stop).unwrap();
-    println!("listens at {}", front.address().unwrap());
+    println!("the next release listens at {}", front.address().unwrap());
     front.run().unwrap();
 }
 
@@ -61,95 +58,48 @@ enum Build {
     Next,
 }
 
-struct Cluster {
-    folder: PathBuf,
-    addresses: Vec<String>,
-    servers: Vec<Option<Child>>,
+fn run(servers: &Servers, id: usize, build: Build) {
+    let options = format!("{} --log-bytes 20000", servers.options(id, 3).join(" "));
+    match build {
+        Build::Present => {
+            // `cargo test -p kvd` has built it, two folders above target/debug/deps/kvd-…
+            let kvd = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("kvd");
+            servers.spawn(id, Command::new(kvd).args(options.split(' ')));
+        }
+        Build::Next => {
+            let mut next = rig::this_test("tests::next_release::server_process");
+            servers.spawn(id, next.env(SERVER, options));
+        }
+    }
 }
+
+struct Cluster(Servers);
 
 impl Cluster {
     fn start() -> Cluster {
-        let ports: Vec<TcpListener> =
-            (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let address = |port: &TcpListener| port.local_addr().unwrap().to_string();
-        let folder = std::env::temp_dir().join(format!("kvd-next-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
-        let addresses = ports.iter().map(address).collect();
-        drop(ports);
-        let mut cluster = Cluster { folder, addresses, servers: vec![None, None, None] };
-        (0..3).for_each(|server| cluster.run(server, Build::Present));
-        (0..3).for_each(|server| cluster.wait_for(server));
-        cluster
+        let launch = |servers: &Servers| (1..=3).for_each(|id| run(servers, id, Build::Present));
+        let servers = Servers::start("kvd-next", STEP_TIMEOUT, launch);
+        (1..=3).for_each(|id| rig::wait_until_ready(servers.addresses[id], STEP_TIMEOUT));
+        Cluster(servers)
     }
 
-    fn members(&self) -> String {
-        let member = |(id, address): (usize, &String)| format!("{id}={address}");
-        (1..).zip(&self.addresses).map(member).collect::<Vec<String>>().join(",")
-    }
-
-    fn run(&mut self, server: usize, build: Build) {
-        let (id, members) = (server + 1, self.members());
-        let data = self.folder.join(id.to_string());
-        let options =
-            format!("--id {id} --cluster {members} --data {} --log-bytes 20000", data.display());
-        let this = std::env::current_exe().unwrap();
-        let mut command = match build {
-            Build::Present => {
-                // target/debug/deps/kvd-…
-                let mut kvd = Command::new(this.ancestors().nth(2).unwrap().join("kvd"));
-                kvd.args(options.split(' '));
-                kvd
-            }
-            Build::Next => {
-                let mut next = Command::new(this);
-                next.args(["--exact", "next_tests::server_process", "--nocapture"])
-                    .env(SERVER, options);
-                next
-            }
-        };
-        let log = format!("{}.log", data.display());
-        let file = std::fs::OpenOptions::new().create(true).append(true).open(&log).unwrap();
-        let process = command.stdout(Stdio::piped()).stderr(file).spawn();
-        let mut process = process.expect("`cargo test -p kvd` has built the program");
-        let mut output = BufReader::new(process.stdout.take().unwrap());
-        let mut line = String::new();
-        while !line.contains("listens at ") {
-            line.clear();
-            assert_ne!(output.read_line(&mut line).unwrap(), 0, "{build:?}: see {log}");
-        }
-        process.stdout = Some(output.into_inner()); // a test fails without it
-        self.servers[server] = Some(process);
+    fn addresses(&self) -> Vec<String> {
+        self.0.addresses[1..=3].iter().map(ToString::to_string).collect()
     }
 
     /// As `systemctl restart` does it, with another program.
-    fn replace(&mut self, server: usize, build: Build) {
-        let mut process = self.servers[server].take().unwrap();
-        assert!(process.try_wait().unwrap().is_none(), "server {} has stopped", server + 1);
-        kill_process(Pid::from_child(&process), Signal::TERM).unwrap();
-        assert!(process.wait().unwrap().success());
-        self.run(server, build);
-        self.wait_for(server);
-    }
-
-    /// Waits until the server counts and reaches the leader.
-    fn wait_for(&self, server: usize) {
-        let is_ready = || {
-            let mut stream = TcpStream::connect(&self.addresses[server]).ok()?;
-            stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").ok()?;
-            let mut status = [0; 12];
-            stream.read_exact(&mut status).ok()?;
-            status.ends_with(b"200").then_some(())
-        };
-        let began = labrt::now();
-        while is_ready().is_none() {
-            assert!(began.elapsed() < STEP_TIMEOUT, "server {} is not ready", server + 1);
-            labrt::sleep(Duration::from_millis(20));
-        }
+    fn replace(&self, id: usize, build: Build) {
+        assert!(self.0.is_running(id), "server {id} has stopped");
+        self.0.signal(id, "TERM");
+        assert_eq!(self.0.exit_code(id), Some(0));
+        run(&self.0, id, build);
+        self.0.listens_at(id);
+        rig::wait_until_ready(self.0.addresses[id], STEP_TIMEOUT);
     }
 
     /// Sends a transaction of the next release to one server after the other.
     fn call(&self, op: Op) -> Outcome {
-        let members = Options::parse_from(["kvd", "--cluster", &self.members()]);
+        let members = Options::parse_from(["kvd", "--cluster", &self.0.members(1..=3)]);
         let endpoint = wire::Endpoint::start(members.settings.client().unwrap()).unwrap();
         let began = labrt::now();
         for end in endpoint.ends().iter().cycle() {
@@ -167,7 +117,7 @@ impl Cluster {
     /// Writes keys one after the other through this server first, until the test is over. Returns
     /// their number.
     fn write(&self, first: usize, is_over: &Arc<AtomicBool>) -> JoinHandle<u64> {
-        let (mut servers, is_over) = (self.addresses.clone(), Arc::clone(is_over));
+        let (mut servers, is_over) = (self.addresses(), Arc::clone(is_over));
         servers.rotate_left(first);
         labrt::spawn(move || {
             let (mut client, mut written) = (Client::new(servers, STEP_TIMEOUT), 0);
@@ -194,21 +144,9 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for server in self.servers.iter_mut().flatten() {
-            let _ = server.kill(); // it may have ended
-            let _ = server.wait();
-        }
-        if !std::thread::panicking() {
-            let _ = std::fs::remove_dir_all(&self.folder); // the system removes it, too
-        }
-    }
-}
-
 #[test]
 fn servers_get_the_next_release_while_clients_write() {
-    let mut cluster = Cluster::start();
+    let cluster = Cluster::start();
     let is_over = Arc::default();
     let clients: Vec<JoinHandle<u64>> =
         (0..3).map(|first| cluster.write(first, &is_over)).collect();
@@ -222,12 +160,12 @@ fn servers_get_the_next_release_while_clients_write() {
     };
     // Before the first new request, the servers can go back.
     for build in [Build::Next, Build::Present] {
-        for server in [0, 1] {
+        for server in [1, 2] {
             cluster.replace(server, build);
             check_rejected(&cluster);
         }
     }
-    for server in 0..3 {
+    for server in 1..=3 {
         check_rejected(&cluster);
         cluster.replace(server, Build::Next);
     }
@@ -237,14 +175,14 @@ fn servers_get_the_next_release_while_clients_write() {
 
     // All data is there, and the new field counts from the same entry on all servers.
     let writes = cluster.call(Op::Writes).unwrap().results;
-    let mut readers = Client::new(cluster.addresses.clone(), STEP_TIMEOUT);
+    let mut readers = Client::new(cluster.addresses(), STEP_TIMEOUT);
     for (client, written) in written.iter().enumerate() {
         let [from, to] = ["/", "0"].map(|end| base64(format!("client {client}{end}")));
         let range = json!({ "key": from, "range_end": to, "count_only": true });
         let found = readers.call("/v3/kv/range", &range).unwrap();
         assert_eq!(number(&found["count"]), *written, "client {client}");
     }
-    for server in 0..3 {
+    for server in 1..=3 {
         cluster.replace(server, Build::Next);
         assert_eq!(cluster.call(Op::Writes).unwrap().results, writes, "after server {server}");
     }

@@ -1,0 +1,110 @@
+//! Single processes: those that run in the background, and commands that run to their end.
+
+use std::io::{BufRead as _, BufReader};
+use std::net::SocketAddr;
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::time::{Duration, Instant};
+
+/// The longest time until a server listens, even on a busy machine.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A process blocks once the test has this many of its lines left to read.
+const UNREAD_LINES: usize = 1000;
+
+/// A process that is killed when it is dropped.
+pub struct Process {
+    pub child: Child,
+    lines: Receiver<String>,
+}
+
+impl Process {
+    /// Starts `command` with pipes as its standard input and output.
+    pub fn spawn(command: &mut Command) -> Process {
+        Process::with_separator(command, b'\n')
+    }
+
+    /// Like `spawn`, for a program whose lines end with `separator`.
+    pub(crate) fn with_separator(command: &mut Command, separator: u8) -> Process {
+        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let mut child = child.unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
+        let output = BufReader::new(child.stdout.take().expect("it is piped"));
+        let (sender, lines) = sync_channel(UNREAD_LINES);
+        // A pipe has no read timeout, but a channel has.
+        std::thread::spawn(move || {
+            let mut lines = output.split(separator).map_while(Result::ok);
+            lines.try_for_each(|line| sender.send(String::from_utf8_lossy(&line).into_owned()))
+        });
+        Process { child, lines }
+    }
+
+    /// The next line of output that contains `text`. `None` if the output or the time ends first.
+    pub fn line_with(&self, text: &str, timeout: Duration) -> Option<String> {
+        let began = Instant::now();
+        let next = || self.lines.recv_timeout(timeout.checked_sub(began.elapsed())?).ok();
+        std::iter::from_fn(next).find(|line| line.contains(text))
+    }
+
+    /// The address that a server prints once it listens. `None` if it exits instead, or hangs.
+    pub fn listens_at(&self) -> Option<SocketAddr> {
+        self.line_with(" listens at ", START_TIMEOUT)?.rsplit(' ').next()?.parse().ok()
+    }
+
+    pub fn is_running(&mut self) -> bool {
+        self.child.try_wait().unwrap().is_none()
+    }
+
+    /// Sends a signal by name, such as `STOP`, unless the process has exited.
+    pub fn signal(&mut self, signal: &str) {
+        if self.is_running() {
+            succeeds(
+                Command::new("kill").arg(format!("-{signal}")).arg(self.child.id().to_string()),
+            );
+        }
+    }
+
+    /// Waits until the process exits. Returns `None` if a signal has killed it.
+    #[track_caller]
+    pub fn exit_code(&mut self, timeout: Duration) -> Option<i32> {
+        crate::wait_for("the exit of a process", timeout, || self.child.try_wait().unwrap()).code()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = (self.child.kill(), self.child.wait()); // it may have exited
+    }
+}
+
+/// A command that runs the test `name` of this test program. Such a test is the `main` function of
+/// a server that exists only for tests, and returns immediately unless it finds its options in an
+/// environment variable.
+pub fn this_test(name: &str) -> Command {
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["--exact", name, "--nocapture"]);
+    command
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+#[track_caller]
+pub fn succeeds(command: &mut Command) -> String {
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    assert!(output.status.success(), "{command:?}\n{}", text(&output));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// The standard output of a command, followed by its standard error.
+pub fn text(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
+}
+
+/// Whether a program is installed. If not, prints the line that `lab test` counts as a skip.
+pub fn is_installed(program: &str) -> bool {
+    let search = Command::new("sh").args(["-c", r#"command -v "$0""#, program]).output();
+    let is_found = search.unwrap().status.success();
+    if !is_found {
+        let test = std::thread::current();
+        println!("SKIPPED: {program} is not installed [{}]", test.name().unwrap_or("?"));
+    }
+    is_found
+}
