@@ -90,9 +90,11 @@ pub fn run(command: &Command, options: wire::Options, tell: Tell<'_>) -> anyhow:
 }
 
 /// Asks the servers in `options` for the members. Returns options that reach all of them, too.
-pub(crate) fn with_all_members(
-    mut options: wire::Options,
-) -> anyhow::Result<(wire::Options, Vec<Peer>)> {
+///
+/// # Errors
+/// If none of the servers answers.
+#[doc(hidden)]
+pub fn with_all_members(mut options: wire::Options) -> anyhow::Result<(wire::Options, Vec<Peer>)> {
     let asked = Cluster::at(options.clone())?;
     let peers = asked.list();
     ensure!(!peers.is_empty(), "no server lists its members: {}", asked.problem());

@@ -14,8 +14,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use daemon::identity;
+use daemon::member_command::with_all_members;
 use labrpc::{Method, Service};
 use labrt::{Instant, Mutex};
 use rsm::{ReadError, Rsm, Snapshot as _};
@@ -285,24 +286,32 @@ fn fetch_with<T>(
     keep: impl FnOnce(WriteParts<'_>) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     options.deadlines.extend([deadline()]);
-    let endpoint = wire::Endpoint::for_operator(options)?;
     let begun = labrt::now();
-    for end in endpoint.ends().iter().cycle() {
-        let ask = |wanted: &Wanted| end.call::<Part>(wanted)?.map_err(anyhow::Error::msg);
-        let first = match ask(&Wanted::NEW) {
-            Ok(found) => found,
-            // The leader may have just been lost.
-            Err(_) if begun.elapsed() < SEARCH_TIMEOUT => {
-                labrt::sleep(RETRY_PAUSE);
-                continue;
+    loop {
+        let endpoint = wire::Endpoint::for_operator(options.clone())?;
+        let mut refusal = anyhow!("there are no servers");
+        for end in endpoint.ends() {
+            let ask = |wanted: &Wanted| end.call::<Part>(wanted)?.map_err(anyhow::Error::msg);
+            match ask(&Wanted::NEW) {
+                Ok(first) => {
+                    return keep(Box::new(|file| {
+                        each_part(first, ask, |part, _| {
+                            Ok(file.write_all(part.as_slice()).map(|()| true)?)
+                        })
+                    }));
+                }
+                Err(error) => refusal = error,
             }
-            Err(refusal) => return Err(refusal.context("no server has made a backup")),
-        };
-        return keep(Box::new(|file| {
-            each_part(first, ask, |part, _| Ok(file.write_all(part.as_slice()).map(|()| true)?))
-        }));
+        }
+        if begun.elapsed() >= SEARCH_TIMEOUT {
+            return Err(refusal.context("no server has made a backup"));
+        }
+        // An election may be under way, or the leader is a member that the options do not list.
+        labrt::sleep(RETRY_PAUSE);
+        if let Ok((all, _)) = with_all_members(options.clone()) {
+            options = all;
+        }
     }
-    bail!("there are no servers")
 }
 
 /// Lets `write` fill a file beside `path`, checks the backup in it, and renames it. Returns its

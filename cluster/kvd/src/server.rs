@@ -55,7 +55,8 @@ impl Program for Kvd {
     type Running = Server;
 
     const NAME: &'static str = config::NAME;
-    const FORWARDED: &'static [&'static str] = &["Store", "Backup"];
+    // Not `Backup`: its parts must come from the server that made it, even if another now leads.
+    const FORWARDED: &'static [&'static str] = &["Store"];
 
     fn version(&self) -> &'static str {
         config::VERSION

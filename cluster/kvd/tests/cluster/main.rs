@@ -18,6 +18,7 @@
 #[path = "../model/mod.rs"]
 mod model;
 
+mod backups;
 mod clients;
 mod directories;
 mod disks;
