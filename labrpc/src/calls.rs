@@ -1,4 +1,4 @@
-//! The table of calls in flight, through which removing a server fails the calls that wait for it.
+//! The table of calls in flight. When a server is removed, the calls to fail are found here.
 
 use slab::Slab;
 
@@ -11,7 +11,7 @@ pub(crate) struct CallId {
     number: u64,
 }
 
-/// A call that waits for its answer.
+/// A call that is waiting for its reply.
 #[derive(Debug)]
 pub(crate) struct Call {
     pub(crate) answer: Answer,
@@ -26,7 +26,7 @@ pub(crate) struct Call {
     pub(crate) poll_due: bool,
 }
 
-/// The server that a call waits for. If it crashes or is removed, the call ends.
+/// The server that a call is waiting for. If it crashes or is removed, the call fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Recipient {
     /// The object with this id, registered under the server name of this index.

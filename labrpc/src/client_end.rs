@@ -1,4 +1,4 @@
-//! The caller's side: encode, send, wait.
+//! The client side of an RPC: encodes the arguments, sends them, and decodes the reply.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -8,38 +8,44 @@ use std::time::Duration;
 use labgob::Fingerprint;
 use labrt::oneshot;
 
-use crate::transport::{Answer, Outcome, Request, Transport};
+use crate::transport::{Answer, RawReply, Request, Transport};
+use crate::wire_errors::{ARGUMENTS, REPLY};
 use crate::{CallError, MESSAGE_LIMIT, Method, early_builds, text};
 
-/// A caller's handle to one server. Clones are cheap, and calls on different clones are independent
-/// of each other.
+/// A handle for sending RPCs to one server.
+///
+/// Get one from [`Network::make_end`](crate::Network::make_end); in the labs, the tests pass them
+/// to you. Clones are cheap, and any number of tasks may make calls concurrently.
 #[derive(Clone)]
 pub struct ClientEnd {
     transport: Arc<dyn Transport>,
 }
 
 impl ClientEnd {
-    /// An end that talks through `transport`.
+    /// Creates an end that sends its requests through `transport`.
     pub fn new(transport: Arc<dyn Transport>) -> ClientEnd {
         ClientEnd { transport }
     }
 
-    /// The id by which people know the server, if it has one.
+    /// The server's id as the operator knows it, for error messages. `None` if the transport has no
+    /// ids, as on a simulated network.
     pub fn server_id(&self) -> Option<u32> {
         self.transport.server_id()
     }
 
-    /// Forwards a request without decoding it, for a [`Transport`] that uses this end.
+    /// Sends a request that is already encoded. A [`Transport`] that wraps this end uses it to pass
+    /// requests on.
     pub fn forward(&self, request: Request, answer: Answer) {
         self.transport.send(request, answer);
     }
 
-    /// Calls the method `M` and waits for the reply. The documentation of the [crate](crate)
-    /// describes the guarantees.
+    /// Calls the method `M` and blocks until the reply arrives or the call fails. See the
+    /// [guarantees](crate#guarantees-of-call).
     ///
     /// # Errors
-    /// [`CallError::NoReply`] if no reply came, which is normal. Any other error is a mistake in
-    /// the program.
+    /// [`CallError::NoReply`] if the request or the reply was lost, or the server is unreachable.
+    /// Expect this error, and remember that the handler may have run anyway. Any other error is a
+    /// bug in the program.
     #[track_caller]
     pub fn call<M: Method>(&self, args: &M::Args) -> Result<M::Reply, CallError> {
         let waiting = self.send::<M>(args)?;
@@ -51,27 +57,27 @@ impl ClientEnd {
         }
     }
 
-    /// Like [`call`](ClientEnd::call), but waits for at most `patience`. The handler may still run
-    /// afterwards.
+    /// Like [`call`](ClientEnd::call), but gives up after `timeout`. Giving up does not cancel the
+    /// request, so the handler may still run afterwards.
     ///
     /// # Errors
-    /// Those of [`call`](ClientEnd::call); also [`CallError::NoReply`] if `patience` has passed.
+    /// The same as for [`call`](ClientEnd::call). A timeout is reported as [`CallError::NoReply`].
     #[track_caller]
     pub fn call_within<M: Method>(
         &self,
-        patience: Duration,
+        timeout: Duration,
         args: &M::Args,
     ) -> Result<M::Reply, CallError> {
         let waiting = self.send::<M>(args)?;
-        let Ok(outcome) = waiting.recv_timeout(patience) else { return Err(CallError::NoReply) };
+        let Ok(outcome) = waiting.recv_timeout(timeout) else { return Err(CallError::NoReply) };
         match outcome {
-            Err(error) => self.call_early_build::<M>(Some(patience), args, error),
+            Err(error) => self.call_early_build::<M>(Some(timeout), args, error),
             outcome => decode::<M>(outcome),
         }
     }
 
-    /// Repeats a call that has failed with `error`, if the server is one of the [`early_builds`].
-    /// The second attempt gets its own timeout, because the refusal took only one round trip.
+    /// Retries a call that failed with `error`, if the server is one of the [`early_builds`]. The
+    /// second attempt gets a full timeout, because the rejection took only one round trip.
     #[cold]
     #[track_caller]
     fn call_early_build<M: Method>(
@@ -92,10 +98,11 @@ impl ClientEnd {
         decode::<M>(outcome.ok_or(CallError::NoReply)?)
     }
 
-    /// Calls the method `M` and returns at once. `then` is called once, with the result that
-    /// [`call`](ClientEnd::call) would return. It runs on any task or in a timer callback and must
-    /// not block. When a run ends, the `then` functions of calls in flight are dropped without
-    /// being called.
+    /// Calls the method `M` without blocking, and later passes the result that
+    /// [`call`](ClientEnd::call) would return to the callback `then`.
+    ///
+    /// `then` is called once, on any task or in a timer callback, so it must not block. If the run
+    /// ends while the call is in flight, `then` is dropped without being called.
     pub fn call_then<M: Method>(
         &self,
         args: &M::Args,
@@ -107,7 +114,7 @@ impl ClientEnd {
         }
     }
 
-    /// [`call_then`](ClientEnd::call_then) with arguments that were encoded before.
+    /// Like [`call_then`](ClientEnd::call_then), for arguments that are already [`Encoded`].
     pub fn call_encoded_then<M: Method>(
         &self,
         args: &Encoded<M>,
@@ -129,15 +136,15 @@ impl ClientEnd {
         self.transport.send(request::<M>(args), answer);
     }
 
-    /// An answer for `then` that first repeats the call if the server is one of the
+    /// Wraps `then` so that the call is first retried if the server turns out to be one of the
     /// [`early_builds`].
     #[cold]
     fn repeating_for_early_build<M: Method>(
         &self,
         args: Vec<u8>,
-        then: Box<dyn FnOnce(Outcome) + Send>,
+        then: Box<dyn FnOnce(RawReply) + Send>,
     ) -> Answer {
-        // Weak, because the transport owns this answer until the call ends.
+        // A weak reference, because the transport owns this callback until the call completes.
         let transport = Arc::downgrade(&self.transport);
         Answer::from_fn(move |outcome| {
             let refusal = outcome.as_ref().err();
@@ -149,7 +156,7 @@ impl ClientEnd {
         })
     }
 
-    fn send<M: Method>(&self, args: &M::Args) -> Result<oneshot::Receiver<Outcome>, CallError> {
+    fn send<M: Method>(&self, args: &M::Args) -> Result<oneshot::Receiver<RawReply>, CallError> {
         let args = Encoded::<M>::new(args)?.bytes;
         let (answer, waiting) = oneshot::channel();
         self.transport.send(request::<M>(args), Answer::to(answer));
@@ -157,7 +164,8 @@ impl ClientEnd {
     }
 }
 
-/// The encoded arguments of the method `M`, for calls of several servers with the same arguments.
+/// The encoded arguments of the method `M`. Use this to send the same request to several servers
+/// while encoding it only once.
 pub struct Encoded<M: Method> {
     bytes: Vec<u8>,
     method: PhantomData<fn(M)>,
@@ -167,18 +175,19 @@ impl<M: Method> Encoded<M> {
     /// Encodes the arguments.
     ///
     /// # Errors
-    /// [`CallError::Encode`].
+    /// [`CallError::Encode`] if labgob cannot encode them, for example because they exceed
+    /// [`MESSAGE_LIMIT`].
     pub fn new(args: &M::Args) -> Result<Encoded<M>, CallError> {
         let bytes = labgob::encode_with_limit(args, MESSAGE_LIMIT)
-            .map_err(|source| CallError::Encode { what: "arguments", source })?;
+            .map_err(|source| CallError::Encode { what: ARGUMENTS, source })?;
         Ok(Encoded { bytes, method: PhantomData })
     }
 
-    /// Encodes the arguments with an older definition of their type, for a server that knows only
-    /// this one ([`CallError::known_arguments`]).
+    /// Encodes the arguments with an older definition of their type, for a server that has not been
+    /// upgraded yet. [`CallError::known_arguments`] tells you which definition it knows.
     ///
     /// # Errors
-    /// Those of [`labgob::encode_as`].
+    /// The same as for [`labgob::encode_as`].
     pub fn older(
         args: &M::Args,
         definition: labgob::Fingerprint,
@@ -198,9 +207,9 @@ fn request<M: Method>(args: Vec<u8>) -> Request {
     Request { service: M::SERVICE, method: M::METHOD, args, describe: text::describe::<M> }
 }
 
-fn decode<M: Method>(outcome: Outcome) -> Result<M::Reply, CallError> {
+fn decode<M: Method>(outcome: RawReply) -> Result<M::Reply, CallError> {
     labgob::decode_with_limit(&outcome?, MESSAGE_LIMIT)
-        .map_err(|source| CallError::Decode { what: "reply", source })
+        .map_err(|source| CallError::Decode { what: REPLY, source })
 }
 
 impl fmt::Debug for ClientEnd {

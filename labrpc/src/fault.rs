@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// The upper limit of the delay of a request on an unreliable network, in whole milliseconds.
+/// The exclusive upper bound of a request's extra delay on an unreliable network, in milliseconds.
 const SHORT_DELAY_MS: u64 = 27;
 /// The probability that an unreliable network loses a request, and the probability that it loses a
 /// reply.
@@ -21,22 +21,22 @@ const UNANSWERED_LONG_MS: u64 = 7000;
 /// A call to a crashed server fails within this time, as if callers polled at this interval.
 const POLL: Duration = Duration::from_millis(100);
 
-/// Faults on the link of one client end, in addition to those of the whole network. The default has
-/// none.
+/// Faults on the link between one client end and its server, in addition to those of the whole
+/// network. The default has no faults. Apply them with [`set_link`](crate::Network::set_link).
 ///
-/// A link carries requests in one direction and replies in the other. A cut affects any message
-/// that passes while it is in place, whereas all other settings are read when the call is made.
+/// Probabilities range from 0 to 1. A cut affects every message that passes while it is in place,
+/// whereas the other settings are read once, when a call is made.
 #[derive(Clone, PartialEq, Debug)]
 pub struct LinkFaults {
-    /// No request arrives. New calls behave as on a disabled end, but calls in flight still get
+    /// Drops all requests. New calls behave as on a disabled end, but calls in flight still get
     /// their replies.
     pub cut_requests: bool,
-    /// No reply arrives. Handlers still run, but callers get `NoReply` after the same delay as for
+    /// Drops all replies. Handlers still run, but callers get `NoReply` after the same delay as for
     /// an unreachable server.
     pub cut_replies: bool,
-    /// Added to every message, in each direction.
+    /// Extra latency for every message, in each direction.
     pub latency: Duration,
-    /// The probability that a request is lost, and the probability that its reply is lost.
+    /// The probability that a request is lost and, independently, that its reply is lost.
     pub loss: f64,
     /// The probability that a request arrives twice, the second copy up to 26 ms after the first.
     /// Both copies run the handler; the caller gets the first reply.

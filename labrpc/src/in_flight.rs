@@ -22,7 +22,7 @@ use crate::fault::{self, Delivery};
 use crate::network::{Fabric, State};
 use crate::observer::Message;
 use crate::text::Side;
-use crate::transport::{Answer, Outcome, Request};
+use crate::transport::{Answer, RawReply, Request};
 use crate::{CallError, Caller, Server, frame};
 
 impl Fabric {
@@ -51,7 +51,7 @@ impl Fabric {
             return self.end_call_later(delay, call);
         };
         let delivery = state.delivery(end, index);
-        let patience = state.ends[end].faults.as_ref().and_then(|faults| faults.patience);
+        let timeout = state.ends[end].faults.as_ref().and_then(|faults| faults.patience);
         let to = Recipient::Server { index, id: server.id };
         let call = state.calls.insert(Call { answer, number, end, bytes, to, poll_due: false });
         let names = state.names(end);
@@ -63,8 +63,8 @@ impl Fabric {
         }
         let outcome = if delivery.request_lost { rpc::Fate::Lost } else { rpc::Fate::Delivered };
         emit_sent(number, names, &request, outcome);
-        if let Some(patience) = patience {
-            self.end_call_later(patience, call);
+        if let Some(timeout) = timeout {
+            self.end_call_later(timeout, call);
         }
         if let Some(takes) = delivery.copy_takes {
             let args = request.args.clone();
@@ -85,7 +85,7 @@ impl Fabric {
     }
 
     /// Answers the call if it has no answer yet.
-    fn end_call(&self, id: CallId, outcome: Outcome) {
+    fn end_call(&self, id: CallId, outcome: RawReply) {
         Fabric::end_call_locked(self.state.lock(), id, outcome);
     }
 
@@ -93,7 +93,7 @@ impl Fabric {
     fn end_call_locked(
         mut state: parking_lot::MutexGuard<'_, State>,
         id: CallId,
-        outcome: Outcome,
+        outcome: RawReply,
     ) {
         let Some(call) = state.calls.remove(id) else { return };
         if let Ok(reply) = &outcome {
@@ -186,8 +186,8 @@ impl State {
     }
 }
 
-/// A call in one of three states: its request is in flight, its handler runs, or its reply is in
-/// flight. When this object is dropped, the call is answered.
+/// A call whose request is in flight, whose handler is running, or whose reply is in flight. If it
+/// is dropped before the handler has replied, the call fails.
 pub(crate) struct InFlight {
     fabric: Arc<Fabric>,
     call: CallId,
@@ -202,7 +202,7 @@ pub(crate) struct InFlight {
     observed: Option<(Node, Vec<u8>)>,
     /// Whether the handler has returned. `outcome` is then the reply.
     handled: bool,
-    outcome: Outcome,
+    outcome: RawReply,
 }
 
 impl InFlight {
@@ -229,11 +229,10 @@ impl InFlight {
         })
     }
 
-    /// The request has reached its server. The handler runs on the server's node, in a task
-    /// unless the request needs none.
+    /// Runs the handler on the server's node: in a new task, unless it is a quick method.
     ///
-    /// This is the server to which the request was sent. If another server has its name by now, the
-    /// reply will be lost.
+    /// The request goes to the server that it was sent to. If that server has been replaced in the
+    /// meantime, the reply will be lost.
     fn arrive(mut self: Box<InFlight>) {
         let Some(server) = self.server.take() else { return };
         server.count_request();
@@ -242,7 +241,7 @@ impl InFlight {
             && !frame::damage(&mut self.request.args, word)
         {
             emit(self.number, || rpc::What::Corrupted { reply: false });
-            return; // its end answers the call, as if the handler had never run
+            return; // dropping `self` fails the call
         }
         let Request { service, method, args, .. } = &mut self.request;
         let (service, method, args) = (*service, *method, std::mem::take(args));
@@ -306,7 +305,7 @@ impl Caller for InFlight {
         state.calls.get_mut(self.call).is_some_and(|call| !call.answer.is_unwanted())
     }
 
-    fn answer(mut self: Box<InFlight>, outcome: Outcome) {
+    fn answer(mut self: Box<InFlight>, outcome: RawReply) {
         if let (Some(observer), Some((node, args)), Ok(reply)) =
             (&self.fabric.observer, &self.observed, &outcome)
         {

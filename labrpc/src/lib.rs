@@ -1,62 +1,27 @@
 //! RPC over a simulated network that loses, delays and reorders messages.
 //!
-//! A [`Network`] is a LAN inside one process. A [`ClientEnd`] is a caller's handle to exactly one
-//! [`Server`]. A server offers [`Service`]s, and a service has typed [`Method`]s. Tests can change
-//! connections, enabled ends and faults at any time.
-//!
-//! # Guarantees of `call`
-//!
-//! 1. [`ClientEnd::call`] blocks until the call has ended. It needs no timeout, with one exception:
-//!    a handler that never returns, while its server stays registered and the end stays enabled.
-//! 2. `Ok(reply)`: the handler ran, and this is its reply. It ran once, or twice if
-//!    [`LinkFaults::duplicate`] is set.
-//! 3. `Err(CallError::NoReply)`: no reply came. The handler may have run, may still run, or may
-//!    never run.
-//! 4. If a server is deleted, replaced, crashed or cut off while the handler runs, the call ends
-//!    with `NoReply` within 100 ms of that moment, whatever the handler does. One kind of reply
-//!    still arrives: one that [long reordering](Network::set_long_reordering) holds back, because
-//!    it has already left the server.
-//! 5. Any number of calls may be in flight on one end. They reach the server in any order.
-//! 6. Arguments and replies travel as bytes: caller and handler never share memory.
-//! 7. Every other error is a mistake in the program. Its text names the known services or methods.
-//! 8. After [`Network::cleanup`], and after the last [`Network`] handle is dropped, calls in flight
-//!    end and new calls return at once.
-//!
-//! # The path of one call
+//! A distributed system has to keep working when its network misbehaves, but a real network rarely
+//! does so during a test. labrpc therefore connects clients and servers within one process, and
+//! lets the test decide which messages get through.
 //!
 //! ```text
-//!   caller's task                      the network                          server's node
-//!   ─────────────                      ───────────                          ─────────────
-//!   encode ───────────▶ accept: count it, sample end, server, flags
-//!                         │
-//!                         ├─ end off, not connected, no server ─▶ wait 0..99 ms ──▶ NoReply
-//!                         │                          (0..6999 ms with long delays)
-//!                         ▼
-//!                       latency; unreliable: 0..26 ms more
-//!                         ├─ unreliable, 1 in 10: request lost ─▶ NoReply
-//!                         └─────────────────────────────────────▶ a task of its own:
-//!                                                                 decode, handler, encode
-//!                       latency ◀───────────────────────────────────┘
-//!                         │
-//!                         ├─ server dead by now ────────────────▶ NoReply
-//!                         ├─ unreliable, 1 in 10: reply lost ───▶ NoReply
-//!                         ├─ long reordering, 2 in 3: 200..2199 ms later
-//!   decode ◀──────────────┘
+//!   client A ── ClientEnd ──┐                        ┌─ Server "S0" ──────────────┐
+//!                           │       Network          │  Service "Raft"            │
+//!   client B ── ClientEnd ──┴── delays, loses, ─────▶│    Method "RequestVote"    │
+//!            │                  reorders             │    Method "AppendEntries"  │
+//!            │                                       └────────────────────────────┘
+//!            └─ ClientEnd ───── disabled ──╳           Server "S1"
 //! ```
 //!
-//! A call considers its server dead if the end is disabled or deleted, or if another object is
-//! registered under the server's name. The call then ends, even if its handler still runs.
-//!
-//! The latency is 0.1 to 0.5 ms in a simulation and zero on threads ([`Network::set_latency`]).
-//! Without latency, virtual time would stand still while callers repeat their calls. A reliable
-//! network adds no other delay. [`LinkFaults`] has faults that the course's network does not have.
-//!
-//! Requests that need no wait can be handled without a task ([`Service::quick_method`]).
+//! A [`ClientEnd`] (*end* for short) leads to exactly one server, so a client has one for each
+//! server that it talks to. A test partitions the network by disabling some of the ends.
 //!
 //! # Example
-//! ```
-//! use labrpc::{Method, Network, Server, Service};
 //!
+//! ```
+//! use labrpc::{CallError, Method, Network, Server, Service};
+//!
+//! // Client and server share this declaration.
 //! struct Shout;
 //! impl Method for Shout {
 //!     const SERVICE: &'static str = "Echo";
@@ -74,9 +39,83 @@
 //! network.connect("client", "server")?;
 //! network.enable("client", true)?;
 //! assert_eq!(end.call::<Shout>(&"hello".to_owned())?, "HELLO");
+//!
+//! network.enable("client", false)?; // a partition
+//! assert_eq!(end.call::<Shout>(&"hello".to_owned()), Err(CallError::NoReply));
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Where to start
+//!
+//! In the labs, the tests build the network and hand you the ends, so you need the first four rows.
+//!
+//! | to | use |
+//! |---|---|
+//! | declare an RPC | [`Method`] |
+//! | call it | [`ClientEnd::call`], or [`ClientEnd::call_within`] with a timeout |
+//! | find out why a call failed | [`CallError`] |
+//! | handle it | [`Service::method`] |
+//! | call without blocking, or reply later | [`ClientEnd::call_then`], [`Service::deferred_method`] |
+//! | retry until the leader of a group replies | [`Servers`] |
+//! | build a network | [`Network`], [`Server`] |
+//! | inject faults | [`Network::enable`], [`Network::set_reliable`], [`LinkFaults`] |
+//! | run the same code over a real network | [`Transport`] |
+//!
+//! # Guarantees of `call`
+//!
+//! 1. `Ok(reply)` means that the handler ran and returned this reply. It ran once, or possibly
+//!    twice if the test duplicates requests ([`LinkFaults::duplicate`]).
+//! 2. [`CallError::NoReply`] means that the outcome is unknown. You cannot tell a lost request from
+//!    a lost reply, so the handler may have run, may still run, or may never run.
+//! 3. Any other error is a bug in the program, such as a misspelled method name. For an unknown
+//!    service or method, the message lists the known ones.
+//! 4. A call returns even if its messages are lost, so it needs no timeout. It blocks forever only
+//!    if the handler does, while the server stays registered and the end stays enabled.
+//! 5. If the server is deleted, replaced, crashed or cut off while the handler runs, the call fails
+//!    with `NoReply` within 100 ms, whatever the handler does. A reply that
+//!    [long reordering](Network::set_long_reordering) is delaying still arrives, because it has
+//!    already left the server.
+//! 6. Any number of calls may be in flight on one end, and they reach the server in any order.
+//! 7. Arguments and replies are encoded with [`labgob`], so caller and handler never share memory.
+//! 8. After [`Network::cleanup`], or once the last [`Network`] handle is dropped, calls in flight
+//!    and new calls fail immediately.
+//!
+//! # The path of one call
+//!
+//! ```text
+//!   caller's task                      the network                          server's node
+//!   ─────────────                      ───────────                          ─────────────
+//!   encode ───────────▶ count the request, decide its delays and losses
+//!                         │
+//!                         ├─ server unreachable ────────────────▶ NoReply after 0..99 ms
+//!                         │                                       (long delays: 0..6999 ms)
+//!                         ▼
+//!                       latency; unreliable: 0..26 ms more
+//!                         ├─ unreliable, 1 in 10: request lost ─▶ NoReply
+//!                         └─────────────────────────────────────▶ a new task:
+//!                                                                 decode, handler, encode
+//!                       latency ◀───────────────────────────────────┘
+//!                         │
+//!                         ├─ server dead by now ────────────────▶ NoReply
+//!                         ├─ unreliable, 1 in 10: reply lost ───▶ NoReply
+//!                         ├─ long reordering, 2 in 3: 200..2199 ms later
+//!   decode ◀──────────────┘
+//! ```
+//!
+//! A server is *unreachable* if the end is disabled or not connected, or if no server has that
+//! name. It counts as *dead* if the end has been disabled or deleted since the call began, or if
+//! the server has been removed or replaced.
+//!
+//! The latency is 0.1 to 0.5 ms in a simulation and zero on threads ([`Network::set_latency`]).
+//! Without it, virtual time would stand still while a caller retries in a loop. A reliable network
+//! adds no other delay. [`LinkFaults`] adds faults that the course's network does not have.
+//!
+//! # Limits
+//!
+//! Encoded arguments and replies may take up to [`MESSAGE_LIMIT`] (1 GiB) each. The network does
+//! not model bandwidth, and it neither retries nor removes duplicates. The number of concurrent
+//! handlers is not limited.
 #![forbid(unsafe_code)]
 
 mod caller;
@@ -95,11 +134,12 @@ pub mod servers;
 mod service;
 mod text;
 mod transport;
+mod wire_errors;
 
-/// The largest size of encoded arguments and of an encoded reply: 1 GiB.
+/// The maximum size of a call's encoded arguments, and of its encoded reply: 1 GiB.
 ///
-/// Messages contain many values, such as log entries, snapshots and shards. The limit is therefore
-/// larger than [`labgob::LIMIT`], which applies to single values.
+/// A message can contain many encoded values, such as log entries, snapshots and shards, so this
+/// limit is higher than [`labgob::LIMIT`], which applies to each of those.
 pub const MESSAGE_LIMIT: usize = 1 << 30;
 
 pub use caller::Caller;

@@ -26,12 +26,12 @@ const SIMULATED_LATENCY: (u64, u64) = (100_000, 500_000);
 /// A simulated LAN. Clones are cheap and are handles to the same network. When the last one is
 /// dropped, the network is [cleaned up](Network::cleanup).
 ///
-/// A network belongs to the back end on which it was created: a network of a simulation serves
-/// tasks of that simulation.
+/// Use a network only on the back end that created it: if it was created inside a simulation, only
+/// the tasks of that simulation may use it.
 ///
 /// # Errors
-/// A function that creates an end returns [`NetworkError::NameTaken`] if there is an end of this
-/// name. Functions that change an end return [`NetworkError::UnknownEnd`] if there is none.
+/// Methods that create an end return [`NetworkError::NameTaken`] if the name is in use. Methods
+/// that change an end return [`NetworkError::UnknownEnd`] if no end has the name.
 #[derive(Clone)]
 pub struct Network {
     handle: Arc<Handle>,
@@ -96,7 +96,7 @@ pub struct Traffic {
     pub calls: u64,
     /// The bytes of their arguments and of the received replies. Never decreases.
     pub bytes: u64,
-    /// Calls without an answer yet.
+    /// The number of its calls that are still in flight.
     pub open_calls: u64,
     /// The size of the arguments of those open calls, in bytes.
     pub open_bytes: u64,
@@ -172,13 +172,13 @@ impl Network {
         self.lock().conditions.long_reordering = on;
     }
 
-    /// Whether replies are held back.
+    /// Whether [long reordering](Network::set_long_reordering) is enabled.
     pub fn is_long_reordering(&self) -> bool {
         self.lock().conditions.long_reordering
     }
 
-    /// Calls to unreachable servers take up to 7 s to fail, instead of up to 100 ms. Affects calls
-    /// made from now on.
+    /// Makes calls to unreachable servers take up to 7 s to fail, instead of up to 100 ms. Affects
+    /// calls made from now on.
     pub fn set_long_delays(&self, on: bool) {
         self.lock().long_delays = on;
     }
@@ -200,12 +200,13 @@ impl Network {
 
     // ---- ends ----
 
-    /// Creates an end, disabled and not connected. Events name the current node as the caller.
+    /// Creates a client end. [`connect`](Network::connect) and [`enable`](Network::enable) it
+    /// before use. Traces and statistics attribute its calls to the current node.
     pub fn make_end(&self, name: impl Into<Name>) -> Result<ClientEnd, NetworkError> {
         self.make_end_of(labrt::Node::current().name(), name)
     }
 
-    /// Like [`make_end`](Network::make_end), but events name `owner` as the caller.
+    /// Like [`make_end`](Network::make_end), but attributes the calls to the node named `owner`.
     pub fn make_end_of(
         &self,
         owner: impl Into<Arc<str>>,
@@ -278,8 +279,8 @@ impl Network {
 
     // ---- servers ----
 
-    /// Registers a server under a name. If another server has the name, the new one replaces it,
-    /// and the calls in flight to the old one end within 100 ms.
+    /// Registers a server under a name. It replaces any server with that name, whose calls in
+    /// flight then fail within 100 ms.
     pub fn add_server(&self, name: impl Into<Name>, server: impl Into<Arc<Server>>) {
         let server = server.into();
         let id = server.id;
@@ -293,8 +294,8 @@ impl Network {
         }
     }
 
-    /// Removes a server from the network. Its calls in flight end within 100 ms. Its handlers may
-    /// finish, but their replies are dropped. Does nothing if there is no such server.
+    /// Removes a server from the network. Calls in flight to it fail within 100 ms. Its handlers
+    /// may finish, but their replies are dropped. Does nothing if there is no such server.
     pub fn delete_server(&self, name: impl Into<Name>) {
         let mut state = self.lock();
         let Some(&index) = state.server_names.get(&name.into()) else { return };
@@ -337,8 +338,7 @@ impl Network {
         self.lock().accepted
     }
 
-    /// The number of times that the node of this name has called this method, over all its
-    /// restarts.
+    /// How many times the node named `owner` has called `method`, summed over its restarts.
     pub fn calls_of(&self, owner: &str, method: &str) -> u64 {
         let state = self.lock();
         let ends = state.ends.iter().filter(|end| &*end.owner == owner);
@@ -346,7 +346,7 @@ impl Network {
         calls.map(|(_, calls)| calls).sum()
     }
 
-    /// The calls and bytes that the node of this name has sent, over all its restarts.
+    /// The RPC statistics of the node named `owner`, summed over its restarts.
     pub fn traffic_of(&self, owner: &str) -> Traffic {
         let state = self.lock();
         let mut traffic = Traffic::default();

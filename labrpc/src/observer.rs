@@ -1,9 +1,8 @@
-//! The hook through which a run observes the messages of its servers.
+//! A hook that lets a test observe the messages between servers.
 //!
-//! An observer receives the bytes of a message at the moment when they leave the server. It can
-//! therefore check any implementation of a known protocol without access to its state. It is called
-//! on the sending task or in a callback, while no lock of the network is held. It must neither wait
-//! nor make calls.
+//! An observer receives the bytes of each message as it leaves the server, so it can check any
+//! implementation of a known protocol without access to its state. It is called on the sending task
+//! or in a callback, with none of the network's locks held, and must neither block nor make RPCs.
 
 use std::sync::Arc;
 
@@ -21,14 +20,14 @@ pub struct Message<'a> {
 
 /// Observes the messages of servers.
 pub trait Observer: Send + Sync {
-    /// A request leaves through an end that belongs to `from`.
+    /// Called when the node named `from` sends a request.
     fn requests(&self, from: &str, request: Message<'_>);
 
-    /// Whether [`replies`](Observer::replies) is to be called for a request to this service that
-    /// has reached `node`.
+    /// Called when a request for `service` reaches `node`. Return `true` to have
+    /// [`replies`](Observer::replies) called with its reply.
     fn awaits_reply(&self, node: &Node, service: &str) -> bool;
 
-    /// The server on `node` answers a request.
+    /// Called when the server on `node` replies to a request.
     fn replies(&self, node: &Node, request: Message<'_>, reply: &[u8]);
 }
 

@@ -9,7 +9,9 @@ use crate::network::is_same;
 use crate::service::Handler;
 use crate::{CallError, Caller, Service};
 
-/// The object registered under a server's name. A restarted server is a new object.
+/// A set of [`Service`]s that runs on one node. Register it with
+/// [`Network::add_server`](crate::Network::add_server). To restart a server, create a new one and
+/// register it under the same name.
 #[derive(Debug)]
 pub struct Server {
     /// Distinguishes this object from later ones of the same name. Used only for comparison.
@@ -22,8 +24,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// Creates a server without services. Its handlers run on the current node ([`Node::enter`]),
-    /// and end when that node crashes.
+    /// Creates a server without services. Its handlers run on the current node (see
+    /// [`Node::enter`]), and are killed when that node crashes.
     #[expect(clippy::new_without_default, reason = "what it makes depends on where it is called")]
     pub fn new() -> Server {
         Server::on(Node::current())
@@ -36,7 +38,7 @@ impl Server {
         Server { id, node, services: Vec::new(), received: AtomicU64::new(0) }
     }
 
-    /// Adds a service. A second service of the same name replaces the first.
+    /// Adds a service, replacing any service with the same name.
     #[must_use]
     #[expect(clippy::should_implement_trait, reason = "it adds to a set, nobody expects a sum")]
     pub fn add(mut self, service: Service) -> Server {
@@ -45,7 +47,7 @@ impl Server {
         self
     }
 
-    /// The number of requests that have reached this object, including those whose reply was lost.
+    /// The number of requests that have reached this server, including those whose reply was lost.
     pub fn rpc_count(&self) -> u64 {
         self.received.load(Ordering::Relaxed)
     }
@@ -54,9 +56,10 @@ impl Server {
         self.received.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Accepts a request that a transport other than [`Network`](crate::Network) has received, and
-    /// returns at once. The handler runs in a task on the server's node and answers `caller`. If
-    /// the service or method is unknown, the answer is an error that names the known ones.
+    /// Dispatches a request that arrived through a transport other than
+    /// [`Network`](crate::Network), without blocking. The handler runs in a task on the server's
+    /// node and replies to `caller`. If the service or method is unknown, `caller` gets an error
+    /// that lists the known ones.
     pub fn serve(&self, service: &str, method: &str, args: Vec<u8>, caller: Box<dyn Caller>) {
         self.count_request();
         match self.handler(service, method) {
@@ -65,7 +68,7 @@ impl Server {
         }
     }
 
-    /// Starts the handler in a task of its own, unless the request needs none.
+    /// Starts the handler in a new task, unless its quick path can serve the request without one.
     pub(crate) fn run(
         &self,
         name: &'static str,

@@ -1,5 +1,4 @@
-//! The retry loop of clients, which asks the servers of a group in turn until one gives a decisive
-//! answer.
+//! A clerk's retry loop, which tries the servers of a group in turn until it finds the leader.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -8,63 +7,64 @@ use labrt::Instant;
 
 use crate::{CallError, ClientEnd, Method};
 
-/// The servers of one group, for a clerk. Several tasks may use it at the same time.
+/// The servers of one group, as a clerk sees them. Several tasks may share it.
 ///
-/// A call begins with the server that answered last. If a server is not the leader or does not
-/// answer, the next one is asked. After each full round there is a pause. It doubles with each
-/// round up to [`LONGEST_PAUSE`], and half of it is random, so that clients do not retry in step.
+/// A clerk does not know which server is the leader, so it starts with the one that served its last
+/// request. If that server is not the leader or does not reply, it tries the next. After each full
+/// round it backs off: the pause starts at 10 ms and doubles up to [`LONGEST_PAUSE`], and half of
+/// it is random (jitter), so that clerks do not all retry at the same moment.
 #[derive(Debug)]
 pub struct Servers {
     ends: Vec<ClientEnd>,
-    /// The server to ask first: the last one that answered, or the successor of the last one asked.
+    /// The server to try first: the last one that served a request or, after a timeout, the one
+    /// after the last that was tried.
     first: AtomicUsize,
 }
 
-/// The pause after the first round without an answer. An election may be in progress, and asking
-/// more often does not shorten it.
+/// The pause after the first unsuccessful round. An election may be in progress, and retrying
+/// sooner would not shorten it.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 
-/// Longest pause between two rounds.
+/// The maximum pause between two rounds of retries: 80 ms.
 pub const LONGEST_PAUSE: Duration = Duration::from_millis(80);
 
-/// How long a client waits for one server. A working server answers within a second, even if it
-/// only refers the client to another one. A server that is silent for longer probably hangs, so the
-/// client asks the next one.
+/// The timeout of one attempt on one server: 2 s. A healthy server replies within a second, if only
+/// to say that it is not the leader, so one that takes longer has probably hung.
 pub const TRY_TIME: Duration = Duration::from_secs(2);
 
-/// A deadline that does not pass.
+/// A deadline that never expires, for retrying indefinitely.
 pub const NEVER: Instant = Instant::from_nanos(u64::MAX);
 
-/// The list of servers is empty.
+/// The error for an empty list of servers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a clerk needs at least one server")]
 pub struct NoServers;
 
-/// A decisive answer.
+/// The result of a successful request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Answered<R> {
-    /// The decisive answer.
+    /// The value that `decide` returned for the reply that it accepted.
     pub answer: R,
-    /// Whether this is the answer to the first copy of the request. In that case no other copy was
-    /// executed.
+    /// Whether the first attempt succeeded. If not, an earlier attempt may have been executed too,
+    /// which matters for a request that is not idempotent.
     pub first_try: bool,
 }
 
-/// The reason why a request has no decisive answer.
+/// Why the retry loop gave up.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Unanswered {
-    /// No server gave a decisive answer in time. The request may have been executed once, or may
-    /// still be executed once.
+    /// The deadline passed before any reply was accepted. The request may have been executed, or
+    /// may still be executed later.
     #[error("no server answered in time: the request may or may not take effect")]
     TimedOut,
-    /// The request or its reply cannot be encoded or decoded, for example because it is too large.
-    /// Repeating the request will not help. A request that cannot be decoded was not executed.
-    #[error("no server can answer such a request: {0}")]
+    /// The request or its reply cannot be encoded or decoded, for example because it is too large,
+    /// so retrying will not help. [`CallError::failure`] tells you whether the handler ran.
+    #[error("the request failed, and retrying will not help: {0}")]
     Rejected(CallError),
 }
 
 impl Servers {
-    /// Creates the list of the servers at these ends, in any order.
+    /// Creates the list from a client end to each server, in any order.
     ///
     /// # Errors
     /// [`NoServers`] if the list is empty.
@@ -75,13 +75,13 @@ impl Servers {
         Ok(Servers { ends, first: AtomicUsize::new(0) })
     }
 
-    /// Calls the method `G` on one server after the other until `decide` accepts an answer, or
-    /// until `deadline`. `decide` returns `None` for the answer of a server that cannot decide. At
-    /// least one server is asked.
+    /// Calls the method `G` on each server in turn until `decide` accepts a reply or `deadline`
+    /// passes. `decide` returns `None` for a reply such as "not the leader", which moves on to the
+    /// next server. At least one server is tried, even if the deadline has already passed.
     ///
     /// # Errors
-    /// [`Unanswered`] if there is no decisive answer; never [`TimedOut`](Unanswered::TimedOut) if
-    /// the deadline is [`NEVER`].
+    /// [`Unanswered::TimedOut`] if the deadline passes, which [`NEVER`] does not, and
+    /// [`Unanswered::Rejected`] if retrying cannot help.
     pub fn ask_until<G: Method, R>(
         &self,
         deadline: Instant,
@@ -91,12 +91,12 @@ impl Servers {
         self.ask_within::<G, R>(deadline, deadline, args, decide)
     }
 
-    /// Like [`ask_until`](Servers::ask_until), but sends no request after `until`. The answer to
-    /// the last request may come until `deadline`, so a slow answer does not cause a second
+    /// Like [`ask_until`](Servers::ask_until), but stops retrying at `until`, and waits for the
+    /// reply to the last attempt until `deadline`. A slow reply then does not cause a second
     /// request.
     ///
     /// # Errors
-    /// [`Unanswered`] if there is no decisive answer.
+    /// The same as for [`ask_until`](Servers::ask_until).
     pub fn ask_within<G: Method, R>(
         &self,
         until: Instant,
@@ -107,12 +107,13 @@ impl Servers {
         self.ask::<G, R>(until, deadline, args, decide, |_, _| false)
     }
 
-    /// Like [`ask_until`](Servers::ask_until), for a method that the servers may not offer. It
-    /// gives up if a majority of them lacks the method when asked twice, and no server has answered
-    /// it. Use it only for requests that change nothing, because a silent server may have run one.
+    /// Like [`ask_until`](Servers::ask_until), for a method that the servers may not implement. It
+    /// gives up once a majority has twice reported the method as unknown, unless any server has
+    /// replied to it. Use it only for read-only requests, because a server whose reply was lost may
+    /// have executed the request.
     ///
     /// # Errors
-    /// [`Unanswered::Rejected`] if the method is missing, and those of `ask_until`.
+    /// [`Unanswered::Rejected`] if the method is missing; otherwise the same as for `ask_until`.
     pub fn ask_if_offered<G: Method, R>(
         &self,
         deadline: Instant,
@@ -134,7 +135,8 @@ impl Servers {
         self.ask::<G, R>(deadline, deadline, args, decide, gives_up)
     }
 
-    /// The retry loop. `gives_up` gets each error that may go away, with the server's position.
+    /// The retry loop. `gives_up` is called with the server's position for each error that may be
+    /// temporary, and ends the loop by returning `true`.
     fn ask<G: Method, R>(
         &self,
         until: Instant,
@@ -153,8 +155,8 @@ impl Servers {
         let mut older = Vec::new();
         loop {
             let left = deadline - labrt::now();
-            let patience = left.clamp(Duration::from_millis(1), TRY_TIME);
-            match self.ends[server].call_within::<G>(patience, args) {
+            let timeout = left.clamp(Duration::from_millis(1), TRY_TIME);
+            match self.ends[server].call_within::<G>(timeout, args) {
                 Ok(reply) => {
                     if let Some(answer) = decide(reply) {
                         self.first.store(server, Ordering::Relaxed);
@@ -163,14 +165,15 @@ impl Servers {
                 }
                 Err(CallError::NoReply) => {}
                 Err(error) if error.known_arguments().is_some() => {
-                    match self.ask_older::<G, R>(server, patience, args, error, &mut decide) {
+                    match self.ask_older::<G, R>(server, timeout, args, error, &mut decide) {
                         Ok(None) => {}
                         Ok(Some(answer)) => {
                             self.first.store(server, Ordering::Relaxed);
                             return Ok(Answered { answer, first_try });
                         }
-                        // A server that still refuses was old all the time, so no other server has
-                        // accepted the request.
+                        // Give up only at this server's second rejection. It then ran the old build
+                        // for the whole round in between, so no other server can have accepted the
+                        // request.
                         Err(CallError::OlderServer { .. }) if !older.contains(&server) => {
                             older.push(server);
                         }
@@ -180,18 +183,17 @@ impl Servers {
                 Err(error) if is_final(error.failure()) || gives_up(server, &error) => {
                     return Err(Unanswered::Rejected(error));
                 }
-                // The network was set up wrongly. This may be corrected during the run, so ask
-                // again.
+                // The network is misconfigured. That may be corrected during the run, so retry.
                 Err(error) => log::error!(target: "rpc", "{}: {error}", G::METHOD),
             }
-            // The server may have added the request to its log, whatever it answers.
+            // Whatever the server replied, it may have added the request to its log.
             first_try = false;
             server = (server + 1) % self.ends.len();
             asked += 1;
             let left = until - labrt::now();
             if left.is_zero() {
-                // Later calls begin with the next server. Otherwise calls with short deadlines
-                // would ask the same silent server each time.
+                // Start later calls with the next server. Otherwise, calls with short deadlines
+                // would try the same unresponsive server every time.
                 self.first.store(server, Ordering::Relaxed);
                 return Err(Unanswered::TimedOut);
             }
@@ -204,13 +206,13 @@ impl Servers {
         }
     }
 
-    /// Asks a server again that could not decode the arguments, with the definition that it knows.
-    /// Returns `refusal` if that is no older definition of the arguments.
+    /// Retries on a server that could not decode the arguments, using the definition that it knows.
+    /// Returns `refusal` if that is not an older definition of the argument type.
     #[cold]
     fn ask_older<G: Method, R>(
         &self,
         server: usize,
-        patience: Duration,
+        timeout: Duration,
         args: &G::Args,
         refusal: CallError,
         decide: &mut dyn FnMut(G::Reply) -> Option<R>,
@@ -226,7 +228,7 @@ impl Servers {
         };
         let (to, reply) = labrt::oneshot::channel();
         self.ends[server].call_encoded_then(&args, move |reply| drop(to.send(reply)));
-        match reply.recv_timeout(patience) {
+        match reply.recv_timeout(timeout) {
             Ok(Ok(reply)) => Ok(decide(reply)),
             Ok(Err(CallError::NoReply)) | Err(_) => Ok(None),
             Ok(Err(error)) => Err(error),

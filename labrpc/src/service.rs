@@ -1,4 +1,4 @@
-//! Handlers by name, each with its own argument and reply type.
+//! The server side of an RPC: method declarations, their handlers, and replies.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -9,10 +9,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::network::is_same;
+use crate::wire_errors::{ARGUMENTS, REPLY};
 use crate::{CallError, Caller, MESSAGE_LIMIT, early_builds};
 
-/// One remote method: its name, its arguments and its reply. Callers and handlers use the same
-/// type. The type has no values; it only identifies the method.
+/// Declares an RPC: its name, and the types of its arguments and its reply.
+///
+/// Implement it on a marker type that the client and the server both use. The compiler then checks
+/// that they agree on the types.
 ///
 /// ```
 /// struct Add;
@@ -34,15 +37,16 @@ pub trait Method: 'static {
     type Reply: Serialize + DeserializeOwned + Send + 'static;
 }
 
-/// Takes the arguments and answers the caller, before it returns or later.
+/// Decodes the arguments and runs the handler, which may reply after it has returned.
 pub(crate) type Run = dyn Fn(&[u8], Box<dyn Caller>) + Send + Sync;
 
 pub(crate) type Quick = dyn Fn(&[u8], Box<dyn Caller>) -> Option<Rest> + Send + Sync;
 
-/// What a task has to do for a request.
+/// The work that a quick method leaves for a task.
 pub(crate) type Rest = Box<dyn FnOnce() + Send>;
 
-/// A request that needs a task. See [`Service::quick_method`].
+/// A request that a [quick method](Service::quick_method) hands back, because handling it would
+/// block.
 pub type Unhandled<M> = (<M as Method>::Args, Responder<M>);
 
 /// The handler of one method.
@@ -54,12 +58,11 @@ pub(crate) struct Handler {
     pub(crate) quick: Option<Box<Quick>>,
 }
 
-/// A named set of handlers.
+/// A named set of RPC handlers, such as `Raft`. Add it to a [`Server`](crate::Server).
 ///
-/// Each call runs its handler in a task of its own, unless it needs none
-/// ([`quick_method`](Service::quick_method)). The number of these tasks is not limited. State that
-/// handlers share needs a lock. A handler that would wait for a long time can answer later instead
-/// ([`deferred_method`](Service::deferred_method)).
+/// Each request normally runs in its own task, and the number of these tasks is not limited, so
+/// protect any state that handlers share with a lock. A handler may block. To wait for a long time
+/// without occupying a task, use [`deferred_method`](Service::deferred_method).
 pub struct Service {
     name: &'static str,
     /// A list, because it has few elements and is searched for every request. A map would be
@@ -68,13 +71,12 @@ pub struct Service {
 }
 
 impl Service {
-    /// A service without methods.
+    /// Creates a service without methods. `name` must equal the [`Method::SERVICE`] of its methods.
     pub fn new(name: &'static str) -> Service {
         Service { name, methods: Vec::new() }
     }
 
-    /// Adds a handler for `M`. A second handler for the same method replaces the first. The name of
-    /// the service must be [`Method::SERVICE`].
+    /// Adds the handler for `M`, replacing any earlier one. The value that it returns is the reply.
     #[must_use]
     pub fn method<M: Method>(
         self,
@@ -83,10 +85,12 @@ impl Service {
         self.add::<M>(false, move |args, call| respond::<M>(call, &handler(args)))
     }
 
-    /// Adds a handler that may answer after it has returned, from any task. So a waiting call needs
-    /// no task of its own. On threads, such handlers share a few threads
-    /// ([`labrt::Node::spawn_brief`]) and must return soon. A responder survives a crash of the
-    /// server's node; its call ends when the server is deleted.
+    /// Adds a handler that gets a [`Responder`] and may reply later, from any task, so that a
+    /// waiting request does not occupy a task.
+    ///
+    /// On threads, such handlers share a small pool ([`labrt::Node::spawn_brief`]) and must return
+    /// quickly. A responder survives a crash of the server's node, and its call fails when the
+    /// server is deleted.
     ///
     /// ```
     /// use labrpc::{Method, Responder, Service};
@@ -118,12 +122,13 @@ impl Service {
         })
     }
 
-    /// [`deferred_method`](Service::deferred_method) for requests that usually need no wait. In a
-    /// simulation, the network calls `quick` first, without a task. If it returns the request, a
-    /// task calls `handler` with it. On threads, only `handler` is called.
+    /// Like [`deferred_method`](Service::deferred_method), with a fast path that saves the cost of
+    /// a task. In a simulation, the network first calls `quick` directly. If that hands the request
+    /// back as an `Err`, `handler` is called with it in a task. On threads, only `handler` is
+    /// called.
     ///
-    /// `quick` must not block, not even on a lock that another task may hold across a switch point:
-    /// take it with [`try_lock`](labrt::Mutex::try_lock).
+    /// `quick` must not block, not even on a lock that another task may hold across a switch point,
+    /// so use [`try_lock`](labrt::Mutex::try_lock).
     #[must_use]
     pub fn quick_method<M: Method>(
         self,
@@ -192,7 +197,7 @@ impl Service {
 
 fn decode<M: Method>(args: &[u8]) -> Result<M::Args, CallError> {
     labgob::decode_with_limit(args, MESSAGE_LIMIT)
-        .map_err(|source| CallError::Decode { what: "arguments", source })
+        .map_err(|source| CallError::Decode { what: ARGUMENTS, source })
 }
 
 fn respond<M: Method>(call: Box<dyn Caller>, reply: &M::Reply) {
@@ -206,11 +211,11 @@ fn respond<M: Method>(call: Box<dyn Caller>, reply: &M::Reply) {
 
 fn encode<M: Method>(reply: &M::Reply) -> Result<Vec<u8>, CallError> {
     labgob::encode_with_limit(reply, MESSAGE_LIMIT)
-        .map_err(|source| CallError::Encode { what: "reply", source })
+        .map_err(|source| CallError::Encode { what: REPLY, source })
 }
 
-/// The right to answer one call of `M` once, from any task. If it is dropped without an answer, the
-/// call ends with [`CallError::NoReply`].
+/// A handle for replying to one call of `M`, once, from any task. If you drop it without replying,
+/// the call fails with [`CallError::NoReply`].
 #[must_use = "a responder that is dropped leaves its caller without a reply"]
 pub struct Responder<M: Method> {
     call: Box<dyn Caller>,
@@ -218,8 +223,8 @@ pub struct Responder<M: Method> {
 }
 
 impl<M: Method> Responder<M> {
-    /// Whether the caller may still wait. The server can skip work for a caller that has given up
-    /// or crashed.
+    /// Whether the caller may still be waiting. If it has timed out or crashed, the server can skip
+    /// the work.
     pub fn is_awaited(&self) -> bool {
         self.call.is_awaited()
     }
@@ -229,14 +234,14 @@ impl<M: Method> Responder<M> {
         respond::<M>(self.call, reply);
     }
 
-    /// Sends the reply to a caller of another build, which knows `definition` of the reply. Fields
-    /// that are new since are left out. If the reply needs a newer variant, the caller gets an
-    /// error that names it.
+    /// Sends the reply to a caller that runs a different build, whose reply type has the
+    /// fingerprint `definition`. Fields that were added since then are omitted. If the reply uses a
+    /// variant that was added since, the caller gets an error that names the variant.
     pub fn respond_as(self, reply: &M::Reply, definition: Fingerprint) {
         let encoded = match labgob::encode_as(reply, definition, NewFields::Drop, MESSAGE_LIMIT) {
-            // A newer definition: such a caller also reads this one.
+            // The caller's definition is newer than ours, so it can read ours.
             Err(labgob::Error::WrongType { .. }) => encode::<M>(reply),
-            encoded => encoded.map_err(|source| CallError::Encode { what: "reply", source }),
+            encoded => encoded.map_err(|source| CallError::Encode { what: REPLY, source }),
         };
         self.call.answer(encoded);
     }

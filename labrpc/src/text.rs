@@ -30,7 +30,7 @@ pub(crate) enum Side {
     Reply,
 }
 
-/// Returns the text of a message of one method; `None` if the bytes are no such message.
+/// Formats a message of one method. Returns `None` if the bytes cannot be decoded.
 pub(crate) type Describe = fn(Side, &[u8]) -> Option<String>;
 
 /// The [`Describe`] of the method `M`.

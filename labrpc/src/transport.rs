@@ -9,8 +9,8 @@ use crate::text::Describe;
 
 /// Carries requests to one server: a simulated [`Network`](crate::Network) or a real one.
 pub trait Transport: Send + Sync {
-    /// Accepts the request and returns at once. The answer may come at any time, from any task or
-    /// timer callback. If the answer is dropped unused, the call ends with [`CallError::NoReply`].
+    /// Sends the request without blocking. Complete `answer` at any later time, from any task or
+    /// timer callback. If you drop it instead, the call fails with [`CallError::NoReply`].
     fn send(&self, request: Request, answer: Answer);
 
     /// The server's id as the operator knows it, for error messages. `None` if servers have no ids.
@@ -37,37 +37,38 @@ pub struct Answer(Option<Way>);
 
 /// How the answer reaches the caller.
 enum Way {
-    Channel(oneshot::Sender<Outcome>),
-    Callback(Box<dyn FnOnce(Outcome) + Send>),
+    Channel(oneshot::Sender<RawReply>),
+    Callback(Box<dyn FnOnce(RawReply) + Send>),
 }
 
 /// The encoded reply, or the reason why there is none.
-pub(crate) type Outcome = Result<Vec<u8>, CallError>;
+pub(crate) type RawReply = Result<Vec<u8>, CallError>;
 
 impl Answer {
     /// An answer for a caller that blocks on a channel.
-    pub(crate) fn to(caller: oneshot::Sender<Outcome>) -> Answer {
+    pub(crate) fn to(caller: oneshot::Sender<RawReply>) -> Answer {
         Answer(Some(Way::Channel(caller)))
     }
 
     /// An answer for a caller that has supplied a callback.
-    pub(crate) fn call(then: Box<dyn FnOnce(Outcome) + Send>) -> Answer {
+    pub(crate) fn call(then: Box<dyn FnOnce(RawReply) + Send>) -> Answer {
         Answer(Some(Way::Callback(then)))
     }
 
-    /// An answer that is passed to `then`, for a [`Transport`] that forwards a request and looks at
-    /// its reply. `then` is called once, on any task or in a timer callback, and must not block.
+    /// Creates an answer that passes the result to `then`, for a [`Transport`] that forwards a
+    /// request and inspects its reply. `then` is called once, on any task or in a timer callback,
+    /// and must not block.
     pub fn from_fn(then: impl FnOnce(Result<Vec<u8>, CallError>) + Send + 'static) -> Answer {
         Answer::call(Box::new(then))
     }
 
-    /// Ends the call with the encoded reply or with an error. Never blocks. Has no effect if the
-    /// caller has crashed.
-    pub fn give(mut self, outcome: Outcome) {
+    /// Completes the call with the encoded reply or with an error. Never blocks. Has no effect if
+    /// the caller has crashed.
+    pub fn give(mut self, outcome: RawReply) {
         self.end(outcome);
     }
 
-    fn end(&mut self, outcome: Outcome) {
+    fn end(&mut self, outcome: RawReply) {
         match self.0.take() {
             Some(Way::Channel(caller)) => drop(caller.send(outcome)),
             Some(Way::Callback(then)) => then(outcome),

@@ -18,6 +18,7 @@ mod replay;
 mod servers;
 mod texts;
 mod unreliable;
+mod wire_errors;
 
 use std::time::Duration;
 

@@ -1,0 +1,45 @@
+//! The phrases in error messages that are part of the wire protocol. **They must never change.**
+//!
+//! A server in another process sends a [`CallError`](crate::CallError) as text, without an error
+//! code. Clients of every release parse that text to find out whether the handler ran, so after a
+//! rewording they would misjudge whether their request took effect.
+
+use labgob::Fingerprint;
+
+use crate::Failure;
+
+/// These two start a message, and are followed by [`ARGUMENTS`] or [`REPLY`].
+pub(crate) const CANNOT_ENCODE: &str = "cannot encode the";
+pub(crate) const CANNOT_DECODE: &str = "cannot decode the";
+pub(crate) const ARGUMENTS: &str = "arguments";
+pub(crate) const REPLY: &str = "reply";
+/// Starts a message, and is followed by the name of the service.
+pub(crate) const NO_SERVICE: &str = "the server has no service";
+/// These two form `service "Name" has no method "Name"`, at the start of a message.
+pub(crate) const SERVICE: &str = "service";
+pub(crate) const NO_METHOD: &str = "has no method";
+/// In [`labgob::Error::WrongType`], this precedes `Type (fingerprint)`.
+const EXPECTED: &str = ", expected ";
+
+/// Classifies an error that a server has sent. No other function may interpret such text.
+pub(crate) fn classify(text: &str) -> Failure {
+    let starts = |first, second| text.starts_with(&format!("{first} {second}"));
+    if starts(CANNOT_DECODE, ARGUMENTS) {
+        Failure::Arguments { known: expected_type(text) }
+    } else if starts(CANNOT_ENCODE, ARGUMENTS) {
+        Failure::Arguments { known: None }
+    } else if starts(CANNOT_ENCODE, REPLY) || starts(CANNOT_DECODE, REPLY) {
+        Failure::Reply
+    } else if starts(NO_SERVICE, "")
+        || starts(SERVICE, "\"") && text.contains(&format!("\" {NO_METHOD} \""))
+    {
+        Failure::NoHandler
+    } else {
+        Failure::Unknown
+    }
+}
+
+fn expected_type(text: &str) -> Option<Fingerprint> {
+    let (_, expected) = text.split_once(EXPECTED)?;
+    expected.split_once('(')?.1.split_once(')')?.0.parse().ok()
+}
