@@ -21,16 +21,16 @@ pub struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    /// A decoder at the start of `input`, with the limit [`LIMIT`].
+    /// Creates a decoder for `input` that accepts values of up to [`LIMIT`] bytes each.
     pub fn new(input: &'a [u8]) -> Decoder<'a> {
         Decoder::with_limit(input, LIMIT)
     }
 
-    /// A decoder that accepts values of up to `limit` encoded bytes each. The limit also holds for
-    /// the number of elements that take no bytes.
+    /// Creates a decoder that accepts values of up to `limit` encoded bytes each, with up to
+    /// `limit` zero-sized elements.
     ///
-    /// The decoder allocates memory only for data that is really there, whatever lengths the input
-    /// claims. So decoding takes at most the number of encoded bytes times the size of the largest
+    /// Whatever lengths the input claims, the decoder allocates memory only for data that is
+    /// present. It therefore uses at most the size of the input times the size of the largest
     /// element that can be encoded in one byte.
     ///
     /// ```
@@ -43,7 +43,7 @@ impl<'a> Decoder<'a> {
         Decoder { input, at: 0, limit }
     }
 
-    /// Whether all values were read.
+    /// Whether all values have been read.
     pub fn is_empty(&self) -> bool {
         self.at == self.input.len()
     }
@@ -53,8 +53,8 @@ impl<'a> Decoder<'a> {
         self.at
     }
 
-    /// Decodes the next value. Its type may have grown since it was encoded: see the top of the
-    /// [crate](crate#types-that-grow).
+    /// Decodes the next value. Its type may have [grown](crate#types-that-grow) since it was
+    /// encoded.
     ///
     /// # Errors
     /// * [`Error::WrongType`] if the next value has another type;
@@ -84,7 +84,8 @@ impl<'a> Decoder<'a> {
     /// Skips the next value, whatever its type is, and returns its fingerprint.
     ///
     /// # Errors
-    /// [`Error::Truncated`], [`Error::OverLimit`] or [`Error::Corrupt`] if there is no whole value.
+    /// [`Error::Truncated`], [`Error::OverLimit`] or [`Error::Corrupt`] if no complete value is
+    /// left.
     pub fn skip(&mut self) -> Result<Fingerprint, Error> {
         let offset = self.input.len();
         let found = Fingerprint::of_value(&self.input[self.at..]);
@@ -223,9 +224,8 @@ pub fn decode<T: DeserializeOwned + 'static>(bytes: &[u8]) -> Result<T, Error> {
     decode_with_limit(bytes, LIMIT)
 }
 
-/// [`decode`] with another limit for the encoded bytes. Use it for values that
-/// [`encode_with_limit`] has written: snapshots of large state machines, and messages that contain
-/// encoded values.
+/// Like [`decode`], with a limit of `limit` encoded bytes. Use it for large values written by
+/// [`encode_with_limit`], such as snapshots, or messages that contain other encoded values.
 ///
 /// # Errors
 /// Those of [`decode`].

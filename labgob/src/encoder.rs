@@ -1,4 +1,4 @@
-//! Values → bytes: the frame around each value.
+//! Encodes values, and writes the frame (fingerprint and length) around each.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -14,8 +14,9 @@ use crate::trace::witness;
 /// The largest capacity that is reserved for a value before it is encoded, in bytes.
 const CAPACITY_MAX: usize = 4096;
 
-/// From this size on, a value is the state of a service. The next one will be as large, or a little
-/// larger. It gets its whole capacity at once, because a buffer that grows is in memory twice.
+/// A value of this many bytes is probably a snapshot, so the next one will be at least as large.
+/// Its buffer is allocated in full up front, because growing it would briefly need twice the
+/// memory.
 pub(crate) const LARGE: usize = 16 << 20;
 
 /// Encodes one value as bytes. [`decode`](crate::decode) is the inverse.
@@ -27,14 +28,16 @@ pub(crate) const LARGE: usize = 16 << 20;
 /// ```
 ///
 /// # Errors
-/// [`Error::TooLarge`] if the value takes more than [`LIMIT`] bytes; [`Error::TooDeep`];
-/// [`Error::Unsupported`] if the format does not support the type; [`Error::Refused`].
+/// * [`Error::TooLarge`] if the value takes more than [`LIMIT`] bytes;
+/// * [`Error::TooDeep`] if it is nested too deeply ([`MAX_DEPTH`](crate::MAX_DEPTH));
+/// * [`Error::Unsupported`] if the format cannot represent its type;
+/// * [`Error::Refused`] if its own `Serialize` fails.
 pub fn encode<T: Serialize + DeserializeOwned + 'static>(value: &T) -> Result<Vec<u8>, Error> {
     encode_with_limit(value, LIMIT)
 }
 
-/// [`encode`] with another limit for the encoded bytes. Decode the value with [`decode_with_limit`]
-/// and the same limit or a larger one.
+/// Like [`encode`], with a limit of `limit` encoded bytes. Decode the value with
+/// [`decode_with_limit`] and at least the same limit.
 ///
 /// # Errors
 /// Those of [`encode`], with `limit` in place of [`LIMIT`].

@@ -7,17 +7,17 @@ use serde::de::Expected;
 use crate::Fingerprint;
 use crate::evolution::Definition;
 
-/// The reason why a value could not be encoded or decoded.
+/// Why a value could not be encoded or decoded.
 ///
-/// An `offset` is the position in the decoder's input at which the decoder stopped. Limits are in
-/// encoded bytes. The names of types are serde's.
+/// `offset` is the position in the input, in bytes, at which the decoder stopped. Limits are in
+/// encoded bytes, and types are named as serde names them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The next value has a different type. If you are decoding it as the type that was encoded,
-    /// then either a newer build wrote it, or the type has changed other than by growing at its
-    /// end.
-    // Callers find the fingerprint after "expected" in the text from servers of other builds.
+    /// The next value has a different type. If you are sure that it was encoded as this type, then
+    /// either a newer build wrote it, or the type has changed in a way other than
+    /// [growing](crate#types-that-grow).
+    // RPC clients of every release parse ", expected {name} ({expected})": never change that part.
     #[error(
         "byte {offset}: found a value of another type ({found}), expected {name} ({expected}): \
          a newer build has written it, or {name} has lost, moved or changed a part since"
@@ -74,7 +74,7 @@ pub enum Error {
     /// self-describing format.
     #[error("values of type {name} cannot be encoded: {what}")]
     Unsupported { name: String, what: &'static str },
-    /// The value's own `Serialize` has failed, or the value does not survive a round trip.
+    /// The value's own `Serialize` failed, or the value does not survive a round trip.
     #[error("the value cannot be encoded: {what}")]
     Refused { what: String },
 }
@@ -93,11 +93,15 @@ pub(crate) type Result<T> = std::result::Result<T, Stop>;
 #[derive(Debug)]
 pub(crate) struct Stop(Box<Cause>);
 
-/// serde's `custom` errors are `Corrupt`, too. When encoding, such an error means that the value
-/// refuses to be encoded. `Length`: a visitor got this number of parts, and needs more.
-/// `NoDefault`, `New`: an older definition lacks a field that has no default, or a variant.
-/// `Changed`: the type does not fit the witness of the value. `Ambiguous`: see
-/// [`Error::Ambiguous`].
+/// Why the codec stopped. The less obvious cases:
+///
+/// * `Corrupt` includes serde's `custom` errors, which during encoding mean that `Serialize`
+///   failed.
+/// * `Length`: a visitor got this number of parts, and needs more.
+/// * `NoDefault`: an older definition lacks a field that has no default.
+/// * `New`: an older definition lacks a variant.
+/// * `Changed`: the type does not match the value's witness.
+/// * `Ambiguous`: see [`Error::Ambiguous`].
 #[derive(Debug)]
 pub(crate) enum Cause {
     Corrupt(String),

@@ -18,9 +18,9 @@ use crate::evolution::Search;
 use crate::round_trip::{Coverage, Flaw};
 use crate::trace::{Walk, trace, walk};
 
-/// Four bytes that identify a type: a hash over its name, fields and variants, and over their
-/// types, as serde describes them. It is equal in every process and build that has the same
-/// definition of the type.
+/// Four bytes that identify a type: a hash of its name, its fields and variants, and their types,
+/// as serde describes them. Every process and build with the same definition of the type computes
+/// the same fingerprint.
 ///
 /// Two different types have the same fingerprint with a probability of 1 in 4 billion.
 ///
@@ -45,7 +45,7 @@ impl Fingerprint {
         known::<T>().fingerprint
     }
 
-    /// The fingerprint at the start of an encoded value. `None` if the bytes are too few.
+    /// The fingerprint at the start of an encoded value. `None` if there are fewer than four bytes.
     pub fn of_value(encoded: &[u8]) -> Option<Fingerprint> {
         encoded.first_chunk().map(|bytes| Fingerprint::from_bytes(*bytes))
     }
@@ -56,9 +56,9 @@ impl Fingerprint {
         known::<T>().reads(self)
     }
 
-    /// The fingerprint that early releases of this crate gave `T`, if it is another than today's.
-    /// It does not cover all parts ([types that check their
-    /// input](crate#types-that-check-their-input)), so write it only for builds of those releases.
+    /// The fingerprint that releases up to 0.1.4 gave `T`, or `None` if it equals the current one.
+    /// It [omits parts of the type](crate#types-that-check-their-input), so write it only for
+    /// readers that run those releases.
     pub fn shallow_of<T: DeserializeOwned + 'static>() -> Option<Fingerprint> {
         let known = known::<T>();
         (known.shallow != known.fingerprint).then_some(known.shallow)
@@ -73,7 +73,7 @@ impl Fingerprint {
     }
 }
 
-/// From eight hexadecimal digits.
+/// Parses eight hexadecimal digits.
 impl FromStr for Fingerprint {
     type Err = ParseIntError;
 
@@ -82,7 +82,7 @@ impl FromStr for Fingerprint {
     }
 }
 
-/// Eight hexadecimal digits.
+/// Prints eight hexadecimal digits.
 impl fmt::Display for Fingerprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:08x}", self.0)

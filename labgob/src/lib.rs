@@ -1,4 +1,4 @@
-//! Converts serde values to bytes and back, like the package of the same name in MIT's labs.
+//! Encodes serde values as bytes and back, like the package of the same name in MIT's labs.
 //!
 //! RPCs, log entries and snapshots all use this encoding. A type needs only serde's derives:
 //!
@@ -163,6 +163,8 @@ mod evolution;
 mod fingerprint;
 mod round_trip;
 mod serialize;
+#[cfg(test)]
+mod tests;
 mod trace;
 
 pub use decoder::{Decoder, decode, decode_with_limit};
@@ -172,8 +174,8 @@ pub use evolution::{Change, Description, NewFields, encode_as, is_ambiguous};
 pub use fingerprint::Fingerprint;
 pub use round_trip::{Coverage, Flaw, RoundTrip, check_type};
 
-/// The largest encoded value, in bytes, without its fingerprint, its length and any hash of its
-/// structure: 64 MiB. It is also the limit for the number of elements that take no bytes.
+/// The default size limit of an encoded value: 64 MiB. The fingerprint, the length and any hash of
+/// its structure do not count. It also limits the number of zero-sized elements, such as `()`.
 pub const LIMIT: usize = 64 << 20;
 
 #[doc(hidden)]

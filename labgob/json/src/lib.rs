@@ -29,11 +29,11 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Writes `value` as JSON text. A human-readable format gets the value itself, so that a request
-/// on the command line needs no JSON inside of a string.
+/// Writes `value` as a string of JSON. A human-readable format gets the value itself instead, so
+/// that a request typed on the command line needs no JSON nested inside a string.
 ///
 /// # Errors
-/// If the value has no JSON form, and those of the serializer.
+/// Fails if the value cannot be represented in JSON, or if the serializer fails.
 pub fn serialize<T: Serialize + ?Sized, S: Serializer>(
     value: &T,
     to: S,
@@ -47,7 +47,7 @@ pub fn serialize<T: Serialize + ?Sized, S: Serializer>(
 /// Reads what [`serialize`] has written.
 ///
 /// # Errors
-/// If the text is not the JSON form of a `T`, and those of the deserializer.
+/// Fails if the text is not valid JSON for a `T`, or if the deserializer fails.
 pub fn deserialize<'de, T: DeserializeOwned, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
     if from.is_human_readable() {
         return T::deserialize(from);

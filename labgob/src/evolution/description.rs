@@ -1,5 +1,5 @@
-//! Descriptions of types that are kept with the data, so that a later build knows what has grown
-//! and can name other changes.
+//! Type descriptions to store with the data, so that a later build can tell how a type has grown,
+//! and can name any incompatible change.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,8 +14,9 @@ use crate::trace::trace;
 /// The largest number of ways to pair definitions of two builds that have equal names.
 const PAIRINGS_MAX: usize = 256;
 
-/// The definition of a type in one build of a program: its fingerprint, and the names and types of
-/// all parts. A program that keeps values for later builds can keep this with them.
+/// The schema of a type in one build of a program: its fingerprint, and the names and types of all
+/// its fields and variants. Store it with your data, so that a later build can
+/// [`check`](Description::check) that it can still read the data.
 ///
 /// ```
 /// # use serde::{Deserialize, Serialize};
@@ -51,14 +52,14 @@ struct Part {
     of: String,
 }
 
-/// The reason why this build cannot read values of another definition.
+/// Why this build cannot read values that were written with another definition of the type.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Change {
-    /// This build lacks this part at the end of the struct, enum or variant `name`: it is older, or
-    /// the part was removed.
+    /// The struct, enum or variant `name` used to end with the field or variant `part`, which this
+    /// build does not have. Either this build is the older one, or the part was removed.
     Unknown { name: String, part: String },
-    /// The type has changed in a way that makes it another type.
+    /// Any other incompatible change, described in words.
     Other(String),
 }
 
@@ -83,14 +84,14 @@ impl Description {
         Description { fingerprint, definitions, known: Some(known) }
     }
 
-    /// Checks that values that another build has encoded with the definition `then` can be decoded
-    /// as this type. The type must have been described by this process.
+    /// Checks that this type can decode values that another build encoded with the definition
+    /// `then`. `self` must come from [`Description::of`] in this process, not from storage.
     ///
-    /// After a successful check, this process reads and writes the definition `then`, however many
-    /// of its structs and enums have grown.
+    /// After a successful check, this process can read and write the definition `then`, however
+    /// many of its structs and enums have grown.
     ///
     /// # Errors
-    /// The first difference that prevents it.
+    /// The first incompatible [`Change`].
     pub fn check(&self, then: &Description) -> Result<(), Change> {
         let reads = |known: &Known| {
             then.fingerprint == known.fingerprint
@@ -102,10 +103,11 @@ impl Description {
         }
     }
 
-    /// The full fingerprint for `then`, if that is a [shallow](Fingerprint::shallow_of) one of this
-    /// type or of an older definition. Otherwise `then` itself. [`encode_as`](crate::encode_as)
-    /// writes the same parts for both, but only values with the full one are never
-    /// [ambiguous](crate::Error::Ambiguous). The type must have been described by this process.
+    /// Converts a [shallow](Fingerprint::shallow_of) fingerprint of this type, or of an older
+    /// definition, to the full one. Any other fingerprint is returned unchanged.
+    /// [`encode_as`](crate::encode_as) writes the same fields for both, but only the full one rules
+    /// out [`Error::Ambiguous`](crate::Error::Ambiguous). `self` must come from [`Description::of`]
+    /// in this process.
     pub fn in_full(&self, then: Fingerprint) -> Fingerprint {
         self.known.map_or(then, |known| known.in_full(then))
     }
@@ -144,7 +146,7 @@ impl Description {
                 continue;
             }
             let Some(now) = same_name.next() else {
-                return Change::Other(format!("{name} is missing or has another name"));
+                return Change::Other(format!("{name} was removed or renamed"));
             };
             let at = parts.iter().zip(now).take_while(|(then, now)| then == now).count();
             let Some(Part { name: part, of }) = parts.get(at) else { continue };
@@ -155,11 +157,11 @@ impl Description {
                 Some(place) if place == at => {
                     format!("`{part}` of {name} was {of} and is {}", now[at].of)
                 }
-                Some(_) => format!("`{part}` of {name} has another place"),
+                Some(_) => format!("`{part}` of {name} has moved"),
                 None => format!("`{part}` is missing in {name}"),
             });
         }
-        let other = "a part has another type, or a new field has no `#[serde(default)]`";
+        let other = "a part has changed its type, or a new field has no `#[serde(default)]`";
         Change::Other(other.to_owned())
     }
 }

@@ -1,15 +1,14 @@
 //! Older definitions of a type, whose values can still be read and written.
 //!
-//! A type grows when an enum gets further variants or a struct gets further fields, at the end.
-//! Values that were encoded before have the fingerprint of the older definition. To check a guess,
-//! the type is described as if its definitions had only their first parts ([`Older`]). The guesses
-//! come from a [`Description`] that was kept with the data, or from a [`search`].
+//! A type *grows* when variants are appended to an enum or fields to a struct. Values encoded
+//! before that carry the fingerprint of the older definition, and a hash cannot be inverted, so the
+//! decoder guesses. It fingerprints the type as if some definitions had only their first few parts
+//! ([`Older`]), and compares. The guesses come from a [`Description`] stored with the data, or from
+//! a [`search`].
 //!
-//! The labs need nothing in this folder.
+//! The labs need nothing in this module.
 
 mod description;
-#[cfg(test)]
-mod random_types;
 mod search;
 mod shallow;
 
@@ -29,6 +28,8 @@ use crate::trace::witness;
 use crate::{Error, NO_LIMIT, decode_with_limit, encode_with_limit};
 pub use description::{Change, Description};
 pub(crate) use search::Search;
+#[cfg(test)]
+pub(crate) use search::forget_descriptions;
 use shallow::Shallow;
 pub(crate) use shallow::Trail;
 pub use shallow::is_ambiguous;
@@ -217,14 +218,14 @@ impl Past {
 /// What [`encode_as`] does with a new field whose value is not its default.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NewFields {
-    /// Leaves it out.
+    /// Omits the field, so its value is lost.
     Drop,
     /// Returns [`Error::New`].
     Refuse,
 }
 
-/// [`encode_with_limit`] with an older definition of the type, for readers that do not know
-/// today's. `definition` is its fingerprint, or that of today's definition.
+/// Like [`encode_with_limit`], but writes an older definition of the type, for readers that run an
+/// older build. `definition` is the fingerprint of that definition, or of the current one.
 ///
 /// ```
 /// use labgob::NewFields;
@@ -245,8 +246,9 @@ pub enum NewFields {
 /// ```
 ///
 /// # Errors
-/// [`Error::New`] if the value uses a variant that the older definition lacks, and those of
-/// [`encode_with_limit`]. [`Error::WrongType`] if `definition` is no definition of this type.
+/// [`Error::New`] if the value uses a variant that the older definition lacks, or a new field that
+/// `NewFields::Refuse` protects. [`Error::WrongType`] if `definition` does not belong to this type.
+/// Otherwise the same as for [`encode_with_limit`].
 pub fn encode_as<T: Serialize + DeserializeOwned + 'static>(
     value: &T,
     definition: Fingerprint,

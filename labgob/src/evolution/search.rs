@@ -15,7 +15,8 @@ use crate::trace::{Walk, trace, trace_older};
 /// The number of combinations of two or more grown definitions that are tried.
 const COMBINATIONS_MAX: usize = 10_000;
 
-/// So many of them are those with the fewest grown definitions, however much each has grown.
+/// How many of those are chosen for having the fewest grown definitions, however much each has
+/// grown.
 const COMBINATIONS_OF_FEW: usize = 500;
 
 /// The largest length of [`SHOWN`]. Each release adds one element for each type that has grown.
@@ -34,7 +35,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Forgets what descriptions have shown.
 #[cfg(test)]
-pub(super) fn forget_descriptions() {
+pub(crate) fn forget_descriptions() {
     lock(&SHOWN).clear();
 }
 

@@ -9,8 +9,8 @@ use crate::trace::{Hash, Traced};
 const USE_JSON: &str = "store it as JSON by marking the field that holds it \
      `#[serde(with = \"labgob_json\")]`";
 
-/// The reason why values of a type cannot be stored. Its text names the field or variant and the
-/// remedy.
+/// Why values of a type cannot be stored safely. The message names the field or variant at fault,
+/// and how to fix it.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("`{place}` {problem}")]
 pub struct Flaw {

@@ -19,8 +19,6 @@
 
 mod flaw;
 mod maker;
-#[cfg(test)]
-mod random_forms;
 mod recorder;
 mod samples;
 
@@ -87,7 +85,7 @@ fn judge(known: &Known, try_sample: samples::TrySample) -> Result<Coverage, Flaw
 
 /// A value whose round trip can be checked. All types with serde's two traits implement it.
 pub trait RoundTrip {
-    /// [`check_type`] for the type of this value.
+    /// Runs [`check_type`] on the type of this value.
     ///
     /// # Errors
     /// Those of [`check_type`].
@@ -148,7 +146,7 @@ fn histogram(known: &Known, encoded: &[u8]) -> Result<Vec<u64>, Error> {
 }
 
 /// What happened to one made-up value.
-enum Outcome {
+enum SampleResult {
     Unchanged,
     /// It came back as another value, or not at all.
     Damaged,
@@ -158,12 +156,12 @@ enum Outcome {
 /// Makes up one value and tests it. Also returns what its `Serialize` has written.
 fn try_sample<T: Serialize + DeserializeOwned + 'static>(
     maker: &mut Maker<'_>,
-) -> crate::error::Result<(Outcome, Log)> {
+) -> crate::error::Result<(SampleResult, Log)> {
     let value = T::deserialize(maker)?;
     let outcome = match encode_with_limit(&value, NO_LIMIT).map(reread::<T>) {
-        Ok(Ok(None)) => Outcome::Unchanged,
-        Ok(_) => Outcome::Damaged,
-        Err(error) => Outcome::Unwritable(error),
+        Ok(Ok(None)) => SampleResult::Unchanged,
+        Ok(_) => SampleResult::Damaged,
+        Err(error) => SampleResult::Unwritable(error),
     };
     Ok((outcome, recorder::record(&value)))
 }

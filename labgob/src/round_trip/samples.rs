@@ -13,7 +13,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::flaw::{Flaw, Log, Place, UnreadFields};
 use super::maker::{Choice, Defaults, Maker, Site};
-use super::{Coverage, Outcome};
+use super::{Coverage, SampleResult};
 use crate::Error;
 
 /// The number of choices in all values together after which the check gives up.
@@ -26,7 +26,7 @@ const ATTEMPTS_MAX: usize = 2_000;
 const SCALAR_VARIATIONS: usize = 2;
 
 /// Makes up one value and tests it. All other code is compiled once instead of once for each type.
-pub(super) type TrySample = fn(&mut Maker<'_>) -> crate::error::Result<(Outcome, Log)>;
+pub(super) type TrySample = fn(&mut Maker<'_>) -> crate::error::Result<(SampleResult, Log)>;
 
 /// Tests the type that has this name.
 pub(super) fn test_all(name: &str, try_sample: TrySample) -> Result<Coverage, Flaw> {
@@ -114,13 +114,13 @@ impl Search {
     }
 
     /// Returns whether the value was tested. It was not if its own `Serialize` has refused it.
-    fn judge(&mut self, outcome: Outcome, read: &Log, mut written: Log) -> Result<bool, Flaw> {
+    fn judge(&mut self, outcome: SampleResult, read: &Log, mut written: Log) -> Result<bool, Flaw> {
         written.flaw.take().map_or(Ok(()), Err)?;
         match outcome {
-            Outcome::Unchanged => self.unread.note(read, &written),
-            Outcome::Damaged => return Err(Flaw::explain(read, &written)),
-            Outcome::Unwritable(Error::Unsupported { .. }) => self.is_unsupported = true,
-            Outcome::Unwritable(_) => return Ok(false),
+            SampleResult::Unchanged => self.unread.note(read, &written),
+            SampleResult::Damaged => return Err(Flaw::explain(read, &written)),
+            SampleResult::Unwritable(Error::Unsupported { .. }) => self.is_unsupported = true,
+            SampleResult::Unwritable(_) => return Ok(false),
         }
         Ok(true)
     }

@@ -206,8 +206,8 @@ fn other_changes_are_refused_and_named() {
     refused!(T::B; pub enum T { A, B, C } => pub enum T { B, C }; "`A` is missing in T");
     refused!(T { a: 1, b: 2 }; pub struct T { pub a: u8, pub b: u8 } => pub struct T { a: u8 };
         "T has no `b`");
-    refused!(T::A; pub enum T { A, B } => pub enum T { B, A }; "`A` of T has another place");
-    refused!(T::A; pub enum T { A, B } => pub enum T { A, New, B }; "`B` of T has another place");
+    refused!(T::A; pub enum T { A, B } => pub enum T { B, A }; "`A` of T has moved");
+    refused!(T::A; pub enum T { A, B } => pub enum T { A, New, B }; "`B` of T has moved");
     refused!(T::A; pub enum T { A, B } => pub enum T { A, Other, C }; "`B` is missing in T");
     refused!(T { a: 1 }; pub struct T { pub a: u8 } => pub struct T { a: u16 };
         "`a` of T was u8 and is u16");

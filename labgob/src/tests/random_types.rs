@@ -1,4 +1,5 @@
-//! Random types grow and change: allowed growth reads the same values, and all else is refused.
+//! A property test of type evolution: after permitted growth a random type reads the same values,
+//! and after any other change it rejects them.
 //!
 //! `LABGOB_PAIRS=10000 cargo test -p labgob --lib` tries more pairs than usual.
 
@@ -311,7 +312,7 @@ fn try_pair(seed: u64) {
     PROGRAMS.set([old, new]);
     forget_type::<Root<0>>();
     forget_type::<Root<1>>();
-    super::search::forget_descriptions();
+    crate::evolution::forget_descriptions();
 
     let context = format!("seed {seed}:\n{old:?}\n{new:?}");
     let is_hidden = known::<Root<0>>().peculiarity == Some(Peculiarity::HiddenParts);

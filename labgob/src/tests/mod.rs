@@ -1,0 +1,4 @@
+//! Property tests that reset the private caches of this crate, and so cannot live in `tests/`.
+
+mod random_forms;
+mod random_types;
