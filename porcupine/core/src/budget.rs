@@ -5,12 +5,12 @@ use std::fmt;
 
 /// Limits for one check. The default has none.
 ///
-/// If a check ends at its limit of steps or memory, the result does not depend on the number of
-/// threads: the same history always ends at the same point.
+/// The limits on steps and memory are deterministic: a given history always reaches them at the
+/// same point, whatever the number of threads.
 #[derive(Clone, Copy, Default)]
 pub struct Budget<'a> {
-    /// The largest number of steps for each partition: calls of the model and visited
-    /// configurations.
+    /// The maximum number of steps per partition. A step is one call of the model, or one
+    /// configuration visited by the search.
     pub steps: Option<u64>,
     /// The approximate number of bytes that the check may use. The heap memory of model states
     /// counts as [`Model::state_bytes`](crate::Model::state_bytes) reports it.
@@ -18,8 +18,8 @@ pub struct Budget<'a> {
     /// With several threads, each partition first gets its share. Partitions that need more are
     /// searched again, one after the other, with the whole amount.
     pub memory: Option<usize>,
-    /// Called before each [`Model::step`](crate::Model::step) and from time to time in between. If
-    /// it returns `true`, the check ends as unknown. It should be fast.
+    /// Polled before each [`Model::step`](crate::Model::step) and periodically in between, so it
+    /// should be fast. If it returns `true`, the check stops with the verdict unknown.
     ///
     /// This library never reads a clock. Use this function for a deadline:
     ///

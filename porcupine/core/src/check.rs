@@ -57,33 +57,34 @@ pub struct PartitionReport {
     /// The point at which the history stops being linearizable, if the verdict is
     /// [`Verdict::Illegal`].
     pub stuck: Option<Stuck>,
-    /// From the verbose check: the operations of the partition, as positions in the history, in the
-    /// order of their calls.
+    /// The operations of the partition, as indexes into the history, in the order of their calls.
+    /// Filled in by the verbose check.
     pub operations: Vec<usize>,
-    /// From the verbose check: orders of the operations (as positions in the history) that real
-    /// time and the model allow.
+    /// Orders of the operations (as indexes into the history) that both real time and the model
+    /// allow. Filled in by the verbose check.
     ///
-    /// For [`Verdict::Ok`] this is one order with all operations. A call that never returned is
-    /// included only if another operation needs its effect.
+    /// For [`Verdict::Ok`], this is one complete linearization. A call that never returned is
+    /// included only if another operation depends on its effect.
     ///
-    /// For [`Verdict::Illegal`] these are the longest orders up to the point at which the history
-    /// [is stuck](PartitionReport::stuck). The longest of all comes first. Then, for each operation
-    /// that is open there and not in any order so far, follows the longest order that contains it.
+    /// For [`Verdict::Illegal`], these are partial linearizations, up to the point at which the
+    /// search [got stuck](PartitionReport::stuck). The longest comes first. It is followed, for
+    /// each operation that is open at that point and not yet listed, by the longest one that
+    /// contains it.
     ///
-    /// Empty if a [decision procedure](Model::decide) has found the verdict and the search for an
-    /// order would take too long.
+    /// Empty if a [decision procedure](Model::decide) found the verdict and searching for an order
+    /// would take too long.
     pub linearizations: Vec<Vec<usize>>,
     /// Steps used, as in [`Budget::steps`].
     pub steps: u64,
 }
 
-/// The first event that no order of the operations called so far allows.
+/// The first call or return at which the history stops being linearizable.
 ///
 /// A model that is [informed](Model::informed) about the whole history may report an earlier event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stuck {
-    /// The operation that has no place in any order, as a position in the history. It is not
-    /// necessarily the wrong one.
+    /// The operation that fits into no order, as an index into the history. The bug may be in an
+    /// earlier operation; [`explain`](crate::explain()) finds all that are involved.
     pub operation: usize,
     /// Whether the contradiction occurs at its return (`true`) or already at its call.
     pub at_return: bool,
@@ -91,7 +92,7 @@ pub struct Stuck {
 }
 
 impl Report {
-    /// Illegal if one partition is illegal, otherwise unknown if one is unknown, otherwise Ok.
+    /// The overall verdict: illegal if any partition is, otherwise unknown if any is, otherwise ok.
     pub fn verdict(&self) -> Verdict {
         let is = |verdict| self.partitions.iter().any(|part| part.verdict == verdict);
         if is(Verdict::Illegal) {
@@ -103,8 +104,8 @@ impl Report {
         }
     }
 
-    /// The checked partitions, sorted by name. The plain check starts with the cheap ones and ends
-    /// with the first illegal one. The verbose check covers all partitions.
+    /// The partitions that were checked, sorted by name. [`check_operations`] starts with the cheap
+    /// ones and stops at the first illegal one, whereas the verbose check covers them all.
     pub fn partitions(&self) -> &[PartitionReport] {
         &self.partitions
     }
@@ -227,8 +228,8 @@ pub(crate) fn check<M: Model>(
 
 /// The result for each partition. The plain check has none for partitions that it did not need.
 ///
-/// All partitions are searched among few orders, then the undecided ones among more, and so on. So
-/// a partition that is illegal and cheap ends the check, however hard the others are.
+/// This is iterative widening: every partition first gets a narrow search, then the undecided ones
+/// a wider one, and so on. An easy violation thus ends the check, however hard the rest is.
 fn solve(tasks: &[&dyn Solve], options: &Options<'_>, verbose: bool) -> Vec<Option<Found>> {
     let mut found: Vec<Option<Found>> = tasks.iter().map(|_| None).collect();
     let mut left: Vec<usize> = (0..tasks.len()).collect();

@@ -1,8 +1,9 @@
 //! The operations of one partition as intervals, for decision procedures.
 //!
-//! A search tries orders. For some objects, if all values are different, conditions on pairs of
-//! intervals decide whether an order exists, in time that grows hardly faster than the history. A
-//! model provides such a procedure as [`Model::decide`](crate::Model::decide).
+//! The general search tries orders, which can take exponential time. For some objects, if all
+//! written values are distinct, comparing intervals is enough to decide linearizability in nearly
+//! linear time. A model provides such a *decision procedure* as
+//! [`Model::decide`](crate::Model::decide).
 
 use std::fmt;
 
@@ -70,8 +71,8 @@ impl<'a, I, O> Partition<'a, I, O> {
         Some(partition)
     }
 
-    /// Counts steps of the procedure. Returns `None` if the budget is used up; the procedure must
-    /// then return `None`, too. Call it in every loop over the operations.
+    /// Charges `steps` to the budget. Returns `None` if it is exhausted, in which case the
+    /// procedure must return `None` too. Call it in every loop over the operations.
     #[inline]
     pub fn count(&self, steps: usize) -> Option<()> {
         self.meter.count(steps as u64, || 0).ok()

@@ -1,10 +1,10 @@
 //! Finds the operations that contradict each other.
 //!
-//! An illegal history of ten thousand operations is too long to debug. A few of them suffice if
-//! they cannot be ordered *whatever the others did*. To find them, operations cannot simply be
-//! deleted: without the put of a value, a get of this value would look wrong. Instead, an operation
-//! is **loosened**: its answer is ignored. It may then have taken effect at any time after its
-//! call, or not at all.
+//! Nobody can debug an illegal history of ten thousand operations, but it usually contains a few
+//! that cannot be ordered *whatever the others did*. Deleting operations does not find them:
+//! without the put of a value, a get of that value would look wrong. Instead, an operation is
+//! **loosened**, which means that its response is ignored. It may then have taken effect at any
+//! time after its call, or not at all.
 //!
 //! ```text
 //!   put x ──┤                    loosened: may still explain the get
@@ -12,14 +12,14 @@
 //!                  ├─ get → x ─┤ kept:     saw x
 //! ```
 //!
-//! A loosened operation allows more orders, never fewer. So there are smallest sets of operations
-//! that contradict each other while all others are loosened. One such set is found with about
-//! `k * log2(n)` checks, where `k` is its size:
+//! Loosening an operation only ever allows more orders, so there are minimal sets of operations
+//! that contradict each other while all others are loosened. Finding one of size `k` takes about
+//! `k * log2(n)` checks:
 //!
 //! 1. Sort the operations by their distance from the point at which the search got stuck.
-//! 2. Find the shortest beginning of this list that is a contradiction. Its last operation belongs
-//!    to the set.
-//! 3. Repeat this without the operations behind it.
+//! 2. Find the shortest prefix of this list that is contradictory. Its last operation belongs to
+//!    the set.
+//! 3. Discard the operations after that one, and repeat.
 
 use std::fmt::Write;
 
@@ -43,9 +43,8 @@ pub struct Explanation {
     /// `operations` sees and another one misses. Their own answers play no part. At most 8
     /// positions in the history, in the order of their calls; only the built-in models name any.
     pub writers: Vec<usize>,
-    /// Whether this set is known to be smallest: if the answer of any of these operations is
-    /// ignored, the rest is linearizable. `false` if the budget was used up before this was
-    /// certain.
+    /// Whether the set is known to be minimal, so that ignoring any one of its responses removes
+    /// the contradiction. `false` if the budget ran out before this was established.
     pub smallest: bool,
     /// For a long history: the set is a contradiction only together with all answers before this
     /// time. `None` if it needs no other answers.
@@ -67,11 +66,12 @@ const WINDOWS: [usize; 3] = [400, 100, 25];
 /// The largest number of writers that an explanation lists, and of failed ones.
 const MAX_WRITERS: usize = 8;
 
-/// Explains the first illegal partition. `None` if no partition is known to be illegal.
+/// Finds a minimal set of contradicting operations in the first illegal partition. Returns `None`
+/// if no partition is known to be illegal.
 ///
-/// This may cost more than the check. After some ten million steps, answers from long before the
-/// contradiction are assumed to be right ([`Explanation::given_before`]). The budget in `options`
-/// applies to each of the checks that this needs.
+/// This can take longer than the check itself. After about ten million steps, it assumes that
+/// responses from long before the contradiction are correct ([`Explanation::given_before`]). It
+/// runs many checks, and the budget in `options` applies to each one separately.
 ///
 /// # Errors
 ///
@@ -84,8 +84,8 @@ pub fn explain<M: Model<Input: Clone, Output: Clone>>(
     explain_with_failed(model, history, &[], options)
 }
 
-/// Like [`explain`]. `failed` has the operations that were reported not to have happened, and so
-/// are not in the history. The text names those whose values were read nevertheless.
+/// Like [`explain`], but also takes the operations that were reported as `failed` and so are not in
+/// the history. If a read returned a value that one of them wrote, the text says so.
 pub fn explain_with_failed<M: Model<Input: Clone, Output: Clone>>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],

@@ -5,16 +5,17 @@ use std::fmt;
 
 /// One operation, as its client observed it.
 ///
-/// The interval from call to return is closed: if an operation of one client returns at 10 and
-/// another client calls at 10, the two overlap, and either may come first. The operations of one
-/// client are in the order of their calls, also if the times are equal. If two of them are called
-/// and return at the same time, the first one in the history comes first.
+/// The interval from call to return is closed: if one client's operation returns at 10 and another
+/// client calls at 10, the two overlap, and either may come first. A single client's operations are
+/// always ordered by their calls, even if the times are equal. If both their call and return times
+/// are equal, their order in the history decides.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Operation<I, O> {
     /// The client. Its operations do not overlap. A call that never returned is its last one,
     /// unless [`Model::clients_go_on`](crate::Model::clients_go_on).
     pub client: i64,
-    /// The time of the call. Any unit, the same for all operations (the pages assume nanoseconds).
+    /// The time of the call, in any unit that all operations share. The HTML page assumes
+    /// nanoseconds.
     pub call: u64,
     pub input: I,
     /// The time of the return and the answer. `None` if the operation never returned: it may then
@@ -131,7 +132,7 @@ pub fn operations_from_events<I, O>(
     Ok(operations)
 }
 
-/// An invalid history. `entry` is the position in the input, counted from 0.
+/// Why a history is malformed. `entry` is an index into the input, counted from 0.
 ///
 /// A history has at most 2^31 - 1 operations.
 #[non_exhaustive]

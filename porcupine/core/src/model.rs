@@ -7,17 +7,17 @@ use std::hash::Hash;
 use crate::decide::Partition;
 use crate::history::Operation;
 
-/// A sequential specification: the answers of the object when a single client uses it.
+/// A sequential specification: how the object behaves when one operation runs at a time.
 ///
-/// Only [`init`](Model::init) and [`step`](Model::step) are required. The other methods make the
-/// search faster, or describe operations to people. A model without hints is checked correctly, but
-/// more slowly. If [`step`](Model::step) contradicts a hint, this is an error
-/// ([`HistoryError::WrongHint`](crate::HistoryError::WrongHint)) when the search notices it. With
-/// debug assertions, the search checks every hint on which it relies.
+/// Only [`init`](Model::init) and [`step`](Model::step) are required. The other methods are hints
+/// that speed up the search, or describe operations for reports. If the search notices that `step`
+/// contradicts a hint, the check fails with
+/// [`HistoryError::WrongHint`](crate::HistoryError::WrongHint). With debug assertions enabled, it
+/// verifies every hint that it relies on.
 ///
 /// # Example
 ///
-/// A counter whose `add` answers nothing and whose `read` answers the sum.
+/// A counter whose `add` returns nothing and whose `read` returns the sum.
 ///
 /// ```
 /// # extern crate porcupine_core as porcupine;
@@ -64,8 +64,8 @@ use crate::history::Operation;
 /// ```
 #[expect(unused_variables, reason = "most defaults ignore their arguments")]
 pub trait Model: Sync {
-    /// Everything on which later answers depend. An object must give the same answers in equal
-    /// states.
+    /// The object's state. It must contain everything that later responses depend on, because the
+    /// search treats equal states as interchangeable.
     type State: Clone + Eq + Hash + Debug + Send;
     /// The request of a caller. Two operations with equal input and equal output are treated as
     /// interchangeable.
@@ -78,11 +78,10 @@ pub trait Model: Sync {
 
     /// Executes one operation in `state`.
     ///
-    /// Returns [`Step::Illegal`] if the object would not have given this `output`. An `output` of
-    /// `None` belongs to a call that never returned: every answer is right, and only the effect
-    /// counts.
+    /// Returns [`Step::Illegal`] if the object could not have returned `output`. If `output` is
+    /// `None`, the call never returned, so there is nothing to compare and only the effect matters.
     ///
-    /// The result must depend only on the arguments.
+    /// This must be a pure function of its arguments.
     fn step(
         &self,
         state: &Self::State,
@@ -90,14 +89,12 @@ pub trait Model: Sync {
         output: Option<&Self::Output>,
     ) -> Step<Self::State>;
 
-    /// Whether this operation, with this answer, leaves *every* state unchanged in which it is
+    /// Whether this operation, with this response, changes nothing in *any* state in which it is
     /// legal.
     ///
-    /// The search puts such an operation into the order as soon as it is legal, and tries no later
-    /// positions. This loses no solution: in any solution that has the operation later, it can be
-    /// moved forward to this position. Real time allows this, because the operation was already
-    /// called. The operations in between see the same states, because the operation changes
-    /// nothing.
+    /// The search linearizes such an operation as soon as it is legal, and tries no later position.
+    /// This loses no solution, because one that has the operation later can have it here instead:
+    /// it has already been called, and the operations in between see the same states.
     ///
     /// A put with an unknown effect (`ErrMaybe`) does **not** qualify, even if it would change
     /// nothing now: in a later state, it may be the put that took effect. Use
@@ -117,11 +114,11 @@ pub trait Model: Sync {
         false
     }
 
-    /// What the search can know about an open operation in `state` and all later states, without
-    /// executing it.
+    /// Predicts, without executing it, how an open operation behaves in `state` and all later
+    /// states.
     ///
-    /// The default is [`Outlook::Unsure`], which is always correct. Every other answer is a promise
-    /// on which the search relies.
+    /// The default, [`Outlook::Unsure`], is always correct. The search relies on any other result
+    /// to prune orders, so a wrong one can change the verdict.
     fn outlook(
         &self,
         state: &Self::State,
@@ -131,8 +128,8 @@ pub trait Model: Sync {
         Outlook::Unsure
     }
 
-    /// Whether the order of two operations never matters: in every state, either both orders are
-    /// legal or neither is, with any answers, and both lead to the same state.
+    /// Whether two operations commute: in every state and with any responses, either both orders
+    /// are legal or neither is, and both lead to the same state.
     ///
     /// Before an operation returns, the search then orders only the operations on which it depends,
     /// directly or through others. This is useful if [`partition`](Model::partition) cannot be used
@@ -142,13 +139,14 @@ pub trait Model: Sync {
         false
     }
 
-    /// This model with knowledge from the answers in a history.
+    /// Returns a copy of this model that is specialised to `history`, using what its responses
+    /// reveal. The default, `None`, uses the model as it is.
     ///
-    /// Called once before a history is split and searched. The result may reject steps that
-    /// [`step`](Model::step) allows, if no linearization *of this history* can contain them, or if
-    /// none needs them (an operation that never returned may be left out). So it may find a
-    /// contradiction earlier than the plain model ([`Stuck`](crate::Stuck)), but it must never find
-    /// one in a linearizable history. The default, `None`, uses no such knowledge.
+    /// It is called once, before the history is split and searched. The copy may reject a step that
+    /// [`step`](Model::step) allows if no linearization *of this history* can contain it, or if
+    /// none needs it (an operation that never returned may be left out). It may thus get
+    /// [`Stuck`](crate::Stuck) earlier than the plain model, but must never reject a linearizable
+    /// history.
     ///
     /// [`AppendKv`](crate::models::AppendKv) is an example: if all values differ, a get that
     /// returns two of them shows in which order they were appended.
@@ -159,8 +157,8 @@ pub trait Model: Sync {
         None
     }
 
-    /// Decides a partition without a search, if there is a procedure for it: whether an order of
-    /// its operations exists. The default, `None`, leaves the decision to the search.
+    /// Decides whether a partition is linearizable without searching, if the model has an algorithm
+    /// for that (a *decision procedure*). The default, `None`, leaves it to the search.
     ///
     /// This is useful if a search would try all orders of operations that no answer distinguishes.
     /// It is called before each search of a partition, so it should return quickly if it does not
@@ -185,9 +183,8 @@ pub trait Model: Sync {
         Cow::Borrowed("")
     }
 
-    /// Whether a client may make further calls after one that never returned, as it does after a
-    /// timeout. By default, that is an error
-    /// ([`HistoryError::Overlap`](crate::HistoryError::Overlap)).
+    /// Whether a client may continue after a call that never returned, as it does after a timeout.
+    /// By default, that is an error ([`HistoryError::Overlap`](crate::HistoryError::Overlap)).
     ///
     /// The call that never returned comes after the earlier operations of its client. It may take
     /// effect before or after the later ones, or not at all.
@@ -214,11 +211,11 @@ pub trait Model: Sync {
         format!("{state:?}")
     }
 
-    /// Describes in one short line how the answers of contradicting operations differ from what
-    /// was done, such as the member that a read of a large set lacks. The default is `None`.
+    /// Summarises in one short line what is wrong with the contradicting responses, such as the
+    /// element that is missing from a large set. The default is `None`.
     ///
-    /// `found` has the operations of an [`Explanation`](crate::Explanation), in the order of their
-    /// calls. `all` has the requests of their partition.
+    /// `found` holds the operations of an [`Explanation`](crate::Explanation), in the order of
+    /// their calls, and `all` holds every input of their partition.
     fn describe_difference(
         &self,
         found: &[(&Self::Input, Option<&Self::Output>)],
@@ -265,11 +262,11 @@ impl Written {
 /// The result of executing one operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step<S> {
-    /// The object would not have answered like this.
+    /// The object could not have given this response in this state.
     Illegal,
-    /// The answer is right, and the state does not change.
+    /// The response is correct, and the state does not change.
     Unchanged,
-    /// The answer is right, and this is the new state.
+    /// The response is correct, and this is the new state.
     To(S),
     /// The model has stopped early (see [`Budget::stop`](crate::Budget::stop)), so the verdict
     /// becomes unknown. For models with long steps.

@@ -1,8 +1,8 @@
 //! Objects that may answer or change in more than one way.
 //!
-//! The search needs a single state after each step. So the state becomes a *set* of all states in
-//! which the object may be after the answers so far (a power set construction). A step leads from
-//! each member to all possible next states. An answer that no member can give is illegal.
+//! The search needs a single state after each step, so it tracks the *set* of all states that the
+//! object may be in, given the responses so far (the power set construction). A step maps each
+//! member to all its possible successors, and a response is illegal if no member can give it.
 
 use std::borrow::Cow;
 use std::fmt::Debug;

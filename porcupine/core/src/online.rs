@@ -1,14 +1,13 @@
 //! Checks a history while it is recorded: calls and returns arrive one by one.
 //!
-//! The search is the simplest form of the one in the module `search`. It orders nothing before an
-//! operation returns. Then it tries all sequences of open operations that end with this one, and
-//! keeps all resulting configurations. Older events are forgotten, so the memory depends on the
-//! number of open operations and not on the length of the history.
+//! This is a simplified form of the algorithm in `search`. It orders nothing until an operation
+//! returns. It then tries every sequence of open operations that ends with that one, and keeps all
+//! the resulting configurations. Older events are discarded, so memory use depends on the number of
+//! open operations and not on the length of the history.
 //!
-//! The effect of a call may depend on its answer, which arrives with its return. So events wait
-//! until the outcomes of all earlier calls are known. If a call takes too long, it counts as one
-//! that never returns ([`Online::with_window`]). The check may then miss a violation, but it never
-//! reports a violation that does not exist.
+//! The effect of a call may depend on its response, so events are buffered until the outcomes of
+//! all earlier calls are known. A call that takes too long is treated as one that never returns
+//! ([`Online::with_window`]). The check may then miss a violation, but never reports a false one.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -67,7 +66,7 @@ struct Called {
 }
 
 #[derive(Debug)]
-enum Outcome<O> {
+enum CallEnd<O> {
     Known(O),
     /// May take effect at any later time, or never.
     Pending,
@@ -99,7 +98,7 @@ struct Part<M: Model> {
     /// Events that wait to be checked.
     waiting: VecDeque<Waiting<M::Input>>,
     /// The outcomes of waiting calls; `None` as long as they are not known.
-    outcomes: BTreeMap<u64, Option<Outcome<M::Output>>>,
+    outcomes: BTreeMap<u64, Option<CallEnd<M::Output>>>,
     open: BTreeMap<u64, Open<M::Input, M::Output>>,
     configurations: Vec<Configuration<M::State>>,
 }
@@ -119,15 +118,16 @@ impl<M: Model> Online<M> {
         }
     }
 
-    /// Sets the largest number of simultaneous configurations for each partition.
+    /// Sets the maximum number of configurations (a state and the open operations that have taken
+    /// effect) per partition. Beyond it, the verdict becomes unknown. The default is 100,000.
     #[must_use]
     pub fn with_configurations(mut self, most: usize) -> Self {
         self.most_configurations = most.max(1);
         self
     }
 
-    /// Sets the largest number of events of a partition that may wait for an outcome. If there are
-    /// more, the call for which they wait counts as one that never returns. The default is 10,000.
+    /// Sets how many events of a partition may be buffered behind a call that has not returned.
+    /// Beyond that, the call is treated as one that never returns. The default is 10,000.
     #[must_use]
     pub fn with_window(mut self, events: usize) -> Self {
         self.window = events.max(2);
@@ -164,26 +164,26 @@ impl<M: Model> Online<M> {
     ///
     /// # Errors
     ///
-    /// [`HistoryError`] if there is no such call, or if it belongs to another client. The same is
-    /// true for all other outcomes.
+    /// [`HistoryError`] if there is no such call, or if it belongs to another client. The other
+    /// methods that complete a call fail in the same cases.
     pub fn returned(
         &mut self,
         client: i64,
         id: u64,
         output: M::Output,
     ) -> Result<Verdict, HistoryError> {
-        self.outcome(client, id, Outcome::Known(output))
+        self.outcome(client, id, CallEnd::Known(output))
     }
 
     /// Records that a call certainly did not happen and never will.
     pub fn did_not_happen(&mut self, client: i64, id: u64) -> Result<Verdict, HistoryError> {
-        self.outcome(client, id, Outcome::DidNotHappen)
+        self.outcome(client, id, CallEnd::DidNotHappen)
     }
 
-    /// Records that the outcome of a call will never be known. Its client can make further calls,
-    /// but they count as those of another client.
+    /// Records that the outcome of a call will never be known, for example after a timeout. Its
+    /// client may continue, but counts as a new client from then on.
     pub fn unknown(&mut self, client: i64, id: u64) -> Result<Verdict, HistoryError> {
-        self.outcome(client, id, Outcome::Pending)
+        self.outcome(client, id, CallEnd::Pending)
     }
 
     /// Records a call or a return.
@@ -235,7 +235,7 @@ impl<M: Model> Online<M> {
         &mut self,
         client: i64,
         id: u64,
-        outcome: Outcome<M::Output>,
+        outcome: CallEnd<M::Output>,
     ) -> Result<Verdict, HistoryError> {
         let entry = self.events;
         self.events += 1;
@@ -250,7 +250,7 @@ impl<M: Model> Online<M> {
         if let Some(Some(part)) = self.parts.get_mut(&called.part)
             && let Some(waiting) = part.outcomes.get_mut(&id)
         {
-            if let Outcome::Known(_) = outcome {
+            if let CallEnd::Known(_) = outcome {
                 part.waiting.push_back((id, None));
             }
             *waiting = Some(outcome);
@@ -306,9 +306,9 @@ impl<M: Model> Part<M> {
 
     fn open(&mut self, model: &M, id: u64, client: i64, input: M::Input) {
         let output = match self.outcomes.remove(&id).flatten() {
-            Some(Outcome::Known(output)) => Some(output),
-            Some(Outcome::Pending) | None => None,
-            Some(Outcome::DidNotHappen) => return,
+            Some(CallEnd::Known(output)) => Some(output),
+            Some(CallEnd::Pending) | None => None,
+            Some(CallEnd::DidNotHappen) => return,
         };
         let read_only = model.read_only(&input, output.as_ref());
         // Without an answer, such a call has no effect, whether it happens or not.

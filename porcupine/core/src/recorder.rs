@@ -167,8 +167,8 @@ impl<I, O> Client<I, O> {
         self.number
     }
 
-    /// Records that a call is about to be made. Report its outcome on the result; a call that is
-    /// dropped has an unknown outcome.
+    /// Records the start of a call. Do this just before you make it, and report the outcome through
+    /// the returned [`Call`]. If you drop that instead, the outcome counts as unknown.
     pub fn call(&mut self, input: I) -> Call<'_, I, O> {
         let number = self.number;
         let shared = &*self.recorder.shared;
@@ -176,7 +176,7 @@ impl<I, O> Client<I, O> {
         let id = recording.first + recording.operations.len() as u64;
         let kind = EventKind::Call(&input);
         recording.tell(Heard::Event(Event { client: number, id, kind }));
-        // Last, so that what the listener takes is not counted as time of the operation.
+        // Read the clock last, so that the listener's time does not count towards the operation.
         let time = (shared.clock)();
         recording.operations.push(Some(Operation::pending(number, time, input)));
         drop(recording);

@@ -224,18 +224,17 @@ impl Orders<'_> {
     }
 }
 
-/// Checks whether each client sees its own writes. Every read must be explained by all earlier
-/// changes of its client in the partition, in their order, together with any changes of other
-/// clients, in any order.
+/// Checks read-your-writes: every read must be explainable by all of its client's earlier writes to
+/// the partition, in their order, interleaved with any writes of other clients, in any order.
 ///
-/// A read is an operation that is [read-only](Model::read_only), or that
-/// [reads and writes](Model::reads_and_writes); every operation that is not read-only is a write.
+/// A read is an operation that is [read-only](Model::read_only) or that
+/// [reads and writes](Model::reads_and_writes), and a write is any operation that is not read-only.
 /// For a model without reads, the verdict is [`Verdict::Ok`].
 ///
-/// If an operation reads and writes, a contradiction may be due to either half. The verdict is then
-/// [`Verdict::Ok`] only if the guarantee holds with both halves, [`Verdict::Illegal`] only if it is
-/// violated by the half that it is about, and otherwise [`Verdict::Unknown`]. The budget applies to
-/// the whole check.
+/// If an operation both reads and writes, either half may be at fault. The verdict is then
+/// [`Verdict::Ok`] only if the guarantee holds for both halves, [`Verdict::Illegal`] only if the
+/// half that the guarantee is about violates it, and otherwise [`Verdict::Unknown`]. The budget
+/// applies to the whole check.
 pub fn check_read_your_writes<M: Model<Input: Clone, Output: Clone>>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
@@ -245,10 +244,10 @@ pub fn check_read_your_writes<M: Model<Input: Clone, Output: Clone>>(
     worst(sessions.each().iter().map(|(own, reads)| sessions.sees_writes(own, reads)))
 }
 
-/// Checks whether the reads of each client never go back. All reads of a client in a partition must
-/// be explained by one growing sequence of changes, in the order of the reads.
+/// Checks monotonic reads: a client never sees an older state after a newer one. Its reads of a
+/// partition must be explainable, in their order, by one growing sequence of writes.
 ///
-/// Reads and the budget are those of [`check_read_your_writes`].
+/// [`check_read_your_writes`] describes what counts as a read, and how the budget applies.
 pub fn check_monotonic_reads<M: Model<Input: Clone, Output: Clone>>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],

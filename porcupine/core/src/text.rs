@@ -1,4 +1,4 @@
-//! Texts of a history as people read them: in one line, and short.
+//! Makes the keys and values of a history safe and short enough to print on one line.
 
 use std::borrow::Cow;
 use std::fmt::Debug;
@@ -8,8 +8,8 @@ const KEPT: usize = 150;
 /// The members that [`members`] shows.
 const SHOWN: usize = 12;
 
-/// Escapes control characters, and characters that change the direction of the text. So the text
-/// stays in its line, whatever the keys and values of a history contain.
+/// Escapes control characters and bidirectional formatting characters, so that the text stays on
+/// one line whatever the keys and values of a history contain.
 pub fn one_line(text: &str) -> Cow<'_, str> {
     let is_plain = |c: char| {
         !c.is_control() && !matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -22,8 +22,8 @@ pub fn one_line(text: &str) -> Cow<'_, str> {
     text.chars().map(escaped).collect::<String>().into()
 }
 
-/// Like [`one_line`]. Of a text of more than 350 characters, only the first and the last 150
-/// remain, with the number of the others between them.
+/// Like [`one_line`], but shortens a text of more than 350 characters to its first and last 150,
+/// and says how many were omitted.
 pub fn short_line(text: &str) -> Cow<'_, str> {
     let left_out = text.chars().count().saturating_sub(2 * KEPT);
     if left_out <= 50 {

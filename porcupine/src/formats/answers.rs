@@ -1,4 +1,4 @@
-//! Compares answers with calls, so that no answer is dropped or read as another one in silence.
+//! Validates responses against their calls, so that none is silently dropped or misread.
 
 use porcupine_core::short_line;
 

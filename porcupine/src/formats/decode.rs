@@ -1,4 +1,4 @@
-//! From records to the operations of a model.
+//! Converts the records of a file to the operations of a model.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::notes::{Notes, UNUSED_ANSWERS};
 use super::record::renumber;
 use super::{Error, History, KeyedHistory, Outcome, Problem, Record, Records, Value};
 
-/// How records are to be understood.
+/// Options for interpreting records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
     /// Whether a failed compare-and-set means that it found a different value, as in the logs of
@@ -39,19 +39,20 @@ pub trait Readable: Model {
     /// The names of the model's functions.
     const FUNCTIONS: &'static [&'static str];
 
-    /// The functions that have no argument and whose answer counts. If a file in JSON has a value
-    /// for such a call and no answer, the value is the answer.
+    /// The functions that take no argument and return data. If such a call in a JSON file has a
+    /// value but no response, the value is taken to be the response.
     const READS: &'static [&'static str] = &[];
 
-    /// The functions whose answer repeats the argument, as in Jepsen's files. Another value of the
-    /// same kind belongs to another call.
+    /// The functions whose response echoes the argument, as in Jepsen's files. A different value of
+    /// the same kind is an error, because it must belong to another call.
     const ECHOES: &'static [&'static str] = &[];
 
-    /// Answers that have names: nil for one of [`READS`](Readable::READS), and `false` for others.
+    /// Named responses, such as `Differs`, and the value that each stands for: nil for one of
+    /// [`READS`](Readable::READS), and `false` for other functions.
     const NAMES: &'static [(&'static str, Value)] = &[];
 
-    /// The fields that the model uses of an argument or an answer that is a map, by function. The
-    /// others are listed as not used. Maps of other functions count as a whole.
+    /// For each function whose argument or response is a map, the fields that the model uses. Other
+    /// fields are reported as not used. Maps of unlisted functions are used whole.
     const FIELDS: &'static [(&'static str, &'static [&'static str])] = &[];
 
     /// Whether `value` can be the argument of `function`. This distinguishes an argument from a
@@ -88,8 +89,9 @@ pub trait Readable: Model {
         Err(Problem::unknown_name("err", name, &known))
     }
 
-    /// The answer to a failed operation that happened nevertheless. `None` if it did not happen,
-    /// which is the default.
+    /// The response of an operation that is recorded as failed but did run, such as a
+    /// compare-and-set that found a different value. The default, `None`, means that it had no
+    /// effect.
     fn failed(&self, input: &Self::Input, rules: &Rules) -> Option<Self::Output> {
         None
     }
@@ -97,11 +99,11 @@ pub trait Readable: Model {
 
 /// Converts the records of a file about one object to operations.
 ///
-/// A client that goes on after a timeout gets a new number ([`Notes::client_of`]).
+/// A client that continues after a timeout gets a new number ([`Notes::client_of`]).
 ///
 /// # Errors
 ///
-/// Names the first line that does not fit the model.
+/// [`Error`] with the first line that is not valid for the model.
 pub fn history<M: Readable>(
     model: &M,
     records: &Records,
@@ -110,7 +112,7 @@ pub fn history<M: Readable>(
     history_with_notes(model, records, rules, &mut Notes::default())
 }
 
-/// Like [`history`]. Also notes what is not used.
+/// Like [`history`], but also records in [`Notes`] what it ignores.
 pub fn history_with_notes<M: Readable>(
     model: &M,
     records: &Records,
@@ -132,7 +134,7 @@ pub fn keyed_history<M: Readable>(
     keyed_history_with_notes(model, records, rules, &mut Notes::default())
 }
 
-/// Like [`keyed_history`]. Also notes what is not used.
+/// Like [`keyed_history`], but also records in [`Notes`] what it ignores.
 pub fn keyed_history_with_notes<M: Readable>(
     model: &M,
     records: &Records,

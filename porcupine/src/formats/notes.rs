@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// What a file contains and the check does not use, by kind: how often, and the first line. Also
-/// the numbers of clients that have other names in the file.
+/// A record of what a file contains that the check ignores: for each kind of content, how often it
+/// occurs and on which line it first appears. It also maps client numbers back to names.
 ///
 /// `Display` lists the kinds in one line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,11 +39,11 @@ impl Notes {
         self.successors.insert(successor, client);
     }
 
-    /// The client behind the number that an operation has.
+    /// The original client number of an operation.
     ///
-    /// After a call that timed out, a client goes on under a new number, because that call stays
-    /// open. A model whose [clients go on](crate::Model::clients_go_on) takes the first numbers,
-    /// and so keeps the order of each client in the checks of weaker conditions.
+    /// After a timeout, a client continues under a new number, because the call that timed out
+    /// stays open. A model whose [clients go on](crate::Model::clients_go_on) uses the original
+    /// numbers, which preserves each client's order for the checks of weaker guarantees.
     pub fn client_of(&self, number: i64) -> i64 {
         self.successors.get(&number).copied().unwrap_or(number)
     }
@@ -53,7 +53,7 @@ impl Notes {
         self.clients.get(&client).map(|name| &**name)
     }
 
-    /// The kinds, each with its number and the line of the first one.
+    /// Each kind of ignored content, with its count and the line of its first occurrence.
     pub fn kinds(&self) -> impl Iterator<Item = (&str, usize, u32)> {
         self.kinds.iter().map(|(kind, (count, line))| (&**kind, *count, *line))
     }

@@ -21,14 +21,15 @@ use porcupine_core::{Model, Partition, Step, Written};
 pub use key_value::KeyValue;
 pub use lease_with_gaps::LeaseWithGaps;
 
-/// A model with a [decision procedure](Model::decide) that makes use of what the answers reveal.
-/// The verdicts are those of the model. Where the procedure does not apply, the search decides.
+/// Wraps a model to add a [decision procedure](Model::decide), which infers the order of operations
+/// from their responses and is much faster than the general search. The verdicts are the same.
+/// Where the procedure does not apply, the check falls back to the search.
 ///
 /// | model | applies if |
 /// |---|---|
 /// | [`ListAppend`] | no value is appended twice to one list |
 /// | [`MultiRegister`] | no value is written twice to one register |
-/// | [`Counter`] | some dozen tries for each operation are enough |
+/// | [`Counter`] | its own search succeeds within about 64 attempts per operation |
 ///
 /// ```
 /// use porcupine::models::ListAppend;

@@ -27,7 +27,7 @@ const MAX_UNITS: i128 = 100_000;
 
 /// An operation that returned.
 #[derive(Clone, Copy, PartialEq)]
-struct Change {
+struct Update {
     amount: i128,
     /// The sum before it, if its answer shows that.
     found: Option<i128>,
@@ -36,7 +36,7 @@ struct Change {
 /// The operations of a partition.
 #[derive(Clone, Default)]
 struct Sums {
-    changes: Vec<Change>,
+    changes: Vec<Update>,
     spans: Vec<Span>,
     /// The adds that never returned, by amount, in the order of their calls.
     reserve: Vec<(i128, Vec<Span>)>,
@@ -73,7 +73,7 @@ pub(super) fn decide(initial: i64, partition: &Partition<'_, Input, Output>) -> 
             }
             _ => return Some(false),
         };
-        sums.changes.push(Change { amount, found });
+        sums.changes.push(Update { amount, found });
         sums.spans.push(span);
     }
     if greatest > i64::MAX.into() {
@@ -206,7 +206,7 @@ impl Sums {
     /// Puts the operations into the order that are legal now and change nothing.
     fn pass_reads(&self, order: &mut Order) {
         let passes = |at: &usize| {
-            let Change { amount, found } = self.changes[*at];
+            let Update { amount, found } = self.changes[*at];
             amount == 0 && found.is_none_or(|found| found == order.sum)
         };
         loop {
@@ -221,7 +221,7 @@ impl Sums {
 
     /// The orders with one more operation that returned, the most urgent one first.
     fn without_reserve(&self, order: &Order) -> Vec<Order> {
-        let mut tried: Vec<Change> = Vec::new();
+        let mut tried: Vec<Update> = Vec::new();
         let mut orders = Vec::new();
         for at in order.open.ready(&self.spans) {
             let change = self.changes[at];

@@ -7,9 +7,15 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use porcupine::formats::Value;
 
-/// Checks whether recorded histories are linearizable.
+const EXAMPLES: &str = "\
+Examples:
+  porcupine check history.jsonl --explain
+  porcupine check history.edn --model register --timeout 30s
+  porcupine show history.edn --html history.html";
+
+/// Check recorded histories for linearizability
 #[derive(Parser)]
-#[command(name = "porcupine", version)]
+#[command(name = "porcupine", version, after_help = EXAMPLES)]
 pub(crate) struct Command {
     #[command(subcommand)]
     pub(crate) what: What,
@@ -17,8 +23,8 @@ pub(crate) struct Command {
 
 #[derive(Subcommand)]
 pub(crate) enum What {
-    /// Check whether histories are linearizable (exit status 0: yes, 1: no, 2: cannot be checked,
-    /// 3: unknown)
+    /// Check whether histories are linearizable (exit status 0: yes, 1: no, 2: invalid input or
+    /// another error, 3: unknown, because a limit was reached)
     Check(Wanted),
     /// Render a history as HTML (exit status 0 if the page was written, whatever the verdict)
     Show {
@@ -45,7 +51,7 @@ pub(crate) struct Wanted {
     /// Print a minimal set of operations that contradict each other
     #[arg(long)]
     pub(crate) explain: bool,
-    /// Print a JSON object for each file, with the verdict of each partition
+    /// Print one line of JSON per file, including the verdict of each partition (such as a key)
     #[arg(long)]
     pub(crate) json: bool,
     /// Render the history (the first one, if there are several) into this HTML file
@@ -61,13 +67,13 @@ pub(crate) struct Wanted {
 
 #[derive(Args)]
 pub(crate) struct How {
-    /// The model of the object [default: detected from the operations]
+    /// The kind of object that the clients called [default: detected from the operations]
     #[arg(long)]
     pub(crate) model: Option<ModelName>,
-    /// The format of the file [default: detected from its beginning]
+    /// The file format [default: detected from the start of the file]
     #[arg(long)]
     pub(crate) format: Option<FormatName>,
-    /// The initial value of the object, in EDN, such as 0 or '{:x 0 :y 0}'
+    /// The object's initial value, in EDN (Clojure's data notation), such as 0 or '{:x 0 :y 0}'
     #[arg(long, value_name = "VALUE", value_parser = Value::from_edn, allow_hyphen_values = true)]
     pub(crate) init: Option<Value>,
     /// Treat the operation named OLD as NEW, such as debit=transfer; may be repeated
@@ -76,16 +82,16 @@ pub(crate) struct How {
     /// Where to find the key of an operation
     #[arg(long, value_enum, default_value_t = Keys::Auto)]
     pub(crate) keys: Keys,
-    /// The meaning of a failed compare-and-set
+    /// How to interpret a compare-and-set that is recorded as failed
     #[arg(long, value_enum, default_value_t = FailedCas::DidNotHappen)]
     pub(crate) failed_cas: FailedCas,
-    /// Accept a file without operations
+    /// Treat a history without operations as linearizable, instead of as an error
     #[arg(long)]
     pub(crate) allow_empty: bool,
     /// Give up after this much time in total, such as 500ms, 30s or 2m
     #[arg(long, value_parser = duration)]
     pub(crate) timeout: Option<Duration>,
-    /// Stop after this number of steps for a partition; unlike a time limit, it gives the same
+    /// Give up on a partition after this many search steps; unlike --timeout, this gives the same
     /// result on every machine
     #[arg(long)]
     pub(crate) steps: Option<u64>,
@@ -99,76 +105,76 @@ pub(crate) struct How {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ModelName {
-    /// get, put with a version (JSON lines only)
+    /// Key/value store of the labs: get, and put with a version (JSON lines only)
     VersionedKv,
-    /// get, put, append
+    /// Key/value store of strings: get, put, append
     AppendKv,
-    /// get, put, delete, cas
+    /// Key/value store: get, put, delete, cas
     Kv,
-    /// read, write, cas
+    /// Single value: read, write, cas
     Register,
-    /// txn of read and write
+    /// Transactions (txn) that read and write several registers
     MultiRegister,
-    /// add, add-and-get, read
+    /// Counter: add, add-and-get, read
     Counter,
-    /// add, remove, contains, read
+    /// Set: add, remove, contains, read
     Set,
-    /// enqueue, dequeue
+    /// FIFO queue: enqueue, dequeue
     Queue,
-    /// insert, remove-min, min
+    /// Priority queue: insert, remove-min, min
     PriorityQueue,
-    /// txn of read and append
+    /// Transactions (txn) that read and append to several lists
     ListAppend,
-    /// transfer, read
+    /// Bank accounts: transfer, read
     Bank,
-    /// acquire, release; any client may release
+    /// Lock that any client may release: acquire, release
     Mutex,
-    /// acquire, release; only the owner may release
+    /// Lock that only its owner may release: acquire, release
     Lock,
-    /// acquire, release; the owner may acquire repeatedly
+    /// Lock that its owner may acquire repeatedly: acquire, release
     ReentrantLock,
-    /// acquire, renew, release, with the tokens 1, 2, 3
+    /// Lease with the fencing tokens 1, 2, 3 and so on: acquire, renew, release
     Lease,
-    /// acquire, renew, release, with tokens that rise by any amount
+    /// Lease whose fencing tokens increase by any amount: acquire, renew, release
     LeaseWithGaps,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 pub(crate) enum FormatName {
-    /// One JSON object for each operation
+    /// JSON lines, with one object per operation
     Jsonl,
-    /// history.edn of Jepsen and Maelstrom, key/value logs of Porcupine
+    /// history.edn from Jepsen or Maelstrom, or a key/value log from the original Porcupine
     Edn,
-    /// history.txt of Jepsen and Maelstrom
+    /// history.txt from Jepsen or Maelstrom
     Txt,
-    /// jepsen.log or the log on the console, old or new
+    /// jepsen.log or Jepsen's console output, from any version
     #[value(alias = "jepsen")]
     Log,
 }
 
-/// The position of the keys.
+/// Where a file stores the key of an operation.
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 pub(crate) enum Keys {
-    /// Assume `inside` if all values are pairs and some cannot be plain arguments
+    /// Use `inside` if all values are pairs and some of them cannot be plain arguments
     Auto,
     /// Each value is [key value], as jepsen.independent writes it
     Inside,
-    /// In a separate field, if there are keys
+    /// The key, if there is one, has its own field
     Field,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 pub(crate) enum FailedCas {
-    /// It did not happen, which is the meaning of :fail
+    /// It had no effect, which is what :fail normally means
     DidNotHappen,
-    /// It found a different value, as in the logs of Jepsen's first etcd tests
+    /// It ran and found a different value, as in the logs of Jepsen's first etcd tests
     Differs,
 }
 
 fn duration(text: &str) -> Result<Duration> {
     let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let number: f64 =
-        text[..digits].parse().context("a time is a number and a unit: 500ms, 30s")?;
+        text[..digits].parse().context("expected a number and a unit, such as 500ms or 30s")?;
     let unit = match &text[digits..] {
         "ms" => 0.001,
         "" | "s" => 1.0,
@@ -182,7 +188,7 @@ fn duration(text: &str) -> Result<Duration> {
 fn size(text: &str) -> Result<usize> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let number: usize =
-        text[..digits].parse().context("a size is a number and a unit: 500M, 4G")?;
+        text[..digits].parse().context("expected a number and a unit, such as 500M or 4G")?;
     let shift = match &text[digits..] {
         "" => 0,
         "K" => 10,
@@ -198,6 +204,8 @@ fn rename(text: &str) -> Result<(String, String)> {
     let name = |name: &str| name.strip_prefix(':').unwrap_or(name).to_owned();
     match text.split_once('=').map(|(old, new)| (name(old), name(new))) {
         Some((old, new)) if !old.is_empty() && !new.is_empty() => Ok((old, new)),
-        _ => bail!("expected OLD=NEW, the name in the file and the model's name: write-set=write"),
+        _ => {
+            bail!("expected OLD=NEW, such as write-set=write, where NEW is the model's name for it")
+        }
     }
 }

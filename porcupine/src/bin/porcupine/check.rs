@@ -1,4 +1,4 @@
-//! Checks a history that was read, and reports on it: the verdict first, then the additions.
+//! Checks a parsed history and reports on it: the verdict first, then the details.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub(crate) struct Check<'a> {
     pub(crate) annotations: &'a [Annotation],
     pub(crate) progress: Progress,
     pub(crate) watch: &'a Watch,
-    /// Lines that say for what numbers stand.
+    /// Legend lines, which map numbers in the output back to names in the file.
     pub(crate) legend: Vec<String>,
 }
 
@@ -36,14 +36,14 @@ impl Check<'_> {
     fn options<'a>(&self, stop: &'a (dyn Fn() -> bool + Sync)) -> Options<'a> {
         let how = &self.wanted.how;
         let cores = || std::thread::available_parallelism().map_or(1, |cores| cores.get());
-        // A search that ends by itself, before the process is too large, leaves the other
-        // partitions and files their verdicts.
+        // Stop the search before the watchdog would kill the process, so that the other partitions
+        // and files still get their verdicts.
         let memory = how.memory.map(|memory| memory / 4 * 3);
         let budget = Budget { steps: how.steps, memory, stop: Some(stop) };
         Options { threads: how.threads.unwrap_or_else(cores), budget, ..Options::default() }
     }
 
-    /// The verdict alone, of which nothing is printed.
+    /// Returns the verdict without printing anything.
     pub(crate) fn verdict<M: Model + Clone>(
         &self,
         model: M,
@@ -101,7 +101,7 @@ impl Check<'_> {
         let exit = match report.verdict() {
             Verdict::Ok if !wanted.show => Exit::Passed,
             Verdict::Illegal if !wanted.show => Exit::Failed,
-            // Or else the page has yet to be drawn.
+            // `show` succeeds only once the page has been written.
             _ => Exit::Inconclusive,
         };
         // Text is printed piece by piece, JSON at the end.
@@ -120,7 +120,8 @@ impl Check<'_> {
             }
             if wanted.explain {
                 summary.explanation = explanation.as_ref();
-                let none = "The budget ran out before an explanation was found; allow more.";
+                let none =
+                    "No explanation was found in time; raise --timeout, --steps or --memory.";
                 tell(
                     &output::indented(explanation.as_ref().map_or(none, |it| &it.text)),
                     &summary,
@@ -135,7 +136,7 @@ impl Check<'_> {
                 PictureOptions { title, marked, text: &text, annotations: self.annotations };
             std::fs::write(html, page(model, read, report, &options, &style, notes)?)
                 .with_context(|| format!("cannot write {}", html.display()))?;
-            let drawn = format!("{title}: drawn into {}", html.display());
+            let drawn = format!("{title}: wrote {}", html.display());
             tell(&format!("{}\n", one_line(&drawn)), &summary)?;
         }
         let exit = if wanted.show { Exit::Passed } else { exit };

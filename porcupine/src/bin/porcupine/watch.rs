@@ -1,8 +1,8 @@
-//! Makes `--timeout` and `--memory` hold for the whole command.
+//! Enforces `--timeout` and `--memory` for the whole command.
 //!
-//! A check stops by itself when its budget is used up. Reading a file and drawing a page do not,
-//! and a check only estimates its memory. So a thread watches the clock and the process. If a limit
-//! is passed, it prints what is known and ends the program.
+//! A check stops by itself when its budget runs out, but reading a file and drawing a page do not,
+//! and a check only estimates its memory use. A watchdog thread therefore polls the clock and the
+//! size of the process. If a limit is exceeded, it prints the results so far and exits.
 #![expect(
     clippy::disallowed_methods,
     clippy::disallowed_types,
