@@ -1,11 +1,11 @@
 //! The three RPCs of Figures 2 and 13, and TimeoutNow: requests and replies.
 //!
-//! Three things go beyond the figures:
+//! They differ from the figures in three ways:
 //!
-//! - The reply to a rejected `AppendEntries` describes the difference of the logs, so a leader
-//!   moves `nextIndex` back by whole terms instead of single entries (end of §5.3).
-//! - A snapshot is one message, so `InstallSnapshot` needs no offset and no "done".
-//! - `TimeoutNow` transfers the leadership (Ongaro's dissertation §3.10).
+//! - A rejected `AppendEntries` says where the logs diverge, so that the leader can back up
+//!   `nextIndex` by whole terms instead of single entries (end of §5.3).
+//! - A snapshot is sent in one message, so `InstallSnapshot` has no `offset` and no `done`.
+//! - `TimeoutNow` is added for leadership transfer (Ongaro's dissertation §3.10).
 
 use serde::{Deserialize, Serialize};
 
@@ -36,8 +36,8 @@ pub enum VoteKind {
     /// The receiver's vote (§5.2). A server that has a live leader rejects the request
     /// (dissertation §4.2.3).
     Vote,
-    /// The receiver's vote, requested because the present leader transfers its leadership to the
-    /// sender (dissertation §3.10). The receiver accepts the request although a leader is alive.
+    /// A real vote, requested because the current leader is transferring leadership to the sender
+    /// (dissertation §3.10). The receiver considers it even though it has a live leader.
     Transfer,
 }
 
@@ -117,8 +117,8 @@ pub struct InstallSnapshotReply {
     pub recovering: Option<u64>,
 }
 
-/// Tells the receiver, whose log is up to date, to start an election at once, without waiting for
-/// its election timeout. With this message a leader transfers its leadership (dissertation §3.10).
+/// Tells the receiver, whose log is up to date, to start an election without waiting for its
+/// election timeout. A leader sends it to transfer leadership (dissertation §3.10).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TimeoutNowArgs {
     /// The leader's term.

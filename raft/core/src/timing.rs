@@ -1,9 +1,9 @@
 //! Time and intervals, in ticks.
 //!
-//! The core has no clock. Every step gets the current time as an argument, and [`Node::wake_at`]
-//! returns when the next step is due at the latest. So an idle server costs nothing. The election
-//! timeout must be random (§5.2). Its random number comes from the [`Rng`] that every step gets, so
-//! the same inputs always give the same outputs.
+//! The core has no clock. Every step is given the current time, and [`Node::wake_at`] tells the
+//! driver when the next step is due, so an idle server needs no polling. The randomized election
+//! timeout (§5.2) is drawn from an [`Rng`] that is also passed to every step, so the same inputs
+//! always give the same outputs.
 //!
 //! ```text
 //!   0        heartbeat                 election_min        election_max
@@ -57,8 +57,8 @@ impl Add<u64> for Time {
 /// Any `FnMut(u64, u64) -> u64` implements it, such as
 /// `|low, high| generator.random_range(low..=high)`.
 pub trait Rng {
-    /// A number in `low..=high`, each with the same probability. A result outside of the range is
-    /// moved to its nearer end, so a wrong generator can break liveness but not safety.
+    /// Returns a uniformly distributed number in `low..=high`. The core clamps the result to that
+    /// range, so a faulty generator can break liveness but not safety.
     fn roll(&mut self, low: u64, high: u64) -> u64;
 }
 
@@ -161,7 +161,7 @@ impl Timing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum TimingError {
-    /// With an interval of 0 ticks, a leader would send heartbeats without end.
+    /// With an interval of 0 ticks, a leader would send heartbeats continuously.
     #[error("heartbeat is 0 ticks: make it at least 1")]
     NoHeartbeat,
     /// A single late heartbeat would start an election.

@@ -31,7 +31,7 @@ pub(super) enum Answer {
 }
 
 /// The effects that the caller of a step needs.
-pub(super) struct Outcome {
+pub(super) struct StepResult {
     pub(super) reply: Answer,
     /// The position of a proposal in the log.
     pub(super) proposed: Option<LogPosition>,
@@ -71,7 +71,7 @@ impl State {
             false => self.node.leader().is_none(),
         };
         if !in_progress && let Some(caller) = self.handover.take() {
-            let _ = caller.send(!self.node.is_leader()); // it may have lost patience
+            let _ = caller.send(!self.node.is_leader()); // the caller may have timed out
         }
     }
 }
@@ -83,7 +83,7 @@ impl Shared {
         self: &Arc<Shared>,
         mut state: labrt::MutexGuard<'_, State>,
         event: Event,
-    ) -> Outcome {
+    ) -> StepResult {
         let mut outcome = self.step_locked(&mut state, event);
         drop(state);
         std::mem::take(&mut outcome.ended).call();
@@ -92,7 +92,7 @@ impl Shared {
 
     /// Like [`step`](Shared::step), for a caller that needs the lock for longer. That caller
     /// completes the reads itself, after it has released the lock.
-    pub(super) fn step_locked(self: &Arc<Shared>, state: &mut State, event: Event) -> Outcome {
+    pub(super) fn step_locked(self: &Arc<Shared>, state: &mut State, event: Event) -> StepResult {
         let shown = state.observers.before(&state.node, &event);
         let asked = match &event {
             Event::Request(Request::Append(args)) => args.prev.index + args.entries.len(),
@@ -111,7 +111,7 @@ impl Shared {
         shown: Option<Before>,
         asked: Index,
         step: impl FnOnce(&mut Node, Time) -> Effects,
-    ) -> Outcome {
+    ) -> StepResult {
         let now = self.time();
         let term = state.node.term();
         let mut effects = step(&mut state.node, now);
@@ -127,7 +127,7 @@ impl Shared {
         self.deliver(state, &mut effects);
         let (confirmed, ended) = self.after_step(state, &effects, saved, term, now);
         let Effects { proposed, rejected, transfer, read, .. } = effects;
-        Outcome { reply, proposed, rejected, transfer, read, confirmed, ended }
+        StepResult { reply, proposed, rejected, transfer, read, confirmed, ended }
     }
 
     /// Reports a step to the status, the observers and the operator before any of its messages is
@@ -336,11 +336,11 @@ impl Shared {
     /// Kills the server, because its disk may lack state that the server has promised or is about
     /// to promise.
     #[cold]
-    pub(super) fn disk_failed(&self, state: &mut State, error: WriteError) -> Outcome {
-        error!(target: "raft::disk", "this server stops: {error}");
+    pub(super) fn disk_failed(&self, state: &mut State, error: WriteError) -> StepResult {
+        error!(target: "raft::disk", "this server stops because a disk write failed: {error}");
         let ended = self.stop(state);
         self.wake_stopped();
-        Outcome {
+        StepResult {
             reply: Answer::None,
             proposed: None,
             rejected: None,
@@ -377,8 +377,8 @@ impl Shared {
             None => {}
             Some(Recovery::Begun) => warn!(
                 target: "raft::disk",
-                "this server has an empty disk, but its group has a history. If it is not a new \
-                 one, its disk was lost. It does not vote until it has recovered from the leader"
+                "this server has an empty disk, but its group already has data. Unless it is new, \
+                 it has lost its disk. It will not vote until it has recovered from the leader"
             ),
             Some(Recovery::Ended { last }) => {
                 warn!(target: "raft::disk", "this server has recovered the log up to index {last}");

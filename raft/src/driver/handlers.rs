@@ -75,7 +75,7 @@ fn install(shared: &Arc<Shared>, mut args: InstallSnapshotArgs) -> InstallSnapsh
         true => wait_for_answer(shared, Request::Snapshot(args)),
         false => {
             let (me, leader) = (shared.me, args.leader);
-            error!(target: "raft::snapshot", "{me} rejects a damaged snapshot of {leader}");
+            error!(target: "raft::snapshot", "{me} rejected a corrupt snapshot from {leader}");
             None // the leader sends it again
         }
     };

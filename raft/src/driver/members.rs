@@ -17,19 +17,15 @@ use crate::types::{Index, LogPosition, ServerId};
 /// A change to the membership of a group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Change {
-    /// Adds a server as a learner, which receives the log but does not vote.
-    Add {
-        id: ServerId,
-        address: String,
-    },
+    /// Adds a server as a learner, which receives the log but does not vote. The id may be that of
+    /// a [removed](Change::Remove) member.
+    Add { id: ServerId, address: String },
     /// Makes a learner a voter, once it has caught up with the log.
     Promote(ServerId),
+    /// Removes a voter or a learner. It stays in the list of members, marked as removed.
     Remove(ServerId),
     /// Changes the address of a member.
-    Move {
-        id: ServerId,
-        address: String,
-    },
+    Move { id: ServerId, address: String },
 }
 
 /// Why a membership change failed.
@@ -46,11 +42,11 @@ pub enum ChangeError {
     #[error("{0} is a member already")]
     Exists(ServerId),
     /// This member does not support membership changes. Nothing has changed.
-    #[error("{0} runs an older build, which does not understand changes: upgrade it first")]
+    #[error("{0} runs an older build without membership changes: upgrade it first")]
     OlderBuild(ServerId),
     /// The change was not confirmed in time, and may or may not take effect later. List the members
     /// to find out.
-    #[error("the change was not committed in time: look at the members before you repeat it")]
+    #[error("the change was not committed in time: list the members before you retry")]
     TimedOut,
 }
 

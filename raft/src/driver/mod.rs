@@ -172,7 +172,7 @@ pub enum Error {
     #[error("{0}")]
     Unreadable(String),
     /// `me` is not an index of `peers`.
-    #[error("server {me} is not one of {peers} peers: count from 0")]
+    #[error("`me` is {me}, but there are only {peers} peers: it is an index that starts at 0")]
     NotAMember { me: usize, peers: usize },
 }
 
@@ -207,7 +207,7 @@ pub enum ProposeError {
     Transferring,
     /// The command starts with the prefix that is reserved for membership entries. No encoded value
     /// starts that way.
-    #[error("the command begins like a change of the members: it cannot be proposed")]
+    #[error("the command starts with the prefix reserved for membership entries: change it")]
     Reserved,
 }
 
@@ -411,7 +411,7 @@ impl Raft {
     pub fn read_index(&self, patience: Duration) -> Result<Index, ReadError> {
         let (reader, confirmed) = oneshot::channel();
         self.read_index_then(patience, reader, |reader, verdict| {
-            let _ = reader.send(verdict); // it may have lost patience
+            let _ = reader.send(verdict); // the caller may have timed out
         })
         .map_err(|(error, _)| error)?;
         match confirmed.recv_timeout(patience) {
@@ -566,9 +566,9 @@ impl Raft {
         self.state().is_stopped()
     }
 
-    /// Calls `look` with the state of the consensus core, for tests and reports.
-    pub fn inspect<R>(&self, look: impl FnOnce(&Node) -> R) -> R {
-        look(&self.shared.state.lock().node)
+    /// Calls `read` with the state of the consensus core, under Raft's lock, for tests and reports.
+    pub fn inspect<R>(&self, read: impl FnOnce(&Node) -> R) -> R {
+        read(&self.shared.state.lock().node)
     }
 }
 

@@ -73,7 +73,7 @@ impl Shared {
             state.own_snapshots.lacks_room = !self.persister.has_room(data.len());
             if state.own_snapshots.lacks_room {
                 if !lacked_room {
-                    warn!(target: "raft::disk", "the disk has no room for a snapshot: the log grows");
+                    warn!(target: "raft::disk", "no disk space for a snapshot: the log will grow");
                 }
                 continue;
             }

@@ -1,26 +1,25 @@
-//! Converts the core's durable state to bytes and back.
+//! The on-disk format of Raft's persistent state (Figure 2), and how corruption is detected.
 //!
 //! ```text
-//!   header     checksum │ labgob(SavedHeader: term, vote, past, base, promise)
-//!   record     length │ marked length │ checksum │ index │ term │ command     one for each entry
-//!   snapshot   meta: checksum │ labgob(SnapshotMeta: last entry, checksum of the data, members if
-//!              they have changed)
+//!   header     checksum │ labgob(SavedHeader: term, vote, past, base, promised)
+//!   record     length │ length check │ checksum │ index │ term │ command        one per entry
+//!   snapshot   meta: checksum │ labgob(SnapshotMeta: last entry, checksum of the data, and the
+//!              membership if it has changed)
 //!              data: the service's bytes
 //! ```
-//! Damage is detected and never mistaken for an older state. The checksum of a record covers all
-//! records before it, so a record that was lost, duplicated, swapped, or taken from another log
-//! does not match. The header continues the checksum over the entries that the snapshot has
-//! replaced.
+//! Corruption must never be mistaken for an older state, because the server would then forget
+//! votes or entries that others rely on. The checksums are therefore chained: that of a record
+//! covers all records before it, which exposes one that was lost, duplicated, reordered or taken
+//! from another log. The header carries the chain across the entries that a snapshot has replaced.
 //!
-//! **Only data that the server has never promised is dropped.** A power cut may interrupt a write.
-//! Header and snapshot are written completely or not at all. Of the appended records, only the
-//! first ones may be there, and the last of these may be incomplete ([`labrt::TornWrite`]). Such a
-//! write never returned, so the server has promised nothing that depends on it. A last record that
-//! is shorter than its length field says is therefore dropped. A damaged record still has its full
-//! length, so the server does not start with it.
+//! **Only data that was never acknowledged is dropped.** Header and snapshot are written
+//! atomically, but a power failure during an append can leave just its first records, the last of
+//! them incomplete (a [`labrt::TornWrite`]). That write never returned, so no reply depended on it,
+//! and it is safe to drop a last record that is shorter than its length field says. A corrupt
+//! record, in contrast, still has its full length, and the server refuses to start.
 //!
-//! A log that has lost whole records at its end looks like an older log. The header names an entry
-//! that the log had reached, which reveals records lost before the last header was written.
+//! A log that has lost whole records at its end would look like a valid older log. To detect this,
+//! the header stores an index that the log had reached when the header was written.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -33,58 +32,60 @@ use crate::consensus::{Member, Node, Past, RestoreError, Save, Saved};
 use crate::marks::DiskMark;
 use crate::types::{Command, Entry, Index, LogPosition, ServerId, Snapshot, Term};
 
-/// The disk cannot contain the state of a Raft server.
+/// Why the saved Raft state cannot be loaded.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CorruptState {
     /// A part of the state is damaged, or is not Raft state at all.
     #[error(
-        "the saved Raft state is corrupt: {part}: {problem}; start the server with an empty disk, and the others refill it"
+        "the saved Raft state is corrupt: {part}: {problem}; restart the server with an empty \
+         disk to recover from the leader"
     )]
     Damaged { part: String, problem: String },
-    /// A part is undamaged, but this build cannot read it.
+    /// A part has a valid checksum but a format that this build does not know.
     #[error(
-        "this build cannot read the saved Raft state: {part}: {problem}. It is undamaged: start the \
-         build that wrote it, or a newer one"
+        "this build cannot read the saved Raft state: {part}: {problem}. The data is intact: run \
+         the build that wrote it, or a newer one"
     )]
     OtherBuild { part: String, problem: String },
-    /// There are records, but no header that gives their position.
-    #[error("the saved Raft state is corrupt: {records} log records and no header")]
+    /// There are log records, but the header that says where the log starts is missing.
+    #[error("the saved Raft state is corrupt: it has {records} log records but no header")]
     NoHeader { records: usize },
-    /// Another server was started from this disk object. Open the files again.
+    /// Another server has already been started from this [`Persister`]. Open its files again.
     #[error("another server was started from this disk: open its files again")]
     InUse,
-    /// The log ends before an entry that was on the disk.
+    /// The log has lost entries at its end: it stops at `last`, but had reached `promised`.
     #[error(
         "the saved Raft state is corrupt: the log ends at {last}, but it had reached {promised}"
     )]
     LostEnd { last: Index, promised: Index },
-    /// The parts are whole but contradict each other.
+    /// Each part is intact, but they contradict each other.
     #[error(transparent)]
     Contradiction(#[from] RestoreError),
 }
 
-/// The part of the saved state that is rewritten with each change: everything except log and
-/// snapshot. The default is the header of a server that has never run.
+/// The persistent state other than the log and the snapshot, which is rewritten whenever it
+/// changes. The default is the header of a server that has never run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SavedHeader {
-    /// "currentTerm".
+    /// The latest term that the server has seen (`currentTerm` in Figure 2).
     pub term: Term,
-    /// "votedFor".
+    /// The candidate that it voted for in that term (`votedFor`).
     pub voted_for: Option<ServerId>,
-    /// The knowledge of the server about its own past in the group.
+    /// What the server knows about its own history in the group.
     pub past: Past,
     /// The position before the first record of the log.
     pub base: LogPosition,
-    /// The running checksum at the base.
+    /// The chained checksum of all entries up to `base`.
     checksum: u32,
-    /// An entry that was on the disk when this header was written. The log never ends before it.
+    /// An index that the log on disk had reached when this header was written. A shorter log is
+    /// corrupt.
     promised: Index,
 }
 
 impl SavedHeader {
-    /// Reads the header of a [`Persister`].
+    /// Decodes the header bytes that a [`Persister`] holds.
     ///
     /// # Errors
     /// [`CorruptState`] if the header is damaged.
@@ -102,8 +103,8 @@ struct SnapshotMeta {
     checksum: u32,
 }
 
-/// The description of a snapshot that includes a change of the members. Builds without such changes
-/// reject it.
+/// The metadata of a snapshot that covers a membership change. Builds that do not support such
+/// changes reject it.
 #[derive(Serialize, Deserialize)]
 struct SnapshotMetaWithMembers {
     last: LogPosition,
@@ -150,11 +151,11 @@ fn unsealed<T: Serialize + DeserializeOwned + 'static>(
     let part = part.to_owned();
     match bytes.split_first_chunk::<CHECKSUM>() {
         None => {
-            let problem = format!("{} bytes are too few", bytes.len());
+            let problem = format!("it has only {} bytes", bytes.len());
             Err(CorruptState::Damaged { part, problem })
         }
         Some((checksum, value)) if crc32fast::hash(value) != u32::from_le_bytes(*checksum) => {
-            let problem = "its checksum does not fit".to_owned();
+            let problem = "its checksum does not match".to_owned();
             Err(CorruptState::Damaged { part, problem })
         }
         Some((_, value)) => labgob::decode_with_limit(value, labgob::NO_LIMIT)
@@ -162,15 +163,15 @@ fn unsealed<T: Serialize + DeserializeOwned + 'static>(
     }
 }
 
-/// Turns the saves of the core into writes. Keeps the running checksums of the records on the disk,
-/// after all writes so far: 4 bytes for each entry.
+/// Turns the core's saves into disk writes. It remembers the chained checksum of every record
+/// written so far (4 bytes per entry), so that the chain can continue after a truncation.
 #[derive(Default)]
 pub(super) struct Records {
-    /// At the base.
+    /// The checksum at the base of the log.
     base: u32,
-    /// At each record.
+    /// The checksum at each record.
     checksums: VecDeque<u32>,
-    /// As in the last header.
+    /// [`SavedHeader::promised`] of the last header written.
     promised: Index,
 }
 
@@ -212,7 +213,7 @@ impl Records {
         [snapshot, Some(write)]
     }
 
-    /// The record of the next entry. It shares the command with the log.
+    /// Builds the record of the next entry, without copying its command.
     pub(super) fn append(&mut self, index: Index, entry: &Entry) -> Record {
         let before = self.checksums.back().copied().unwrap_or(self.base);
         let command = entry.command.shared();
@@ -235,7 +236,7 @@ impl Records {
         };
         let is_earlier = second == !length;
         if !is_earlier && second != marked(length) {
-            return damaged("its length is damaged".into());
+            return damaged("its length field is damaged".into());
         }
         if length != record.len() as u32 {
             let torn = record.len() < length as usize;
@@ -257,7 +258,7 @@ impl Records {
         if front[8..POSITION_AT] != checksum.to_le_bytes() {
             let other = if at == index { String::new() } else { format!(", and it is entry {at}") };
             return damaged(format!(
-                "its checksum does not fit the record and those before it{other}"
+                "its checksum does not match its content and the records before it{other}"
             ));
         }
         if at != index {
@@ -268,7 +269,7 @@ impl Records {
             Ok((head, command)) => {
                 Ok(Entry { term: Term::new(number(&head[20..])), command: command.into() })
             }
-            // The earlier format had the encoded entry behind the index.
+            // In the older format, the index is followed by the whole entry, encoded with labgob.
             Err(bytes) => labgob::decode_with_limit(&bytes[20..], labgob::NO_LIMIT)
                 .map_err(|error| Unreadable::Damaged(error.to_string())),
         }
@@ -286,19 +287,19 @@ fn number(bytes: &[u8]) -> u64 {
 /// The offset of index and term in a record. The running checksum covers everything from there on.
 const POSITION_AT: usize = 12;
 
-/// The length of a record, of a larger one the lower bits.
+/// The length field of a record: its size in bytes, truncated to 32 bits.
 fn length_of(command: &[u8]) -> u32 {
     (Record::HEAD + command.len()) as u32
 }
 
-/// The second word of a record. It shows whether the length is intact. In records of the earlier
-/// format, which can still be read, this word is `!length`. The two differ in many bits, so damage
-/// does not turn one into the other.
+/// The length check, a record's second word, which shows whether the length field is intact. In the
+/// older format, which can still be read, it is `!length`. The two differ in many bits, so
+/// corruption does not turn one format into the other.
 fn marked(length: u32) -> u32 {
     !length ^ 0x5a5a_5a5a
 }
 
-/// Continues the checksum of a log with one more record.
+/// Extends the chained checksum by one record.
 fn running(before: u32, position: &[u8], command: &[u8]) -> u32 {
     const SHORT: usize = 128;
     let mut hasher = crc32fast::Hasher::new_with_initial(before);
@@ -347,8 +348,8 @@ pub(super) fn load(persister: &Persister) -> Result<Loaded, CorruptState> {
     let mut entries = Vec::with_capacity(stored.len());
     let mut torn = false;
     let count = stored.len();
-    // Each record is dropped as soon as it is read, because a disk on files does not keep records
-    // in memory.
+    // Free each record as soon as it is decoded. A file-backed disk keeps no copy, so the log is
+    // never in memory twice.
     for (number, record) in stored.into_iter().enumerate() {
         let problem = match records.read(base.index.next() + number, &record) {
             Ok(entry) => {
@@ -359,7 +360,7 @@ pub(super) fn load(persister: &Persister) -> Result<Loaded, CorruptState> {
                 torn = true;
                 continue;
             }
-            Err(Unreadable::Torn) => "it is cut short, and others follow".to_owned(),
+            Err(Unreadable::Torn) => "it is truncated, but is not the last record".to_owned(),
             Err(Unreadable::Damaged(problem)) => problem,
         };
         return Err(CorruptState::Damaged {
@@ -382,7 +383,7 @@ pub(super) fn load(persister: &Persister) -> Result<Loaded, CorruptState> {
 /// Reads the snapshot and checks it.
 pub(super) fn load_snapshot(persister: &Persister) -> Result<Option<Snapshot>, CorruptState> {
     let Some(stored) = persister.stored_snapshot() else { return Ok(None) };
-    let part = "the description of the snapshot";
+    let part = "the snapshot's metadata";
     let (SnapshotMeta { last, checksum }, members) = match unsealed(part, &stored.meta) {
         Ok(meta) => (meta, None),
         Err(problem) => match unsealed(part, &stored.meta) {
@@ -396,13 +397,14 @@ pub(super) fn load_snapshot(persister: &Persister) -> Result<Option<Snapshot>, C
     if !is_intact(&snapshot) {
         return Err(CorruptState::Damaged {
             part: format!("the snapshot up to {last}"),
-            problem: "its checksum does not fit".into(),
+            problem: "its checksum does not match".into(),
         });
     }
     Ok(Some(snapshot))
 }
 
-/// Reads the service's state from a disk when the service starts. `None` if there is no snapshot.
+/// Reads the service's snapshot, for the service to restore its state at startup (§7). Returns
+/// `None` if there is no snapshot.
 ///
 /// # Errors
 /// [`CorruptState`] if the snapshot is damaged. Do not start the service in this case.
@@ -410,8 +412,8 @@ pub fn read_snapshot(persister: &Persister) -> Result<Option<Arc<Vec<u8>>>, Corr
     Ok(load_snapshot(persister)?.map(|snapshot| snapshot.data))
 }
 
-/// Reads the commands in the log of a stopped server, in order, without changes of the members.
-/// Takes the records of the disk.
+/// Reads the commands in the log of a stopped server, in order and without membership entries. This
+/// consumes the log records that `persister` has loaded.
 ///
 /// # Errors
 /// [`CorruptState`] as [`Raft::start`](crate::Raft::start) would report it.

@@ -16,7 +16,7 @@ pub(super) type OnNewTerm = Arc<dyn Fn(Term) + Send + Sync>;
 pub(super) struct Reads {
     waiting: Vec<Waiting>,
     /// A lower bound on their earliest deadline.
-    look_at: Time,
+    next_deadline: Time,
 }
 
 struct Waiting {
@@ -27,7 +27,8 @@ struct Waiting {
 
 impl Reads {
     pub(super) fn add(&mut self, id: ReadId, until: Time, reader: Reader) {
-        self.look_at = if self.waiting.is_empty() { until } else { self.look_at.min(until) };
+        self.next_deadline =
+            if self.waiting.is_empty() { until } else { self.next_deadline.min(until) };
         self.waiting.push(Waiting { id, until, reader });
     }
 
@@ -50,10 +51,11 @@ impl Reads {
         }
         if !is_leader {
             ended.add(self.waiting.drain(..), Err(ReadError::NotLeader));
-        } else if self.look_at <= now {
+        } else if self.next_deadline <= now {
             let late = self.waiting.extract_if(.., |read| read.until <= now);
             ended.add(late, Err(ReadError::TimedOut));
-            self.look_at = self.waiting.iter().map(|read| read.until).min().unwrap_or(Time::NEVER);
+            self.next_deadline =
+                self.waiting.iter().map(|read| read.until).min().unwrap_or(Time::NEVER);
         }
         ended
     }

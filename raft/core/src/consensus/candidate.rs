@@ -42,7 +42,7 @@ pub(super) struct Candidate {
     pub(super) kind: VoteKind,
     /// Answers to requests with a smaller number belong to an earlier attempt in this term.
     pub(super) first_number: u64,
-    /// Whether another server tries to become leader at the same time.
+    /// Whether another server is trying to become leader at the same time.
     rival: Rival,
 }
 
@@ -161,9 +161,9 @@ impl Node {
         }
     }
 
-    /// Records that this server has granted a pre-vote to the sender of `args`. If both try to
-    /// become leader, the server with the more up-to-date log goes first. With equal logs, it is
-    /// the one with the smaller id.
+    /// Records that this server has granted a pre-vote to the sender of `args`. If both are trying
+    /// to become leader, the one with the more up-to-date log goes first, or with equal logs the
+    /// one with the smaller id.
     pub(super) fn note_rival(&mut self, args: &RequestVoteArgs) {
         let (me, last) = (self.config.id, self.last());
         let Role::Candidate(candidate) = &mut self.role else { return };

@@ -196,7 +196,7 @@ impl Durable {
 
     /// Enters a later term, in which this server has not voted yet (Figure 2, All Servers).
     pub(super) fn enter_term(&mut self, term: Term) {
-        assert!(term > self.term, "term goes from {} to {term}", self.term);
+        assert!(term > self.term, "the term must increase, but goes from {} to {term}", self.term);
         self.term = term;
         self.voted_for = None;
         self.unsaved.term_or_vote = true;
@@ -259,7 +259,7 @@ impl Durable {
         self.unsaved.log = true;
     }
 
-    /// Forgets entries that the snapshot includes: see [`Log::release_entries`].
+    /// Discards retained entries that the snapshot covers; see [`Log::release_entries`].
     pub(super) fn release_entries(&mut self, first: Index, max_bytes: usize) {
         self.log.release_entries(first, max_bytes);
     }
@@ -288,7 +288,7 @@ impl Durable {
         }
     }
 
-    /// The changes to save. From now on they count as received by the driver.
+    /// Returns the changes to save, and records them as pending.
     pub(super) fn take_save(&mut self, now: Time) -> Save {
         let base = self.log.base();
         let last = self.log.last_index();
@@ -330,7 +330,7 @@ impl Durable {
 #[non_exhaustive]
 pub enum RestoreError {
     /// The terms in the saved log decrease.
-    #[error("{CORRUPT}: log entry {index} has {term} after one of {before}")]
+    #[error("{CORRUPT}: log entry {index} has term {term}, but the entry before it has {before}")]
     TermsFall {
         /// The entry whose term is too small.
         index: Index,
@@ -356,11 +356,12 @@ pub enum RestoreError {
     #[error("{CORRUPT}: the vote went to {voted_for} in a group of {servers}")]
     UnknownVote { voted_for: ServerId, servers: u32 },
     /// The configuration is wrong: this server is not in the group.
-    #[error("{id} is not one of {servers} servers: number them from 0")]
+    #[error("{id} is out of range for a group of {servers} servers: ids start at 0")]
     NotAMember { id: ServerId, servers: u32 },
     /// The configured timeouts are inconsistent.
     #[error(transparent)]
     Timing(crate::timing::TimingError),
 }
 
-const CORRUPT: &str = "saved state is corrupt, start with an empty disk, which the others refill";
+const CORRUPT: &str =
+    "saved state is corrupt (restart with an empty disk to recover from the leader)";

@@ -1,18 +1,19 @@
-//! Followers: answering requests for votes and entries (Figure 2, Rules for Servers and both RPCs'
-//! receivers).
+//! Followers: handling RequestVote and AppendEntries (Figure 2, Rules for Servers and both receiver
+//! implementations).
 //!
-//! A follower only answers. An AppendEntries request makes its log equal to the leader's:
+//! A follower is passive: it only replies to requests. An AppendEntries makes its log match the
+//! leader's in these steps, numbered as in Figure 2:
 //!
 //! ```text
-//!   prev            not in the log: reject, and say where the logs differ   (AppendEntries, 2)
-//!   entries         one differs: remove the old entry and all after it      (AppendEntries, 3)
-//!                   append the missing ones                                 (AppendEntries, 4)
-//!   leader_commit   valid up to the last entry of the request               (AppendEntries, 5)
+//!   prev            not in the log: reject, with a hint where the logs diverge   (2)
+//!   entries         one conflicts: delete the existing entry and all after it    (3)
+//!                   append those that are not in the log yet                     (4)
+//!   leader_commit   adopt it, but only up to the request's last entry            (5)
 //! ```
 //!
-//! A follower removes entries only at a real difference, because requests arrive late and out of
-//! order. An old request with few entries must not remove the entries of a newer one, which may be
-//! committed.
+//! A follower truncates its log only at an actual conflict, because requests can be delayed and
+//! reordered. Suppose that a request with entry 5 arrives after one with entries 5 to 8. Cutting
+//! the log off after 5 would delete entries that the leader may already have committed.
 
 use super::{Effects, Node, Role, RoleKind};
 use crate::marks::Mark;
@@ -28,12 +29,12 @@ pub(super) struct Follower {
 }
 
 impl Node {
-    /// Decides about a vote request in the current term (RequestVote, 2). There is one vote in a
-    /// term, for the first candidate that asks (§5.2), if its log is at least as up-to-date as this
-    /// one (§5.4.1). The server that has the vote gets the same answer again.
+    /// Decides whether to grant a vote in the current term (RequestVote, 2). A server votes for the
+    /// first candidate that asks (§5.2) and whose log is at least as up-to-date as its own
+    /// (§5.4.1). If that candidate asks again, the vote is granted again.
     ///
-    /// Granting a vote restarts the election timer. Rejecting one does not, so a server that cannot
-    /// win does not delay a server that can.
+    /// Only granting a vote restarts the election timer, so that a candidate that cannot win does
+    /// not delay one that can.
     pub(super) fn grant_vote(&mut self, args: &RequestVoteArgs, effects: &mut Effects) -> bool {
         let past_allows = self.past_allows_vote(args, effects);
         let up_to_date = args.last.at_least_as_up_to_date_as(self.last());
@@ -50,9 +51,9 @@ impl Node {
         true
     }
 
-    /// Whether this server would vote for the sender of a pre-vote request (dissertation §9.6): the
-    /// sender's term is not behind, its log is at least as up-to-date as this one, and no leader is
-    /// alive. Changes nothing.
+    /// Whether this server would vote for the sender of a pre-vote request (dissertation §9.6). It
+    /// would if the sender's term is not stale, the sender's log is at least as up-to-date as its
+    /// own, and it knows of no live leader. A pre-vote changes neither term nor vote.
     pub(super) fn grant_pre_vote(&mut self, args: &RequestVoteArgs, effects: &mut Effects) -> bool {
         let past_allows = self.past_allows_vote(args, effects);
         let up_to_date = args.last.at_least_as_up_to_date_as(self.last());
@@ -62,27 +63,28 @@ impl Node {
         args.term > self.term() && up_to_date && !live_leader && past_allows
     }
 
-    /// Whether this server must reject a vote request without entering its term, because it has
-    /// heard from a leader within the shortest election timeout (dissertation §4.2.3). So a server
-    /// that does not hear a working leader cannot depose it. This rule is part of check-quorum:
-    /// without check-quorum, it would also protect a leader that nobody can reach.
+    /// Whether this server must reject a vote request without adopting its term, because it has
+    /// heard from a leader within the minimum election timeout (dissertation §4.2.3). This keeps a
+    /// server that is cut off from a healthy leader from deposing it. The rule applies only with
+    /// check-quorum, because it would otherwise also protect a leader that has lost its majority.
     pub(super) fn is_kept_by_leader(&self, args: &RequestVoteArgs) -> bool {
         self.config.rules.check_quorum && args.kind == VoteKind::Vote && self.has_live_leader()
     }
 
-    /// Whether this server leads, or has heard from a leader within the shortest election timeout.
+    /// Whether this server is the leader, or has heard from one within the minimum election
+    /// timeout.
     fn has_live_leader(&self) -> bool {
         let heard = self.leader_heard + self.config.timing.election_min;
         match self.role() {
-            // With the rules of the paper, a leader may have lost its majority without noticing.
+            // Without check-quorum, a leader may have lost its majority without noticing.
             RoleKind::Leader => self.config.rules.check_quorum,
             _ => self.leader().is_some() && self.now < heard,
         }
     }
 
-    /// Records a message from the leader of the current term. A candidate becomes a follower
-    /// (Figure 2, Candidates). Returns false if this server leads the term itself, which cannot
-    /// happen in a correct group.
+    /// Records a message from the leader of the current term, which turns a candidate into a
+    /// follower (Figure 2, Candidates). Returns `false` if this server is itself the leader of that
+    /// term, which cannot happen in a correct group.
     pub(super) fn hear_leader(&mut self, leader: ServerId, rng: &mut dyn Rng) -> bool {
         if self.is_leader() {
             return false;
@@ -127,11 +129,11 @@ impl Node {
             match self.durable.log().term_at(index) {
                 Some(term) if term == entry.term => known += 1,
                 Some(_) => {
-                    // A leader has all committed entries (§5.4). If this one has not, continuing
-                    // would lose an entry.
+                    // A leader has all committed entries (§5.4), so a conflict at a committed index
+                    // means that safety is already lost. Stop before deleting the entry.
                     assert!(
                         index > self.commit,
-                        "leader completeness broken (Figure 3): {} leads {} with another entry \
+                        "leader completeness broken (Figure 3): {} leads {} with a different entry \
                          {index}, but {} is committed on {}",
                         args.leader,
                         args.term,
@@ -156,8 +158,8 @@ impl Node {
         AppendOutcome::Matched
     }
 
-    /// The reason why this log cannot accept entries after `prev`, if any. It tells the leader
-    /// where the logs may agree (end of §5.3).
+    /// The consistency check (AppendEntries, 2). Returns a rejection if the log does not contain
+    /// `prev`, with a hint that lets the leader back up by whole terms (end of §5.3).
     fn refuse(&self, prev: LogPosition) -> Option<AppendOutcome> {
         let log = self.durable.log();
         match log.term_at(prev.index) {

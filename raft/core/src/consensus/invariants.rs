@@ -1,8 +1,8 @@
 //! The invariants of one server, checked after every step.
 //!
-//! They are the part of the paper's Figure 3 that concerns a single server. Tests check the
-//! properties of several servers. [`Node::check`] is cheap and runs after every step of a debug
-//! build. [`Node::check_whole_log`] walks the log and is for tests.
+//! These are the parts of the paper's Figure 3 that concern a single server; the tests check those
+//! that span several. [`Node::check`] is cheap and runs after every step of a debug build.
+//! [`Node::check_whole_log`] walks the log and is meant for tests.
 
 use super::{Member, Members, Node, Role, RoleKind, View};
 use crate::types::ServerId;
@@ -15,14 +15,20 @@ impl Node {
         let now = self.view();
         // Check monotonicity first: a value that has decreased may also fail the comparisons below,
         // whose messages would hide the cause.
-        assert!(now.term >= before.term, "term falls: {before:?} to {now:?}");
-        assert!(now.commit >= before.commit, "commit falls: {before:?} to {now:?}");
-        assert!(now.applied >= before.applied, "applied falls: {before:?} to {now:?}");
-        assert!(now.base.index >= before.base.index, "base falls: {before:?} to {now:?}");
+        assert!(now.term >= before.term, "the term decreased: {before:?} to {now:?}");
+        assert!(now.commit >= before.commit, "the commit index decreased: {before:?} to {now:?}");
+        assert!(
+            now.applied >= before.applied,
+            "the applied index decreased: {before:?} to {now:?}"
+        );
+        assert!(
+            now.base.index >= before.base.index,
+            "the snapshot index decreased: {before:?} to {now:?}"
+        );
 
-        assert!(now.base.index <= now.applied, "base passes applied: {now:?}");
-        assert!(now.applied <= now.commit, "applied passes commit: {now:?}");
-        assert!(now.commit <= now.last.index, "commit passes the log: {now:?}");
+        assert!(now.base.index <= now.applied, "the snapshot includes unapplied entries: {now:?}");
+        assert!(now.applied <= now.commit, "an uncommitted entry was applied: {now:?}");
+        assert!(now.commit <= now.last.index, "the commit index is beyond the log: {now:?}");
         assert!(now.last.term <= now.term, "the log is ahead of the term: {now:?}");
 
         if now.term == before.term {
@@ -85,7 +91,7 @@ impl Node {
                     progress.check();
                     let (matched, last) = (progress.matched(), self.last().index);
                     let peer = ServerId::new(id as u32);
-                    assert!(matched <= last, "{peer} matches {matched} of {last} entries");
+                    assert!(matched <= last, "{peer}'s match index {matched} is beyond {last}");
                 }
             }
         }
@@ -98,7 +104,7 @@ impl Node {
         for (index, entry) in self.entries() {
             assert!(
                 entry.term >= before,
-                "terms fall at {index} of {}: {:?}",
+                "terms decrease at index {index} of {}: {:?}",
                 self.id(),
                 self.view()
             );

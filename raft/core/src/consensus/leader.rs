@@ -1,7 +1,7 @@
 //! Leaders: replicating and committing (Figure 2, Leaders; §5.3, §5.4.2).
 //!
-//! This file has the rules: what a leader does with a command, an answer and the time. `sending`
-//! builds the requests, and lists when each of them leaves. `state` has what a leader remembers.
+//! This file contains the rules: how a leader reacts to a command, a reply and a tick. `sending`
+//! builds the requests and lists when each is sent, and `state` holds the leader's volatile state.
 
 mod sending;
 mod state;
@@ -16,19 +16,23 @@ use crate::messages::AppendOutcome;
 use crate::timing::{Rng, Time};
 use crate::types::{Command, Entry, Index, ServerId};
 
-/// The reason why a leader rejects a command. The command is not in the log.
+/// Why a leader rejected a command. The command was not added to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ProposeRejected {
-    /// The number or the size of uncommitted entries has reached its limit.
+    /// The uncommitted entries have reached [`Config::max_uncommitted_entries`] or
+    /// [`Config::max_uncommitted_bytes`]. Retry later.
+    ///
+    /// [`Config::max_uncommitted_entries`]: super::Config::max_uncommitted_entries
+    /// [`Config::max_uncommitted_bytes`]: super::Config::max_uncommitted_bytes
     Overloaded,
     Transferring,
-    /// The command begins like an entry with members.
+    /// The command starts with the prefix that is reserved for membership entries.
     Reserved,
 }
 
 impl Node {
-    /// Starts to lead (Figure 2, Leaders). The logs of the followers are unknown, and each follower
-    /// gets a message from the new leader at once.
+    /// Becomes leader (Figure 2, Leaders). It knows nothing about the followers' logs yet, and
+    /// sends each an AppendEntries immediately, which also keeps them from starting elections.
     pub(super) fn become_leader(&mut self, effects: &mut Effects) {
         self.become_member();
         let last = self.last().index;
@@ -75,11 +79,12 @@ impl Node {
         }
     }
 
-    /// Whether the uncommitted entries have reached a limit. Without a limit, a leader would fill
-    /// its memory if it has lost its majority or is faster than the majority.
+    /// Whether the uncommitted entries have reached a limit. Without one, a leader that has lost
+    /// its majority, or accepts commands faster than it can replicate them, would run out of
+    /// memory.
     ///
-    /// The first command of a term is always accepted. Entries of earlier terms are committed only
-    /// together with it (§5.4.2), and after a restart the whole log counts as uncommitted.
+    /// The first command of a term is always accepted. After a restart the whole log counts as
+    /// uncommitted, and only an entry of the current term can commit it (§5.4.2).
     fn is_overloaded(&self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         if self.last().term != self.term() {
@@ -90,7 +95,7 @@ impl Node {
             || entries > 0 && leader.uncommitted_bytes >= self.config.max_uncommitted_bytes
     }
 
-    /// Bytes of the commands after `after` up to `last`.
+    /// The total size in bytes of the commands in `after + 1 ..= last`.
     fn command_bytes(&self, after: Index, last: Index) -> usize {
         let log = self.durable.log();
         (1..=last.distance_from(after))
@@ -99,8 +104,8 @@ impl Node {
             .sum()
     }
 
-    /// Does what is due: stepping down without a majority, heartbeats (Figure 2, Leaders: idle
-    /// periods), and the requests that have waited.
+    /// Handles the leader's timers: steps down if it has lost its majority, sends heartbeats
+    /// (Figure 2, Leaders: idle periods), and sends any requests that it has been holding back.
     pub(super) fn tick_leader(&mut self, effects: &mut Effects, rng: &mut dyn Rng) {
         let (now, members) = (self.now, self.members());
         if self.disk_is_stuck() {
@@ -160,8 +165,8 @@ impl Node {
                 last.next()
             }
             AppendOutcome::Conflict { term, first } => {
-                // If we have that term too, our last entry of it is where the logs may agree; if
-                // not, none of the follower's entries of that term can stay.
+                // If our log has that term too, the logs may match up to our last entry of it.
+                // If not, all the follower's entries of that term must be replaced.
                 match self.durable.log().last_index_of(term) {
                     Some(known) => {
                         self.marks.insert(Mark::BackingUpKnownTerm);
@@ -185,10 +190,11 @@ impl Node {
         }
     }
 
-    /// Records that a follower's log equals this one up to `index` (Figure 2, Leaders: success).
+    /// Records that a follower's log matches ours up to `index` (Figure 2, Leaders: "If
+    /// successful").
     pub(super) fn take_match(&mut self, from: ServerId, index: Index, effects: &mut Effects) {
         let Some(progress) = self.progress_mut(from) else { return };
-        // Committed entries need no further copies.
+        // Only a match beyond the commit index can advance it.
         if progress.advance(index) && index > self.commit {
             self.advance_commit();
         }
@@ -197,13 +203,13 @@ impl Node {
         self.go_on_with_transfer(effects);
     }
 
-    /// Handles a failed call. The request is repeated once immediately, and then with the
-    /// heartbeats, so an unreachable server does not get a flood of calls.
+    /// Handles a failed call. The request is retried once immediately, and after that only at the
+    /// heartbeat interval, so that an unreachable server is not flooded with calls.
     pub(super) fn take_lost_request(&mut self, from: ServerId, number: u64, effects: &mut Effects) {
         let (now, timing) = (self.now, self.config.timing);
         let Some(progress) = self.progress_mut(from) else { return };
         if !progress.give_up(number) {
-            return; // a heartbeat, or something that was sent again since
+            return; // a heartbeat, or a request that has already been resent
         }
         progress.failures = progress.failures.saturating_add(1);
         if progress.is_ready(now, &timing) {
@@ -211,9 +217,10 @@ impl Node {
         }
     }
 
-    /// Commits the entries that a majority has, if the last of them belongs to this term (Figure 2,
-    /// Leaders). Entries of earlier terms are never committed by counting copies (§5.4.2), because
-    /// a server without them might still be elected (Figure 8).
+    /// Advances the commit index to the highest entry that a majority has stored, provided that it
+    /// is from the current term (Figure 2, Leaders). An entry of an earlier term is never committed
+    /// by counting replicas (§5.4.2), because a server without it could still be elected and
+    /// overwrite it (Figure 8).
     pub(super) fn advance_commit(&mut self) {
         let me = self.config.id;
         let last = self.durable_last();

@@ -47,7 +47,7 @@ use crate::types::{Command, Index, LogPosition, ServerId};
 pub enum ChangeRejected {
     #[error("this server is not the leader: ask another one")]
     NotLeader,
-    #[error("the members of this group are fixed")]
+    #[error("the membership of this group is fixed")]
     Fixed,
     /// The leader has not committed an entry of its own term yet. To commit one, propose the
     /// current membership again, which does not have to meet this condition.
@@ -64,12 +64,12 @@ pub enum ChangeRejected {
     #[error("{id} does not have the whole log yet{}: try again later", missing(*entries))]
     Behind { id: ServerId, entries: usize },
     /// Too few of the new voters are reachable to form a majority, so the group would stall.
-    #[error("too few of the remaining voters store entries: start them, or give them room")]
+    #[error("too few of the remaining voters can store entries: start them, or free disk space")]
     NoMajority,
     /// The leader is not accepting any entries at the moment.
     #[error("the leader is busy: try again")]
     Busy(ProposeRejected),
-    #[error("{0} is not a possible id: a group has at most {most} in its life", most = Servers::MOST)]
+    #[error("{0} is out of range: a group can use at most {most} ids", most = Servers::MOST)]
     Id(ServerId),
 }
 

@@ -2,8 +2,8 @@
 
 use crate::types::Index;
 
-/// The number of servers in a majority. Any two majorities share a server. Every safety argument of
-/// the paper rests on this.
+/// The number of servers in a majority. Any two majorities overlap in at least one server, which is
+/// the basis of every safety argument in the paper.
 pub(super) fn majority(servers: u32) -> usize {
     servers as usize / 2 + 1
 }

@@ -4,12 +4,12 @@
 //! shows each with its remedy:
 //!
 //! ```text
-//!   it does not know yet what is         no read before an entry of its own term is committed:
-//!   committed (a new leader)             until then its commit index may be behind its
-//!                                        predecessor's
-//!   it does not know that it was         a majority answers, in its term, requests that were
-//!   deposed (one that was cut off)       sent after the read arrived: at that moment no later
-//!                                        leader can have committed anything
+//!   problem                              remedy
+//!   a new leader's commit index may be   accept no read until an entry of its own term is
+//!   behind its predecessor's             committed
+//!   a leader that was cut off may not    wait until a majority replies, in this term, to requests
+//!   know that it has been deposed        sent after the read arrived; no later leader can have
+//!                                        committed anything before those were sent
 //! ```
 //! The read must then be answered from a state that has applied everything which was committed when
 //! those requests were sent.

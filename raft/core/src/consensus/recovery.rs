@@ -14,7 +14,7 @@
 //! ```text
 //!   Empty ── votes, no leader known so far ─▶ Voted ── follows a leader, or becomes one ─▶ Member
 //!     │  └── hears a leader with an empty log ────────────────────────────────────────────▶  ▲
-//!     └─ hears a leader with entries, or a candidate that is a member ─▶ Recovering ─ refilled ┘
+//!     └─ hears a leader with entries, or a candidate that is a member ─▶ Recovering ─ caught up┘
 //! ```
 //!
 //! A server in state `Member` rejects vote requests from a candidate that is not. Otherwise, two
@@ -61,7 +61,7 @@ use crate::types::{Index, ServerId};
 /// Set in a nonce that was chosen after any forgotten votes had become too old to matter.
 const LATE: u64 = 1 << 63;
 
-/// A server's knowledge about its own past in the group. Saved with term and vote.
+/// What a server knows about its own history in the group, saved with its term and vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Past {
     /// The server has neither voted nor heard from a leader. It is new, or its disk was wiped.
@@ -100,12 +100,12 @@ pub struct Refill {
 }
 
 impl Node {
-    /// Whether votes depend on the past of the servers.
+    /// Whether the [`Past`] of voter and candidate restricts voting.
     fn checks_past(&self) -> bool {
         self.config.rules.recovery && (self.config.servers > 1 || self.config.members.is_some())
     }
 
-    /// This server's knowledge about its past in the group.
+    /// What this server knows about its own history in the group.
     pub fn past(&self) -> Past {
         self.durable.past()
     }
@@ -158,7 +158,7 @@ impl Node {
         }
     }
 
-    /// Whether each election in which this server may have voted before its start is over.
+    /// Whether every election in which this server may have voted before it restarted is over.
     fn are_votes_old(&self) -> bool {
         self.now.since(self.started) >= self.config.timing.election_max
     }

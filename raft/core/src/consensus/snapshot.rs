@@ -1,11 +1,13 @@
 //! Snapshots: taking and installing them (§7, Figure 13).
 //!
 //! ```text
-//!   log          1 2 3 4 5 6 7 8 9            commit 7
-//!   taken at 5   [ snapshot ]6 7 8 9          the service's own; what follows stays
-//!   received,    older or equal to 7          nothing new: ignored
-//!     ends at    8, same term there           [   snapshot    ]9
-//!                8, another term; or 12       [   snapshot  …      ]   the log is emptied
+//!   log                    1 2 3 4 5 6 7 8 9    the commit index is 7
+//!   own snapshot at 5      [   5   ] 6 7 8 9    later entries are kept
+//!   the leader's, ending
+//!     at 7 or before       1 2 3 4 5 6 7 8 9    nothing new, so it is ignored
+//!     at 8, same term      [      8      ] 9    later entries are kept
+//!     at 8, another term   [      8      ]      the whole log is discarded
+//!     at 12                [        12        ] the whole log is discarded
 //! ```
 
 use std::sync::Arc;
@@ -18,11 +20,11 @@ use crate::timing::Rng;
 use crate::types::{Index, LogPosition, Snapshot};
 
 impl Node {
-    /// Removes the entries that the snapshot includes, except for entries that a follower may lack
+    /// Discards the entries that the snapshot covers, except those that a follower may still need
     /// and that are cheaper to send than the snapshot.
     ///
-    /// Without this exception, a leader that often takes snapshots would send one to each follower
-    /// whose answer is in flight at that moment.
+    /// Without this exception, a leader that takes frequent snapshots would send one to every
+    /// follower whose reply happened to be in flight.
     pub(super) fn release_entries(&mut self) {
         if !self.durable.log().retains_entries() {
             return;
@@ -54,8 +56,8 @@ impl Node {
 
     /// Handles a snapshot from the leader of the current term (InstallSnapshot, 5 to 8).
     ///
-    /// A snapshot that ends at or before the commit index is ignored. Installing it would set the
-    /// service back, or make it apply entries twice.
+    /// A snapshot that ends at or before the commit index is ignored, because installing it would
+    /// roll the service back or make it apply entries twice.
     pub(super) fn install_snapshot(
         &mut self,
         args: InstallSnapshotArgs,

@@ -30,7 +30,7 @@ pub(super) struct Transfer {
     pub(super) send_at: Time,
 }
 
-/// The reason why leadership cannot be transferred.
+/// Why a leadership transfer was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransferRejected {
@@ -40,11 +40,11 @@ pub enum TransferRejected {
     /// The target is the leader itself, or is not a voting member of the group.
     #[error("{0} is not another server of the group")]
     NotAPeer(ServerId),
-    /// No other server answers this leader, so none could take over.
-    #[error("no other server answers the leader")]
+    /// No other server is replying to this leader, so none could take over.
+    #[error("the leader cannot reach any server that could take over: check the others")]
     NoTarget,
     /// A transfer to the given server is already in progress. Wait for it to finish.
-    #[error("the leader already transfers its leadership to {0}: wait for the end")]
+    #[error("a leadership transfer to {0} is already in progress: wait for it to finish")]
     InProgress(ServerId),
 }
 
@@ -91,8 +91,8 @@ impl Node {
         Ok(target)
     }
 
-    /// Sends TimeoutNow once the target has the whole log, and repeats it with the heartbeats.
-    /// Gives up when the time is over.
+    /// Sends TimeoutNow once the target has the whole log, and repeats it at the heartbeat
+    /// interval. Abandons the transfer at its deadline.
     pub(super) fn go_on_with_transfer(&mut self, effects: &mut Effects) {
         let last = self.last().index;
         let Role::Leader(leader) = &mut self.role else { return };
@@ -120,7 +120,7 @@ impl Node {
         }
     }
 
-    /// On a leader that transfers its leadership: the target (dissertation §3.10).
+    /// The target of the leadership transfer in progress, if any (dissertation §3.10).
     pub fn transfer_target(&self) -> Option<ServerId> {
         let Role::Leader(leader) = &self.role else { return None };
         leader.transfer.map(|transfer| transfer.target)

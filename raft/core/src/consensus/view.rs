@@ -149,7 +149,7 @@ impl Node {
         if self.config.delayed_saves { self.durable.durable_last() } else { self.last().index }
     }
 
-    /// On a leader: the state of a follower, as far as it is known.
+    /// What this leader knows about a follower's log. `None` if this server is not the leader.
     #[inline]
     pub fn progress(&self, peer: ServerId) -> Option<ProgressView> {
         let Role::Leader(leader) = &self.role else { return None };

@@ -1,16 +1,16 @@
-//! The messages of a leader to a follower, and when it sends them:
+//! What a leader sends to a follower, and when:
 //!
 //! ```text
-//!   elected                      an empty AppendEntries: who leads; does your log end like mine?
-//!   command, answer arrived      the entries from `next` on, if nothing is in flight
-//!                                (on a slow link: also while earlier entries are in flight)
-//!   answer: rejected             back by a whole term, at once
-//!   call failed                  the same again at once; after a second failure only heartbeats
-//!   `spread_commit` of silence   an empty AppendEntries, if it does not know the commit index
-//!   `heartbeat` of silence       an empty AppendEntries
-//!   no answer for too long       only empty AppendEntries, until one is answered
-//!   `next` is in the snapshot    the snapshot, in place of entries (§7), unless the entries are
-//!                                retained for this follower
+//!   when                          what
+//!   it is elected                 an empty AppendEntries, to probe the follower's log
+//!   a command or a reply arrives  the entries from `next` on, if nothing is in flight
+//!                                 (on a slow link: even while earlier entries are in flight)
+//!   the follower rejects          entries from a whole term further back, immediately
+//!   a call fails                  the same request again; after a second failure, only heartbeats
+//!   idle for `spread_commit`      an empty AppendEntries, if the follower's commit index is behind
+//!   idle for `heartbeat`          an empty AppendEntries
+//!   a request times out           only empty AppendEntries, until the follower replies to one
+//!   `next` has been compacted     the snapshot (§7), unless the entries were retained for it
 //! ```
 
 use crate::consensus::event::SentWhat;

@@ -25,7 +25,9 @@ pub struct Member {
 pub enum MemberKind {
     Voter,
     Learner,
-    /// A former member. It stays in the list so that its id is not given to another server.
+    /// A former member. It stays in the list, so that callers can tell which ids have been used.
+    /// Raft itself allows the id to be added again, as a learner; the `members add` command of real
+    /// servers refuses that.
     Removed,
 }
 
