@@ -58,23 +58,17 @@
 #![forbid(unsafe_code)]
 
 mod compaction;
-mod copies;
 mod error;
-pub mod exactly_once;
+mod extensions;
 mod format;
 mod marks;
 mod operation;
 mod pending;
-pub mod queries;
-mod read_back;
 mod reader;
 mod request;
 mod serve;
-pub mod sessions;
 mod shared;
 mod state_machine;
-pub mod timed;
-mod upgrade;
 
 use std::fmt;
 use std::sync::Arc;
@@ -87,13 +81,15 @@ use labrt::oneshot;
 use raft::Raft;
 
 pub use error::{Error, SubmitError};
+pub use extensions::sessions::{exactly_once, table as sessions};
+pub use extensions::{queries, timed, upgrade::check};
 pub use raft::ReadError;
 pub use request::{Accepts, Query, Request};
 pub use serve::Reads;
 pub use state_machine::{RestoreError, Snapshot, StateMachine};
-pub use upgrade::check;
 
 use compaction::Compaction;
+use extensions::{copies, read_back, upgrade};
 use format::Format;
 use marks::Mark;
 use operation::{IdSource, Operation, OperationId};
