@@ -51,12 +51,12 @@ fn now() -> u64 {
 }
 
 impl Annotations {
-    /// A list without annotations.
+    /// Creates an empty recorder.
     pub fn new() -> Annotations {
         Annotations::default()
     }
 
-    /// A point in the user's colour.
+    /// Records a point in time, in the colour for user annotations.
     pub fn point(&self, tag: &str, text: &str, details: &str) {
         self.point_of(Kind::User, tag, text, details);
     }
@@ -66,7 +66,7 @@ impl Annotations {
         self.push(kind, tag, now(), None, text, details);
     }
 
-    /// An interval from `start` to now, in the user's colour.
+    /// Records an interval from `start` to now, in the colour for user annotations.
     pub fn interval(&self, tag: &str, start: labrt::Instant, text: &str, details: &str) {
         self.interval_of(Kind::User, tag, start, text, details);
     }

@@ -123,7 +123,7 @@ impl ServiceChecks {
     /// detects two leaders in one term, and lets reports name terms and leaders for any Raft. It
     /// includes [`show`](ServiceChecks::show). Call this on the server's node, after starting it.
     ///
-    /// Does nothing if the Raft shows its state to the checker, or on threads.
+    /// Does nothing on threads, or if the Raft reports its own state to the checker.
     pub fn watch(&self, raft: &Raft) {
         if !labrt::is_simulated() || self.server.shows_state() {
             return;

@@ -92,7 +92,7 @@ impl Client {
         });
     }
 
-    /// Its number among the clients of the cluster, from 0.
+    /// The client's number within the cluster, counted from 0.
     pub fn number(&self) -> u64 {
         self.inner.number
     }
@@ -121,7 +121,7 @@ impl Client {
         ClientEnd::new(Arc::new(EndTo { client: self.clone(), server }))
     }
 
-    /// Ends to several servers, in their order.
+    /// One client end for each of the given servers, in the same order.
     pub fn ends_to(&self, servers: &[ServerName]) -> Vec<ClientEnd> {
         servers.iter().map(|&server| self.end_to(server)).collect()
     }
@@ -195,8 +195,8 @@ impl Client {
         self.enable(true, |_, _| true);
     }
 
-    /// Allows the client to reach these servers. Ends to other servers that are already in use stay
-    /// as they are.
+    /// Allows the client to reach these servers. Existing client ends to other servers are left
+    /// unchanged.
     pub fn connect_to(&self, servers: &[ServerName]) {
         self.inner.reach.lock().allowed = Some(servers.iter().copied().collect());
         self.emit_reach();

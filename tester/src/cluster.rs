@@ -171,7 +171,7 @@ impl Cluster {
         self.inner.options.servers
     }
 
-    /// Makes the network reliable or unreliable.
+    /// Makes the network reliable or unreliable. An unreliable network delays and drops messages.
     pub fn set_reliable(&self, reliable: bool) {
         conditions::network("network", (!reliable).then_some(UNRELIABLE));
         self.inner.network.set_reliable(reliable);
@@ -198,7 +198,7 @@ impl Cluster {
         self.inner.network.total_count()
     }
 
-    /// The bytes of all RPCs so far.
+    /// The total size of all RPCs so far, in bytes.
     pub fn bytes_total(&self) -> u64 {
         self.inner.network.total_bytes()
     }
@@ -270,12 +270,12 @@ impl Cluster {
         drop(removed);
     }
 
-    /// A client that may reach all servers.
+    /// Creates a client that can reach all servers.
     pub fn make_client(&self) -> Client {
         self.new_client(None)
     }
 
-    /// A client that can reach only these servers.
+    /// Creates a client that can reach only the given servers.
     pub fn make_client_to(&self, servers: &[ServerName]) -> Client {
         self.new_client(Some(servers.iter().copied().collect()))
     }
@@ -302,7 +302,7 @@ impl Cluster {
         }
     }
 
-    /// Removes a client's ends from the network. Idempotent.
+    /// Removes a client's `ClientEnd`s from the network. Idempotent.
     pub fn delete_client(&self, client: &Client) {
         let removed = self.inner.state.lock().clients.remove(&client.number());
         if let Some(client) = removed {
@@ -310,7 +310,7 @@ impl Cluster {
         }
     }
 
-    /// Prints the title and starts the statistics anew.
+    /// Prints the title of a part of the test and resets the statistics.
     pub fn begin(&self, description: &str) {
         self.begin_part(description, self.is_reliable());
     }
@@ -339,12 +339,12 @@ impl Cluster {
         self.inner.run.add_op();
     }
 
-    /// The operations since [`begin`](Cluster::begin).
+    /// The number of operations completed since [`begin`](Cluster::begin).
     pub fn ops(&self) -> u64 {
         self.inner.ops.load(Ordering::SeqCst)
     }
 
-    /// Prints that the part since [`begin`](Cluster::begin) has passed, with its figures. Prints
+    /// Prints the `Passed` line, with the statistics since [`begin`](Cluster::begin). Prints
     /// nothing if the test has failed.
     #[track_caller]
     pub fn end(&self) {
@@ -371,7 +371,7 @@ impl Cluster {
         self.inner.run.line(&line);
     }
 
-    /// Fails the test if the cluster has lived longer than its limit.
+    /// Fails the test if the cluster has exceeded its time limit.
     #[track_caller]
     pub fn check_timeout(&self) {
         let limit = self.inner.options.time_limit;
@@ -380,9 +380,9 @@ impl Cluster {
         }
     }
 
-    /// Removes all clients, kills all services, ends the network, and checks the time limit. In a
-    /// simulation, the test fails if tasks of killed servers still exist some time later. Further
-    /// calls have no effect.
+    /// Removes all clients, kills all services, shuts down the network, and checks the time limit.
+    /// In a simulation, the test fails if tasks of killed servers are still running some time
+    /// later. Further calls have no effect.
     #[track_caller]
     pub fn cleanup(&self) {
         if self.inner.cleaned.swap(true, Ordering::SeqCst) {

@@ -30,7 +30,7 @@ use crate::waits::{Waiting, Waits};
 /// A group of servers. Clones are handles to the same group.
 ///
 /// The test fails with a message if it names a server that does not exist, or starts a server that
-/// runs.
+/// is already running.
 #[derive(Clone)]
 pub struct Group {
     inner: Arc<Inner>,
@@ -154,7 +154,7 @@ impl Group {
         Group { inner: Arc::new(inner) }
     }
 
-    /// Declares that a client waits for this group until the result is dropped. The
+    /// Declares that a client is waiting for this group until the returned guard is dropped. The
     /// [oracle](crate::oracle) fails the run if the client waits too long. `what` describes the
     /// client and its request.
     pub fn waiting(&self, what: impl FnOnce() -> String) -> Waiting {
@@ -165,7 +165,7 @@ impl Group {
         &self.inner.waits
     }
 
-    /// Number of the group.
+    /// The ID of the group.
     pub fn gid(&self) -> u64 {
         self.inner.gid
     }
@@ -204,7 +204,7 @@ impl Group {
         (0..self.n()).collect()
     }
 
-    /// Starts server `i` with a copy of its disk. It is cut off until it is connected.
+    /// Starts server `i` with a copy of its disk. It stays disconnected until you connect it.
     #[track_caller]
     pub fn start_server(&self, i: usize) {
         self.check(i);
@@ -258,7 +258,7 @@ impl Group {
     }
 
     /// Shuts down server `i` cleanly: disconnects it, removes it from the network, copies its disk,
-    /// and kills its services in order. Does nothing if the server does not run.
+    /// and kills its services in order. Does nothing if the server is not running.
     ///
     /// The order matters. The server leaves the network first, because a server that is being
     /// killed must not send another positive reply. Its disk is copied next, because later writes
@@ -277,7 +277,7 @@ impl Group {
     /// Crashes server `i` like a power cut: its tasks stop where they are. Simulation only.
     ///
     /// # Errors
-    /// [`CrashError::NotSimulated`] on threads. Nothing has happened: shut the server down instead.
+    /// [`CrashError::NotSimulated`] on threads. The server is unaffected, so shut it down instead.
     #[track_caller]
     pub fn crash_server(&self, i: usize) -> Result<(), CrashError> {
         self.check(i);
@@ -290,7 +290,7 @@ impl Group {
         Ok(())
     }
 
-    /// Empties the disk of server `i`, which must be down.
+    /// Erases the disk of server `i`, which must be down.
     #[track_caller]
     pub fn erase_disk(&self, i: usize) {
         self.check(i);
@@ -303,9 +303,9 @@ impl Group {
         slot.disk = slot.disk.emptied();
     }
 
-    /// Whether server `i` runs, is not paused, and has a disk that does not hang. A task can then
-    /// expect an answer to a direct call that does not use the network: many servers hold their
-    /// lock while they save.
+    /// Whether server `i` is running, is not paused, and has a working disk. Only then can you
+    /// expect a direct call (one that bypasses the network) to return, because many servers hold
+    /// their lock while they write to a disk that may hang.
     pub fn is_responsive(&self, i: usize) -> bool {
         self.is_running(i) && !self.node(i).is_paused() && !self.persister(i).is_hanging()
     }
@@ -344,8 +344,9 @@ impl Group {
         }
     }
 
-    /// Whether the nemesis wants server `i` to be no member of its group
-    /// ([`FaultKind::Absent`](crate::nemesis::FaultKind::Absent)). The test changes the members.
+    /// Whether the nemesis currently wants server `i` removed from its group
+    /// ([`FaultKind::Absent`](crate::nemesis::FaultKind::Absent)). The test itself must make the
+    /// membership change.
     pub fn is_absent(&self, i: usize) -> bool {
         self.check(i);
         self.inner.servers.lock().absences[i] > 0
@@ -356,7 +357,7 @@ impl Group {
         *count = if begins { *count + 1 } else { *count - 1 };
     }
 
-    /// Whether server `i` runs.
+    /// Whether server `i` is running.
     pub fn is_running(&self, i: usize) -> bool {
         self.check(i);
         self.inner.servers.lock().slots[i].hosted.is_some()
@@ -382,7 +383,7 @@ impl Group {
         self.annotate();
     }
 
-    /// Connects all servers, including those that do not run.
+    /// Connects all servers, including those that are not running.
     #[track_caller]
     pub fn connect_all(&self) {
         {
@@ -395,7 +396,7 @@ impl Group {
         self.annotate();
     }
 
-    /// Cuts server `i` off from all servers. Clients still reach it.
+    /// Disconnects server `i` from all other servers. Clients can still reach it.
     #[track_caller]
     pub fn disconnect_all(&self, i: usize) {
         self.check(i);
@@ -477,7 +478,7 @@ impl Group {
         self.inner.servers.lock().connected[i]
     }
 
-    /// The same for all servers.
+    /// [`is_connected`](Group::is_connected) for every server, by index.
     pub fn connected(&self) -> Vec<bool> {
         self.inner.servers.lock().connected.clone()
     }
@@ -518,7 +519,7 @@ impl Group {
             || servers.slots.iter().any(|slot| slot.node.has_received_snapshot())
     }
 
-    /// The present disk of server `i`.
+    /// The persister that server `i` currently uses.
     pub fn persister(&self, i: usize) -> Persister {
         self.check(i);
         self.inner.servers.lock().slots[i].disk.persister.clone()
@@ -536,17 +537,17 @@ impl Group {
         servers.slots.iter().map(|slot| size(&slot.disk.persister)).max().unwrap_or(0)
     }
 
-    /// Bytes of the largest saved Raft state.
+    /// The size of the largest saved Raft state in the group, in bytes.
     pub fn log_size(&self) -> usize {
         self.largest(Persister::raft_state_size)
     }
 
-    /// Bytes of the largest saved snapshot.
+    /// The size of the largest saved snapshot in the group, in bytes.
     pub fn snapshot_size(&self) -> usize {
         self.largest(Persister::snapshot_size)
     }
 
-    /// RPCs that server `i` has received since its last start; 0 while it does not run.
+    /// The number of RPCs that server `i` has received since its last start, or 0 if it is down.
     pub fn rpc_count(&self, i: usize) -> u64 {
         self.inner.network.count(self.server_name(i)).unwrap_or(0)
     }

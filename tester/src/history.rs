@@ -151,7 +151,7 @@ where
     /// may have taken effect, or may still do so.
     ///
     /// # Errors
-    /// Those of `call`.
+    /// Returns the error of `call` unchanged.
     pub fn record<E>(
         &self,
         client: i64,

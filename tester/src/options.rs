@@ -12,14 +12,14 @@ use crate::server;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ClusterOptions {
-    /// Servers of group 0.
+    /// The number of servers in group 0.
     pub servers: usize,
     /// Whether the network is reliable. Servers always start on a reliable network.
     pub reliable: bool,
-    /// Time the cluster may live.
+    /// The time limit for the cluster's whole lifetime.
     pub time_limit: Duration,
-    /// The edition of the course whose lines [`begin`](crate::Cluster::begin) and
-    /// [`end`](crate::Cluster::end) print.
+    /// The edition of the course whose output format [`begin`](crate::Cluster::begin) and
+    /// [`end`](crate::Cluster::end) use.
     pub lines: Lines,
     /// Raft's intervals, rules and limits, for all servers. The default depends on the variable
     /// `LAB_RULES`: with `paper` it is the rules of the paper, otherwise Raft's own default.
@@ -30,7 +30,7 @@ pub struct ClusterOptions {
 }
 
 impl ClusterOptions {
-    /// This many servers on a reliable network.
+    /// Options for the given number of servers on a reliable network.
     pub fn new(servers: usize) -> ClusterOptions {
         ClusterOptions {
             servers,

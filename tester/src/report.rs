@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-/// An edition's way to print.
+/// The output format of an edition of the course.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Lines {
-    /// 2025: the title is followed by the kind of network, and each figure has a name.
+    /// 2025: the title is followed by the kind of network, and each statistic is labelled.
     #[default]
     Labelled,
-    /// Until 2021: the bare title, bare figures.
+    /// Until 2021: only the title, and statistics without labels.
     Bare,
 }
 

@@ -50,7 +50,7 @@ impl From<ServerName> for labrpc::Name {
     }
 }
 
-/// A text that is not a [`ServerName`].
+/// The error returned when a string cannot be parsed as a [`ServerName`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0:?} is not the name of a server: expected server-<group>-<index>")]
 pub struct ParseServerNameError(String);

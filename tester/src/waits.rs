@@ -21,7 +21,7 @@ struct State {
     open: BTreeMap<u64, (Instant, String)>,
 }
 
-/// A client waits until this is dropped.
+/// A guard that marks a client as waiting until it is dropped.
 #[must_use = "the client waits only as long as this exists"]
 pub struct Waiting(Option<(Arc<Waits>, u64)>);
 

@@ -41,7 +41,7 @@ impl<C: ?Sized> TestClerk<C> {
         self.inner.busy.store(false, Ordering::SeqCst);
     }
 
-    /// The clerk's network client, to disconnect and connect the clerk.
+    /// The clerk's network client, which you can use to disconnect and reconnect the clerk.
     pub fn client(&self) -> &Client {
         &self.inner.client
     }

@@ -34,12 +34,13 @@ pub struct GenericTest {
     pub reliable: bool,
     pub crash: bool,
     pub partitions: bool,
-    /// Bytes of Raft state above which a server should take a snapshot; `None`: no snapshots.
+    /// The size of the Raft state, in bytes, above which a server should take a snapshot. `None`
+    /// disables snapshots.
     pub max_raft_state: Option<usize>,
     /// The largest allowed Raft state at the checks, as a multiple of `max_raft_state`; `None`: no
     /// check.
     pub slack: Option<usize>,
-    /// Whether clients spread over many keys.
+    /// Whether clients spread their operations over many keys.
     pub random_keys: bool,
 }
 
@@ -176,8 +177,8 @@ impl GenericTest {
         total
     }
 
-    /// Makes a thousand Puts one after the other, each within a third of a heartbeat interval.
-    /// Includes the clean-up.
+    /// Performs a thousand sequential Puts, which may take a third of a heartbeat interval each on
+    /// average, and then cleans up.
     #[track_caller]
     pub fn run_speed(&self, harness: &KvHarness) {
         const PUTS: u64 = 1000;

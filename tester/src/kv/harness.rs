@@ -155,12 +155,12 @@ impl<A: Api> Harness<A> {
         }
     }
 
-    /// A clerk that reaches all servers.
+    /// Creates a clerk that can reach all servers.
     pub fn make_clerk(&self) -> clerk::TestClerk<A::Clerk> {
         self.clerk(self.cluster().make_client())
     }
 
-    /// A clerk that knows all servers of group 0 but reaches only these.
+    /// Creates a clerk that knows all servers of group 0 but can reach only the given ones.
     pub fn make_clerk_to(&self, servers: &[usize]) -> clerk::TestClerk<A::Clerk> {
         self.clerk(self.cluster.make_client_to(&self.group.server_names_of(servers)))
     }
@@ -174,7 +174,7 @@ impl<A: Api> Harness<A> {
         self.clerk_of(clerk, client)
     }
 
-    /// Removes the clerk's ends from the network.
+    /// Removes the clerk's client ends from the network.
     pub fn delete_clerk(&self, clerk: &clerk::TestClerk<A::Clerk>) {
         self.cluster().delete_client(clerk.client());
     }
@@ -212,7 +212,7 @@ impl<A: Api> Harness<A> {
         Partitioner::start(self.group.clone())
     }
 
-    /// Ends the partitions and waits for the time of an election.
+    /// Heals all partitions, and waits long enough for an election.
     #[track_caller]
     pub fn heal(&self, partitioner: Partitioner) {
         partitioner.stop();
@@ -233,10 +233,10 @@ impl Harness<Versioned> {
         Harness::with_maker(cluster, boxed, random_keys)
     }
 
-    /// A get, recorded and counted.
+    /// Performs a Get, records it in the history and counts it in `#Ops`.
     ///
     /// # Errors
-    /// Those of the clerk.
+    /// Returns the clerk's error unchanged.
     pub fn get(&self, clerk: &TestClerk, key: &str) -> Result<(String, Version), Error> {
         let result = self.get_uncounted(clerk, key);
         self.cluster().op();
@@ -247,7 +247,7 @@ impl Harness<Versioned> {
     /// clerk there.
     ///
     /// # Errors
-    /// Those of the clerk.
+    /// Returns the clerk's error unchanged.
     pub fn get_uncounted(&self, clerk: &TestClerk, key: &str) -> Result<(String, Version), Error> {
         let request = Request::Get { key: key.to_owned() };
         self.record(
@@ -258,10 +258,10 @@ impl Harness<Versioned> {
         )
     }
 
-    /// A put, recorded and counted.
+    /// Performs a Put, records it in the history and counts it in `#Ops`.
     ///
     /// # Errors
-    /// Those of the clerk.
+    /// Returns the clerk's error unchanged.
     pub fn put(
         &self,
         clerk: &TestClerk,
@@ -278,7 +278,7 @@ impl Harness<Versioned> {
     /// clerk there.
     ///
     /// # Errors
-    /// Those of the clerk.
+    /// Returns the clerk's error unchanged.
     pub fn put_uncounted(
         &self,
         clerk: &TestClerk,
@@ -354,7 +354,7 @@ impl Harness<Versioned> {
     /// Puts a value as JSON.
     ///
     /// # Errors
-    /// Those of the clerk.
+    /// Returns the clerk's error unchanged.
     #[track_caller]
     pub fn put_json<T: Serialize>(
         &self,

@@ -14,7 +14,7 @@ use crate::fatal;
 /// that their operations overlap as they do without a budget.
 const AHEAD: Duration = Duration::from_millis(100);
 
-/// Whether clients work without pauses, because the user has asked for it with `LAB_LOAD=full`.
+/// Whether `LAB_LOAD=full` is set, which makes clients run without pauses.
 pub fn full_load() -> bool {
     match std::env::var("LAB_LOAD").as_deref() {
         Ok("full") => true,

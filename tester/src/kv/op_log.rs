@@ -17,7 +17,7 @@ use crate::recording::Recorder;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Request {
-    /// The key's value.
+    /// Reads the key's value.
     Get { key: String },
     /// Stores a value if the key has this version.
     Put {
@@ -67,13 +67,13 @@ pub enum Answer {
     /// A get's value, in the service without versions. Such values grow long, so equal texts are
     /// stored only once.
     Text(Text),
-    /// A put or an append is done.
+    /// A Put or an Append succeeded.
     Done,
     Failed(Error),
 }
 
 impl Answer {
-    /// The answer in few characters.
+    /// A short description of the answer, for messages.
     pub(crate) fn brief(&self) -> String {
         match self {
             Answer::Value(value, version) => format!("{} at version {}", cut(value), version.get()),
@@ -103,12 +103,12 @@ pub struct Op {
 
 /// A thread-safe list of operations in the order of their calls.
 ///
-/// An operation is recorded when it is called. So an operation that never returns is in the
-/// history, too: its Put may have taken effect.
+/// An operation is recorded when it is called, so the history also contains operations that never
+/// return. This matters because such a Put may still have taken effect.
 ///
-/// Time stamps are in the order of the calls and returns, and no two are equal: if the clock stands
-/// still, the next stamp is one nanosecond later. In a simulation the clock stands still most of
-/// the time, and equal stamps of two clients would mean that their operations overlap.
+/// Timestamps follow the order of the calls and returns, and are unique: if the clock has not
+/// advanced, the next timestamp is one nanosecond later. A simulated clock stands still most of the
+/// time, and equal timestamps would make the operations of two clients look concurrent.
 #[derive(Debug, Default)]
 pub struct OpLog {
     state: Mutex<State>,

@@ -8,8 +8,8 @@ use super::ELECTION_TIMEOUT;
 use crate::fatal;
 use crate::group::Group;
 
-/// A task that partitions a group at random. Each server gets a random side, about once in an
-/// election timeout.
+/// A task that partitions a group at random. About once per election timeout, it assigns each
+/// server to a random side.
 pub struct Partitioner {
     stop: Sender<()>,
     task: labrt::JoinHandle<()>,
@@ -34,7 +34,7 @@ impl Partitioner {
         Partitioner { stop, task }
     }
 
-    /// Waits until the task has stopped. The last partition stays.
+    /// Stops the task and waits for it to exit. The last partition stays in force.
     #[track_caller]
     pub fn stop(self) {
         // The task can have ended before only if it has failed, and `join` reports that.

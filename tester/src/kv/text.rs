@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 /// A value that a Get returned. If a key's value only grows, each Get returns the previous value
-/// and a little more. All these values are stored as beginnings of one string.
+/// plus a suffix, so all these values are stored as prefixes of one shared string.
 #[derive(Clone)]
 pub struct Text {
     /// Only ever extended.
@@ -15,7 +15,7 @@ pub struct Text {
 }
 
 impl Text {
-    /// Calls `look` with the text. `look` must not wait, nor use another text.
+    /// Calls `look` with the text. The callback must not block or access another `Text`.
     pub fn with<R>(&self, look: impl FnOnce(&str) -> R) -> R {
         look(&self.whole.lock()[..self.len])
     }

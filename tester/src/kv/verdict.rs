@@ -17,11 +17,11 @@ use crate::recording::{self, Contradiction};
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Legality {
-    /// It could.
+    /// The history is linearizable.
     Legal,
-    /// It could not. The text says up to which point it still could.
+    /// The history is not linearizable. The text says where the checker got stuck.
     Illegal(String),
-    /// The search ended without an answer, for this reason. Not a pass.
+    /// The check was inconclusive, for the given reason. This does not count as a pass.
     Undecided(String),
 }
 

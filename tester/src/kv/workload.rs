@@ -34,9 +34,9 @@ pub struct Entry {
 /// The results of a client's Puts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ClientResult {
-    /// Puts that certainly took effect.
+    /// The number of Puts that certainly took effect.
     pub ok: u64,
-    /// Puts that may have.
+    /// The number of Puts that may have taken effect (`ErrMaybe`).
     pub maybe: u64,
 }
 
@@ -46,15 +46,15 @@ pub struct AppendEntry {
     /// Number of the client.
     #[serde(rename = "Id")]
     pub id: usize,
-    /// The index of the element within its client.
+    /// The element's sequence number among the appends of its client.
     #[serde(rename = "N")]
     pub number: u64,
 }
 
 impl KvHarness {
-    /// Writes this client's entry to the key. Reads the version again after each rejection, until
-    /// the answer is success or maybe. Returns the version that was last read, and whether the
-    /// answer was success.
+    /// Writes this client's entry to the key, rereading the version after each rejection, until the
+    /// Put returns OK or `ErrMaybe`. Returns the version that was last read, and whether the Put
+    /// returned OK.
     ///
     /// After a success, the key must still have the entry, unless another client has overwritten
     /// it.
@@ -90,7 +90,8 @@ impl KvHarness {
         }
     }
 
-    /// Puts to the first key, or with random keys to a random one, until a stop token arrives.
+    /// Puts repeatedly until a stop token arrives. Uses the first key, or a random one if the
+    /// harness has random keys.
     #[track_caller]
     pub fn one_client_put(
         &self,

@@ -25,8 +25,8 @@ pub struct Limits {
     pub faults: RangeInclusive<u64>,
     /// Whether a few seeds have more than a hundred clients.
     pub crowds: bool,
-    /// Whether one server of a run may lose its disk. Leave this off for a Raft in which a server
-    /// that has forgotten its vote votes again.
+    /// Whether one server per run may lose its disk. Leave this off if your Raft would let a server
+    /// that has forgotten its vote cast a second one in the same term.
     pub empty_disks: bool,
     /// Whether servers leave the group and come back. The test must change the members.
     pub absences: bool,
@@ -59,7 +59,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Sets whether one disk may be emptied.
+    /// Sets whether one server may lose its disk.
     #[must_use]
     pub fn empty_disks(mut self, on: bool) -> Limits {
         self.empty_disks = on;

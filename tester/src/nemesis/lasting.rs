@@ -1,4 +1,4 @@
-//! Faults that last for a whole run, like most bad days of a real cluster.
+//! Faults that last for a whole run, as most faults in a real cluster do.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ macro_rules! kinds {
             pub const ALL: [Lasting; [$($words),*].len()] = [$(Lasting::$kind),*];
         }
 
-        /// A few words.
+        /// A short description of the fault.
         impl fmt::Display for Lasting {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(match self {
@@ -34,17 +34,17 @@ macro_rules! kinds {
 kinds! {
     /// A server never starts.
     DeadServer: "a dead server",
-    /// A server sends and does not receive.
+    /// A server can send messages but not receive them.
     DeafServer: "a deaf server",
-    /// The first leader sends and does not receive.
+    /// The first leader can send messages but not receive them.
     DeafLeader: "a deaf leader",
-    /// The first leader receives and does not send.
+    /// The first leader can receive messages but not send them.
     MuteLeader: "a mute leader",
     /// One server reaches all others. The others reach only this server.
     Star: "a star",
     /// Each server reaches only its neighbours.
     Chain: "a chain",
-    /// Two servers do not reach each other.
+    /// Two servers cannot reach each other.
     MissingLink: "a missing link",
     /// A server is repeatedly cut off and connected again.
     FlappingServer: "a flapping server",
@@ -56,9 +56,9 @@ kinds! {
     FailedDisk: "a failed disk",
     /// One server after the other crashes and loses its disk, the leader among them.
     EmptiedDisks: "emptied disks",
-    /// A server repeatedly loses its power during a write.
+    /// A server repeatedly loses power during a write.
     PowerCuts: "power cuts",
-    /// The first leader stands still.
+    /// The first leader is paused.
     FrozenLeader: "a frozen leader",
     /// The clock of one server runs five times as fast as the others'.
     FastClock: "a fast clock",

@@ -45,7 +45,7 @@ impl Nemesis {
         Nemesis::start_on(cluster, GROUP_0, schedule, leader)
     }
 
-    /// The same for the group with the number `gid`. Faults of the whole network and of clients
+    /// Like [`start`](Nemesis::start), for group `gid`. Faults of the whole network and of clients
     /// affect all groups.
     pub fn start_on(
         cluster: &Cluster,
@@ -62,7 +62,7 @@ impl Nemesis {
         Nemesis::start_within(cluster, gid, schedule, budgets, leader)
     }
 
-    /// The same with these budgets; `None`: no oracle.
+    /// Like [`start_on`](Nemesis::start_on), with the given budgets. `None` disables the oracle.
     pub fn start_within(
         cluster: &Cluster,
         gid: u64,

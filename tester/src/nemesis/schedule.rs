@@ -33,8 +33,8 @@ pub struct Schedule {
     pub operations: u64,
     /// Time in which the faults happen and the clients start their operations.
     pub duration_ms: u64,
-    /// Time that a message between two servers takes, in ms; 0 for a local network. Raft's
-    /// intervals must fit: see [`tuning`](Schedule::tuning).
+    /// The latency between two servers, in ms, or 0 for a local network. Raft's timeouts must allow
+    /// for it: see [`tuning`](Schedule::tuning).
     #[serde(default, skip_serializing_if = "is_zero")]
     pub latency_ms: u64,
     /// Bytes that clients add to each value that they write.
@@ -63,7 +63,7 @@ fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
     *number == T::default()
 }
 
-/// One fault. It ends with the schedule at the latest.
+/// One fault. It ends no later than the schedule does.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Fault {
     /// Start, in ms after the start of the schedule.
@@ -89,7 +89,7 @@ pub enum Target {
 pub struct Messages {
     /// The probability that a request is lost, and that its reply is lost.
     pub loss: u8,
-    /// A request arrives twice.
+    /// The probability that a request arrives twice.
     pub duplicate: u8,
     /// The probability that bits of a request are flipped, and those of its reply. The receiver
     /// drops the message.
@@ -149,17 +149,17 @@ pub enum FaultKind {
     },
     /// A server crashes and starts again with an empty disk.
     EmptyDisk { who: Target },
-    /// A server is no member of its group. The test removes it, and adds it again after the fault:
-    /// see [`Group::is_absent`](crate::Group::is_absent).
+    /// A server is temporarily not a member of its group. The test removes it, and adds it again
+    /// after the fault: see [`Group::is_absent`](crate::Group::is_absent).
     Absent { who: Target },
     /// A server stops for a while, like a virtual machine that is suspended. No effect on threads.
     Pause { who: Target },
-    /// Tasks of all servers and clients lose their processor more often: between two locks, before
-    /// a send, or around a write. No effect on threads.
+    /// Tasks of all servers and clients are preempted more often: between two locks, before a send,
+    /// or around a write. No effect on threads.
     HeldTasks {
         /// On average, one in this many of these points delays the task.
         one_in: u32,
-        /// For this many ms at most.
+        /// The longest delay, in ms.
         longest_ms: u64,
     },
     /// A server's clock jumps forward when the fault begins. No effect on threads.
@@ -167,7 +167,7 @@ pub enum FaultKind {
     /// A server's clock runs at another rate. No effect on threads.
     Clock {
         who: Target,
-        /// Of the true rate. At 50, all timeouts last twice as long.
+        /// A percentage of the true rate. At 50, all timeouts last twice as long.
         percent: u32,
     },
     /// Cut off from all other servers.
@@ -193,17 +193,17 @@ pub enum FaultKind {
     SlowLink { from: usize, to: usize, latency_ms: u64 },
     /// A server is slow to read and to answer.
     SlowServer { who: Target, delay_ms: u64 },
-    /// All links between servers.
+    /// Message faults on all links between servers.
     Links {
         #[serde(flatten)]
         messages: Messages,
     },
-    /// All links from clients.
+    /// Message faults on all links from clients.
     Clients {
         #[serde(flatten)]
         messages: Messages,
     },
-    /// The whole network is the course's unreliable one.
+    /// The whole network behaves like the course's unreliable network.
     Unreliable,
     /// Two replies in three are delayed and overtake each other.
     Reordering,
@@ -227,13 +227,13 @@ pub enum ScheduleError {
     /// A number is out of range.
     #[error("fault {fault}: {problem}")]
     Number { fault: usize, problem: &'static str },
-    /// Longer than a test may take.
+    /// The schedule lasts longer than a test may take.
     #[error("a schedule may last {most} ms at most, not {0}", most = Schedule::LONGEST.as_millis())]
     TooLong(u64),
 }
 
 impl Schedule {
-    /// Servers a group may have.
+    /// The maximum number of servers in a group.
     pub const MOST_SERVERS: usize = 99;
     /// The longest duration. A test of more than 80 s needs a longer time limit than usual, because
     /// the liveness phase follows.
@@ -253,7 +253,7 @@ impl Schedule {
         Ok(schedule)
     }
 
-    /// As JSON, in several lines.
+    /// The schedule as multi-line JSON.
     pub fn to_json(&self) -> String {
         #[derive(Serialize)]
         struct File<'a> {
@@ -268,7 +268,7 @@ impl Schedule {
         text
     }
 
-    /// Checks that a run can follow it.
+    /// Checks that the schedule can be executed.
     ///
     /// # Errors
     /// The first problem found.
@@ -309,8 +309,8 @@ impl Schedule {
         Duration::from_micros(labrt::random_range(0..=mean.saturating_mul(2)))
     }
 
-    /// The numbers of one client's operations, with a [`pause`](Schedule::pause) before each. Ends
-    /// with the schedule: a client that was delayed does not make up for it afterwards.
+    /// Yields the numbers of one client's operations, with a [`pause`](Schedule::pause) before
+    /// each. It stops when the schedule ends, so a delayed client does not catch up afterwards.
     pub fn rounds(&self) -> impl Iterator<Item = u64> {
         let start = labrt::now();
         (0..self.operations).take_while(move |_| {

@@ -6,8 +6,8 @@ use labrpc::servers::TRY_TIME;
 
 use crate::nemesis::schedule::{FaultKind, Schedule};
 
-/// The limits of one group. Rates hold for any minute. A shorter time gets its share of the limit,
-/// plus the budget of ten seconds.
+/// The limits for one group. Rate limits apply to any one-minute window. A shorter window is
+/// allowed its proportional share, plus ten seconds' worth for bursts.
 ///
 /// Most limits have a part for an idle group and a part for the load from clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -17,19 +17,20 @@ pub struct Budgets {
     /// reachable. The limit increases for each server outside of that majority, and for each fault
     /// that begins or ends meanwhile.
     pub serve_within: Duration,
-    /// Elections a minute, while no fault begins or ends and no message is lost by chance.
+    /// Elections per minute, while no fault begins or ends and no message is lost at random.
     pub elections: usize,
-    /// RPCs that a server may make in a minute to each peer…
+    /// RPCs per minute that a server may send to each peer when the group is idle.
     pub calls: u64,
-    /// … and more for each RPC of a client.
+    /// Additional RPCs allowed for each RPC from a client.
     pub calls_per_call: u64,
-    /// Bytes that a server may send and get in a minute for each peer, without snapshots…
+    /// Bytes per minute that a server may exchange with each peer when the group is idle, excluding
+    /// snapshots.
     pub bytes: u64,
-    /// … and more for each byte of clients.
+    /// Additional bytes allowed for each byte of client traffic.
     pub bytes_per_byte: u64,
     /// Snapshots that a server may send to each peer in a minute.
     pub snapshots: u64,
-    /// RPCs of a server to each peer that have no answer yet.
+    /// Unanswered RPCs that a server may have in flight to each peer.
     pub open_calls: u64,
     /// Bytes of these RPCs, in addition to two snapshots for each peer. The server keeps them in
     /// memory.

@@ -14,7 +14,7 @@
 //! There is none on threads, because a busy machine can be late without a fault of the cluster.
 //!
 //! # Rules
-//! - While no majority can serve a client, its waiting time does not count.
+//! - Waiting time does not count while no majority can serve the client.
 //! - A majority counts only while it stays the same, because a new one may need an election.
 //! - The oracle only observes. It sends nothing and uses no random numbers.
 
