@@ -262,7 +262,7 @@ fn write_files(case: Case<'_>, outcome: &Outcome) -> Files {
         }
         Some(Err(error)) => note("log", &path, Err(error)),
         None if outcome.is_endless() => {
-            lines.push("log: none, because the run would take as long again".to_owned());
+            lines.push("log: none, because repeating the run would take just as long".to_owned());
         }
         None => {}
     }
@@ -344,8 +344,8 @@ fn first_difference(case: Case<'_>, seed: u64) -> String {
         first = second;
     }
     format!(
-        "{} further runs were equal, so it happens only now and then. \
-         The code under test is not deterministic: see docs/DETERMINISM.md",
+        "{} further runs were identical, so the difference is intermittent. The code under test is \
+         not deterministic: see docs/DETERMINISM.md",
         PAIRS + 1
     )
 }

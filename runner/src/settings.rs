@@ -119,10 +119,13 @@ pub enum SettingsError {
     #[error("{variable} must be {allowed}, not {value:?}")]
     NotAllowed { variable: &'static str, allowed: &'static str, value: String },
     /// Two variables that exclude each other.
-    #[error("{0} does not go with {1}")]
+    #[error("{0} cannot be combined with {1}")]
     Exclusive(&'static str, &'static str),
     /// The last seed would exceed the largest one.
-    #[error("{count} seeds from {first} on go beyond the largest seed: take a smaller first one")]
+    #[error(
+        "{count} seeds starting at {first} would exceed the largest seed: choose a smaller first \
+         seed"
+    )]
     SeedsOverflow { first: u64, count: u64 },
     /// A file or folder that cannot be written.
     #[error("{variable}={path}: cannot be written: {error}")]

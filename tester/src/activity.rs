@@ -200,8 +200,8 @@ fn elections_text(elections: &[(usize, u64, Duration)]) -> String {
          logs compared as in §5.4.1?"
     } else if terms.len() >= 4 {
         text += ", and none was won";
-        "does a candidate ask all servers at once, though a call to one that is cut off takes \
-         seconds?"
+        "does a candidate ask all servers concurrently? A call to a disconnected server takes \
+         seconds to fail"
     } else {
         return text;
     };

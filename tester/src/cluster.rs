@@ -249,7 +249,7 @@ impl Cluster {
         );
         let other = self.inner.state.lock().groups.insert(gid, group.clone());
         if other.is_some() {
-            fatal!("there is a group {gid} already");
+            fatal!("group {gid} already exists");
         }
         group.start_servers();
         group
@@ -431,7 +431,8 @@ impl Cluster {
                 let task = first.oldest_task().unwrap_or_default();
                 self.inner.annotations.point_of(Kind::Failure, "leak", &list, "");
                 fatal!(
-                    "servers with tasks that go on {} s after their kill: {list}; the first is {task}",
+                    "these servers still have running tasks {} s after they were killed: {list}; \
+                     the first is {task}",
                     LEAK_TIMEOUT.as_secs()
                 );
             }

@@ -196,7 +196,7 @@ impl Group {
     #[track_caller]
     fn check(&self, i: usize) {
         if i >= self.n() {
-            fatal!("group {} has {} servers, there is no server {i}", self.gid(), self.n());
+            fatal!("group {} has {} servers, so there is no server {i}", self.gid(), self.n());
         }
     }
 
@@ -213,7 +213,7 @@ impl Group {
             let mut servers = inner.servers.lock();
             if servers.slots[i].hosted.is_some() {
                 drop(servers);
-                fatal!("{} is running already: shut it down first", inner.names[i]);
+                fatal!("{} is already running: shut it down first", inner.names[i]);
             }
             servers.lives[i] += 1;
             let life = servers.lives[i];

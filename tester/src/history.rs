@@ -210,7 +210,7 @@ where
                 let stuck = report.first_illegal().and_then(|part| part.stuck);
                 let what = stuck.and_then(|stuck| operations.get(stuck.operation)).map(|op| {
                     let text = self.model.describe_operation(&op.input, op.output());
-                    format!("; it stops making sense at client {}: {text}", op.client)
+                    format!("; the checker stops at this operation of client {}: {text}", op.client)
                 });
                 let what = what.unwrap_or_default();
                 let n = operations.len();
@@ -219,7 +219,9 @@ where
             }
             Verdict::Unknown => {
                 let n = operations.len();
-                let message = format!("no verdict on {n} operations within the checker's budget");
+                let message = format!(
+                    "the linearizability checker ran out of budget on a history of {n} operations"
+                );
                 recording::undecided(annotations, "", &message);
             }
         }

@@ -104,8 +104,8 @@ impl Observer for Life {
             && step.node.view() != *step.before
         {
             let detail = format!(
-                "{} is in {}, and a request of {} changes its role, its log or its commit index \
-                 (Figure 2, Receivers, 1)",
+                "{} is in {}, but a stale request from {} changed its role, its log or its commit \
+                 index (Figure 2, Receivers, 1)",
                 step.node.id(),
                 step.before.term,
                 request.term
@@ -174,8 +174,8 @@ impl Observer for Life {
         let vote_kept = !same_term || view.voted_for.is_none() || voted_for == view.voted_for;
         if term < view.term || !vote_kept || same_term && last < released.acknowledged {
             let detail = format!(
-                "{} shows {} with vote {:?} and acknowledges {}, but the disk has {term} with vote \
-                 {voted_for:?} and a log up to {last}",
+                "{} reports {} with vote {:?} and acknowledges index {}, but its disk has {term} \
+                 with vote {voted_for:?} and a log up to {last}",
                 view.id, view.term, view.voted_for, released.acknowledged
             );
             labrt::sim::broken("saved before shown", &detail);
@@ -243,7 +243,8 @@ impl Life {
             let known = self.members.range(..=end).next_back().map(|(_, entry)| entry);
             if own_snapshot && given != known || given != node.members_entry(end) {
                 let detail = format!(
-                    "{}: the snapshot up to {end} has other members than the log had there (§7)",
+                    "{}: the snapshot up to {end} lists other members than the log had at that \
+                     index (§7)",
                     node.id()
                 );
                 labrt::sim::broken("members of a snapshot", &detail);
@@ -281,8 +282,8 @@ impl Life {
         let (on_disk, counted) = (self.saved.base.index + records, step.node.durable_last());
         if counted > on_disk {
             let detail = format!(
-                "{} commits, and counts its log as durable up to {counted}, but the disk has it up \
-                 to {on_disk} (dissertation §10.2.1)",
+                "{} commits and counts its log as durable up to {counted}, but the log on its disk \
+                 ends at {on_disk} (dissertation §10.2.1)",
                 step.node.id()
             );
             labrt::sim::broken("saved before shown", &detail);
@@ -367,15 +368,15 @@ fn rejection(step: &Step<'_>, before: &View) -> Option<String> {
     }
     let (me, from, mine) = (step.node.id(), request.from, step.node.last());
     let why = match step.node.voted_for() {
-        _ if request.term < before.term => format!("it is in {} already", before.term),
+        _ if request.term < before.term => format!("it is already in {}", before.term),
         Some(other) if !request.pre_vote && other != from => {
-            format!("{other} has its vote of {}", request.term)
+            format!("it already voted for {other} in {}", request.term)
         }
         _ if !request.last.at_least_as_up_to_date_as(mine) => {
-            format!("its log ends at {mine}, that of {from} at {}", request.last)
+            format!("its log ends at {mine}, while {from}'s ends at {}", request.last)
         }
-        _ if step.node.leader().is_some() => "it hears a leader".to_owned(),
-        _ => format!("though its log ends at {mine}, and that of {from} at {}", request.last),
+        _ if step.node.leader().is_some() => "it is still hearing from a leader".to_owned(),
+        _ => format!("although its log ends at {mine} and {from}'s ends at {}", request.last),
     };
     Some(format!("{me} rejected the vote for {from}: {why}"))
 }

@@ -30,8 +30,8 @@ impl BlockedPolls {
                 "a task sleeps, calls or sends while it holds the lock".to_owned()
             });
             let detail = format!(
-                "{server}: `Raft::state` has waited for a lock {} times, now for {} ms, because \
-                 {holder}",
+                "{server}: `Raft::state` has waited for a lock {} times, most recently for {} ms, \
+                 because {holder}",
                 self.0,
                 took.as_millis()
             );

@@ -144,8 +144,8 @@ impl Life {
         let on_disk = saved.base.index + records;
         if saved.term < term || saved.term == term && on_disk < last {
             let detail = format!(
-                "acknowledges the log of {term} up to {last}, but the disk has {} and a log up to \
-                 {on_disk}",
+                "acknowledges entries up to {last} to the leader of {term}, but the disk has {} \
+                 and a log up to {on_disk}",
                 saved.term
             );
             labrt::sim::broken("saved before shown", &detail);

@@ -54,7 +54,7 @@ fn the_modes() {
     for other in ["LAB_SEEDS", "LAB_WORKER"] {
         let value = if other == "LAB_SEEDS" { "2" } else { "once" };
         let error = mode(&[("LAB_REPLAY", "1"), (other, value)]).unwrap_err();
-        assert_eq!(error.to_string(), format!("LAB_REPLAY does not go with {other}"));
+        assert_eq!(error.to_string(), format!("LAB_REPLAY cannot be combined with {other}"));
     }
 }
 

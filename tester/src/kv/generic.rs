@@ -85,7 +85,10 @@ impl GenericTest {
                 )
             }
             (None, _) if snapshot > 0 => {
-                fatal!("there is a snapshot of {snapshot} bytes, although none was asked for")
+                fatal!(
+                    "a server saved a snapshot of {snapshot} bytes, although snapshots are \
+                     disabled in this test"
+                )
             }
             _ => {}
         }
@@ -194,7 +197,7 @@ impl GenericTest {
         }
         let took = start.elapsed();
         if took > LIMIT {
-            fatal!("{PUTS} puts took {took:?}, at most {LIMIT:?} are allowed");
+            fatal!("{PUTS} puts took {took:?}, but at most {LIMIT:?} are allowed");
         }
         match clerk.get("k") {
             Ok((_, version)) if version == Version::new(PUTS) => {}

@@ -345,7 +345,10 @@ impl Harness<Versioned> {
             Ok((text, version)) => match serde_json::from_str(&text) {
                 Ok(value) => (version, value),
                 Err(error) => {
-                    fatal!("Get({key}) gave {text:?}, which is not what was put: {error}")
+                    fatal!(
+                        "Get({key}) gave {text:?}, which cannot be parsed as the JSON that the \
+                         test stored: {error}"
+                    )
                 }
             },
         }

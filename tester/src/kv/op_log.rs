@@ -169,10 +169,11 @@ impl State {
         };
         let has_value = matches!(answer, Answer::Value(now, _) if Some(now) == value);
         let observed = format!(
-            "{} gave {} after version {newest} was there{}; {} had returned at {:.3} s",
+            "{} gave {} although the key had already reached version {newest}{}; {} had returned \
+             at {:.3} s",
             op.request.brief(),
             answer.brief(),
-            if has_value { "; the value is there without its version" } else { "" },
+            if has_value { "; the value is current, but its version is stale" } else { "" },
             before.request.brief(),
             returned.as_nanos() as f64 / 1e9
         );

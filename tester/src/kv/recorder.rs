@@ -84,8 +84,11 @@ impl<A: Api> Harness<A> {
         let has_restored = groups.iter().any(Group::has_restored_snapshot);
         let is_replicated = groups.len() == 1 && self.group.n() > 1;
         if has_restored && fallen.has_value {
-            current()
-                .hint("a server has restored a snapshot: does it have the versions?".to_owned());
+            current().hint(
+                "a server has restored a snapshot: does that snapshot have the versions as well \
+                 as the values?"
+                    .to_owned(),
+            );
         } else if !has_restored && fallen.is_read && !fallen.has_value && is_replicated {
             current().hint("does each Get go through the log?".to_owned());
         }
@@ -111,7 +114,7 @@ impl<A: Api> Harness<A> {
                 recording::illegal(annotations, &why, &message);
             }
             Legality::Undecided(why) => {
-                let message = format!("the linearizability check came to no verdict {why}");
+                let message = format!("the linearizability check was inconclusive {why}");
                 recording::undecided(annotations, &why, &message);
             }
         }

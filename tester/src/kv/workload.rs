@@ -135,10 +135,16 @@ impl KvHarness {
         }
         let (version, ClientResult { ok, maybe }) = (version.get(), *total);
         if reliable && version != ok {
-            fatal!("{key} has version {version}, but {ok} puts were OK and none can be uncertain");
+            fatal!(
+                "{key} has version {version}, but {ok} puts returned OK; on a reliable network the \
+                 two numbers must be equal"
+            );
         }
         if version > ok + maybe {
-            fatal!("{key} has version {version}, but only {ok} + {maybe} puts were OK or maybe");
+            fatal!(
+                "{key} has version {version}, but only {ok} puts returned OK and {maybe} returned \
+                 ErrMaybe"
+            );
         }
     }
 
@@ -229,24 +235,42 @@ impl KvHarness {
         let mut skipped = vec![0_u64; clients];
         for entry in list {
             let Some(next) = expected.get_mut(entry.id) else {
-                fatal!("the list has an entry of client {}, there are {clients}", entry.id)
+                fatal!(
+                    "the list has an entry from client {}, but there are only {clients} clients",
+                    entry.id
+                )
             };
             if entry.number < *next {
-                fatal!("client {} has entry {} twice or late", entry.id, entry.number);
+                fatal!(
+                    "client {}'s entry {} appears twice or out of order",
+                    entry.id,
+                    entry.number
+                );
             }
             skipped[entry.id] += entry.number - *next;
             *next = entry.number + 1;
         }
         if list.len() as u64 + 1 != version.get() {
-            fatal!("{} entries, but the list has version {version}", list.len());
+            fatal!(
+                "the list has {} entries but version {version}; its version must be one more than \
+                 its length",
+                list.len()
+            );
         }
         for (client, result) in results.iter().enumerate().take(clients) {
             if skipped[client] > result.maybe {
                 let (lost, maybe) = (skipped[client], result.maybe);
-                fatal!("client {client} misses {lost} entries, but only {maybe} were uncertain");
+                fatal!(
+                    "the list lacks {lost} entries from client {client}, but only {maybe} of its \
+                     appends returned ErrMaybe"
+                );
             }
             if expected[client] > result.ok + result.maybe {
-                fatal!("client {client} has {} entries, more than it appended", expected[client]);
+                fatal!(
+                    "the list shows {} appends by client {client}, which is more than that client \
+                     made",
+                    expected[client]
+                );
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Faults that last for a whole run, as most faults in a real cluster do.
+//! Faults that last for a whole run, as outages in a real cluster often do.
 
 use std::fmt;
 

@@ -417,10 +417,10 @@ impl FaultKind {
             }
             FaultKind::CrashInWrite { written: 1001.., .. }
             | FaultKind::FailingDisk { written: 1001.., .. } => {
-                Some("there are at most 1000 thousandths of a write")
+                Some("the written part of a write must be at most 1000 thousandths")
             }
             FaultKind::Clock { percent: 0 | 10_001.., .. } => {
-                Some("a clock goes at 1 to 10000 percent")
+                Some("a clock rate must be between 1 and 10000 percent")
             }
             FaultKind::SlowDisk { write_us, up_to_us, .. }
                 if *write_us.max(up_to_us) > 10_000_000 =>
@@ -428,9 +428,11 @@ impl FaultKind {
                 Some("a write takes at most ten seconds")
             }
             FaultKind::ClockJump { forward_ms: 1_000_000_000_000.., .. } => {
-                Some("a clock jumps by less than a trillion ms")
+                Some("a clock jump must be less than a trillion ms")
             }
-            FaultKind::Flap { period_ms: 0, .. } => Some("a period of 0 ms never ends"),
+            FaultKind::Flap { period_ms: 0, .. } => {
+                Some("a flapping period must be longer than 0 ms")
+            }
             FaultKind::Links { messages } | FaultKind::Clients { messages } => {
                 let Messages { loss, duplicate, corrupt, held_up, .. } = *messages;
                 let most = loss.max(duplicate).max(corrupt).max(held_up);
@@ -466,7 +468,7 @@ impl fmt::Display for Messages {
             said.push(format!("+{} ms", self.latency_ms));
         }
         if let Some(patience) = self.patience_ms {
-            said.push(format!("callers wait {patience} ms"));
+            said.push(format!("calls time out after {patience} ms"));
         }
         if said.is_empty() {
             return f.write_str("nothing"); // all probabilities are 0
@@ -498,7 +500,7 @@ impl fmt::Display for FaultKind {
             FaultKind::Absent { who } => write!(f, "remove {who} from the group"),
             FaultKind::Pause { who } => write!(f, "pause {who}"),
             FaultKind::HeldTasks { one_in, longest_ms } => {
-                write!(f, "hold tasks up at one point in {one_in}, for up to {longest_ms} ms")
+                write!(f, "stall tasks at one point in {one_in}, for up to {longest_ms} ms")
             }
             FaultKind::ClockJump { who, forward_ms } => {
                 write!(f, "clock {who} jumps by {forward_ms} ms")

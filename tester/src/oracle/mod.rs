@@ -141,7 +141,7 @@ impl Watch {
         let used =
             used.iter().map(|Excess { name, used, allowed }| format!("{name} {used} of {allowed}"));
         let text = format!(
-            "longest wait {:.2} s, {elections} elections without a new fault; at most used by a \
+            "longest wait {:.2} s, {elections} elections without a new fault; peak usage per \
              server: {}",
             waited.as_secs_f64(),
             used.collect::<Vec<String>>().join(", ")
@@ -175,8 +175,8 @@ impl Watch {
         self.worst.waited = self.worst.waited.max(waited);
         if waited > limit {
             let figures = format!(
-                "{text} has waited for {:.1} s, at most {:.1} s are allowed while {majority:?} are \
-                 healthy and connected",
+                "{text} has waited for {:.1} s, but at most {:.1} s are allowed while servers \
+                 {majority:?} are healthy and connected",
                 waited.as_secs_f64(),
                 limit.as_secs_f64(),
             );
@@ -201,7 +201,7 @@ impl Watch {
                 .map(|(server, term, at)| format!("S{server} T{term} at {:.3} s", at.as_secs_f64()))
                 .collect();
             let figures = format!(
-                "{} elections in {:.1} s without a new fault, at most {} are allowed a minute: {}",
+                "{} elections in {:.1} s without a new fault, but the limit is {} per minute: {}",
                 terms.len(),
                 (now - since).as_secs_f64(),
                 self.budgets.elections,
@@ -270,8 +270,9 @@ impl Watch {
         }
         if let Some((server, Excess { name, used, allowed })) = excess {
             let time = time.as_secs_f64();
-            let figures =
-                format!("S{server} has {used} in {time:.0} s, at most {allowed} are allowed");
+            let figures = format!(
+                "S{server} has used {used} in {time:.0} s, but at most {allowed} are allowed"
+            );
             self.violated(name, &figures);
         }
         self.samples.push_back(now);

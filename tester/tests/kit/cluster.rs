@@ -104,9 +104,9 @@ fn misuse_is_reported() {
         run.verdict.report().to_owned()
     };
     let twice = report(|| counter_cluster(1).0.group(0).start_server(0));
-    assert!(twice.contains("server-0-0 is running already: shut it down first"), "{twice}");
+    assert!(twice.contains("server-0-0 is already running: shut it down first"), "{twice}");
     let beyond = report(|| counter_cluster(2).0.group(0).shutdown_server(2));
-    assert!(beyond.contains("group 0 has 2 servers, there is no server 2"), "{beyond}");
+    assert!(beyond.contains("group 0 has 2 servers, so there is no server 2"), "{beyond}");
     let unknown = report(|| drop(counter_cluster(1).0.group(4)));
     assert!(unknown.contains("there is no group 4"), "{unknown}");
 }

@@ -98,8 +98,8 @@ fn an_illegal_history_is_found_and_written() {
     });
     assert!(!judgement.passed);
     assert!(judgement.text.contains("Fatal: history is not linearizable"), "{}", judgement.text);
-    let problem =
-        "get(k) gave 9 at version 9 after version 10 was there; the value is there without";
+    let problem = "get(k) gave 9 at version 9 although the key had already reached version 10; the \
+                   value is current, but its version is stale";
     assert!(judgement.text.contains(problem), "{}", judgement.text);
     assert!(!judgement.text.contains("hint:"), "one server, no snapshot: {}", judgement.text);
     let ops = tester::kv::Op::read_json_lines(&file(&judgement, "history")).unwrap();

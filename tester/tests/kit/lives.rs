@@ -138,7 +138,7 @@ fn a_task_that_outlives_its_server_is_a_leak() {
     let outcome = tester::run(Backend::Sim, 1, &TestOptions::default(), body);
     let report = outcome.verdict.report();
     assert!(
-        report.contains("servers with tasks that go on 10 s after their kill: server-0-1 (1)"),
+        report.contains("still have running tasks 10 s after they were killed: server-0-1 (1)"),
         "{report}"
     );
 }
