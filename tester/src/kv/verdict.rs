@@ -17,11 +17,11 @@ use crate::recording::{self, Contradiction};
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Legality {
-    /// It could.
+    /// The history is linearizable.
     Legal,
-    /// It could not. The text says up to which point it still could.
+    /// The history is not linearizable. The text says where the checker got stuck.
     Illegal(String),
-    /// The search ended without an answer, for this reason. Not a pass.
+    /// The check was inconclusive, for the given reason. This does not count as a pass.
     Undecided(String),
 }
 
@@ -137,7 +137,7 @@ fn judge<M: Model>(model: &M, history: &[Operation<M::Input, M::Output>]) -> Leg
                 let at = part.stuck.and_then(|stuck| history.get(stuck.operation));
                 let what = at.map_or_else(String::new, |op| {
                     let text = model.describe_operation(&op.input, op.output());
-                    format!("; it stops making sense at client {}: {text}", op.client)
+                    format!("; the checker stops at this operation of client {}: {text}", op.client)
                 });
                 format!("no order of the operations on key {:?} explains it{what}", part.name)
             }
