@@ -106,10 +106,10 @@ impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Operation::Clerk { clerk, node } => {
-                write!(f, "clerk {clerk} of the history calls as {node}")
+                write!(f, "clerk {clerk} sends its requests as {node}")
             }
             Operation::Called { clerk, request } => write!(f, "clerk {clerk}: {request}"),
-            Operation::Returned { clerk, answer } => write!(f, "clerk {clerk} has {answer}"),
+            Operation::Returned { clerk, answer } => write!(f, "clerk {clerk} receives {answer}"),
         }
     }
 }

@@ -378,12 +378,14 @@ impl fmt::Display for What {
                         Some(vote) => write!(f, "votes for S{vote}"),
                         None => f.write_str("has no vote any more"),
                     },
-                    Change::Snapshot => write!(f, "has its log from {base} on"),
+                    Change::Snapshot => write!(f, "compacts its log up to {base}"),
                     Change::Commit => write!(f, "commits up to {commit}; log up to {last}"),
-                    Change::Log { before } => write!(f, "log up to {last}, before {before}"),
+                    Change::Log { before } => write!(f, "log up to {last}, was {before}"),
                 }
             }
-            What::Reported { term, role } => write!(f, "T{term} reports to be a {}", role.word()),
+            What::Reported { term, role } => {
+                write!(f, "T{term} reports that it is a {}", role.word())
+            }
             What::Saved { term_and_vote, entries, bytes } => {
                 let what = match (*term_and_vote, *entries) {
                     (true, 0) => return f.write_str("saves term and vote"),
@@ -400,11 +402,11 @@ impl fmt::Display for What {
             }
             What::Sent { to, message } => write!(f, "-> S{to}: {message}"),
             What::Received { from, reply } => write!(f, "<- S{from}: {reply}"),
-            What::Applied { index } => write!(f, "has handed out up to {index}"),
+            What::Applied { index } => write!(f, "has applied up to {index}"),
             What::Members { voters, learners } => {
                 let names =
                     |ids: &[u32]| ids.iter().map(|id| format!(" S{id}")).collect::<String>();
-                write!(f, "counts the voters{}", names(voters))?;
+                write!(f, "has the voters{}", names(voters))?;
                 if learners.is_empty() {
                     Ok(())
                 } else {
