@@ -7,8 +7,6 @@
 //! and call the group through a [`versioned::Clerk`]. Every key has a version, and a Put names the
 //! version that it expects. If a clerk cannot know whether its Put took effect, it reports
 //! `ErrMaybe`.
-//! [`append`] is the service that the course used until 2021, with Put, Append and Get. It
-//! remembers each client's last write, so that every write is executed exactly once.
 //!
 //! ```text
 //!   Clerk ──Get/Put──▶ KvServer ──submit──▶ rsm ──propose──▶ raft ──▶ the disks of a majority

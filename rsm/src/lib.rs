@@ -24,8 +24,8 @@
 //!
 //! `WrongLeader` after a wait does not tell you whether the operation takes effect, because the new
 //! leader may have its entry too.
-//! If a retry must not execute an operation twice, use [`exactly_once`], which provides a server
-//! and a clerk for any machine, or put versions in the data, as lab 4's key/value service does.
+//! If a retry must not execute an operation twice, the machine has to detect duplicates, for
+//! example by versions in its data, as lab 4's key/value service does.
 //!
 //! # Reads
 //! A read needs no log entry ([`Rsm::read`]). Raft confirms that this server is still the leader,
@@ -44,14 +44,19 @@
 //! approaches the limit, and Raft discards the log up to the snapshot. A machine that drops much of
 //! its state can ask for an earlier snapshot ([`Snapshot::take_freed_bytes`]).
 //!
-//! # Stored types and upgrades
-//! A new group refuses to start if it could not read back its requests or its state
-//! ([`Error::Type`]). You can later add fields and variants to these types, following [`labgob`]'s
-//! rules, and old logs and snapshots remain readable. A machine that declares a
-//! [`VERSION`](StateMachine::VERSION) also supports rolling upgrades.
+//! # Extensions
+//! Everything above is the core, and all that lab 4 needs. Four optional extensions build on it:
 //!
-//! # Time and waiting
-//! [`timed`] gives a service deadlines, and [`queries`] lets its clients wait for a state.
+//! | extension | what it adds | start at |
+//! |---|---|---|
+//! | sessions | a server and a clerk for any machine, which execute a retried request only once | [`exactly_once`] |
+//! | queries | reads through that clerk, and clients that wait for a state | [`queries`] |
+//! | time | a clock that all servers agree on, and deadlines | [`timed`] |
+//! | upgrades | rolling upgrades, in which old and new builds run side by side | [`StateMachine::VERSION`] |
+//!
+//! With or without them, a new group refuses to start if it could not read back its requests or its
+//! state ([`Error::Type`]). You can later add fields and variants to these types, following
+//! [`labgob`]'s rules, and old logs and snapshots remain readable.
 //!
 //! # Left out on purpose
 //! rsm knows nothing about keys and values, because only the machine interprets operations.
@@ -60,11 +65,12 @@
 mod compaction;
 mod error;
 mod extensions;
-mod format;
+mod hooks;
 mod marks;
 mod operation;
 mod pending;
 mod reader;
+mod reads;
 mod request;
 mod serve;
 mod shared;
@@ -76,7 +82,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use labrpc::{ClientEnd, Service};
-use labrt::channel::RecvTimeoutError;
 use labrt::oneshot;
 use raft::Raft;
 
@@ -89,8 +94,7 @@ pub use serve::Reads;
 pub use state_machine::{RestoreError, Snapshot, StateMachine};
 
 use compaction::Compaction;
-use extensions::{copies, read_back, upgrade};
-use format::Format;
+use hooks::Hooks;
 use marks::Mark;
 use operation::{IdSource, Operation, OperationId};
 use pending::Pending;
@@ -142,46 +146,21 @@ impl<M: StateMachine> Rsm<M> {
     /// [`Error`] if the server cannot use the saved state or the machine. The disk is then left
     /// unchanged.
     pub fn start(options: Options, machine: M) -> Result<Rsm<M>, Error> {
-        Rsm::launch(options, None, machine)
+        let hooks = Hooks::new(&machine, &options)?;
+        Rsm::launch(options, machine, hooks)
     }
 
-    /// [`start`](Rsm::start) for a group whose members can change: see
-    /// [`Raft::start_changing`]. [`raft`](Rsm::raft) has the methods for changes.
-    ///
-    /// # Errors
-    /// Those of [`start`](Rsm::start).
-    pub fn start_changing(
-        options: Options,
-        directory: raft::Directory,
-        machine: M,
-    ) -> Result<Rsm<M>, Error> {
-        Rsm::launch(options, Some(directory), machine)
-    }
-
-    fn launch(
-        options: Options,
-        directory: Option<raft::Directory>,
-        mut machine: M,
-    ) -> Result<Rsm<M>, Error> {
-        let read_back = read_back::ReadBack::new(&machine, &options, directory.as_ref())?;
+    fn launch(options: Options, mut machine: M, mut hooks: Hooks<M>) -> Result<Rsm<M>, Error> {
         let Options { peers, me, persister, max_raft_state, tuning } = options;
         Mark::declare();
-        let format = Format::new();
         // Raft has checked the bytes, so the machine may trust them.
         let snapshot = raft::read_snapshot(&persister).map_err(raft::Error::from)?;
         let has_snapshot = snapshot.is_some();
         if let Some(snapshot) = snapshot {
-            let restored = reader::guarded(|| format.restore(&mut machine, &snapshot));
-            let restored = restored.unwrap_or_else(|panic| Err(RestoreError { reason: panic }));
-            let restored = format.postpone_error(restored);
-            restored?;
+            hooks.restore_at_start(&mut machine, &snapshot)?;
             Mark::RestoredAtStart.reach();
         }
-        let options = raft::Options { peers, me, persister, tuning };
-        let (raft, applied) = match directory {
-            Some(directory) => Raft::start_changing(options, directory, |log| format.check(log)),
-            None => Raft::start_if(options, |log| format.check(log)),
-        }?;
+        let (raft, applied) = hooks.start_raft(raft::Options { peers, me, persister, tuning })?;
         let mut pending = Pending::new();
         if has_snapshot {
             // A read must not wait for the entries in the snapshot: they are never delivered.
@@ -195,9 +174,7 @@ impl<M: StateMachine> Rsm<M> {
             node: labrt::Node::current(),
             patience: shared::patience(&tuning),
             is_stopping: AtomicBool::new(false),
-            format,
-            copies: copies::Copies::default(),
-            read_back,
+            hooks,
         });
         let compaction = Compaction::new(max_raft_state);
         let to_reader = Arc::clone(&shared);
@@ -232,15 +209,12 @@ impl<M: StateMachine> Rsm<M> {
         if let Err(error) = self.leads() {
             return then(Err(error));
         }
-        if let Err(error) = shared.read_back.check_request::<M>(&request) {
-            return then(Err(error));
-        }
+        let Some((request, then)) = hooks::before_submit(self, patience, request, then) else {
+            return;
+        };
         let id = shared.ids.next();
         let operation = Operation { id, request };
-        if shared.format.is_upgrading() {
-            return self.submit_during_upgrade(patience, operation, then);
-        }
-        match shared.format.encode(&operation) {
+        match operation.encode() {
             Ok(command) => self.propose_then(id, patience, command, then),
             Err(error) => then(Err(error.into())),
         }
@@ -266,7 +240,7 @@ impl<M: StateMachine> Rsm<M> {
         let registered = shared.pending.lock().register(id, deadline, Box::new(then));
         match registered {
             Err(then) => return then(Err(SubmitError::ShutDown)),
-            Ok(Some(look)) => Shared::expire_at(shared, look),
+            Ok(Some(check_at)) => Shared::expire_at(shared, check_at),
             Ok(None) => {}
         }
         match shared.raft.propose(command) {
@@ -338,80 +312,17 @@ impl<M: StateMachine> Rsm<M> {
         outcome
     }
 
-    /// Reads the machine without a log entry (§8). The read includes everything that any server had
-    /// executed before this call: Raft confirms that this server still leads, and `look` runs once
-    /// the machine has executed everything that was committed by then. `then` is called once, with
-    /// the result of `look` or with an error.
-    ///
-    /// `patience` limits the wait for the confirmation; Raft checks it with each of its heartbeats.
-    /// For `then`, the rules of [`submit_then`](Rsm::submit_then) hold.
-    pub fn read_then<R: 'static, F: FnOnce(Result<R, ReadError>) + Send + 'static>(
-        &self,
-        patience: Duration,
-        look: impl FnOnce(&M) -> R + Send + 'static,
-        then: F,
-    ) {
-        // Weak: Raft holds this closure, and `shared` owns Raft.
-        let weak = Arc::downgrade(&self.shared);
-        let confirmed = move |then: F, confirmed| {
-            let index: raft::Index = match confirmed {
-                Ok(index) => index,
-                Err(error) => return then(Err(error)),
-            };
-            let Some(shared) = weak.upgrade() else { return };
-            shared.when_executed(index, move |outcome| match (outcome, weak.upgrade()) {
-                (Ok(()), Some(shared)) => {
-                    let seen = reader::guarded(|| look(&shared.machine.lock()));
-                    then(seen.map_err(|problem| {
-                        log::error!(target: "rsm", "this server stops at a read: {problem}");
-                        shared.stop();
-                        ReadError::ShutDown
-                    }));
-                }
-                (outcome, _) => then(Err(outcome.err().unwrap_or(ReadError::ShutDown))),
-            });
-        };
-        let asked = self.shared.raft.read_index_then(patience, then, confirmed);
-        if let Err((error, then)) = asked {
-            then(Err(error));
-        }
-    }
-
-    /// [`read_then`](Rsm::read_then) for a caller that blocks. The wait takes at most twice
-    /// `patience`: once for the confirmation, once for the machine.
-    ///
-    /// # Errors
-    /// [`ReadError::NothingCommitted`] on a leader that has committed nothing in its term:
-    /// [`submit`](Rsm::submit) the read as a request. After any other error, ask another server.
-    #[track_caller]
-    pub fn read<R: Send + 'static>(
-        &self,
-        patience: Duration,
-        look: impl FnOnce(&M) -> R + Send + 'static,
-    ) -> Result<R, ReadError> {
-        let (to, outcome) = oneshot::channel();
-        self.read_then(patience, look, move |seen| {
-            let _ = to.send(seen); // the caller may wait no longer
-        });
-        outcome.recv_timeout(patience.saturating_mul(2)).unwrap_or_else(|error| match error {
-            RecvTimeoutError::Timeout => Err(ReadError::TimedOut),
-            RecvTimeoutError::Disconnected => Err(ReadError::ShutDown),
-        })
-    }
-
     /// All services to register under this server's name: the service's own, and Raft's.
     pub fn services(&self, own: Service) -> [Service; 2] {
-        let raft = self.shared.raft.service();
-        let raft = self.shared.format.serve(raft);
-        [own, raft]
+        [own, self.shared.hooks.raft_service(&self.shared.raft)]
     }
 
-    /// The Raft server below, for its state and its members.
+    /// This server's Raft, which reports its state and its members.
     pub fn raft(&self) -> &Raft {
         &self.shared.raft
     }
 
-    /// Reads the machine's present state on this server. Other servers may be ahead.
+    /// Calls `look` with this server's copy of the machine, which may lag behind other servers'.
     pub fn with_machine<R>(&self, look: impl FnOnce(&M) -> R) -> R {
         look(&self.shared.machine.lock())
     }
@@ -446,8 +357,3 @@ impl<M: StateMachine> Rsm<M> {
         self.shared.stop();
     }
 }
-
-/// The example in the project's README is compiled and run with this crate's documentation tests.
-#[cfg(doctest)]
-#[doc = include_str!("../../README.md")]
-struct Readme;

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// Identifies one submission. No id is used twice, not even on another server or after a restart.
@@ -15,8 +16,21 @@ pub(crate) struct Operation<R> {
     pub(crate) request: R,
 }
 
-/// The ids that one server uses from its start to its end: consecutive numbers, from a random one
-/// on. Two such ranges in 2^64 numbers practically never overlap.
+impl<R: Serialize + DeserializeOwned + 'static> Operation<R> {
+    /// The command that Raft replicates. Its size is checked when it is proposed.
+    pub(crate) fn encode(&self) -> Result<Vec<u8>, labgob::Error> {
+        labgob::encode_with_limit(self, labgob::NO_LIMIT)
+    }
+
+    /// The operation in a committed command.
+    pub(crate) fn decode(command: &[u8]) -> Result<Operation<R>, String> {
+        let decoded = labgob::Decoder::with_limit(command, labgob::NO_LIMIT).decode();
+        decoded.map_err(|problem| format!("it is not an operation of this machine: {problem}"))
+    }
+}
+
+/// The ids that a server uses until it stops: consecutive numbers, starting at a random one. Among
+/// 2^64 numbers, two such ranges practically never overlap.
 pub(crate) struct IdSource(AtomicU64);
 
 impl IdSource {

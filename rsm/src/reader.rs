@@ -1,4 +1,4 @@
-//! The task that executes the entries from Raft. Each server has one.
+//! The apply loop: the reader task of each server, which executes what Raft delivers.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -8,12 +8,14 @@ use log::{debug, error};
 use raft::{ApplyMsg, Index};
 
 use crate::compaction::Compaction;
+use crate::hooks;
 use crate::marks::Mark;
+use crate::operation::Operation;
 use crate::shared::Shared;
-use crate::state_machine::StateMachine;
+use crate::state_machine::{RestoreError, StateMachine};
 
 /// Executes commands and installs snapshots until Raft closes the channel. If an entry cannot be
-/// executed, the server stops, so that it does not lead with an old state.
+/// executed, the server stops, so that it cannot lead with a stale state.
 pub(crate) fn run<M: StateMachine>(
     shared: &Arc<Shared<M>>,
     applied: &Receiver<ApplyMsg>,
@@ -39,17 +41,10 @@ fn follow<M: StateMachine>(
     compaction: &mut Compaction,
 ) -> Result<(), String> {
     match message {
-        ApplyMsg::Command { index, command, .. } if shared.format.is_announcement(&command) => {
-            shared.execute_announcement(index, &command)?;
-            compaction.executed(command.len(), 0);
-            compact(shared, index, compaction);
-            Ok(())
-        }
         ApplyMsg::Command { index, command, .. } => execute(shared, index, &command, compaction),
         ApplyMsg::Snapshot { index, data, .. } => {
             let mut machine = shared.machine.lock();
-            machine.discard();
-            let restored = shared.format.restore(&mut machine, &data);
+            let restored = shared.hooks.restore(&mut machine, &data);
             drop(machine);
             restored.map_err(|problem| problem.to_string())?;
             let ended = shared.pending.lock().covered(index);
@@ -66,41 +61,42 @@ fn execute<M: StateMachine>(
     command: &[u8],
     compaction: &mut Compaction,
 ) -> Result<(), String> {
-    let operation = shared.format.decode(command)?;
+    let operation = hooks::operation_in(shared, index, command)?;
+    let freed = operation.map_or(0, |operation| apply(shared, index, operation));
+    compaction.executed(command.len(), freed);
+    compact(shared, index, compaction);
+    Ok(())
+}
+
+/// Passes the request to the machine, and the reply to the caller that waits at `index`, if there
+/// is one. Returns the number of bytes of state that the machine has dropped.
+fn apply<M: StateMachine>(
+    shared: &Shared<M>,
+    index: Index,
+    operation: Operation<M::Request>,
+) -> usize {
     let (reply, freed) = {
         let mut machine = shared.machine.lock();
         (machine.do_op(operation.request), machine.take_freed_bytes())
     };
     let ended = shared.pending.lock().executed(index, operation.id, reply);
     ended.call();
-    compaction.executed(command.len(), freed);
-    compact(shared, index, compaction);
-    Ok(())
+    freed
 }
 
 /// Takes a snapshot of the machine, which has executed `index`, if one is due (§7).
 fn compact<M: StateMachine>(shared: &Arc<Shared<M>>, index: Index, compaction: &mut Compaction) {
     let is_due = compaction.is_due(|| shared.raft.persist_bytes());
-    let is_due = shared.copies.schedule(is_due, &shared.raft);
-    if is_due {
+    if shared.hooks.should_snapshot(is_due, &shared.raft) {
         compaction.done();
-        let machine = shared.machine.lock();
-        if let Some(copy) = machine.copy_to_save() {
-            drop(machine);
-            return crate::copies::save(shared, index, copy);
-        }
-        if !shared.read_back.allows_snapshot(&*machine, false) {
-            return;
-        }
-        let snapshot = shared.format.snapshot(&machine);
-        drop(machine);
+        let Some(snapshot) = hooks::snapshot(shared, index) else { return };
         debug!(target: "rsm", "snapshot of {} bytes up to {index}", snapshot.len());
         shared.raft.snapshot(index, snapshot);
     }
 }
 
-/// Runs code of the machine. On threads, the message of a panic is returned as an error. In a
-/// simulation, a panic fails the run at once.
+/// Calls into the machine. On threads, the message of a panic is returned as an error. In a
+/// simulation, a panic fails the run immediately.
 pub(crate) fn guarded<R>(body: impl FnOnce() -> R) -> Result<R, String> {
     if labrt::is_simulated() {
         return Ok(body());
@@ -109,6 +105,13 @@ pub(crate) fn guarded<R>(body: impl FnOnce() -> R) -> Result<R, String> {
         Mark::MachinePanicked.reach();
         let text = payload.downcast_ref::<&str>().map(|text| (*text).to_owned());
         let text = text.or_else(|| payload.downcast_ref::<String>().cloned());
-        format!("the machine panicked: {}", text.unwrap_or_else(|| "without words".to_owned()))
+        format!("the machine panicked: {}", text.unwrap_or_else(|| "no message".to_owned()))
     })
+}
+
+/// [`guarded`] for restoring a snapshot, where a panic counts as an unreadable snapshot.
+pub(crate) fn guarded_restore(
+    restore: impl FnOnce() -> Result<(), RestoreError>,
+) -> Result<(), RestoreError> {
+    guarded(restore).unwrap_or_else(|panic| Err(RestoreError { reason: panic }))
 }

@@ -1,6 +1,6 @@
 //! The RPC methods of a server. Each submits a request and returns its reply.
 //!
-//! No task waits during a request. The closure that ends the wait holds the right to answer.
+//! No task blocks during a request, because the callback that ends the wait owns the responder.
 
 use std::sync::Arc;
 

@@ -7,12 +7,11 @@ use std::time::Duration;
 use raft::{Raft, ReadError};
 
 use crate::StateMachine;
-use crate::copies::Copies;
-use crate::format::Format;
+use crate::hooks::Hooks;
 use crate::operation::IdSource;
 use crate::pending::Pending;
 
-/// The time between two checks of a stopping server for requests that are still under way.
+/// How often a server that is shutting down checks whether requests are still in progress.
 const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The state that callers and reader share. No task holds two of these locks at the same time, or
@@ -28,9 +27,7 @@ pub(crate) struct Shared<M: StateMachine> {
     pub(crate) patience: Duration,
     /// The server is shutting down, and accepts no more requests.
     pub(crate) is_stopping: AtomicBool,
-    pub(crate) format: Format<M>,
-    pub(crate) copies: Copies,
-    pub(crate) read_back: crate::read_back::ReadBack,
+    pub(crate) hooks: Hooks<M>,
 }
 
 impl<M: StateMachine> Shared<M> {
@@ -52,7 +49,7 @@ impl<M: StateMachine> Shared<M> {
         then(outcome);
     }
 
-    /// Accepts no more requests, and waits until those under way have their replies. If leadership
+    /// Accepts no more requests, and waits until those in progress are answered. If leadership
     /// were transferred earlier, their callers would not learn whether they took effect.
     pub(crate) fn finish_requests(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
@@ -69,16 +66,16 @@ impl<M: StateMachine> Shared<M> {
         ended.call();
     }
 
-    /// Checks the deadlines of waiting callers at `look`, and again as long as callers have
-    /// deadlines.
-    pub(crate) fn expire_at(shared: &Arc<Shared<M>>, look: labrt::Instant) {
+    /// Checks the deadlines of waiting callers at the time `at`, and again for as long as any
+    /// caller has a deadline.
+    pub(crate) fn expire_at(shared: &Arc<Shared<M>>, at: labrt::Instant) {
         let (weak, node) = (Arc::downgrade(shared), shared.node.clone());
         // At least 1 ms: with a slow clock, the check could otherwise repeat without end.
-        let delay = (look - labrt::now()).max(Duration::from_millis(1));
+        let delay = (at - labrt::now()).max(Duration::from_millis(1));
         labrt::after(delay, move || {
             node.spawn_brief("rsm-deadlines", move || {
                 let Some(shared) = weak.upgrade() else { return };
-                let (ended, next) = shared.pending.lock().expire(look, labrt::now());
+                let (ended, next) = shared.pending.lock().expire(at, labrt::now());
                 ended.call();
                 if let Some(next) = next {
                     Shared::expire_at(&shared, next);
@@ -88,14 +85,14 @@ impl<M: StateMachine> Shared<M> {
     }
 }
 
-/// The longest wait of a request for its entry, or of a read for its confirmation. It is longer
-/// than an election. A leader that is cut off does not notice it at once, so its clients must be
-/// able to ask other servers.
+/// How long a request waits for its entry to be executed, or a read for its confirmation. This is
+/// longer than an election takes. A partitioned leader does not notice the partition immediately,
+/// so without a timeout its clients would never try another server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The same limit for distant servers. The heartbeat interval is at least the time of one message.
-/// An entry takes two messages. A read that arrives during a round of confirmation waits for that
-/// round and for the next one.
+/// [`REQUEST_TIMEOUT`], extended for distant servers. The heartbeat interval is at least the
+/// one-way latency. An entry needs one round trip, and a read needs up to two, because one that
+/// arrives during a round of confirmation waits for that round and for the next.
 pub(crate) fn patience(tuning: &raft::Tuning) -> Duration {
     let heartbeat = tuning.timing.heartbeat;
     REQUEST_TIMEOUT.max(raft::timing::TICK * u32::try_from(5 * heartbeat).unwrap_or(u32::MAX))

@@ -8,6 +8,18 @@ use serde::de::DeserializeOwned;
 ///
 /// So `do_op` must not depend on a clock, on random numbers, or on the order of a `HashMap`.
 ///
+/// Only the first three members are required. The others have defaults that you can ignore until
+/// you need them:
+///
+/// | members | purpose |
+/// |---|---|
+/// | [`Request`](Self::Request), [`Reply`](Self::Reply), [`do_op`](Self::do_op) | the machine itself, as in lab 4 |
+/// | [`copy_to_save`](Self::copy_to_save), [`discard`](Self::discard) | large states: snapshots without a pause, and with less memory |
+/// | [`VERSION`](Self::VERSION), [`ANNOUNCES`](Self::ANNOUNCES), [`upgraded`](Self::upgraded) | rolling upgrades |
+///
+/// Sessions, queries and time add no members here. They have traits of their own, in
+/// [`exactly_once`](crate::exactly_once), [`queries`](crate::queries) and [`timed`](crate::timed).
+///
 /// Serde types implement [`Snapshot`] automatically:
 ///
 /// ```
@@ -34,20 +46,10 @@ pub trait StateMachine: Snapshot + Send + 'static {
 
     /// Executes one committed request. Called on every server, in log order, once for each
     /// committed request.
+    ///
     /// A panic stops this server, and every other server that executes the request, because the
     /// state after a panic is unknown.
     fn do_op(&mut self, request: Self::Request) -> Self::Reply;
-
-    /// The version of the machine's behaviour. Increase it when a new build handles an existing
-    /// request differently. Until all servers run the new build, `do_op` must still behave as the
-    /// old build did: see [`upgraded`](StateMachine::upgraded).
-    const VERSION: u32 = 0;
-
-    /// Whether the log records the definitions of requests and state, which rolling upgrades need.
-    /// [`exactly_once`](crate::exactly_once) always does. Without it, you must stop all servers
-    /// before you start a new build. With it, register [`Rsm::services`](crate::Rsm::services), so
-    /// that the members can ask each other about their builds.
-    const ANNOUNCES: bool = Self::VERSION > 0;
 
     /// Returns a copy from which a snapshot is written in the background. Implement it if copying
     /// takes much less time and memory than encoding. With the default, `None`, the machine
@@ -62,6 +64,17 @@ pub trait StateMachine: Snapshot + Send + 'static {
     /// Called before a snapshot replaces the state. Free large data here, so that the old and the
     /// new state are not in memory together.
     fn discard(&mut self) {}
+
+    /// The version of the machine's behaviour. Increase it when a new build handles an existing
+    /// request differently. Until all servers run the new build, `do_op` must still behave as the
+    /// old build did: see [`upgraded`](StateMachine::upgraded).
+    const VERSION: u32 = 0;
+
+    /// Whether the log records the definitions of requests and state, which rolling upgrades need.
+    /// [`exactly_once`](crate::exactly_once) always does. Without it, you must stop all servers
+    /// before you start a new build. With it, register [`Rsm::services`](crate::Rsm::services), so
+    /// that the members can ask each other about their builds.
+    const ANNOUNCES: bool = Self::VERSION > 0;
 
     /// Activates `version`, now that all servers run it or a later one. Every server calls this
     /// once, at the same position in the log. To behave differently from now on, record that in a

@@ -1,8 +1,18 @@
-//! Everything that goes beyond lab 4.
+//! The four optional extensions. Lab 4 needs none of them, and handouts do not contain them.
+//!
+//! | extension | what it adds | builds on |
+//! |---|---|---|
+//! | [`sessions`] | a retried request is executed only once | the core |
+//! | [`queries`] | a clerk reads without a log entry, or waits for a state | sessions |
+//! | [`timed`] | a replicated clock, and deadlines | sessions and queries |
+//! | [`upgrade`] | rolling upgrades | the core, which calls it through [`hooks`](crate::hooks) |
 
-pub(crate) mod copies;
 pub mod queries;
-pub(crate) mod read_back;
 pub mod sessions;
 pub mod timed;
 pub(crate) mod upgrade;
+
+/// The example in the project's README is compiled and run with this crate's documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../../../README.md")]
+struct Readme;

@@ -117,7 +117,8 @@ fn propose(raft: &Raft, term: Term, announcement: &Announcement) -> Result<Index
 
 impl<M: StateMachine> Rsm<M> {
     fn releases(&self) -> &Arc<Releases> {
-        self.shared.format.releases().expect("only a machine that announces releases is upgraded")
+        let releases = self.shared.hooks.format.releases();
+        releases.expect("only a machine that announces releases is upgraded")
     }
 
     /// The newest release in the log or the snapshot, whether this server has executed it or not.
@@ -203,10 +204,10 @@ impl<M: StateMachine> Rsm<M> {
         then: impl FnOnce(Result<M::Reply, SubmitError>) + Send + 'static,
     ) {
         let patience = Some(self.shared.patience);
-        if !self.shared.format.is_upgrading() || self.leads().is_err() {
+        if !self.shared.hooks.format.is_upgrading() || self.leads().is_err() {
             return self.submit_then(patience, request, then);
         }
-        if let Err(error) = self.shared.read_back.check_request::<M>(&request) {
+        if let Err(error) = self.shared.hooks.read_back.check_request::<M>(&request) {
             return then(Err(error));
         }
         self.submit_or_wait(patience, Operation { id: self.shared.ids.next(), request }, then);
@@ -299,7 +300,7 @@ impl<M: StateMachine> Rsm<M> {
     #[track_caller]
     pub fn upgrade(&self) -> Result<(), SubmitError> {
         self.leads()?;
-        match self.shared.format.releases() {
+        match self.shared.hooks.format.releases() {
             Some(releases) if !releases.is_current() => self.announce(),
             _ => Ok(()),
         }

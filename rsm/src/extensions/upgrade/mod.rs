@@ -24,77 +24,35 @@
 //! | file | content |
 //! |---|---|
 //! | [`release`] | what is announced |
+//! | [`format`](mod@format) | every server: chooses the encoding of entries and snapshots |
 //! | [`group`] | every server: executes announcements, writes and reads snapshots |
 //! | [`announce`] | the leader: asks the members, and writes announcements |
 //! | [`waiting`] | the leader: requests that wait for an announcement |
+//! | [`replay`] | a stopped server: executes its log for a restore |
 //!
-//! The rest of the crate calls only methods of [`Format`], `Shared` and [`Rsm`](crate::Rsm).
+//! The core reaches this module only through [`hooks`](crate::hooks).
 
 mod announce;
+mod format;
 mod group;
 mod release;
 mod replay;
 mod waiting;
 
-use labrpc::Service;
 use labrt::Persister;
-use raft::{Command, Index};
+use raft::Index;
 
-use crate::format::Format;
-use crate::reader::guarded;
+use crate::reader::guarded_restore;
 use crate::shared::Shared;
-use crate::{Error, RestoreError, StateMachine};
-pub(crate) use group::Releases;
+use crate::{Error, StateMachine};
+pub(crate) use format::Format;
+use group::Releases;
 use release::Announcement;
-
-impl<M: StateMachine> Format<M> {
-    /// Whether this command is an announcement, and no operation.
-    pub(crate) fn is_announcement(&self, command: &[u8]) -> bool {
-        M::ANNOUNCES && Announcement::is_in(command)
-    }
-
-    /// Whether the group may have another release than this server, or requests wait for one.
-    pub(crate) fn is_upgrading(&self) -> bool {
-        self.releases().is_some_and(|it| !it.is_current() || !it.waiting.is_empty())
-    }
-
-    /// Adds the RPC method with which other members ask this server.
-    pub(crate) fn serve(&self, service: Service) -> Service {
-        match self.releases() {
-            Some(releases) => releases.serve(service),
-            None => service,
-        }
-    }
-
-    /// Returns a function that writes the snapshot of a copy as it would be written now.
-    pub(crate) fn snapshot_later(&self) -> impl FnOnce(&M) -> Vec<u8> + Send + use<M> {
-        let layout = self.releases().map(|releases| releases.layout()).unwrap_or_default();
-        move |copy| layout.snapshot(copy)
-    }
-
-    /// Keeps the error of the snapshot on the disk for [`check`](Format::check). An announcement in
-    /// the log may name the change that has caused it.
-    pub(crate) fn postpone_error(
-        &self,
-        restored: Result<(), RestoreError>,
-    ) -> Result<(), RestoreError> {
-        let Some(releases) = self.releases() else { return restored };
-        releases.group.lock().unreadable = restored.err();
-        Ok(())
-    }
-
-    /// Checks that this build can execute the log of a server that is about to start.
-    pub(crate) fn check(&self, log: &mut dyn Iterator<Item = &Command>) -> Result<(), String> {
-        let Some(releases) = self.releases() else { return Ok(()) };
-        let unreadable = releases.group.lock().unreadable.take();
-        releases.check_log::<M>(log, unreadable)
-    }
-}
 
 impl<M: StateMachine> Shared<M> {
     /// Executes the announcement at `index`.
     pub(crate) fn execute_announcement(&self, index: Index, command: &[u8]) -> Result<(), String> {
-        if let Some(releases) = self.format.releases() {
+        if let Some(releases) = self.hooks.format.releases() {
             releases.execute(&mut *self.machine.lock(), Announcement::decode(command)?)?;
         }
         let ended = self.pending.lock().covered(index);
@@ -112,10 +70,8 @@ impl<M: StateMachine> Shared<M> {
 pub fn check<M: StateMachine>(persister: &Persister, machine: &mut M) -> Result<(), Error> {
     let releases = Releases::new::<M>();
     let snapshot = raft::read_snapshot(persister).map_err(raft::Error::from)?;
-    let unreadable = snapshot.and_then(|snapshot| {
-        let restored = guarded(|| releases.restore(machine, &snapshot));
-        restored.unwrap_or_else(|panic| Err(RestoreError { reason: panic })).err()
-    });
+    let unreadable =
+        snapshot.and_then(|it| guarded_restore(|| releases.restore(machine, &it)).err());
     let log = raft::read_log(persister).map_err(raft::Error::from)?;
     let checked = releases.check_log::<M>(&mut log.iter(), unreadable);
     Ok(checked.map_err(raft::Error::Unreadable)?)

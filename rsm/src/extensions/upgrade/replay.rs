@@ -6,8 +6,8 @@ use labrt::Persister;
 use raft::consensus::{Member, MemberKind};
 use raft::{Command, Directory, Index, Raft, ServerId, offline};
 
+use super::format::Format;
 use super::release::Announcement;
-use crate::format::Format;
 use crate::{Error, RestoreError, Rsm, StateMachine};
 
 impl<M: StateMachine> Rsm<M> {

@@ -40,7 +40,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 #[doc(hidden)] // for the server framework
-pub use crate::read_back::check_types;
+pub use crate::hooks::read_back::check_types;
 use crate::sessions::{Admission, RequestId, Sessions, Stamp};
 use crate::state_machine::{RestoreError, Snapshot, StateMachine};
 use crate::{Accepts, Request};

@@ -1,4 +1,4 @@
-//! Snapshots that are written from a copy of the machine while the machine goes on
+//! Snapshots that are written in the background from a copy of the machine
 //! ([`StateMachine::copy_to_save`]), and snapshots on demand.
 
 use std::sync::Arc;
@@ -22,8 +22,8 @@ pub(crate) struct Copies {
 }
 
 impl Copies {
-    /// Whether to take a snapshot now. `is_due`: the size of the log asks for one. A copy waits
-    /// until the one before is on the disk, so that at most one takes memory.
+    /// Whether to take a snapshot now, given whether the size of the log makes one due. A new copy
+    /// waits until the previous one is on disk, so that at most one occupies memory.
     pub(crate) fn schedule(&self, is_due: bool, raft: &Raft) -> bool {
         if !is_due && !self.is_demanded.load(Ordering::Acquire) {
             return false;
@@ -39,12 +39,12 @@ impl Copies {
 
 /// Writes a copy of the machine as the snapshot up to `index`, on a task of its own.
 pub(crate) fn save<M: StateMachine>(shared: &Arc<Shared<M>>, index: Index, copy: M) {
-    shared.copies.are_used.store(true, Ordering::Relaxed);
-    shared.copies.is_writing.store(true, Ordering::Release);
-    let write = shared.format.snapshot_later();
+    shared.hooks.copies.are_used.store(true, Ordering::Relaxed);
+    shared.hooks.copies.is_writing.store(true, Ordering::Release);
+    let write = shared.hooks.format.snapshot_later();
     let to_raft = Arc::clone(shared);
     shared.node.spawn_detached("rsm-snapshot", move || {
-        let read_back = &to_raft.read_back;
+        let read_back = &to_raft.hooks.read_back;
         match guarded(move || read_back.allows_snapshot(&copy, true).then(|| write(&copy))) {
             Ok(None) => {}
             Ok(Some(snapshot)) => {
@@ -56,7 +56,7 @@ pub(crate) fn save<M: StateMachine>(shared: &Arc<Shared<M>>, index: Index, copy:
                 to_raft.stop();
             }
         }
-        to_raft.copies.is_writing.store(false, Ordering::Release);
+        to_raft.hooks.copies.is_writing.store(false, Ordering::Release);
     });
 }
 
@@ -64,6 +64,6 @@ impl<M: StateMachine> Rsm<M> {
     /// Takes a snapshot after the next entry, whatever the size of the log. The disk then drops
     /// what the machine has dropped since the last snapshot.
     pub fn take_snapshot(&self) {
-        self.shared.copies.is_demanded.store(true, Ordering::Release);
+        self.shared.hooks.copies.is_demanded.store(true, Ordering::Release);
     }
 }

@@ -1,0 +1,76 @@
+//! The steps at which a production server would do more than lab 4 asks for, such as writing
+//! snapshots in the background. Here, each of them does the simplest thing that is correct.
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use labrpc::Service;
+use labrt::channel::Receiver;
+use raft::{ApplyMsg, Index, Raft};
+
+use crate::operation::Operation;
+use crate::reader::guarded_restore;
+use crate::shared::Shared;
+use crate::{Error, Options, RestoreError, Rsm, StateMachine};
+
+/// The hooks of one server of the machine `M`.
+pub(crate) struct Hooks<M>(PhantomData<fn(M)>);
+
+impl<M: StateMachine> Hooks<M> {
+    pub(crate) fn new(_machine: &M, _options: &Options) -> Result<Hooks<M>, Error> {
+        Ok(Hooks(PhantomData))
+    }
+
+    /// Restores the snapshot that a starting server has found on its disk.
+    pub(crate) fn restore_at_start(
+        &self,
+        machine: &mut M,
+        data: &[u8],
+    ) -> Result<(), RestoreError> {
+        guarded_restore(|| machine.restore(data))
+    }
+
+    pub(crate) fn start_raft(
+        &mut self,
+        options: raft::Options,
+    ) -> Result<(Raft, Receiver<ApplyMsg>), raft::Error> {
+        Raft::start(options)
+    }
+
+    pub(crate) fn raft_service(&self, raft: &Raft) -> Service {
+        raft.service()
+    }
+
+    /// Restores a snapshot that Raft has delivered.
+    pub(crate) fn restore(&self, machine: &mut M, data: &[u8]) -> Result<(), RestoreError> {
+        machine.restore(data)
+    }
+
+    pub(crate) fn should_snapshot(&self, is_due: bool, _raft: &Raft) -> bool {
+        is_due
+    }
+}
+
+/// Hands `request` and `then` back to be proposed.
+pub(crate) fn before_submit<M: StateMachine, F>(
+    _rsm: &Rsm<M>,
+    _patience: Option<Duration>,
+    request: M::Request,
+    then: F,
+) -> Option<(M::Request, F)> {
+    Some((request, then))
+}
+
+/// Decodes a committed command.
+pub(crate) fn operation_in<M: StateMachine>(
+    _shared: &Shared<M>,
+    _index: Index,
+    command: &[u8],
+) -> Result<Option<Operation<M::Request>>, String> {
+    Operation::decode(command).map(Some)
+}
+
+/// Encodes the current state of the machine.
+pub(crate) fn snapshot<M: StateMachine>(shared: &Shared<M>, _index: Index) -> Option<Vec<u8>> {
+    Some(shared.machine.lock().snapshot())
+}

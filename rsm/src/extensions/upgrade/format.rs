@@ -1,0 +1,98 @@
+//! The encoding of log entries and snapshots, which depends on the release that the group runs. For
+//! a machine that announces no releases, every method falls back to the plain encoding.
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use labrpc::Service;
+use raft::Command;
+
+use super::group::Releases;
+use super::release::Announcement;
+use crate::operation::Operation;
+use crate::state_machine::{RestoreError, StateMachine};
+
+/// Encodes and decodes what one server of the machine `M` gives to Raft.
+pub(crate) struct Format<M> {
+    machine: PhantomData<fn(M)>,
+    /// `None` if the machine announces no releases.
+    releases: Option<Arc<Releases>>,
+}
+
+impl<M: StateMachine> Format<M> {
+    pub(crate) fn new() -> Format<M> {
+        let releases = M::ANNOUNCES.then(|| Arc::new(Releases::new::<M>()));
+        Format { machine: PhantomData, releases }
+    }
+
+    /// The releases of the group, if the machine announces any. Otherwise, the callers' code for
+    /// them is not compiled.
+    pub(super) fn releases(&self) -> Option<&Arc<Releases>> {
+        if M::ANNOUNCES { self.releases.as_ref() } else { None }
+    }
+
+    /// The operation in the next committed command.
+    pub(crate) fn decode(&self, command: &[u8]) -> Result<Operation<M::Request>, String> {
+        if let Some(releases) = self.releases() {
+            releases.note_request(command);
+        }
+        Operation::decode(command)
+    }
+
+    pub(crate) fn snapshot(&self, machine: &M) -> Vec<u8> {
+        if let Some(releases) = self.releases() {
+            return releases.layout().snapshot(machine);
+        }
+        machine.snapshot()
+    }
+
+    /// Replaces the machine's state with the one in a snapshot.
+    pub(crate) fn restore(&self, machine: &mut M, snapshot: &[u8]) -> Result<(), RestoreError> {
+        if let Some(releases) = self.releases() {
+            return releases.restore(machine, snapshot);
+        }
+        machine.restore(snapshot)
+    }
+
+    /// Whether this command is an announcement rather than an operation.
+    pub(crate) fn is_announcement(&self, command: &[u8]) -> bool {
+        M::ANNOUNCES && Announcement::is_in(command)
+    }
+
+    /// Whether the group may have another release than this server, or requests wait for one.
+    pub(crate) fn is_upgrading(&self) -> bool {
+        self.releases().is_some_and(|it| !it.is_current() || !it.waiting.is_empty())
+    }
+
+    /// Adds the RPC method with which other members ask this server.
+    pub(crate) fn serve(&self, service: Service) -> Service {
+        match self.releases() {
+            Some(releases) => releases.serve(service),
+            None => service,
+        }
+    }
+
+    /// Returns a function that writes the snapshot of a copy as it would be written now.
+    pub(crate) fn snapshot_later(&self) -> impl FnOnce(&M) -> Vec<u8> + Send + use<M> {
+        let layout = self.releases().map(|releases| releases.layout()).unwrap_or_default();
+        move |copy| layout.snapshot(copy)
+    }
+
+    /// Keeps the error of the snapshot on the disk for [`check`](Format::check). An announcement in
+    /// the log may name the change that has caused it.
+    pub(crate) fn postpone_error(
+        &self,
+        restored: Result<(), RestoreError>,
+    ) -> Result<(), RestoreError> {
+        let Some(releases) = self.releases() else { return restored };
+        releases.group.lock().unreadable = restored.err();
+        Ok(())
+    }
+
+    /// Checks that this build can execute the log of a server that is about to start.
+    pub(crate) fn check(&self, log: &mut dyn Iterator<Item = &Command>) -> Result<(), String> {
+        let Some(releases) = self.releases() else { return Ok(()) };
+        let unreadable = releases.group.lock().unreadable.take();
+        releases.check_log::<M>(log, unreadable)
+    }
+}

@@ -1,0 +1,143 @@
+//! The only place where the core calls code that goes beyond lab 4. You can skip it on a first
+//! reading, because the first sentence of each hook says what it amounts to in the lab.
+//!
+//! Besides [rolling upgrades](crate::extensions::upgrade), the hooks connect three features that
+//! production servers need: snapshots in the background ([`copies`]), a check that stored data can
+//! be decoded again ([`read_back`]), and membership changes ([`members`]).
+//!
+//! Handouts replace this directory with `lab/handout/data/solved/rsm/hooks.rs`, which has the same
+//! functions without those features. If you change a signature here, change it there too.
+
+mod copies;
+mod members;
+pub(crate) mod read_back;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use labrpc::Service;
+use labrt::channel::Receiver;
+use raft::{ApplyMsg, Directory, Index, Raft};
+
+use crate::extensions::upgrade::Format;
+use crate::operation::Operation;
+use crate::reader::guarded_restore;
+use crate::shared::Shared;
+use crate::{Error, Options, RestoreError, Rsm, StateMachine, SubmitError};
+use copies::Copies;
+use read_back::ReadBack;
+
+/// The state that the features behind the hooks keep for one server.
+pub(crate) struct Hooks<M> {
+    pub(crate) format: Format<M>,
+    pub(crate) read_back: ReadBack,
+    copies: Copies,
+    /// `Some` if the membership can change, until Raft has started.
+    directory: Option<Directory>,
+}
+
+impl<M: StateMachine> Hooks<M> {
+    /// The hooks of a group with fixed members. Fails if the machine's types cannot be stored.
+    pub(crate) fn new(machine: &M, options: &Options) -> Result<Hooks<M>, Error> {
+        Hooks::with_directory(machine, options, None)
+    }
+
+    fn with_directory(
+        machine: &M,
+        options: &Options,
+        directory: Option<Directory>,
+    ) -> Result<Hooks<M>, Error> {
+        let read_back = ReadBack::new(machine, options, directory.as_ref())?;
+        Ok(Hooks { format: Format::new(), read_back, copies: Copies::default(), directory })
+    }
+
+    /// Restores the snapshot that a starting server has found on its disk. With upgrades, an error
+    /// is reported by [`start_raft`](Hooks::start_raft), which can find its cause in the log.
+    pub(crate) fn restore_at_start(
+        &self,
+        machine: &mut M,
+        data: &[u8],
+    ) -> Result<(), RestoreError> {
+        self.format.postpone_error(guarded_restore(|| self.format.restore(machine, data)))
+    }
+
+    /// Starts Raft. Fails, before anything is written, if this build cannot execute the saved log.
+    pub(crate) fn start_raft(
+        &mut self,
+        options: raft::Options,
+    ) -> Result<(Raft, Receiver<ApplyMsg>), raft::Error> {
+        match self.directory.take() {
+            Some(members) => Raft::start_changing(options, members, |log| self.format.check(log)),
+            None => Raft::start_if(options, |log| self.format.check(log)),
+        }
+    }
+
+    /// Raft's RPC service. Upgrades add a method with which members compare their builds.
+    pub(crate) fn raft_service(&self, raft: &Raft) -> Service {
+        self.format.serve(raft.service())
+    }
+
+    /// Restores a snapshot that Raft has delivered. The machine may free its old state first.
+    pub(crate) fn restore(&self, machine: &mut M, data: &[u8]) -> Result<(), RestoreError> {
+        machine.discard();
+        self.format.restore(machine, data)
+    }
+
+    /// Whether to take a snapshot now, which is normally when one `is_due`. One can also be
+    /// requested early, or be delayed while the previous one is still being written.
+    pub(crate) fn should_snapshot(&self, is_due: bool, raft: &Raft) -> bool {
+        self.copies.schedule(is_due, raft)
+    }
+}
+
+/// Hands `request` and `then` back to be proposed. Returns `None` instead if it has taken care of
+/// them: by rejecting a request that could not be decoded again, or by passing it to an upgrade.
+#[inline]
+pub(crate) fn before_submit<M, F>(
+    rsm: &Rsm<M>,
+    patience: Option<Duration>,
+    request: M::Request,
+    then: F,
+) -> Option<(M::Request, F)>
+where
+    M: StateMachine,
+    F: FnOnce(Result<M::Reply, SubmitError>) + Send + 'static,
+{
+    let Shared { hooks, ids, .. } = &*rsm.shared;
+    if let Err(error) = hooks.read_back.check_request::<M>(&request) {
+        then(Err(error));
+        return None;
+    }
+    if hooks.format.is_upgrading() {
+        rsm.submit_during_upgrade(patience, Operation { id: ids.next(), request }, then);
+        return None;
+    }
+    Some((request, then))
+}
+
+/// Decodes the command at `index`. If it announces a release instead, this executes the
+/// announcement and returns `None`.
+#[inline]
+pub(crate) fn operation_in<M: StateMachine>(
+    shared: &Shared<M>,
+    index: Index,
+    command: &[u8],
+) -> Result<Option<Operation<M::Request>>, String> {
+    if shared.hooks.format.is_announcement(command) {
+        return shared.execute_announcement(index, command).map(|()| None);
+    }
+    shared.hooks.format.decode(command).map(Some)
+}
+
+/// Encodes the machine, which has executed `index`. Returns `None` if a background task does so
+/// from a copy, or if the snapshot could not be read back and so must not replace the log.
+pub(crate) fn snapshot<M: StateMachine>(shared: &Arc<Shared<M>>, index: Index) -> Option<Vec<u8>> {
+    let machine = shared.machine.lock();
+    if let Some(copy) = machine.copy_to_save() {
+        drop(machine);
+        copies::save(shared, index, copy);
+        return None;
+    }
+    let Hooks { format, read_back, .. } = &shared.hooks;
+    read_back.allows_snapshot(&*machine, false).then(|| format.snapshot(&machine))
+}
