@@ -7,7 +7,7 @@ use std::time::Duration;
 use labgob::{Fingerprint, NO_LIMIT, NewFields};
 use labrpc::Responder;
 use rsm::exactly_once::{Answer, Call, CallError, Clerk, Numbered, Open, Server, Service};
-use rsm::sessions::{Client, Sessions, Stamp};
+use rsm::sessions::{Client, RequestId, Sessions, Stamp};
 use rsm::{Snapshot, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -109,11 +109,31 @@ fn only_an_early_clerk_gets_shallow_replies() {
     });
 }
 
+/// Clerks and servers of released builds agree on this number, so it must never change.
+const LAST_SHALLOW: u64 = 0x8000_0000_0000_0000;
+
+#[test]
+fn request_numbers_above_2_to_the_63_ask_for_full_fingerprints() {
+    for_seeds(1, |_| {
+        let single = Single::new();
+        single.restart::<Store<u8>>();
+        let (end, mut client) = (single.ends().remove(0), Client::new());
+        let mut is_shallow = |number| {
+            let id = RequestId { number, ..client.next_request() };
+            end.call::<Call<Renamed>>(&Numbered { id, request: map(7) }).is_ok()
+        };
+        assert!(is_shallow(LAST_SHALLOW));
+        assert!(!is_shallow(LAST_SHALLOW + 1));
+        single.end();
+    });
+}
+
 #[test]
 fn a_clerk_reads_the_replies_of_an_early_server() {
     for_seeds(1, |_| {
         let cluster = Cluster::new(ClusterOptions::new(1), |_| {
             let answer = |args: Numbered<_>, caller: Responder<Call<Store<u8>>>| {
+                assert_eq!(args.id.number, LAST_SHALLOW + 1, "a new clerk's first number");
                 let shallow = Fingerprint::shallow_of::<Answer<BTreeMap<Name, u8>>>().unwrap();
                 caller.respond_as(&Answer::Done(args.request), shallow);
             };

@@ -4,8 +4,8 @@
 //! cover `T`. Their clerks read no other one, and would report an executed request as rejected. So
 //! a server writes the full fingerprint only for a clerk that is known to read it.
 //!
-//! Early servers refuse a further field in a request, but accept any first number. So the number
-//! marks the clerk:
+//! Early servers reject a request with an additional field, but accept any first request number, so
+//! a clerk uses that number to signal its build:
 //!
 //! | clerk | numbers of its requests | reply of today's server | of an early server |
 //! |---|---|---|---|
@@ -20,8 +20,11 @@ use labrpc::Responder;
 use super::{Answer, Call, Service};
 use crate::sessions::{Client, RequestId};
 
-/// Requests with larger numbers get replies with the full fingerprint. At a request in each
+/// Requests with larger numbers get replies with the full fingerprint. At one request per
 /// nanosecond, a clerk that counts from 1 would need 292 years to get here.
+///
+/// **This number is part of the wire protocol and must never change**, because released clerks and
+/// servers rely on it. `tests/lab-extensions/early_builds.rs` pins it for both sides.
 const FULL_AFTER: u64 = 1 << 63;
 
 /// The session of a new clerk.
@@ -29,7 +32,7 @@ pub(super) fn client<M: Service>() -> Client {
     Client::counting_after(Fingerprint::shallow_of::<Answer<M::Reply>>().map_or(0, |_| FULL_AFTER))
 }
 
-/// The right to answer one request.
+/// Answers one request, with the fingerprint that its clerk can read.
 pub(crate) struct Caller<M: Service> {
     responder: Responder<Call<M>>,
     /// The fingerprint that the clerk reads, if the reply has two.
