@@ -20,6 +20,7 @@ pub(crate) fn evidence(outcome: &Outcome) -> Option<Evidence> {
     evidence.rule = breach.and_then(|breach| breach.cause.clone());
     if let Some(finding) = record.notes.first() {
         (evidence.rule, evidence.steps) = (Some(finding.rule.to_owned()), finding.steps.clone());
+        evidence.argument.clone_from(&finding.argument);
     }
     evidence.has_waited = record.has_waited;
     evidence.is_over_time = outcome.kind == Some(FailureKind::TimeLimit);

@@ -30,6 +30,7 @@ pub struct Finding {
     pub(crate) seen_at: Duration,
     pub(crate) hint: Option<String>,
     pub(crate) steps: Vec<Step>,
+    pub(crate) argument: Option<String>,
     scenario: Option<String>,
     pub(crate) lists_tasks: bool,
 }
@@ -46,6 +47,7 @@ impl Finding {
             seen_at: Duration::ZERO,
             hint: None,
             steps: Vec::new(),
+            argument: None,
             scenario: None,
             lists_tasks: false,
         }
@@ -78,6 +80,15 @@ impl Finding {
     ) -> Finding {
         let nodes = nodes.into_iter().map(|node| node.to_string()).collect();
         self.steps.push(Step::new(nanos(time), nodes, text.into()));
+        self
+    }
+
+    /// Adds RPCs to the [steps](Finding::step), if there is room: the last answered call of each
+    /// method whose request has this field with this value, such as `shard: 5`. Only clients with a
+    /// role count, such as a controller.
+    #[doc(hidden)]
+    pub fn calls_with(mut self, field: &str, value: impl fmt::Display) -> Finding {
+        self.argument = Some(format!("{field}: {value}"));
         self
     }
 

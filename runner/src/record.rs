@@ -138,6 +138,12 @@ impl Run {
         }
     }
 
+    /// Whether a broken rule has been recorded.
+    #[doc(hidden)]
+    pub fn has_finding(&self) -> bool {
+        self.record.lock().notes.first().is_some()
+    }
+
     /// Adds a guess at the cause to the report, if the run fails. A run keeps four hints.
     pub fn hint(&self, guess: String) {
         self.record.lock().notes.add_hint(guess);

@@ -55,6 +55,15 @@ impl Findings {
         self.0.hint(guess.into());
     }
 
+    /// Like [`hint`](Findings::hint), for a guess from a symptom such as a lack of progress. It is
+    /// left out if a rule is already known to be broken, because anything may follow from that.
+    #[doc(hidden)]
+    pub fn hint_unless_explained(&self, guess: impl Into<String>) {
+        if !self.0.has_finding() {
+            self.hint(guess);
+        }
+    }
+
     /// Records that a configuration has become the current one, for the log and the page. `owners`
     /// has the group of each shard in order, or `None` for a shard without an owner.
     pub fn configuration(&self, number: u64, owners: impl IntoIterator<Item = Option<u64>>) {

@@ -72,17 +72,21 @@ impl Fixture {
     pub fn why_not_applied(&self, command: &Cmd, tried: &[(u64, u64)]) -> String {
         let situation = self.group().situation();
         let Some(leader) = self.leader_now() else { return situation };
-        let (Some(&(first, first_term)), Some(&(last, _))) = (tried.first(), tried.last()) else {
+        let (Some(&(first, first_term)), Some(&(last, last_term))) = (tried.first(), tried.last())
+        else {
             return format!("S{leader} leads, but `propose` rejects the command");
         };
         let before = first.saturating_sub(1);
-        let terms = self.peers.state(leader).map_or(0, |(term, _)| term.saturating_sub(first_term));
+        let term = self.peers.state(leader).map_or(0, |(term, _)| term);
+        let terms = term.saturating_sub(first_term);
+        // Terms also jump when a partition heals, so they alone say nothing about heartbeats.
+        let has_kept_its_leader = term == last_term;
         if self.peers.committed(before).1.as_ref() == Some(command) {
             format!(
                 "`propose` gave index {first} for the command that is applied at index {before}"
             )
-        } else if terms > 5 && self.cluster.is_reliable() {
-            Findings::of_run().hint(
+        } else if terms > 5 && !has_kept_its_leader && self.cluster.is_reliable() {
+            Findings::of_run().hint_unless_explained(
                 "does the leader send heartbeats to all servers, and does each one restart their \
                  timers (§5.2)?",
             );
@@ -99,7 +103,7 @@ impl Fixture {
         let stuck = self.leader_now().and_then(|leader| self.stuck_at(leader, index, command));
         if let Some((fact, hint)) = stuck {
             text += &format!(", {fact}");
-            Findings::of_run().hint(hint);
+            Findings::of_run().hint_unless_explained(hint);
         }
         text
     }

@@ -84,6 +84,7 @@ fn the_first_finding_leads_the_report_and_the_kind_of_failure_stays() {
         findings.record(Finding::new("order", "S1 skips 5"));
         findings.record(Finding::new("once", "S2 repeats 6"));
         findings.hint("is it saved?");
+        findings.hint_unless_explained("is it sent?");
         fatal!("the count is 3\nhint: is it counted?");
     });
     assert_eq!(outcome.kind, Some(FailureKind::TaskPanic));

@@ -124,6 +124,36 @@ impl Draft<'_> {
         self.group = self.group.or(timeline.group_of(lane));
     }
 
+    /// For each method, the last answered request with `argument` that a client with a role has
+    /// sent since the story began.
+    pub(super) fn calls_with(&mut self, argument: &str) {
+        let (timeline, span) = (self.timeline, self.start()..=self.end);
+        let mut last = BTreeMap::new();
+        for call in timeline.calls.iter().filter(|it| it.end == End::Answered) {
+            let Ok(from) = usize::try_from(call.from) else { continue };
+            if span.contains(&call.sent)
+                && timeline.members.has_role(&timeline.lanes.texts[from])
+                && timeline.request_of(call).split(['{', ',', '}']).any(|it| it.trim() == argument)
+            {
+                last.insert(call.method, (from, call));
+            }
+        }
+        let mut last: Vec<_> = last.into_values().collect();
+        last.sort_by_key(|(_, call)| call.sent);
+        for (nth, (from, call)) in last.into_iter().enumerate() {
+            let state =
+                usize::try_from(call.to).ok().and_then(|to| timeline.state_at(to, call.sent));
+            let role = state.map_or(String::new(), |it| format!(" ({})", it.state.role.word()));
+            let (to, request) = (timeline.name(call.to), shortened(&timeline.request_of(call)));
+            let reply = timeline.reply_of(call);
+            let reply = shortened(reply.split_once(": ").map_or(&reply, |(_method, text)| text));
+            // The first calls of a move carry its data, and the later ones only clean up.
+            let weight = if nth < 2 { Helpful } else { Background };
+            let text = format!("sends {to}{role} {request}; the reply is {reply}");
+            self.add_call(weight, call.sent, from, call, &text);
+        }
+    }
+
     /// The last restart of a server, if it is not earlier than `since`.
     pub(super) fn restart(&mut self, weight: Weight, lane: usize, since: u64) {
         let timeline = self.timeline;
@@ -220,5 +250,14 @@ impl Draft<'_> {
         {
             self.propose(Helpful, self.step(t, &[], format!("a fault {verb}: {}", fault.text)));
         }
+    }
+}
+
+/// The beginning of a message, so that a request and its reply fit into one step.
+fn shortened(message: &str) -> String {
+    const LENGTH: usize = 70;
+    match message.char_indices().nth(LENGTH) {
+        Some((at, _)) => format!("{}…", &message[..at]),
+        None => message.to_owned(),
     }
 }

@@ -77,6 +77,8 @@ pub struct Evidence {
     /// The name of the broken rule, if the check has one.
     pub rule: Option<String>,
     pub steps: Vec<Step>,
+    /// A field and its value, such as `shard: 5`. Requests that have it may become steps, too.
+    pub argument: Option<String>,
     /// The run has failed because a clerk got no answer.
     pub has_waited: bool,
     /// The run has reached its time limit.
@@ -150,6 +152,9 @@ impl Timeline {
             draft.violation(violation.lane, &violation.rule, violation.index);
         } else if !evidence.steps.is_empty() {
             draft.given(&evidence.steps, &lanes);
+            if let Some(argument) = &evidence.argument {
+                draft.calls_with(argument);
+            }
         } else if rule.is_none() && self.ops.iter().any(|op| op.marked) {
             draft.contradiction();
         } else {

@@ -31,6 +31,9 @@ impl Draft<'_> {
             None => self.elections(&servers, &[Background]),
         }
         self.recovery(Helpful, lane, if index.is_some() || is_election { self.start() } else { 0 });
+        if let Some(index) = index {
+            self.own_snapshot(lane, index);
+        }
         (self.group, self.index) = (group.filter(|_| rule != "election safety"), index);
         let (name, term) =
             (timeline.short(lane), timeline.state_at(lane, self.end).map(|it| it.state.term));
@@ -43,6 +46,30 @@ impl Draft<'_> {
             (None, _) => format!("{name} violates the rule \"{rule}\""),
         };
         self.last = Some(self.step(self.end, &[lane], text));
+    }
+
+    /// The last snapshot of a server, if it has taken it itself since the story began, and if it
+    /// covers `index` or ends just before it.
+    fn own_snapshot(&mut self, lane: usize, index: u64) {
+        let (timeline, since) = (self.timeline, self.start());
+        // After these, a new snapshot may be the leader's or the one from the disk.
+        let is_sent_one = timeline.calls.iter().any(|call| {
+            call.to == lane as i64
+                && timeline.methods.texts[call.method].contains("Snapshot")
+                && call.arrived.is_some_and(|t| (since..=self.end).contains(&t))
+        });
+        let replaced = timeline.last_mark(lane, self.end, &[Mark::Install, Mark::Start]);
+        if is_sent_one || replaced.is_some_and(|(t, ..)| t >= since) {
+            return;
+        }
+        let base = timeline.state_at(lane, self.end).map_or(0, |it| it.state.base.index);
+        let states = timeline.states_until(self.end).iter().rev().filter(|it| it.lane == lane);
+        let first = states.take_while(|it| it.state.base.index == base).last();
+        if let Some(first) =
+            first.filter(|it| base > 0 && index.saturating_sub(1) <= base && it.t >= since)
+        {
+            self.add(Helpful, first.t, lane, &format!("has taken a snapshot up to {base}"));
+        }
     }
 
     /// The leaders of the culprit's term, second votes in it, and restarts that may explain them.

@@ -1,6 +1,6 @@
 use events::raft::Role::{Candidate, Follower, Leader};
 use events::raft::{State, What};
-use events::{Cluster, Fault, Member, Operation};
+use events::{Cluster, Fault, Member, Operation, Rpc, rpc};
 
 use super::*;
 use crate::Failure;
@@ -152,4 +152,50 @@ fn without_evidence_the_latest_events_are_not_called_a_cause() {
     let stuck = (1, "S1 has a log up to 1@T1 with commit index 1, and gets no further");
     assert!(steps(&explanation).contains(&stuck), "{explanation:?}");
     assert!(explain(synthetic::Run::new(2), Run::default(), &Evidence::default()).story.is_none());
+}
+
+#[test]
+fn a_snapshot_next_to_the_violated_index_is_a_step() {
+    let story = |index| {
+        let mut events = synthetic::Run::new(1);
+        events.log(SECOND, 0, (Leader, 1), 0, &[1, 1, 1, 1], 4);
+        events.log(2 * SECOND, 0, (Leader, 1), 2, &[1, 1], 4);
+        violation(events, 0, "monotonic state", Some(index))
+    };
+    let snapshot = (2, "S0 has taken a snapshot up to 2");
+    assert!(steps(&story(3)).contains(&snapshot), "{:?}", story(3));
+    assert!(!steps(&story(4)).contains(&snapshot), "{:?}", story(4));
+}
+
+#[test]
+fn a_controllers_last_call_about_the_shard_is_a_step() {
+    let mut events = synthetic::Run::new(3);
+    events.add(0, "test", 0, Cluster::Named { node: events.node(0), name: "mover".to_owned() });
+    // Only the second call counts: the third is about another shard, and the fourth has no role.
+    for (call, from, shard) in [(2, 0, 1), (3, 0, 1), (4, 0, 11), (5, 2, 1)] {
+        let sent = rpc::What::Sent {
+            from: events.node(from).into(),
+            to: Some(events.node(1).into()),
+            service: "KV".into(),
+            method: "Freeze".into(),
+            bytes: 1,
+            fate: rpc::Fate::Delivered,
+        };
+        let request = rpc::What::Request { text: format!("{{shard: {shard}}}") };
+        let reply = rpc::What::Reply { text: format!("{{keys: {call}}}") };
+        for what in [sent, request, reply, rpc::What::Answered { bytes: 1 }] {
+            events.add(call * SECOND, "test", 0, Rpc { call, what });
+        }
+    }
+    let evidence = Evidence {
+        steps: vec![Step::new(SECOND, Vec::new(), "a move begins".to_owned())],
+        argument: Some("shard: 1".to_owned()),
+        ..Evidence::default()
+    };
+    let expected = [
+        (1, "a move begins"),
+        (3, "mover sends S1 Freeze {shard: 1}; the reply is {keys: 3}"),
+        (10, "the test fails"),
+    ];
+    assert_eq!(steps(&explain(events, Run::default(), &evidence)), expected);
 }

@@ -106,6 +106,7 @@ impl Facts {
         shard: ShardId,
         (num, from, to): (u64, u64, u64),
     ) -> Finding {
+        finding = finding.calls_with("shard", shard);
         if let Some(proposed) = self.proposed.get(&num) {
             let text = format!("a controller begins to move shard {shard} from G{from} to G{to}");
             finding = finding.step(proposed.since, [STORE_SERVER], text);
@@ -192,6 +193,9 @@ impl Facts {
         };
         let began = moved.and_then(|(num, ..)| self.proposed.get(&num)).map(|it| it.since);
         let (restart, about_restart) = self.restart(now.server, before.returned);
+        let has_overlapped = before.is_write && began.is_some_and(|began| began <= before.returned);
+        // A late Put does not explain why the earlier versions of its key are gone as well.
+        let is_all_lost = new.version == 0 && old.version > 1;
         let hint = if old.value == new.value && new.version > 0 {
             Some("the value is there with another version: do versions move with the values?")
         } else if rule == FORMER {
@@ -201,7 +205,7 @@ impl Facts {
             )
         } else if about_restart.is_some() {
             about_restart
-        } else if before.is_write && began.is_some_and(|began| began <= before.returned) {
+        } else if has_overlapped && !is_all_lost {
             Some("the Put overlapped the move: can it be executed after the data was handed over?")
         } else {
             None
