@@ -313,6 +313,17 @@ impl Peers {
         Ok(Some((raft, last, snapshot)))
     }
 
+    /// Makes the service of a running peer take a snapshot now. Returns its last index.
+    pub fn take_snapshot(&self, i: usize) -> u64 {
+        let (raft, snapshot) = {
+            let peer = &self.list.lock()[i];
+            (peer.raft.clone(), Snapshot { last: peer.last_applied, commands: peer.log.clone() })
+        };
+        let bytes = labgob::encode(&snapshot).expect("a snapshot can be encoded");
+        raft.expect("the peer is running").snapshot(Index::new(snapshot.last), bytes);
+        snapshot.last
+    }
+
     /// Whether a running peer is a candidate.
     pub fn is_candidate(&self, i: usize) -> bool {
         self.raft(i).is_some_and(|raft| raft.state().role == Role::Candidate)

@@ -3,6 +3,7 @@
 
 mod crashes_5b;
 mod moves_5a;
+mod new_groups_5a;
 mod repeated_5a;
 mod rivals_5c;
 mod scope_5a;

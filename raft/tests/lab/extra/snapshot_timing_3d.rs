@@ -1,0 +1,103 @@
+//! Part 3D: a server's state changes while a snapshot is being taken or sent.
+
+use labrpc::LinkFaults;
+use raft::Tuning;
+use tester::{ClusterOptions, lab_test};
+
+use crate::harness::{Fixture, ms, random_command};
+use crate::servers::SNAPSHOT_INTERVAL;
+
+/// Three servers without pre-vote, which would keep an isolated server from changing its term.
+fn three_servers(title: &str) -> Fixture {
+    let f = Fixture::with_options(title, ClusterOptions::new(3).tuning(Tuning::paper()), 3, true);
+    // Calls over a cut link fail soon, so that a limit on open calls holds up no request.
+    f.cluster.set_long_delays(false);
+    f
+}
+
+/// An isolated server takes a snapshot of its whole log after its term has risen. Its log is no
+/// more up to date than before, so it must not be elected (§5.4.1, §7). Catches: a snapshot that
+/// gets the server's current term instead of the term of its last entry.
+///
+/// ```text
+///   index      1   2   3
+///   isolated   [ snapshot, T1 ]    a candidate in T5
+///   others     T1  T1  T1          entry 3 is committed
+/// ```
+#[test]
+fn a_snapshot_has_the_term_of_its_last_entry_3d() {
+    lab_test!(|| {
+        let f = three_servers("Test (3D): a snapshot in a later term");
+        let term = |i: usize| f.peers.state(i % 3).map_or(0, |(term, _)| term);
+        (0..2).for_each(|_| _ = f.one(&random_command(), 3, true));
+        let isolated = (f.leader() + 1) % 3;
+        f.split(&[&[isolated], &[(isolated + 1) % 3, (isolated + 2) % 3]]);
+        f.cut(isolated);
+        let missed = f.one(&random_command(), 2, true);
+        let newest = term(isolated + 1).max(term(isolated + 2));
+        // A Raft that always uses pre-vote stays in its term, and passes.
+        let _ = (0..3).find_map(|_| f.soon(|| term(isolated) > newest));
+        let (taken_in, last) = (term(isolated), f.peers.take_snapshot(isolated));
+
+        // It can ask for votes, but no leader can send it the entry that it lacks.
+        (1..3).for_each(|i| f.set_requests(isolated, isolated + i, true));
+        f.join(isolated);
+        let leads = || f.peers.state(isolated).is_some_and(|(term, leads)| leads && term > newest);
+        assert!(
+            (0..3).find_map(|_| f.soon(leads)).is_none(),
+            "S{isolated} is elected without the committed entry {missed}, after it has taken a \
+             snapshot up to {last} in T{taken_in} (§5.4.1)\n\
+             hint: if a log ends with its snapshot, does RequestVote carry the term of the \
+             snapshot's last entry (§7)?"
+        );
+        f.split(&[&[0, 1, 2]]);
+        f.one(&random_command(), 3, true);
+        f.finish();
+    });
+}
+
+/// The leader takes another snapshot before the reply to its InstallSnapshot arrives. That reply
+/// confirms only the older snapshot, so the follower still needs the newer one. Catches: a
+/// matchIndex that is set from the leader's present snapshot instead of from the request.
+#[test]
+fn a_reply_confirms_only_the_snapshot_that_was_sent_3d() {
+    lab_test!(|| {
+        let f = three_servers("Test (3D): a newer snapshot before the reply");
+        f.attempts(2, |f| {
+            let leader = f.leader();
+            let follower = (leader + 1) % 3;
+            f.set_clock_rate(follower, 20); // an election would reset the leader's matchIndex
+            let done = overtake_a_reply(f, leader, follower);
+            f.set_requests(leader, follower, true);
+            labrt::sleep(ms(200)); // for a heartbeat to restart its timer
+            f.set_clock_rate(follower, 100);
+            done
+        });
+        f.finish();
+    });
+}
+
+/// `None` if the leader changes, or if a step takes too long.
+fn overtake_a_reply(f: &Fixture, leader: usize, follower: usize) -> Option<()> {
+    f.set_requests(leader, follower, false);
+    let older = commit_up_to_a_snapshot(f, leader)?;
+    let slow = LinkFaults { latency: ms(200), ..LinkFaults::default() };
+    f.set_link(leader, follower, slow.clone());
+    f.soon(|| f.peers.last_applied(follower) >= older)?;
+    // The reply is now in flight, and no request with the newer snapshot gets through.
+    f.set_link(leader, follower, LinkFaults { cut_requests: true, ..slow });
+    commit_up_to_a_snapshot(f, leader)?;
+    labrt::sleep(ms(400)); // for all replies to arrive
+    Some(())
+}
+
+/// Proposes commands up to the index of the next snapshot, and returns that index once the leader
+/// has applied it.
+fn commit_up_to_a_snapshot(f: &Fixture, leader: usize) -> Option<u64> {
+    let proposed = (0..SNAPSHOT_INTERVAL).map_while(|_| f.start(leader, &random_command()));
+    let last =
+        proposed.map(|(index, _)| index).find(|it| (it + 1).is_multiple_of(SNAPSHOT_INTERVAL))?;
+    f.soon(|| f.peers.last_applied(leader) >= last)?;
+    labrt::sleep(ms(20)); // for its service to take the snapshot
+    Some(last)
+}
