@@ -88,10 +88,14 @@ pub struct Group {
 
 impl Group {
     pub fn start(title: &str) -> Group {
+        Group::with_tuning(title, Tuning::default())
+    }
+
+    pub fn with_tuning(title: &str, tuning: Tuning) -> Group {
         crate::rules::check_run();
         let servers: Servers = Arc::new(Mutex::new((0..SERVERS).map(|_| None).collect()));
         let started = Arc::clone(&servers);
-        let options = ClusterOptions::new(SERVERS).tuning(Tuning::default());
+        let options = ClusterOptions::new(SERVERS).tuning(tuning);
         let cluster = Cluster::new(options, move |setup| launch(setup, &started));
         cluster.begin(title);
         Group { cluster, servers, committed: Arc::default() }

@@ -20,7 +20,9 @@ mod queries;
 mod reads;
 mod releases;
 mod seeds;
+mod shared_clerk;
 mod single;
+mod slow_copy;
 mod stored_types;
 mod upgrade;
 

@@ -1,0 +1,154 @@
+//! A snapshot whose write is slow must not replace a newer one on the disk. The log has been
+//! trimmed up to the newer one by then, so the entries between the two would be lost.
+//!
+//! The server under test is a follower, and the test plays its leader.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use labrpc::{ClientEnd, Network, Server};
+use labrt::channel::Receiver;
+use labrt::{Content, Medium, Persister, Write, WriteError, sleep};
+use raft::messages::{AppendEntriesArgs, InstallSnapshotArgs};
+use raft::types::{Entry, LogPosition, Snapshot};
+use raft::{AppendEntries, ApplyMsg, Index, InstallSnapshot, Options, Raft, Term, Tuning};
+use tester::{assert_eq, lab_test};
+
+use crate::group::{calm, id};
+
+/// The snapshot up to this index takes [`SLOW_WRITE`] to write. All other writes are fast.
+const SLOW: u64 = 10;
+const SLOW_WRITE: Duration = Duration::from_secs(1);
+const TERM: Term = Term::new(1);
+
+fn state_at(index: u64) -> Vec<u8> {
+    format!("the state up to {index}").into_bytes()
+}
+
+/// Keeps what is written on a second disk in memory, from which a server can restart.
+struct Disk(Persister);
+
+impl Medium for Disk {
+    fn write(&self, write: &Write) -> Result<(), WriteError> {
+        let is_slow = write.snapshot.as_ref().is_some_and(|it| *it.data == state_at(SLOW));
+        sleep(if is_slow { SLOW_WRITE } else { Duration::from_millis(1) });
+        self.0.write(write.clone())
+    }
+}
+
+struct Follower {
+    raft: Raft,
+    _applied: Receiver<ApplyMsg>,
+    disk: Persister,
+    end: ClientEnd,
+    _network: Network,
+}
+
+impl Follower {
+    fn new() -> Follower {
+        Follower::start(Persister::new())
+    }
+
+    fn start(disk: Persister) -> Follower {
+        let records = disk.records().iter().map(|record| Arc::from(&record[..])).collect();
+        let content = Content { header: disk.header(), records, snapshot: disk.stored_snapshot() };
+        let persister = Persister::on(Box::new(Disk(disk.clone())), content);
+        let network = Network::new();
+        let peers = ["0", "1", "2"].map(|name| network.make_end(name).unwrap()).to_vec();
+        let mut tuning = Tuning::paper();
+        // The test sends no heartbeats.
+        (tuning.timing.election_min, tuning.timing.election_max) = (60_000, 61_000);
+        let options = Options { peers, me: 0, persister, tuning };
+        let (raft, _applied) = Raft::start(options).unwrap_or_else(|error| panic!("{error}"));
+        network.add_server("follower", Server::new().add(raft.service()));
+        let end = network.make_end("leader").unwrap();
+        network.connect("leader", "follower").unwrap();
+        network.enable("leader", true).unwrap();
+        Follower { raft, _applied, disk, end, _network: network }
+    }
+
+    /// Sends and commits the entries after `prev` up to `last`. Does not wait for the disk.
+    fn append(&self, prev: u64, last: u64) {
+        let term = if prev == 0 { Term::ZERO } else { TERM };
+        let args = AppendEntriesArgs {
+            term: TERM,
+            leader: id(1),
+            prev: LogPosition { index: Index::new(prev), term },
+            entries: (prev..last).map(|_| Entry { term: TERM, command: "x".into() }).collect(),
+            leader_commit: Index::new(last),
+            refill: None,
+        };
+        self.end.call_then::<AppendEntries>(&args, drop);
+        sleep(Duration::from_millis(50));
+    }
+
+    /// Sends the leader's snapshot once. Does not wait for the disk.
+    fn install(&self, index: u64) {
+        let (last, data) = (LogPosition { index: Index::new(index), term: TERM }, state_at(index));
+        let checksum = crc32fast::hash(&data);
+        let snapshot = Snapshot::new(last, Arc::new(data), checksum);
+        let args = InstallSnapshotArgs { term: TERM, leader: id(1), snapshot };
+        self.end.call_then::<InstallSnapshot>(&args, drop);
+        sleep(Duration::from_millis(50));
+    }
+
+    /// Takes the service's own snapshot. Does not wait for the disk.
+    fn take_snapshot(&self, index: u64) {
+        self.raft.snapshot(Index::new(index), state_at(index));
+        sleep(Duration::from_millis(50));
+    }
+
+    /// Waits for all writes. The server must then restart from the snapshot up to `index`.
+    #[track_caller]
+    fn assert_restarts_from(self, index: u64) {
+        sleep(2 * SLOW_WRITE);
+        self.raft.kill();
+        assert_eq!(
+            String::from_utf8_lossy(&self.disk.read_snapshot()),
+            String::from_utf8_lossy(&state_at(index)),
+            "an older snapshot has replaced a newer one on the disk"
+        );
+        let restarted = Follower::start(self.disk.copy());
+        assert_eq!(restarted.raft.inspect(|node| node.base().index), Index::new(index));
+        restarted.raft.kill();
+    }
+}
+
+#[test]
+fn a_slow_own_snapshot_does_not_replace_the_leaders() {
+    lab_test!(calm(), || {
+        let follower = Follower::new();
+        follower.append(0, 20);
+        follower.take_snapshot(SLOW);
+        follower.install(30);
+        sleep(SLOW_WRITE);
+        follower.install(30); // the leader retries, because the follower may have been busy
+        follower.assert_restarts_from(30);
+    });
+}
+
+#[test]
+fn a_slow_snapshot_of_the_leader_does_not_replace_an_own_one() {
+    lab_test!(calm(), || {
+        let follower = Follower::new();
+        follower.install(SLOW);
+        follower.append(SLOW, 20);
+        follower.take_snapshot(20);
+        follower.assert_restarts_from(20);
+    });
+}
+
+/// A service that encodes its snapshots on several tasks may deliver them in any order.
+#[test]
+fn the_newest_own_snapshot_stays() {
+    lab_test!(calm(), || {
+        let follower = Follower::new();
+        follower.append(0, 20);
+        for index in [SLOW, 18, 15] {
+            follower.take_snapshot(index);
+        }
+        sleep(SLOW_WRITE);
+        follower.take_snapshot(12);
+        follower.assert_restarts_from(18);
+    });
+}
