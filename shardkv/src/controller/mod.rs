@@ -360,17 +360,21 @@ impl ShardController {
     /// that does not answer stays in the record for the next change. The entry of a group that has
     /// left is removed after some changes; if the group joins again, [`Record::advance`] adds a
     /// new entry.
+    ///
+    /// A group is identified by its gid together with its servers, because the gid of a group that
+    /// has left may join again with other servers.
     fn sweep(&self, record: Record) -> Result<(), ControllerError> {
         if record.garbage.is_empty() {
             return Ok(());
         }
         let (mut done, mut silent) = (Vec::new(), Vec::new());
         for garbage in record.garbage {
-            let has_left = !record.current.groups().contains_key(&garbage.gid);
+            let group = (garbage.gid, garbage.servers.clone());
+            let has_left = record.current.groups().get(&garbage.gid) != Some(&garbage.servers);
             let patience = if has_left { DEPARTED_DELETE_LIMIT } else { DELETE_LIMIT };
-            let deleted = !silent.contains(&garbage.gid) && self.delete(&garbage, patience);
+            let deleted = !silent.contains(&group) && self.delete(&garbage, patience);
             if !deleted {
-                silent.push(garbage.gid);
+                silent.push(group);
             }
             let age = record.current.num().get().saturating_sub(garbage.num.get());
             if deleted || (has_left && age >= SWEEPS_AFTER_LEAVING) {
@@ -409,6 +413,16 @@ struct Step<'a, 'c> {
 
 type Done<R = ()> = Result<Option<R>, ControllerError>;
 
+/// Where the data of a moving shard comes from.
+enum Source {
+    /// Its present group, which has frozen it.
+    Group,
+    /// The shard had no group, so it starts empty.
+    Unassigned,
+    /// Its group has lost it, and the operator has accepted the loss.
+    Lost,
+}
+
 impl Step<'_, '_> {
     /// Waits until all groups of the change have answered.
     fn ask_all(&mut self) -> Done {
@@ -432,11 +446,10 @@ impl Step<'_, '_> {
         }
     }
 
-    /// Freezes a shard in its present group. If there is no data to copy, because the shard had no
-    /// group or its data is lost, returns its only chunk.
-    fn freeze(&mut self, Move { shard, from, .. }: Move) -> Done<Option<Chunk>> {
+    /// Freezes a shard in its present group, if there is one that still has it.
+    fn freeze(&mut self, Move { shard, from, .. }: Move) -> Done<Source> {
         let Some(names) = self.record.current.groups().get(&from) else {
-            return Ok(Some(Some(Chunk::empty())));
+            return Ok(Some(Source::Unassigned));
         };
         let num = self.next.config.num();
         match self
@@ -444,9 +457,9 @@ impl Step<'_, '_> {
         {
             Err(ControllerError::Refused { gid, shard, .. }) if self.next.lost.contains(&gid) => {
                 warn!(target: "shardkv", "shard {shard} begins anew: group {gid} has lost it");
-                Ok(Some(Some(Chunk::lost())))
+                Ok(Some(Source::Lost))
             }
-            frozen => Ok(frozen?.map(|()| None)),
+            frozen => Ok(frozen?.map(|()| Source::Group)),
         }
     }
 
@@ -454,14 +467,15 @@ impl Step<'_, '_> {
     fn move_all(&mut self) -> Done {
         let (old, new) = (&self.record.current, &self.next.config);
         for step in moves(old, new) {
-            let Some(mut only) = self.freeze(step)? else { return Ok(None) };
+            let Some(source) = self.freeze(step)? else { return Ok(None) };
             let Some(to) = new.groups().get(&step.to) else { continue };
             let (shard, num) = (step.shard, new.num());
             let (mut number, mut after) = (0, None);
             loop {
-                let chunk = match only.take() {
-                    Some(only) => only,
-                    None => {
+                let chunk = match source {
+                    Source::Unassigned => Chunk::empty(),
+                    Source::Lost => Chunk::lost(),
+                    Source::Group => {
                         let from = &old.groups()[&step.from];
                         let args = CopyArgs { shard, num, number, after: after.take() };
                         let copy = |clerk: &GroupClerk| copy_chunk(clerk, &args);
