@@ -1,6 +1,8 @@
 //! Mistakes of operators, and the ways to correct them: groups that do not exist, changes that must
 //! be withdrawn, groups that have lost their disks.
 
+mod interrupted;
+
 use std::time::Duration;
 
 use kvapi::{Clerk as _, Version};
