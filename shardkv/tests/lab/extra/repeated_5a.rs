@@ -65,3 +65,36 @@ fn a_put_outlives_its_leader_5a() {
         stage.s.finish();
     });
 }
+
+/// Catches the same mistake on a Raft with pre-vote, where a follower that returns does not depose
+/// its leader. Here both followers store the Put, and then stop hearing from the leader. The clocks
+/// of the group run fast, so that the election ends before the clerk would time out.
+#[test]
+fn a_put_outlives_an_election_5a() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5A): a Put outlives an election ...");
+        let gid = stage.owner(MOVING);
+        let group = stage.s.kv.cluster().group(gid);
+        let set_clocks = |percent| (0..SERVERS).for_each(|i| group.node(i).set_clock_rate(percent));
+        for _ in 0..3 {
+            let put = stage.held_put(1);
+            set_clocks(400);
+            labrt::sleep(4 * A_WHILE); // timers that were set at the normal rate expire
+            let leader = stage.leader(gid).index;
+            let set_links = |faults: LinkFaults| {
+                let followers = (0..SERVERS).filter(|i| *i != leader);
+                followers.for_each(|follower| group.set_link(leader, follower, faults.clone()));
+            };
+            set_links(LinkFaults { cut_replies: true, ..LinkFaults::default() });
+            put.line.open();
+            labrt::sleep(A_WHILE / 6);
+            set_links(LinkFaults { cut_requests: true, ..LinkFaults::default() });
+            labrt::sleep(2 * A_WHILE);
+            set_links(LinkFaults::default());
+            set_clocks(100);
+            stage.wait(put);
+            stage.check();
+        }
+        stage.s.finish();
+    });
+}
