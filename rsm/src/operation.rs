@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use labgob::NO_LIMIT;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -19,12 +20,12 @@ pub(crate) struct Operation<R> {
 impl<R: Serialize + DeserializeOwned + 'static> Operation<R> {
     /// The command that Raft replicates. Its size is checked when it is proposed.
     pub(crate) fn encode(&self) -> Result<Vec<u8>, labgob::Error> {
-        labgob::encode_with_limit(self, labgob::NO_LIMIT)
+        labgob::encode_with_limit(self, NO_LIMIT)
     }
 
     /// The operation in a committed command.
     pub(crate) fn decode(command: &[u8]) -> Result<Operation<R>, String> {
-        let decoded = labgob::Decoder::with_limit(command, labgob::NO_LIMIT).decode();
+        let decoded = labgob::Decoder::with_limit(command, NO_LIMIT).decode();
         decoded.map_err(|problem| format!("it is not an operation of this machine: {problem}"))
     }
 }
