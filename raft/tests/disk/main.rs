@@ -300,7 +300,7 @@ fn a_truncated_record_is_noticed() {
     let mut records = disk.records();
     records[8] = records[8][..records[8].len() - 1].into();
     let why = refusal(&with_records(&disk, records)).to_string();
-    assert!(why.contains("log record 8") && why.contains("cut short"), "{why}");
+    assert!(why.contains("log record 8") && why.contains("truncated"), "{why}");
 }
 
 /// The last record ends early, at any byte, because the power was cut during its write. It was
