@@ -181,7 +181,7 @@ fn the_checks_can_fail() {
         let one = ClientResult { ok: 2, maybe: 0 };
         harness.check_put_concurrent(&clerk, "k", &[one], &mut ClientResult::default(), true);
     });
-    assert!(counted.contains("k has version 1, but 2 puts were OK"), "{counted}");
+    assert!(counted.contains("k has version 1, but 2 puts returned OK"), "{counted}");
     let too_many = report(|harness| {
         let clerk = harness.make_clerk();
         let put = Entry { id: 1, version: 0 };
@@ -190,7 +190,7 @@ fn the_checks_can_fail() {
         let one = ClientResult { ok: 1, maybe: 0 };
         harness.check_put_concurrent(&clerk, "k", &[one], &mut ClientResult::default(), false);
     });
-    assert!(too_many.contains("k has version 2, but only 1 + 0"), "{too_many}");
+    assert!(too_many.contains("k has version 2, but only 1 puts returned OK and 0"), "{too_many}");
     let wrong = report(|harness| {
         let clerk = harness.make_clerk();
         harness.put(&clerk, "k", "a", Version::ZERO).unwrap();
