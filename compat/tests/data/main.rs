@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use compat::{Folder, Servers, program, root, succeeds, text};
 
@@ -72,8 +71,7 @@ fn kv(servers: &Servers, arguments: &[&str]) -> String {
 fn read_and_write(servers: &Servers, kept: &Path, value: &str) {
     // A leader may take a moment.
     let leader = ["--servers", &servers.addresses.join(","), "leader"];
-    let leads = || Command::new(program("kv")).args(leader).output().unwrap().status.success();
-    rig::wait_until("a leader", Duration::from_secs(60), leads);
+    while !Command::new(program("kv")).args(leader).output().unwrap().status.success() {}
     let content = fs::read_to_string(kept.join("content.txt")).unwrap();
     let found = kv(servers, &["get", "--prefix", ""]);
     let old: Vec<&str> = found.lines().filter(|line| !line.starts_with('~')).collect();

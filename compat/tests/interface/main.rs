@@ -120,13 +120,16 @@ fn exit_codes() {
 #[cfg(unix)]
 #[test]
 fn one_command_starts_three_servers() {
+    use std::io::{BufRead as _, BufReader};
     use std::os::unix::process::CommandExt as _;
-    let (folder, ports) = (Folder::new("compat-local"), rig::Ports::reserve(3));
-    let (port, timeout) = (ports[0].port(), std::time::Duration::from_secs(60));
+    let is_free = |port: u16| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok();
+    let port = (20_000..30_000).step_by(3).find(|port| (*port..port + 3).all(is_free)).unwrap();
+    let folder = Folder(std::env::temp_dir().join(format!("compat-local-{}", std::process::id())));
     let mut local = Command::new(program("kvd"));
     local.args(["local", "--port", &port.to_string()]).arg(&folder.0).process_group(0);
-    let mut local = rig::Process::spawn(&mut local);
-    let line = local.line_with("", timeout).unwrap_or_default();
+    let mut local = local.stdout(std::process::Stdio::piped()).spawn().unwrap();
+    let mut line = String::new();
+    BufReader::new(local.stdout.take().unwrap()).read_line(&mut line).unwrap();
     assert!(line.starts_with("Three servers run at "), "{line}");
     let kv = |arguments: &[&str]| {
         let servers = format!("127.0.0.1:{},127.0.0.1:{port}", port + 1);
@@ -135,6 +138,6 @@ fn one_command_starts_three_servers() {
     kv(&["put", "greeting", "hello"]);
     assert_eq!(kv(&["get", "greeting"]), "hello\n");
     // As Ctrl-C does, this reaches all processes of the group.
-    succeeds(Command::new("kill").args(["-INT", "--", &format!("-{}", local.child.id())]));
-    assert_eq!(local.exit_code(timeout), Some(0));
+    succeeds(Command::new("kill").args(["-INT", "--", &format!("-{}", local.id())]));
+    assert!(local.wait().unwrap().success());
 }
