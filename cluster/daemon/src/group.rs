@@ -42,6 +42,8 @@ pub struct Group {
     identity: Option<Arc<Identity>>,
     /// The members at the beginning of the log. Empty on a server that has joined later.
     first: Vec<Member>,
+    /// The latest list in Raft's log. Locked before the identity and `peers`.
+    written: Mutex<Vec<Member>>,
     /// The latest members and former members. The last change may not be committed.
     peers: Mutex<Arc<Vec<Peer>>>,
     /// The last committed change that was handled.
@@ -77,6 +79,7 @@ impl Group {
             endpoint,
             identity,
             first: peers.iter().take(first).map(member).collect(),
+            written: Mutex::default(),
             peers: Mutex::new(Arc::new(peers)),
             committed: Mutex::default(),
             disk: OnceLock::new(),
@@ -89,26 +92,35 @@ impl Group {
     /// For [`rsm::Rsm::start_changing`]. `ends`: the client ends in [`Ground`](crate::Ground). They
     /// count until the first change.
     pub fn directory(self: &Arc<Group>, ends: Vec<ClientEnd>) -> Directory {
-        let (group, first) = (Arc::downgrade(self), self.first.clone());
+        let group = Arc::downgrade(self);
         let connect = move |list: &[Member]| {
             // An empty list is that of a new server, which waits for the log.
             let Some(group) = group.upgrade().filter(|_| !list.is_empty()) else {
                 return Vec::new();
             };
-            let mut peers = Peer::all(list);
-            if let Some(identity) = &group.identity {
-                identity.stored.lock().locate(&mut peers);
-            }
-            let address = |(id, address): (u32, String)| (id, for_servers(&address).to_owned());
-            group.endpoint.set_members(&present(&peers).into_iter().map(address).collect());
-            let found = match list == first {
+            let mut written = group.written.lock();
+            *written = list.to_vec();
+            let peers = group.connect(list);
+            match list == group.first {
                 true => ends.clone(),
                 false => peers.iter().map(|peer| group.endpoint.end(peer.id)).collect(),
-            };
-            *group.peers.lock() = Arc::new(peers);
-            found
+            }
         };
         Directory { first: self.first.clone(), connect: Arc::new(connect) }
+    }
+
+    /// Connects to the members in `list`, and returns them with their present addresses.
+    fn connect(&self, list: &[Member]) -> Arc<Vec<Peer>> {
+        let mut peers = Peer::all(list);
+        // The first members do not come from the log, so their addresses are current.
+        if let Some(identity) = self.identity.as_ref().filter(|_| list != self.first) {
+            identity.stored.lock().locate(&mut peers);
+        }
+        let address = |(id, address): (u32, String)| (id, for_servers(&address).to_owned());
+        self.endpoint.set_members(&present(&peers).into_iter().map(address).collect());
+        let peers = Arc::new(peers);
+        *self.peers.lock() = Arc::clone(&peers);
+        peers
     }
 
     /// Checks that the log of `raft` lists this server under the number `me`, with which it has
@@ -145,8 +157,8 @@ impl Group {
         if let Some(identity) = &self.identity {
             identity.poll(raft);
         }
-        if self.identity.as_ref().is_some_and(|it| !it.stored.lock().moved.is_empty()) {
-            self.announce_addresses(raft);
+        if let Some(identity) = self.identity.as_ref().filter(|it| it.has_moves()) {
+            self.finish_moves(identity, raft);
         }
         self.follow(raft);
         let mut led = self.led.lock();
@@ -255,8 +267,19 @@ impl Group {
         }
     }
 
-    /// All servers have moved at once. The leader writes their addresses into the log.
-    fn announce_addresses(&self, raft: &Raft) {
+    /// All servers have moved at once. The leader writes their addresses into the log, and each
+    /// server goes back to the log once they are committed.
+    fn finish_moves(&self, identity: &Identity, raft: &Raft) {
+        let is_current = raft.inspect(|node| {
+            node.leader().is_some() && node.term_at(node.commit()) == Some(node.term())
+        });
+        self.follow(raft);
+        if is_current && identity.settle_moves() {
+            let written = self.written.lock();
+            if !written.is_empty() {
+                self.connect(&written);
+            }
+        }
         let (written, peers) = (Peer::all(&raft.members()), self.peers());
         let mut pairs = written.iter().zip(&*peers);
         if raft.state().is_leader()

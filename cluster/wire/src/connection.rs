@@ -52,6 +52,26 @@ pub(crate) fn prepare(stream: &net::Stream) -> io::Result<()> {
     stream.set_write_timeout(Some(SILENCE))
 }
 
+/// Waits for a frame on a connection that has no writing thread yet, for at most [`SILENCE`].
+///
+/// If the other machine has rebooted, it answers a ping with a reset. Without pings, the caller
+/// would wait out the silence, and the new process would hear from nobody meanwhile.
+pub(crate) fn next_with_pings(
+    stream: &mut Stream,
+    reader: &mut FrameReader<Stream>,
+) -> Result<Frame, FrameError> {
+    let (began, mut ping) = (labrt::now(), Vec::new());
+    frame::write(&mut ping, Kind::Ping, false, 0, &[]);
+    reader.set_patience(READ_TIMEOUT);
+    loop {
+        match reader.next() {
+            Err(FrameError::Silent(_)) if began.elapsed() < SILENCE => stream.write_all(&ping)?,
+            Err(FrameError::Silent(_)) => return Err(FrameError::Silent(SILENCE)),
+            other => return other,
+        }
+    }
+}
+
 /// Sends the messages in the outbox until the connection ends. `sent` gets the ids of the calls
 /// whose messages have been sent completely.
 pub(crate) fn write_all(

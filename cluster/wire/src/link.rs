@@ -266,8 +266,8 @@ impl Link {
         let answer = reader.next().map_err(|error| format!("no answer to the hello: {error}"))?;
         match answer.kind {
             Kind::Welcome => {
-                reader.set_patience(connection::SILENCE);
                 self.introduce(&mut stream, &mut reader)?;
+                reader.set_patience(connection::SILENCE);
                 Ok((stream, reader))
             }
             Kind::Refused => Err(format!("refused: {}", String::from_utf8_lossy(&answer.body))),
@@ -289,7 +289,8 @@ impl Link {
         frame::write(&mut bytes, Kind::Request, false, introduction::CALL, &request);
         stream.write_all(&bytes).map_err(|error| error.to_string())?;
         loop {
-            let answer = reader.next().map_err(|error| format!("no introduction: {error}"))?;
+            let answer = connection::next_with_pings(stream, reader)
+                .map_err(|error| format!("no introduction: {error}"))?;
             match answer.kind {
                 Kind::Ping | Kind::Ack => {}
                 Kind::Reply => {

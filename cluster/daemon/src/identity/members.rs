@@ -44,6 +44,12 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
         Stored { addresses: config.members.clone(), ..stored }.write(&directory)?;
         anyhow::Ok(give_to_owner_of(folder, folder)?)
     };
+    // Unchanged addresses count, too: the log may have changes that this server has not saved yet.
+    let moves_from = |known: &BTreeMap<u32, String>| {
+        let pair =
+            |(id, new): (&u32, &String)| (*id, (known.get(id).unwrap_or(new).clone(), new.clone()));
+        config.members.iter().map(pair).collect()
+    };
     if let Some(roster) = &stored.roster {
         let known = present(&roster.peers);
         // This server may not have saved the last change yet, so some may be missing in --cluster.
@@ -53,14 +59,12 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
              command only gives the members {} other addresses",
             list(&stored.members)
         );
-        let new = config.members.iter().filter(|(id, new)| known[*id] != **new);
-        let moved = new.map(|(id, new)| (*id, (known[id].clone(), new.clone()))).collect();
-        save(Stored { moved, ..stored })?;
+        save(Stored { moved: moves_from(&known), ..stored })?;
         return Ok("the members have these addresses now".to_owned());
     }
     let (old, new) = (&stored.members, config.members.keys().copied().collect::<Vec<_>>());
     if *old == new {
-        save(stored)?;
+        save(Stored { moved: moves_from(&stored.addresses), ..stored })?;
         return Ok(format!("the members are {} already", list(&new)));
     }
     ensure!(
@@ -146,7 +150,13 @@ pub(crate) fn last_address(folder: &Path) -> anyhow::Result<Option<String>> {
 /// # Errors
 /// If the file cannot be read.
 pub fn locate(folder: &Path, peers: &mut [Peer]) -> anyhow::Result<()> {
-    Stored::read(folder)?.iter().for_each(|stored| stored.locate(peers));
+    let moved = Stored::read(folder)?.map(|stored| stored.moved).unwrap_or_default();
+    for peer in peers {
+        // Any other address is from a `member move` that this server has missed.
+        if let Some((_, new)) = moved.get(&peer.id).filter(|(old, _)| *old == peer.address) {
+            peer.address.clone_from(new);
+        }
+    }
     Ok(())
 }
 

@@ -24,8 +24,9 @@
 //! server then uses this list in place of `--cluster`. A removed server learns of its removal from
 //! the list of another one.
 //!
-//! The file also has a recent commit index. If the other servers lose acknowledged writes, this
-//! server therefore knows, even after a crash, that it must stop rather than drop its own copy.
+//! The file also has a recent commit index, and the terms of the entries before it. If the other
+//! servers lose acknowledged writes, this server therefore knows, even after a crash, that it must
+//! stop rather than drop its own copy.
 //!
 //! # Limits
 //! A copy that lacks only the last seconds is not recognised. Neither is an old copy if no server
@@ -37,6 +38,7 @@ mod place;
 mod restore;
 mod rules;
 mod stored;
+mod terms;
 #[cfg(test)]
 mod tests;
 
@@ -67,6 +69,7 @@ pub use restore::{
 use rules::{Caller, Disk, Facts, Objection, Situation, decide, majority};
 pub(crate) use stored::Roster;
 use stored::{Founders, Stored};
+use terms::Terms;
 
 /// The folder does not fit the options. Repeating the start does not help.
 #[derive(Debug, thiserror::Error)]
@@ -123,7 +126,7 @@ pub(crate) struct Identity {
     meetings: Mutex<Meetings>,
     /// The time of the present start, and the data at that time.
     renewed: Mutex<(Instant, Version)>,
-    /// Whether the cluster or the offer has changed since wire last asked.
+    /// Whether the cluster, the offer or the moves have changed since wire last asked.
     has_news: AtomicBool,
 }
 
@@ -316,6 +319,9 @@ impl Identity {
     /// at its path. Call it several times a second.
     pub(crate) fn poll(&self, raft: &Raft) {
         self.note_commit(raft.inspect(|node| node.commit().min(node.durable_last()).get()));
+        let after = self.stored.lock().terms.end();
+        let terms = raft.inspect(|node| Terms::committed(node, after));
+        self.stored.lock().terms.extend(terms);
         if self.displacement().is_some() {
             raft.kill();
         }
@@ -447,18 +453,37 @@ impl Identity {
             return false;
         }
         let first = stored.roster.as_ref().map_or(stored.members.len(), |roster| roster.first);
-        let members = present(peers);
-        stored.moved.retain(|id, (old, _)| members.get(id) == Some(old));
-        stored.members = members.into_keys().collect();
+        stored.members = present(peers).into_keys().collect();
         stored.roster = Some(Roster { first, peers: peers.to_vec(), index });
         drop(stored);
         self.save();
         true
     }
 
+    /// Whether addresses from the command `members` override those in the log.
+    pub(crate) fn has_moves(&self) -> bool {
+        !self.stored.lock().moved.is_empty()
+    }
+
+    /// See [`Stored::settle_moves`]. Returns whether an address has stopped to override the log.
+    pub(crate) fn settle_moves(&self) -> bool {
+        let mut stored = self.stored.lock();
+        let (before, meetings) = (stored.moved.len(), self.meetings.lock());
+        stored.settle_moves(&meetings.admitted.values().map(|it| &it.stored).collect::<Vec<_>>());
+        let has_changed = stored.moved.len() < before;
+        drop((stored, meetings));
+        if has_changed {
+            self.has_news.store(true, Ordering::Release);
+            self.save();
+        }
+        has_changed
+    }
+
     /// Saves the file for the last time, with the entry that a leader has contradicted.
     pub(crate) fn finish(&self, contradicted: Option<u64>) {
-        self.stored.lock().contradicted = contradicted;
+        if contradicted.is_some() {
+            self.stored.lock().contradicted = contradicted;
+        }
         self.save();
     }
 

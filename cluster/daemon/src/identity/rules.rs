@@ -14,7 +14,8 @@
 //!    first, and nothing else in a stranger's facts is used, except in messages. A server ends only
 //!    if most of its voters are strangers.
 //! 3. **Only committed members count.** Folders contain no others, and so facts do not.
-//! 4. **Only the own cluster sends a server away**: it was removed, or its folder is an old copy.
+//! 4. **Only the own cluster sends a server away**: it was removed, its folder is an old copy, or
+//!    it holds committed entries that the others have lost.
 //! 5. **An empty server replaces a member only at that member's address.** Accepting it makes the
 //!    member's old directory stale for good, so an id alone, which may have been copied along with
 //!    a configuration file, is not enough.
@@ -472,6 +473,12 @@ fn admit(
              directory is stale, it exits, and its log names the way out"
         );
         return refuse(finding, Advice::Wait);
+    }
+    if let Some(index) = me.terms.overwritten_by(&theirs.terms).filter(|_| is_proven) {
+        me.contradicted = Some(index);
+        let own = History { server: id, last: Some(now.disk.last) };
+        let finding = format!("server {from} and server {id} have committed different entries");
+        return end(finding, Advice::Choose(own, History { server: from, last: peer.last }));
     }
     let is_replacement = !peer.has_data && known.is_some_and(|it| it.folder != theirs.start.folder);
     if is_replacement && caller.is_reached {

@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::directory::DataDir;
 use super::rules::Disk;
+use super::terms::Terms;
 use super::{Unfit, digest, last_entry};
 use crate::advice::Advice;
-use crate::peer::{Peer, Role};
+use crate::peer::{Peer, Role, present};
 
 pub(super) const FILE: &str = "identity.json";
 
@@ -58,10 +59,11 @@ pub(crate) struct Stored {
     /// Since the members have changed while the cluster served. `members` has the present ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) roster: Option<Roster>,
-    /// By id: the address in the log, and the present one. All servers have moved at once, so no
-    /// leader could write the new addresses.
+    /// By id: the address before the command `members`, and the one that it has given. All servers
+    /// were stopped, so no leader could write the new addresses. They override the log until
+    /// [`settle_moves`](Stored::settle_moves) finds that it has caught up.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) moved: BTreeMap<u32, (String, String)>,
+    pub(super) moved: BTreeMap<u32, (String, String)>,
     /// The address of the server at its last start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) address: Option<String>,
@@ -73,6 +75,9 @@ pub(crate) struct Stored {
     /// once a second and at a clean exit; earlier releases save it only at the exit.
     #[serde(default)]
     pub(super) end: u64,
+    /// Saved together with `end`. Earlier releases do not save them.
+    #[serde(default, skip_serializing_if = "Terms::is_empty")]
+    pub(super) terms: Terms,
     /// The folder is empty or restored, and does not belong to a cluster yet.
     #[serde(default)]
     pub(crate) is_new: bool,
@@ -156,6 +161,7 @@ impl Stored {
             address: None,
             addresses: BTreeMap::new(),
             end: 0,
+            terms: Terms::default(),
             is_new: true,
             founders: Founders::new(),
             restored: None,
@@ -193,7 +199,7 @@ impl Stored {
             stored.known.iter().map(|(id, start)| (*id, start.folder)).collect()
         };
         let (accepted, known, end) = (self.accepted, self.known.clone(), self.end);
-        let rest = Stored { accepted, known, end, ..before.clone() };
+        let rest = Stored { accepted, known, end, terms: self.terms.clone(), ..before.clone() };
         *self != rest
             || folders(self) != folders(before)
             || self.accepted.folder != before.accepted.folder
@@ -293,14 +299,28 @@ impl Stored {
         Some(roster)
     }
 
-    /// Replaces addresses in the log by present ones.
+    /// Replaces addresses in the log by those of the command `members`.
     pub(crate) fn locate(&self, peers: &mut [Peer]) {
         for peer in peers {
-            if let Some((_, now)) = self.moved.get(&peer.id).filter(|(old, _)| *old == peer.address)
-            {
+            if let Some((_, now)) = self.moved.get(&peer.id) {
                 peer.address.clone_from(now);
             }
         }
+    }
+
+    /// Forgets the addresses of the command `members` that no longer override the log. `others`
+    /// are the files of the servers that this one has admitted. Call it only when an entry of the
+    /// present leader is committed: until then, a change from before the command can still commit.
+    ///
+    /// An address that is neither the old nor the new one is such an earlier change if all others
+    /// still wait for the new address. Otherwise it comes from a later `member move`.
+    pub(super) fn settle_moves(&mut self, others: &[&Stored]) {
+        let committed = self.roster.as_ref().map(|roster| present(&roster.peers));
+        self.moved.retain(|id, (old, new)| {
+            let waits = |other: &&Stored| other.moved.get(id).is_some_and(|(_, it)| it == new);
+            let address = committed.as_ref().and_then(|committed| committed.get(id));
+            address.is_some_and(|it| it != new && (it == old || others.iter().all(waits)))
+        });
     }
 
     /// The addresses of all members at the last start, if the file has them.

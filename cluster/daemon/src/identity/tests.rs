@@ -320,6 +320,42 @@ fn a_contradicted_folder_does_not_start_again() {
     assert!(problem.is::<Unfit>() && problem.to_string().contains("Delete neither"), "{problem}");
 }
 
+/// Servers 2 and 3 have lost entries 6 to 9. Their leader would send server 1 a snapshot.
+#[test]
+fn a_server_stops_before_a_snapshot_replaces_its_committed_entries() {
+    let group = Group::new("overwritten");
+    group.meet_all();
+    (1..=3).for_each(|id| group.fill(id));
+    let [one, two, _] = &group.servers[..] else { unreachable!() };
+    one.stored.lock().terms.add(1, 1, 9);
+    two.stored.lock().terms.add(2, 6, 5_000);
+    assert!(matches!(meet(one, two), [Verdict::Fits { .. }, Verdict::Unfit(_)]));
+    one.finish(None);
+    let problem = group.try_open(1, &one.persister).err().expect("it is refused").to_string();
+    assert!(problem.contains("contradicted entry 6"), "{problem}");
+}
+
+/// The command `members` has moved server 1 from port 1 to port 2. Then the log commits port 3.
+#[test]
+fn only_a_later_move_overrides_the_command_members() {
+    let at =
+        |port: u32| Peer::first(&format!("1=a:{port},2=b:1,3=c:1").parse::<Members>().unwrap().0);
+    // If the others still wait for port 2, the entry is from before the command.
+    for (waiting, port) in [(3, 2), (2, 3)] {
+        let group = Group::new(&format!("moves-{waiting}"));
+        for server in &group.servers[..waiting] {
+            server.stored.lock().moved = [(1, ("a:1".into(), "a:2".into()))].into();
+        }
+        group.meet_all();
+        group.servers[0].follow(&at(3), 10);
+        group.servers[0].settle_moves();
+        assert_eq!(members(&group.at(1)).unwrap(), Some(at(port)));
+        group.servers[0].follow(&at(2), 20);
+        group.servers[0].settle_moves();
+        assert!(!group.servers[0].has_moves(), "the log has caught up");
+    }
+}
+
 /// A folder in place of the temporary file makes each write fail.
 #[test]
 fn a_server_that_cannot_write_goes_on_with_its_last_start() {

@@ -1,13 +1,14 @@
 //! Endpoints on simulated machines whose processes end, lose power, or are cut off.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use labrpc::CallError;
 use labrt::Node;
 use labrt::net::{Listener, SimNet};
 use labrt::sim::{self, Config, Pauses};
-use wire::{Endpoint, Options};
+use wire::{Endpoint, Introduction, Options, Verdict};
 
 use super::{Echo, Hang, simulate, test_server, wait_for};
 
@@ -112,6 +113,53 @@ fn a_connection_survives_a_short_cut_but_no_long_one() {
             wait_for("an answer", || answers(one, 2));
             assert_eq!(one.peers()[0].connects, connects);
         }
+    });
+}
+
+/// Admits everybody, after this time.
+struct Slow(Duration);
+
+impl Introduction for Slow {
+    fn facts(&self, _: u32, _: Option<&str>) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn judge(&self, _: u32, _: &[u8], _: bool) -> Verdict {
+        labrt::sleep(self.0);
+        Verdict::Fits { address: None }
+    }
+
+    fn has_changed(&self) -> bool {
+        false
+    }
+}
+
+/// An empty server bootstraps a cluster unless its peers call within 3 s. Here server 1 waits for
+/// the answer to its introduction when the machine of server 2 loses power.
+#[test]
+fn a_reboot_during_the_introduction_is_noticed_within_two_seconds() {
+    simulate(Config::new(1), || {
+        let net = SimNet::new();
+        let start = |id: u32, judges_for: Duration| {
+            let node = Node::new(format!("server-{id}"));
+            net.attach(&node, ip(id));
+            let members = (1..=2).map(|id| (id, format!("{}:7000", ip(id)))).collect();
+            let endpoint = node.enter(|| {
+                let options = Options::new("test", id, members);
+                let endpoint = Endpoint::introduced(options, Arc::new(Slow(judges_for))).unwrap();
+                endpoint.listen_on(Listener::bind(&[(ip(id), 7000).into()]).unwrap()).unwrap();
+                endpoint
+            });
+            (node, endpoint)
+        };
+        let (two, _stuck) = start(2, Duration::from_secs(60));
+        let (_, one) = start(1, Duration::ZERO);
+        labrt::sleep(Duration::from_millis(100));
+        net.vanish(&two);
+        two.crash().unwrap();
+        let _rebooted = start(2, Duration::ZERO);
+        labrt::sleep(Duration::from_secs(2));
+        assert!(one.peers()[0].connected, "{:?}", one.peers());
     });
 }
 

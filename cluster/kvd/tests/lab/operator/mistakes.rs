@@ -7,6 +7,7 @@ use labrt::files::SimFolder;
 use labrt::random_bool;
 use labrt::sim::breach;
 
+use super::clients::Request;
 use super::machines::kill;
 use super::plan::{Mistake, Step, Who};
 use super::procedures::{MOST_MEMBERS, is_listed, is_voter};
@@ -24,6 +25,9 @@ const MEETING: Duration = Duration::from_secs(4);
 
 /// A server's data directory records a commit after this time, as the manual promises.
 const COMMIT_SAVED: Duration = Duration::from_secs(2);
+
+/// This many writes of any program outgrow the log of a simulated server.
+const WRITES_PER_SNAPSHOT: u64 = 100;
 
 impl World {
     /// Makes a mistake, lives with it for the time `lasts`, and takes it back. `obeys`: the
@@ -151,14 +155,13 @@ impl World {
     }
 
     /// No server can prevent that acknowledged writes are lost. But the third server must keep
-    /// them, so that its folder can be restored.
+    /// them, so that its folder can be restored, even if the new leader would send it a snapshot.
     fn old_copy_without_witness(&mut self, at: usize) {
         let [absent, third] = self.others(at)[..] else { return };
         self.stop(absent);
         let copy = self.machines[at].folder.after_power_cut();
         self.must_store("while one server is stopped");
         self.pass(OLD);
-        // With many further entries, a snapshot would replace the writes unnoticed.
         self.end_clients();
         self.await_readiness(third);
         self.pass(COMMIT_SAVED);
@@ -171,12 +174,27 @@ impl World {
             self.start(other);
         }
         self.pass(2 * MEETING);
+        if random_bool(0.5) {
+            self.compact(&[at, absent]);
+        }
         self.start(third);
         self.pass(MEETING);
         self.stop(third);
         self.start(third); // a restart must not erase them either
         self.pass(MEETING);
         self.restore_from_folder_of(third);
+    }
+
+    /// Writes to these servers until their leader has compacted its log. No check counts the writes.
+    fn compact(&mut self, servers: &[usize]) {
+        let (servers, program) = (self.addresses_of(servers), self.program);
+        let job = self.command(move || {
+            let (mut client, until) = (program.connect(servers), labrt::now() + OLD);
+            for to in (1..=WRITES_PER_SNAPSHOT).take_while(|_| labrt::now() < until) {
+                client.attempt(Request::Raise { key: 0, to });
+            }
+        });
+        self.wait_for(&job.result, 2 * OLD);
     }
 
     /// A new machine gets a copy of a member's options, and calls the others while it is down.

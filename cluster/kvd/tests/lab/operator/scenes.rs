@@ -111,6 +111,17 @@ fn wrong_changes_of_a_quiet_cluster_are_taken_back() {
     }));
 }
 
+/// The second change comes before all entries of the first one are committed.
+#[test]
+fn all_addresses_change_twice_in_a_row() {
+    lab_test!(options(), || run(Program::Kvd, |seed| {
+        let change = roughly(on(FIRST, Deed::MoveAll));
+        let steps =
+            vec![on(FIRST, ReplaceMachine { is_dead: true }), change, change, change, change];
+        Plan { load: Load::None, ..Plan::of(seed, 3, steps) }
+    }));
+}
+
 /// Nothing is lost, so no server may advise a restore.
 #[test]
 fn two_servers_wait_for_room() {

@@ -1,0 +1,98 @@
+//! The terms of a server's recent committed entries.
+//!
+//! Raft notices that a leader lacks a committed entry only if the leader sends that part of the
+//! log. If it sends a snapshot instead, the follower discards its log unseen, and with it perhaps
+//! the last copy of acknowledged writes. So servers remember which terms their committed entries
+//! had, even after compaction, and compare these when they connect.
+
+use std::collections::BTreeMap;
+
+use raft::Index;
+use raft::consensus::Node;
+use serde::{Deserialize, Serialize};
+
+/// A server remembers this many terms. Terms in which nothing was committed do not count.
+const REMEMBERED: usize = 32;
+
+/// By term: the first and the last index that this server has seen committed in it. There are gaps
+/// where the server received a snapshot.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(super) struct Terms(BTreeMap<u64, (u64, u64)>);
+
+impl Terms {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The last index that is recorded, or 0.
+    pub(super) fn end(&self) -> u64 {
+        self.0.last_key_value().map_or(0, |(_, (_, last))| *last)
+    }
+
+    /// The terms of the entries after index `after` that `node` knows to be committed.
+    pub(super) fn committed(node: &Node, after: u64) -> Terms {
+        let mut terms = Terms::default();
+        for index in node.base().index.get().max(after + 1)..=node.commit().get() {
+            if let Some(term) = node.term_at(Index::new(index)) {
+                terms.add(term.get(), index, index);
+            }
+        }
+        terms
+    }
+
+    pub(super) fn extend(&mut self, later: Terms) {
+        later.0.into_iter().for_each(|(term, (first, last))| self.add(term, first, last));
+    }
+
+    /// Records that the entries from `first` to `last` are committed and have this term.
+    pub(super) fn add(&mut self, term: u64, first: u64, last: u64) {
+        let range = self.0.entry(term).or_insert((first, last));
+        *range = (range.0.min(first), range.1.max(last));
+        if self.0.len() > REMEMBERED {
+            self.0.pop_first();
+        }
+    }
+
+    /// The first index that is committed here, but has a later term in the committed log of `other`.
+    ///
+    /// Terms never decrease along a log, and committed entries are the same everywhere (§5.4.3).
+    /// So there is such an index only if disks have lost data. Of the two servers, this is the one
+    /// whose entry Raft would overwrite.
+    pub(super) fn overwritten_by(&self, other: &Terms) -> Option<u64> {
+        self.0.iter().find_map(|(term, (first, last))| {
+            let (_, (later, _)) = other.0.iter().find(|(theirs, _)| *theirs > term)?;
+            (later <= last).then_some(*later.max(first))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn terms(ranges: &[(u64, u64, u64)]) -> Terms {
+        let mut terms = Terms::default();
+        ranges.iter().for_each(|&(term, first, last)| terms.add(term, first, last));
+        terms
+    }
+
+    #[test]
+    fn only_a_later_term_at_a_committed_index_is_a_conflict() {
+        let own = terms(&[(1, 1, 4), (3, 5, 9)]);
+        let conflict = |other: &[_]| own.overwritten_by(&terms(other));
+        assert_eq!(conflict(&[(1, 1, 2)]), None, "it lags");
+        assert_eq!(conflict(&[(3, 7, 9), (4, 10, 90)]), None, "it is ahead");
+        assert_eq!(conflict(&[(3, 5, 8), (4, 9, 90)]), Some(9));
+        assert_eq!(conflict(&[(2, 3, 90)]), Some(3));
+        assert_eq!(conflict(&[(1, 1, 4), (2, 5, 90)]), None, "it would be overwritten itself");
+        assert_eq!(terms(&[(1, 1, 4), (2, 5, 90)]).overwritten_by(&own), Some(5));
+    }
+
+    #[test]
+    fn only_the_latest_terms_are_kept() {
+        let all: Vec<_> = (1..=40).map(|term| (term, term, term)).collect();
+        assert_eq!(terms(&all), terms(&all[40 - REMEMBERED..]));
+        assert_eq!(terms(&all).0.len(), REMEMBERED);
+    }
+}
