@@ -21,6 +21,9 @@ pub const MOST_MEMBERS: usize = 5;
 /// The longest time for a command, with the fault of its step.
 const COMMAND_LIMIT: Duration = Duration::from_secs(60);
 
+/// A new leader has written its first entries after this time.
+const PROMPT: Duration = Duration::from_secs(2);
+
 /// The longest time until a removed server has ended.
 const FAREWELL_LIMIT: Duration = Duration::from_secs(20);
 
@@ -263,8 +266,21 @@ impl World {
         self.start(at);
     }
 
-    /// "If all addresses change at once".
+    /// "All addresses change at once". A rough operator changes them back while the leader is still
+    /// writing them into the log.
     pub fn change_all_addresses(&mut self) {
+        self.readdress_all();
+        if self.is_rough {
+            let first = self.members()[0];
+            let (before, until) = (self.machines[first].identity("roster"), labrt::now() + PROMPT);
+            while self.machines[first].identity("roster") == before && labrt::now() < until {
+                self.pass(Duration::from_millis(20));
+            }
+            self.readdress_all();
+        }
+    }
+
+    fn readdress_all(&mut self) {
         let members = self.members();
         members.iter().for_each(|at| self.stop(*at));
         members.iter().for_each(|at| self.machines[*at].host ^= MOVED);
