@@ -277,6 +277,21 @@ impl World {
                 self.pass(Duration::from_millis(20));
             }
             self.readdress_all();
+            self.settle();
+            self.must_list_addresses();
+        }
+    }
+
+    /// Servers that call each other can get by with a wrong address in the log, until a restart.
+    fn must_list_addresses(&mut self) {
+        self.pass(PROMPT);
+        let job = self.start_member(&self.members(), "list");
+        let list = self.wait_for(&job.result, COMMAND_LIMIT).map(|exit| exit.text);
+        let list = list.unwrap_or_default();
+        for (id, address) in self.addresses() {
+            if !is_voter(&list, &format!("{id}={address}")) {
+                breach("procedures work", &format!("server {id} is at {address}, but: {list}"));
+            }
         }
     }
 
