@@ -105,7 +105,8 @@ impl Queue {
         let Some(mean) = self.mean() else { return FIRST };
         let fitting = (AIM_S / mean.max(1e-6)) as u64;
         // The growth is limited, because the first runs may have been short. A chunk is also
-        // limited to an eighth of all seeds.
-        fitting.min(self.size.saturating_mul(8)).min(self.total.div_ceil(8)).max(1)
+        // limited to an eighth of all seeds, unless starting its process would then cost too much.
+        let share = self.total.div_ceil(8).max(fitting / 4);
+        fitting.min(self.size.saturating_mul(8)).min(share).max(1)
     }
 }

@@ -9,7 +9,9 @@
 //! sends no paths and no commands. The server listens on the loopback address, and answers only its
 //! own page: see `refusal`.
 
-use std::io::{BufRead as _, BufReader, IsTerminal as _, Read as _, Write as _};
+mod request;
+
+use std::io::{BufRead as _, BufReader, IsTerminal as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
@@ -25,9 +27,7 @@ use crate::binaries::{Build, Selection, Test};
 use crate::options::typed;
 use crate::replay::the_one;
 use crate::worker::report_key;
-
-/// The largest request, in bytes. A schedule has some kilobytes.
-const LARGEST: u64 = 1 << 20;
+use request::{Request, refusal};
 
 /// Requests at a time. Browsers open some connections that they never use.
 const REQUESTS: usize = 32;
@@ -194,56 +194,6 @@ impl Drop for Worker {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
-    }
-}
-
-struct Request {
-    /// Method and path.
-    what: String,
-    host: Option<String>,
-    origin: Option<String>,
-    body: String,
-}
-
-impl Request {
-    fn read(stream: &TcpStream) -> Result<Request> {
-        let mut reader = BufReader::new(stream.take(LARGEST));
-        let mut lines = Vec::new();
-        loop {
-            let mut line = String::new();
-            reader.read_line(&mut line)?;
-            match line.trim_end() {
-                "" => break,
-                line => lines.push(line.to_owned()),
-            }
-        }
-        // A header that is there twice counts as missing.
-        let header = |name: &str| {
-            let pairs = lines.iter().filter_map(|line| line.split_once(':'));
-            let mut found = pairs.filter(|(it, _)| it.eq_ignore_ascii_case(name));
-            let (_, value) = found.next()?;
-            found.next().is_none().then(|| value.trim().to_owned())
-        };
-        let length = header("content-length").map_or(Ok(0), |length| length.parse())?;
-        let mut body = String::new();
-        reader.take(length).read_to_string(&mut body)?;
-        let what = lines.first().map_or("", |line| line.trim_end_matches(" HTTP/1.1")).to_owned();
-        Ok(Request { what, host: header("host"), origin: header("origin"), body })
-    }
-}
-
-/// Why a request is refused. A page of another site can send requests to this server, also under a
-/// name that resolves to the loopback address. It cannot choose these headers.
-fn refusal(request: &Request, address: SocketAddr) -> Option<&'static str> {
-    let hosts = [address.to_string(), format!("localhost:{}", address.port())];
-    if !request.host.as_ref().is_some_and(|host| hosts.contains(host)) {
-        return Some("this server answers only at its own address");
-    }
-    let is_own = |origin: &String| hosts.iter().any(|host| *origin == format!("http://{host}"));
-    match &request.origin {
-        None if request.what.starts_with("GET ") => None,
-        Some(origin) if is_own(origin) => None,
-        _ => Some("this server answers only its own page"),
     }
 }
 

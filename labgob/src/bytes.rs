@@ -70,7 +70,15 @@ impl<'a> Sink<'a> {
     pub(crate) fn put_unsigned(&mut self, value: u64) {
         if value < u64::from(SINGLE_BYTE_END) {
             self.out.push(value as u8);
-        } else if value > u64::from(u32::MAX) {
+        } else {
+            self.put_wide(value);
+        }
+    }
+
+    /// Out of line, so that the common case above is small enough to be inlined.
+    #[inline(never)]
+    fn put_wide(&mut self, value: u64) {
+        if value > u64::from(u32::MAX) {
             let mut bytes = [EIGHT_BYTES_FOLLOW; 9];
             bytes[1..].copy_from_slice(&value.to_le_bytes());
             self.out.extend_from_slice(&bytes);

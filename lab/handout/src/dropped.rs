@@ -4,6 +4,7 @@
 //! | dropped | removed | from |
 //! |---|---|---|
 //! | a module's file | `mod name;` and `use name::…;`, with their doc comments | the parent module |
+//! | always: unit tests of the equipment | modules with `#[cfg(test)]` | their files |
 //! | a crate | its line among members, dependencies and profiles | manifests and `.cargo/` |
 //!
 //! The rules work on lines, and expect Rust as rustfmt writes it and one TOML entry per line. Any
@@ -14,6 +15,10 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
+
+/// The crates that learners use without working on them. Their tests are not shipped.
+const EQUIPMENT: [&str; 8] =
+    ["lab/", "labgob/", "labrpc/", "labrt/", "raftcheck/", "runner/", "tester/", "view/"];
 
 /// What the repository has and a handout lacks.
 #[derive(Debug, Default)]
@@ -62,7 +67,11 @@ impl Dropped {
     pub(crate) fn remove_from(&self, path: &str, text: &str) -> String {
         let lines: Vec<&str> = text.split_inclusive('\n').collect();
         let unwanted = if let Some(module) = module_of(path) {
-            self.module_lines(module, &lines)
+            let mut unwanted = self.module_lines(module, &lines);
+            if EQUIPMENT.iter().any(|folder| path.starts_with(folder)) {
+                unwanted.extend(test_modules(&lines));
+            }
+            unwanted
         } else if path.ends_with("Cargo.toml") || path.starts_with(".cargo/") {
             self.crate_lines(&lines)
         } else {
@@ -119,6 +128,18 @@ impl Dropped {
         }
         unwanted
     }
+}
+
+/// The lines of the top-level modules that are compiled only for tests.
+fn test_modules(lines: &[&str]) -> Vec<usize> {
+    let starts = (0..lines.len()).filter(|at| lines[*at].trim_end() == "#[cfg(test)]");
+    let module = |start: usize| {
+        let header = (start..lines.len()).find(|at| !lines[*at].starts_with("#["))?;
+        let is_inline = item(lines[header]).strip_prefix("mod ")?.ends_with('{');
+        let end = (header..lines.len()).find(|at| !is_inline || lines[*at].trim_end() == "}")?;
+        Some(start..=end)
+    };
+    starts.filter_map(module).flatten().collect()
 }
 
 /// `rsm/src/timed` for `rsm/src/timed.rs` and for `rsm/src/timed/mod.rs`.
@@ -206,6 +227,14 @@ pub(crate) use timed::tick;
         ] {
             assert_eq!(dropped().remove_from(path, source), rest, "{path}");
         }
+    }
+
+    #[test]
+    fn only_the_equipment_loses_its_unit_tests() {
+        let source = "#[cfg(test)]\n#[path = \"a.rs\"]\nmod a;\n\nfn f() {\n}\n\n\
+                      #[cfg(test)]\nmod tests {\n    fn g() {\n    }\n}\n";
+        assert_eq!(dropped().remove_from("view/src/lib.rs", source), "fn f() {\n}\n");
+        assert_eq!(dropped().remove_from("raft/src/lib.rs", source), source);
     }
 
     #[test]

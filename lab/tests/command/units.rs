@@ -40,6 +40,12 @@ fn chunks_grow_to_about_a_second() {
 }
 
 #[test]
+fn a_quick_test_needs_few_processes() {
+    assert_eq!(drain(&mut Chunks::new(1, (1, 101)), 0.001).len(), 3);
+    assert_eq!(drain(&mut Chunks::new(1, (1, 101)), 0.05).len(), 9);
+}
+
+#[test]
 fn tests_keep_abreast_and_what_is_put_back_comes_first() {
     let mut chunks = Chunks::new(2, (1, 101));
     let first = chunks.take().unwrap();

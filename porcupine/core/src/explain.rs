@@ -287,7 +287,6 @@ fn tell<M: Model>(
     partition: &[usize],
     failed: &[&Operation<M::Input, M::Output>],
 ) -> String {
-    let of = partition.len();
     let mut text = String::new();
     let line = |at: usize| {
         let operation = &history[at];
@@ -348,16 +347,27 @@ fn tell<M: Model>(
         explanation.stuck.operation,
     );
     let _ = writeln!(text, "  {}", line(explanation.stuck.operation));
-    // Every way to get that far, by its last state.
-    let stuck = &history[explanation.stuck.operation];
-    let mut seen = Vec::new();
+    text + &tell_ends(model, history, explanation.stuck.operation, ends, partition.len())
+}
+
+/// Every way to get as far as the operation `stuck_at`, by its last state. `of` is the number of
+/// operations in the partition.
+fn tell_ends<M: Model>(
+    model: &M,
+    history: &[Operation<M::Input, M::Output>],
+    stuck_at: usize,
+    ends: &[&[usize]],
+    of: usize,
+) -> String {
+    let stuck = &history[stuck_at];
+    let (mut text, mut seen) = (String::new(), Vec::new());
     for order in ends {
         let Some(last) = order.last() else { continue };
         let Some(state) = end_state(model, history, order) else { continue };
         if seen.contains(&state) || seen.len() == 4 {
             continue;
         }
-        let verdict = if order.contains(&explanation.stuck.operation) {
+        let verdict = if order.contains(&stuck_at) {
             "legal before, but another operation is illegal"
         } else if model.step(&state, &stuck.input, stuck.output()) == Step::Illegal {
             "illegal"

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use porcupine::formats::{History, Notes};
@@ -19,6 +19,9 @@ use crate::output::{self, Summary};
 use crate::source::Progress;
 use crate::watch::Watch;
 use crate::weaker;
+
+const NO_EXPLANATION: &str =
+    "No explanation was found in time; raise --timeout, --steps or --memory.";
 
 /// The actions on a history once its model is known.
 pub(crate) struct Check<'a> {
@@ -61,7 +64,6 @@ impl Check<'_> {
 
     /// Checks the history, and prints and draws everything that was requested. `failed` has the
     /// operations that did not happen.
-    #[expect(clippy::disallowed_methods, reason = "a command says how long it took")]
     pub(crate) fn run<M: Model<Input: Clone, Output: Clone> + Clone>(
         &self,
         model: M,
@@ -79,12 +81,7 @@ impl Check<'_> {
         watch.begin_check();
         let stop = || watch.is_over();
         let options = Options { progress: Some(&far), ..self.options(&stop) };
-        let check = if wanted.json { check_partitions } else { check_operations };
-        let begin = Instant::now();
-        let checked = check(model, operations, &options);
-        let took = begin.elapsed();
-        self.progress.done();
-        let report = &checked.map_err(|error| with_line(error, &read.lines))?;
+        let (report, took) = &self.timed(model, read, &options)?;
 
         let legend = &self.legend;
         let mut summary = Summary {
@@ -92,7 +89,7 @@ impl Check<'_> {
             model: name,
             read,
             report,
-            took,
+            took: *took,
             explanation: None,
             weaker: None,
             notes,
@@ -120,12 +117,8 @@ impl Check<'_> {
             }
             if wanted.explain {
                 summary.explanation = explanation.as_ref();
-                let none =
-                    "No explanation was found in time; raise --timeout, --steps or --memory.";
-                tell(
-                    &output::indented(explanation.as_ref().map_or(none, |it| &it.text)),
-                    &summary,
-                )?;
+                let text = explanation.as_ref().map_or(NO_EXPLANATION, |it| &it.text);
+                tell(&output::indented(text), &summary)?;
             }
         }
         if let Some(html) = self.html {
@@ -143,6 +136,22 @@ impl Check<'_> {
         let json = if wanted.json { output::json(model, &summary) } else { String::new() };
         watch.print(&json, exit, String::new())?;
         Ok(exit)
+    }
+
+    /// Checks the history, and measures how long that takes.
+    #[expect(clippy::disallowed_methods, reason = "a command says how long it took")]
+    fn timed<M: Model>(
+        &self,
+        model: &M,
+        read: &History<M::Input, M::Output>,
+        options: &Options<'_>,
+    ) -> Result<(Report, Duration)> {
+        let check = if self.wanted.json { check_partitions } else { check_operations };
+        let begin = Instant::now();
+        let checked = check(model, &read.operations, options);
+        let took = begin.elapsed();
+        self.progress.done();
+        Ok((checked.map_err(|error| with_line(error, &read.lines))?, took))
     }
 
     fn refuse_empty(&self, all: usize, answered: usize) -> Result<()> {

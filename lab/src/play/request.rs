@@ -1,0 +1,65 @@
+//! Reads an HTTP request, and decides whether it comes from the server's own page.
+
+use std::io::Read;
+use std::net::SocketAddr;
+
+use anyhow::{Result, ensure};
+
+/// The largest request, in bytes. A schedule has some kilobytes.
+const LARGEST: u64 = 1 << 20;
+
+/// The largest number of headers in a request.
+const HEADERS: usize = 100;
+
+pub(super) struct Request {
+    /// Method and path.
+    pub(super) what: String,
+    host: Option<String>,
+    origin: Option<String>,
+    pub(super) body: String,
+}
+
+impl Request {
+    pub(super) fn read(stream: impl Read) -> Result<Request> {
+        let (mut stream, mut input, mut buffer) = (stream.take(LARGEST), Vec::new(), [0; 4096]);
+        loop {
+            let mut headers = [httparse::EMPTY_HEADER; HEADERS];
+            let mut head = httparse::Request::new(&mut headers);
+            if let httparse::Status::Complete(end) = head.parse(&input)? {
+                return Request::with_body(&head, input[end..].chain(stream));
+            }
+            let bytes = stream.read(&mut buffer)?;
+            ensure!(bytes > 0, "the request ends within its headers");
+            input.extend_from_slice(&buffer[..bytes]);
+        }
+    }
+
+    fn with_body(head: &httparse::Request<'_, '_>, rest: impl Read) -> Result<Request> {
+        // A header that is there twice counts as missing.
+        let header = |name: &str| {
+            let mut found = head.headers.iter().filter(|it| it.name.eq_ignore_ascii_case(name));
+            let value = found.next()?.value;
+            found.next().is_none().then(|| String::from_utf8_lossy(value).trim().to_owned())
+        };
+        let length = header("content-length").map_or(Ok(0), |length| length.parse())?;
+        let mut body = String::new();
+        rest.take(length).read_to_string(&mut body)?;
+        let what = [head.method, head.path].map(Option::unwrap_or_default).join(" ");
+        Ok(Request { what, host: header("host"), origin: header("origin"), body })
+    }
+}
+
+/// Why a request is refused. A page of another site can send requests to this server, also under a
+/// name that resolves to the loopback address. It cannot choose these headers.
+pub(super) fn refusal(request: &Request, address: SocketAddr) -> Option<&'static str> {
+    let hosts = [address.to_string(), format!("localhost:{}", address.port())];
+    if !request.host.as_ref().is_some_and(|host| hosts.contains(host)) {
+        return Some("this server answers only at its own address");
+    }
+    let is_own = |origin: &String| hosts.iter().any(|host| *origin == format!("http://{host}"));
+    match &request.origin {
+        None if request.what.starts_with("GET ") => None,
+        Some(origin) if is_own(origin) => None,
+        _ => Some("this server answers only its own page"),
+    }
+}
