@@ -39,6 +39,7 @@ fn a_leader_with_the_learners_is_a_minority() {
         let stays = raft.inspect(|node| node.is_leader() && node.config().rules.check_quorum);
         assert!(!stays, "only learners answer S{leader}, and it still leads (check-quorum)");
         group.separate(&[]);
+        sleep(Duration::from_secs(2)); // without pre-vote, the old leader forces an election
         LEARNERS.into_iter().for_each(|at| group.catches_up(at, "a learner that was cut off"));
         group.cluster.end();
     });

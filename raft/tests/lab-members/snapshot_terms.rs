@@ -93,7 +93,8 @@ fn retained_entries_keep_their_terms() {
         snapshot_in_next_term(&group, old, new);
         group.catches_up(distant, "which lacks entries that the snapshot covers");
         if labrt::is_simulated() {
-            let first = sent.0.lock().first().copied();
+            // A heartbeat with a later prevLogIndex may leave before the follower's reply arrives.
+            let first = sent.0.lock().iter().find(|prev| prev.index == has.index).copied();
             assert_eq!(first, Some(has), "prevLogTerm is the term of the entry at prevLogIndex");
         }
         group.cluster.end();

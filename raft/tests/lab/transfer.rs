@@ -90,17 +90,18 @@ fn a_lost_request_to_take_over_is_repeated() {
 fn a_target_that_lags_gets_the_log_first() {
     lab_test!(|| {
         let f = returning::fixture("Test: leadership transfer to a server that lags", 3);
-        for _ in 0..3 {
+        // After a short absence, the leader has not noticed yet that its requests were lost.
+        for lag in [1, 1, 1, 20] {
             f.one(&random_command(), 3, true);
             let leader = f.leader();
             let target = (leader + 1) % 3;
             f.cut(target);
-            (0..20).for_each(|_| _ = f.one(&random_command(), 2, true));
+            (0..lag).for_each(|_| _ = f.one(&random_command(), 2, true));
             f.join(target);
             let (term, _) = f.peers.state(leader).expect("it runs");
             let raft = f.peers.raft(leader).expect("it runs");
             let moved = raft.transfer_leadership(Some(ServerId::new(target as u32)));
-            assert_eq!(moved, Ok(()), "the transfer to S{target}, which lacks 20 entries");
+            assert_eq!(moved, Ok(()), "the transfer to S{target}, which lacks {lag} entries");
             assert_eq!(
                 f.peers.state(target),
                 Some((term + 1, true)),
