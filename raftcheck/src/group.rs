@@ -167,9 +167,17 @@ impl Group {
             return Ok(());
         };
         let mut detail = format!("T{term} has a second leader; the first was S{other}");
-        let mut restarts = self.restarts.iter();
-        if let Some((voter, _)) = restarts.find(|(voter, at)| **voter != me && **at == term) {
-            detail += &format!(", and S{voter} has restarted since\nhint: has it saved its vote?");
+        let restarts = self.restarts.iter().filter(|(voter, at)| **voter != me && **at == term);
+        match &restarts.map(|(voter, _)| format!("S{voter}")).collect::<Vec<_>>()[..] {
+            [] => {}
+            [voter] => {
+                detail +=
+                    &format!(", and {voter} has restarted since\nhint: has it saved its vote?");
+            }
+            voters => {
+                detail += &format!(", and {} have restarted since", voters.join(" and "));
+                detail += "\nhint: have they saved and restored their votes?";
+            }
         }
         breach("election safety", detail)
     }

@@ -261,6 +261,9 @@ impl FaultState {
         if cut_off.is_empty() && crashed.is_empty() {
             return None;
         }
+        if cut_off.is_empty() && together.is_empty() {
+            return Some(format!("crash = {}", bracket(&crashed)));
+        }
         let mut text = String::from("partition = ");
         for server in cut_off {
             let _ = write!(text, "[{server}] "); // writing to a string cannot fail

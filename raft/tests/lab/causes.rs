@@ -8,7 +8,7 @@ use labrt::Persister;
 use tester::Findings;
 
 use crate::harness::Fixture;
-use crate::servers::Cmd;
+use crate::servers::{Cmd, snapshot_index};
 
 /// Whether a disk in memory has these bytes in its Raft state.
 pub fn has_saved(disk: &Persister, command: &[u8]) -> bool {
@@ -168,7 +168,7 @@ impl Fixture {
                 "does it deliver the snapshot to its service, and go on after its last index and \
                  term (Figure 13)?",
             )
-        } else if !snapshot.is_empty() {
+        } else if snapshot_index(&snapshot) > self.peers.last_applied(behind) {
             (
                 format!("and S{behind} does not catch up, and lacks the leader's snapshot"),
                 "does the leader send its snapshot, and do both go on after its last index and \
@@ -177,8 +177,8 @@ impl Fixture {
         } else {
             (
                 format!("and S{behind} does not catch up, though it is connected"),
-                "does the leader go back to the last entry that they share, to which prevLogIndex \
-                 belongs (§5.3)?",
+                "does it report success only for entries that it has, and does the leader go back \
+                 to the last entry that they share, to which prevLogIndex belongs (§5.3)?",
             )
         })
     }

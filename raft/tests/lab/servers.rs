@@ -39,6 +39,11 @@ struct Snapshot {
     commands: Vec<Cmd>,
 }
 
+/// The last index that a snapshot of these tests covers. 0 if the bytes are not such a snapshot.
+pub fn snapshot_index(data: &[u8]) -> u64 {
+    labgob::decode::<Snapshot>(data).map_or(0, |snapshot| snapshot.last)
+}
+
 /// One peer from the point of view of the tests. After a shutdown, a peer keeps its log here until
 /// it is restarted.
 #[derive(Default)]

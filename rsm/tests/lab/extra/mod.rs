@@ -1,5 +1,6 @@
 //! Tests beyond those of the course. Each creates a situation that the others meet only by chance.
 
+mod equal_requests_4a;
 mod limits_4c;
 mod patience_4a;
 mod snapshots_4c;
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use labrpc::LinkFaults;
 use labrt::JoinHandle;
 use tester::fatal;
 
@@ -45,6 +47,13 @@ fn catch_up(f: &Fixture) {
             f.fail_to_reach(value, SERVERS);
         }
         f.inc();
+    }
+}
+
+/// Lets no request of a server arrive, or all of them again. It still answers requests of others.
+fn mute(f: &Fixture, server: usize, cut_requests: bool) {
+    for to in 0..SERVERS {
+        f.group().set_link(server, to, LinkFaults { cut_requests, ..LinkFaults::default() });
     }
 }
 

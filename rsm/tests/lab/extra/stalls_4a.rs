@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use labrpc::LinkFaults;
 use labrt::JoinHandle;
 use tester::{fatal, lab_test};
 
-use super::{Load, catch_up, strict, within};
+use super::{Load, catch_up, mute, strict, within};
 use crate::counter::Request;
 use crate::harness::{Conditions, Fixture, SERVERS};
 
@@ -74,13 +73,6 @@ fn a_reply_comes_before_its_caller_waits_4a() {
     });
 }
 
-/// Lets no request of a server arrive, or all of them again. It still answers requests of others.
-fn mute(f: &Fixture, server: usize, cut_requests: bool) {
-    for to in 0..SERVERS {
-        f.group().set_link(server, to, LinkFaults { cut_requests, ..LinkFaults::default() });
-    }
-}
-
 /// The leader is deposed while its callers are stalled. The next leader commits `commits` entries,
 /// and then nothing more. The old one is muted, so it learns of the new term and of these entries
 /// at nearly the same moment.
@@ -105,6 +97,28 @@ fn a_leader_is_deposed_while_its_callers_stall_4a() {
         for commits in [1, 1, POINTS + 1, POINTS + 1, POINTS + 1] {
             depose_with_callers(&f, commits as usize);
         }
+        catch_up(&f);
+        f.finish();
+    });
+}
+
+/// The server loses its callers' entries, and leads again before they go on. Catches: a caller that
+/// checks only its server's role, and not the term.
+#[test]
+fn a_leader_is_re_elected_while_its_callers_stall_4a() {
+    lab_test!(|| {
+        let f = Fixture::with("Test stalled callers of a re-elected leader", strict(None));
+        catch_up(&f);
+        let leader = f.disconnect_leader();
+        let callers = Callers::start(&f, leader, 2 * LONG_STALL);
+        let value = f.inc();
+        mute(&f, leader, true);
+        f.group().connect_one(leader);
+        within(SOON, || f.counters()[leader] >= value);
+        // From now on, only this server can ask for votes.
+        (0..SERVERS).for_each(|server| mute(&f, server, server != leader));
+        callers.must_return(&f, "its server has lost the leadership and won it back");
+        (0..SERVERS).for_each(|server| mute(&f, server, false));
         catch_up(&f);
         f.finish();
     });

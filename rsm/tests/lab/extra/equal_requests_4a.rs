@@ -1,0 +1,58 @@
+//! Part 4A: two leaders propose equal requests at the same indexes.
+
+use std::time::Duration;
+
+use tester::{fatal, lab_test};
+
+use super::{PROGRESS_TIME, catch_up, mute, strict, within};
+use crate::counter::Request;
+use crate::counter::witness::OWN_REPLY;
+use crate::harness::{Fixture, SERVERS};
+
+/// The number of callers of the old leader, and of increments that the new one commits.
+const CALLERS: usize = 4;
+
+/// The entries of a leader that is cut off are replaced by entries with the same requests. Catches:
+/// a reader that recognises a caller's entry by its request rather than by an id or its term.
+#[test]
+fn an_equal_request_answers_no_other_caller_4a() {
+    lab_test!(|| {
+        let f = Fixture::with("Test equal requests at two leaders", strict(None));
+        (0..3).for_each(|_| round(&f));
+        f.finish();
+    });
+}
+
+/// Calls `Rsm::submit` directly, because the fixture would give each request a number.
+fn round(f: &Fixture) {
+    catch_up(f);
+    let old = f.disconnect_leader();
+    let call = |_| {
+        let server = f.server(old);
+        labrt::spawn_named("submitter", move || server.submit(Request::Inc))
+    };
+    let callers: Vec<_> = (0..CALLERS).map(call).collect();
+    let (mut replies, until) = (Vec::new(), labrt::now() + PROGRESS_TIME);
+    while replies.len() < CALLERS && labrt::now() < until {
+        let mut others = (0..SERVERS).filter(|other| *other != old);
+        match others.find_map(|other| f.server(other).submit(Request::Inc).ok()) {
+            Some(reply) => replies.push(reply),
+            None => labrt::sleep(Duration::from_millis(20)),
+        }
+    }
+    // Muted, it learns of the new term and of these entries at nearly the same moment.
+    mute(f, old, true);
+    f.group().connect_one(old);
+    if !within(PROGRESS_TIME, || callers.iter().all(|caller| caller.is_finished())) {
+        fatal!("`submit` at S{old} still waits long after its server came back to a new leader");
+    }
+    mute(f, old, false);
+    let mut answers = callers.into_iter().filter_map(|caller| caller.join().ok()?.ok());
+    if let Some(reply) = answers.find(|reply| replies.contains(reply)) {
+        fatal!(
+            "{OWN_REPLY}: `submit` at the deposed leader S{old} returns {reply:?}, which is the \
+             reply to an equal request of another caller at the new leader\n\
+             hint: two requests can be equal. What tells the reader that an entry is its caller's?"
+        );
+    }
+}
