@@ -13,6 +13,9 @@ use crate::line::{Call, STORE_SERVER};
 /// The time of a message within a slow group. A commit takes twice as long.
 const SLOW_LINK: Duration = Duration::from_millis(40);
 
+/// Two servers have usually elected a leader after this time.
+const ELECTION_TIME: Duration = Duration::from_millis(1500);
+
 /// Sets the time that a message takes between the servers of a group.
 fn set_latency(stage: &Stage, gid: u64, latency: Duration) {
     let group = stage.s.kv.cluster().group(gid);
@@ -77,6 +80,35 @@ fn writes_at_each_step_of_a_move_5a() {
             stage.wait(ahead);
             stage.wait(behind);
             stage.check_with(&outdated, late);
+        }
+        stage.s.finish();
+    });
+}
+
+/// At each stop, the old group elects another leader, and clerks then use the moving shard. Catches:
+/// a step of the move that changes only the leader's state, because it bypasses the log.
+#[test]
+fn a_leader_changes_at_each_step_of_a_move_5a() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5A): a leader changes at each step of a move ...");
+        for stop in stage.stops(&stage.back_or_forth(), |call| !call.is_to_store()) {
+            let (from, [writer, reader]) =
+                (stage.owner(MOVING), [(); 2].map(|()| stage.informed_clerk()));
+            let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
+            let what =
+                format!("G{from} changed leaders while the controller was {}", change.place());
+            let (group, leader) = (stage.s.kv.cluster().group(from), stage.leader(from).index);
+            group.disconnect_all(leader);
+            labrt::sleep(ELECTION_TIME);
+            group.connect_one(leader);
+            labrt::sleep(A_WHILE);
+            stage.situation(what.clone());
+            let used = use_shard(&stage, &writer, &reader);
+            stage.situation(what);
+            change.line.open();
+            stage.done(change);
+            used();
+            stage.check();
         }
         stage.s.finish();
     });
