@@ -101,8 +101,9 @@ endef
 help:
 	@:$(info $(HELP))
 
+# Some tests start cargo themselves. With LAB_BUILD, they reuse the crates of this build.
 test:
-	@$(call lab,test $(TEST_OPTIONS))
+	@LAB_BUILD=workspace $(call lab,test $(TEST_OPTIONS))
 
 # One test of kv3b takes as long as all of kv3a: asked for together, the two run as one part and
 # share the processors.

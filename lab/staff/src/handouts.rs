@@ -38,13 +38,12 @@ const TELLING: usize = 30;
 /// Problems that are shown of one kind if several parts are checked; the others are counted.
 const SHOWN: usize = 20;
 
-/// The crates from Raft upwards are built again for most handouts, so they are not optimised. Those
-/// below are built once, and every run uses them. The check builds in `dev`, because a handout's own
-/// settings for `test` would override these.
+/// The crates from Raft upwards are built again for most handouts, so they are built incrementally
+/// and not optimised. Those below are built once, and every run uses them. The check builds in
+/// `dev`, because a handout's own settings for `test` would override these.
 const PROFILE: &str = r#"[profile.dev]
 opt-level = 0
 debug = false
-incremental = false
 
 [profile.dev.package]
 events = { opt-level = 1 }
