@@ -104,7 +104,9 @@ impl Life {
                 );
                 let hint = match skips {
                     true => "was its index too high, or is a command after a snapshot skipped?",
-                    false => "was its index too low? Index and state must be read in one step",
+                    false => {
+                        "was its index too low? It must be that of the last command in the state"
+                    }
                 };
                 let finding = Finding::new(SNAPSHOT, observed).caused_at(made_at).hint(hint);
                 let taken = format!("S{maker} takes a snapshot of its state after request {count}");

@@ -43,7 +43,13 @@ impl<'a> Draft<'a> {
         let timeline = self.timeline;
         let (clerk, request) = (timeline.short(op.lane), &timeline.texts.texts[op.request]);
         let Some(returned) = op.returned.filter(|returned| *returned <= self.end) else {
-            let text = format!("{clerk} calls {request}, which has not returned by the end");
+            // A later answer can be part of the contradiction, as when a Put that was seen fails.
+            let outcome =
+                op.returned.map_or("has not returned by the end".to_owned(), |returned| {
+                    let answer = &timeline.texts.texts[op.answer];
+                    format!("later returns {answer}, at {:.4} s", returned as f64 / 1e9)
+                });
+            let text = format!("{clerk} calls {request}, which {outcome}");
             return self.step(op.call, &[op.lane], text);
         };
         let (answer, called) = (&timeline.texts.texts[op.answer], op.call as f64 / 1e9);

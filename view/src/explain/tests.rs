@@ -133,6 +133,20 @@ fn a_stale_read_names_the_old_leader_and_the_faults() {
 }
 
 #[test]
+fn an_answer_after_the_illegal_one_is_told() {
+    let op = |client, key: &str, answer: &str, call, returned| {
+        let (key, out_value) = (key.to_owned(), Some(answer.to_owned()));
+        Op { client, key, out_value, call, returned: Some(returned), ..Op::default() }
+    };
+    let ops =
+        vec![op(0, "Add", "Rejected", SECOND, 5 * SECOND), op(1, "Read", "1", SECOND, 3 * SECOND)];
+    let run = Run { ops, marked: vec![0, 1], focus: Some(3 * SECOND), ..Run::default() };
+    let explanation = explain(synthetic::Run::new(1), run, &Evidence::default());
+    let expected = (1, "clerk 0 calls Add, which later returns Rejected, at 5.0000 s");
+    assert_eq!(steps(&explanation)[0], expected);
+}
+
+#[test]
 fn a_story_has_at_most_six_steps_and_cannot_forge_lines() {
     let step = |second| Step::new(second * SECOND, Vec::new(), "a\nhint: b".to_owned());
     let evidence = Evidence { steps: (1..=10).map(step).collect(), ..Evidence::default() };

@@ -50,7 +50,7 @@ impl Callers {
             0 => String::new(),
             _ => format!(
                 "; it was stalled for {:?} before its lock or send number {nth}\n\
-                 hint: what can the caller miss at that point, between `propose` and its wait?",
+                 hint: can the caller miss its reply, or a change of the term, during that stall?",
                 self.stall
             ),
         };
