@@ -126,8 +126,10 @@ pub(crate) struct Identity {
     meetings: Mutex<Meetings>,
     /// The time of the present start, and the data at that time.
     renewed: Mutex<(Instant, Version)>,
-    /// Whether the cluster, the offer or the moves have changed since wire last asked.
+    /// Whether the cluster or the offer has changed since wire last asked.
     has_news: AtomicBool,
+    /// Whether connected servers need the facts again, because of a new term or a finished move.
+    must_tell: AtomicBool,
 }
 
 struct File {
@@ -293,6 +295,7 @@ impl Identity {
             meetings: Mutex::new(meetings),
             renewed: Mutex::new((labrt::now(), version(persister))),
             has_news: AtomicBool::new(false),
+            must_tell: AtomicBool::new(false),
         })
     }
 
@@ -320,8 +323,17 @@ impl Identity {
     pub(crate) fn poll(&self, raft: &Raft) {
         self.note_commit(raft.inspect(|node| node.commit().min(node.durable_last()).get()));
         let after = self.stored.lock().terms.end();
-        let terms = raft.inspect(|node| Terms::committed(node, after));
-        self.stored.lock().terms.extend(terms);
+        let (terms, leads) = raft.inspect(|node| {
+            let leads =
+                node.term_at(node.commit()).filter(|it| node.is_leader() && *it == node.term());
+            (Terms::committed(node, after), leads)
+        });
+        let mut stored = self.stored.lock();
+        stored.terms.extend(terms);
+        if leads.is_some_and(|term| stored.terms.add_leader(term.get(), self.process)) {
+            self.must_tell.store(true, Ordering::Release);
+        }
+        drop(stored);
         if self.displacement().is_some() {
             raft.kill();
         }
@@ -473,7 +485,7 @@ impl Identity {
         let has_changed = stored.moved.len() < before;
         drop((stored, meetings));
         if has_changed {
-            self.has_news.store(true, Ordering::Release);
+            self.must_tell.store(true, Ordering::Release);
             self.save();
         }
         has_changed
@@ -593,7 +605,7 @@ impl Introduction for Identity {
     fn has_changed(&self) -> bool {
         let is_renewed = self.renewed.lock().0.elapsed() >= RENEWAL && self.renew();
         self.save(); // writes nothing after a renewal, which has saved everything
-        is_renewed
+        self.must_tell.swap(false, Ordering::AcqRel) || is_renewed
     }
 
     fn has_news(&self) -> bool {

@@ -474,11 +474,8 @@ fn admit(
         );
         return refuse(finding, Advice::Wait);
     }
-    if let Some(index) = me.terms.overwritten_by(&theirs.terms).filter(|_| is_proven) {
-        me.contradicted = Some(index);
-        let own = History { server: id, last: Some(now.disk.last) };
-        let finding = format!("server {from} and server {id} have committed different entries");
-        return end(finding, Advice::Choose(own, History { server: from, last: peer.last }));
+    if is_proven {
+        compare_terms(me, now.disk, peer)?;
     }
     let is_replacement = !peer.has_data && known.is_some_and(|it| it.folder != theirs.start.folder);
     if is_replacement && caller.is_reached {
@@ -514,6 +511,30 @@ fn admit(
         }
     }
     me.known.insert(from, theirs.start.after(known, peer.has_data));
+    Ok(())
+}
+
+/// Checks that the committed entries of both servers can belong to one log.
+fn compare_terms(me: &mut Stored, disk: Disk, peer: &Facts) -> Result<(), Objection> {
+    let (id, from, theirs) = (me.id, peer.stored.id, &peer.stored.terms);
+    let own = History { server: id, last: Some(disk.last) };
+    let advice = Advice::Choose(own, History { server: from, last: peer.last });
+    if let Some(index) = me.terms.overwritten_by(theirs) {
+        me.contradicted = Some(index);
+        return end(
+            format!("server {from} and server {id} have committed different entries"),
+            advice,
+        );
+    }
+    // Neither history is the later one, so both servers go on, apart.
+    if let Some(term) = me.terms.led_twice(theirs) {
+        let finding = format!(
+            "server {from} and server {id} have followed different leaders in term {term}, \
+             probably because a server started from a stale data directory"
+        );
+        return refuse(finding, advice);
+    }
+    me.terms.learn_leaders(theirs);
     Ok(())
 }
 

@@ -4,6 +4,9 @@
 //! log. If it sends a snapshot instead, the follower discards its log unseen, and with it perhaps
 //! the last copy of acknowledged writes. So servers remember which terms their committed entries
 //! had, even after compaction, and compare these when they connect.
+//!
+//! Servers that have lost a term can also elect a second leader in it, whose entries then look like
+//! those of the first. So servers also tell each other which process has led each term.
 
 use std::collections::BTreeMap;
 
@@ -14,20 +17,30 @@ use serde::{Deserialize, Serialize};
 /// A server remembers this many terms. Terms in which nothing was committed do not count.
 const REMEMBERED: usize = 32;
 
-/// By term: the first and the last index that this server has seen committed in it. There are gaps
-/// where the server received a snapshot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
-#[serde(transparent)]
-pub(super) struct Terms(BTreeMap<u64, (u64, u64)>);
+pub(super) struct Terms {
+    /// By term: the first and the last index that this server has seen committed in it. There are
+    /// gaps where the server received a snapshot.
+    committed: BTreeMap<u64, (u64, u64)>,
+    /// By term: the random number of the process that has committed entries as its leader. A
+    /// server's id would not do, because a stale server may win the same term again.
+    leaders: BTreeMap<u64, u64>,
+}
+
+fn forget_oldest<T>(terms: &mut BTreeMap<u64, T>) {
+    while terms.len() > REMEMBERED {
+        terms.pop_first();
+    }
+}
 
 impl Terms {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.committed.is_empty() && self.leaders.is_empty()
     }
 
     /// The last index that is recorded, or 0.
     pub(super) fn end(&self) -> u64 {
-        self.0.last_key_value().map_or(0, |(_, (_, last))| *last)
+        self.committed.last_key_value().map_or(0, |(_, (_, last))| *last)
     }
 
     /// The terms of the entries after index `after` that `node` knows to be committed.
@@ -42,16 +55,33 @@ impl Terms {
     }
 
     pub(super) fn extend(&mut self, later: Terms) {
-        later.0.into_iter().for_each(|(term, (first, last))| self.add(term, first, last));
+        later.committed.into_iter().for_each(|(term, (first, last))| self.add(term, first, last));
     }
 
     /// Records that the entries from `first` to `last` are committed and have this term.
     pub(super) fn add(&mut self, term: u64, first: u64, last: u64) {
-        let range = self.0.entry(term).or_insert((first, last));
+        let range = self.committed.entry(term).or_insert((first, last));
         *range = (range.0.min(first), range.1.max(last));
-        if self.0.len() > REMEMBERED {
-            self.0.pop_first();
-        }
+        forget_oldest(&mut self.committed);
+    }
+
+    /// Records that `process` leads `term`. Returns whether that is news.
+    pub(super) fn add_leader(&mut self, term: u64, process: u64) -> bool {
+        let is_new = self.leaders.insert(term, process).is_none();
+        forget_oldest(&mut self.leaders);
+        is_new
+    }
+
+    /// Takes over the leaders that another server knows.
+    pub(super) fn learn_leaders(&mut self, other: &Terms) {
+        self.leaders.extend(&other.leaders);
+        forget_oldest(&mut self.leaders);
+    }
+
+    /// A term for which `other` knows a different leader.
+    pub(super) fn led_twice(&self, other: &Terms) -> Option<u64> {
+        let differs = |term: &u64, own: &u64| other.leaders.get(term).is_some_and(|it| it != own);
+        self.leaders.iter().find(|(term, own)| differs(term, own)).map(|(term, _)| *term)
     }
 
     /// The first index that is committed here, but has a later term in the committed log of `other`.
@@ -60,8 +90,8 @@ impl Terms {
     /// So there is such an index only if disks have lost data. Of the two servers, this is the one
     /// whose entry Raft would overwrite.
     pub(super) fn overwritten_by(&self, other: &Terms) -> Option<u64> {
-        self.0.iter().find_map(|(term, (first, last))| {
-            let (_, (later, _)) = other.0.iter().find(|(theirs, _)| *theirs > term)?;
+        self.committed.iter().find_map(|(term, (first, last))| {
+            let (_, (later, _)) = other.committed.iter().find(|(theirs, _)| *theirs > term)?;
             (later <= last).then_some(*later.max(first))
         })
     }
@@ -93,6 +123,12 @@ mod tests {
     fn only_the_latest_terms_are_kept() {
         let all: Vec<_> = (1..=40).map(|term| (term, term, term)).collect();
         assert_eq!(terms(&all), terms(&all[40 - REMEMBERED..]));
-        assert_eq!(terms(&all).0.len(), REMEMBERED);
+        assert_eq!(terms(&all).committed.len(), REMEMBERED);
+        let (mut own, mut other) = (Terms::default(), Terms::default());
+        (1..=40).for_each(|term| _ = own.add_leader(term, 7));
+        (41..=50).for_each(|term| _ = other.add_leader(term, 7));
+        assert_eq!(own.leaders.len(), REMEMBERED);
+        own.learn_leaders(&other);
+        assert!(own.leaders.into_keys().eq(19..=50));
     }
 }

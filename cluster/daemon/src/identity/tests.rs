@@ -335,6 +335,22 @@ fn a_server_stops_before_a_snapshot_replaces_its_committed_entries() {
     assert!(problem.contains("contradicted entry 6"), "{problem}");
 }
 
+/// Server 3 has learned from server 1 who led term 7. Server 2 has led it again.
+#[test]
+fn servers_with_different_leaders_of_one_term_stay_apart() {
+    let group = Group::new("twice");
+    group.meet_all();
+    (1..=3).for_each(|id| group.fill(id));
+    let [one, two, three] = &group.servers[..] else { unreachable!() };
+    one.stored.lock().terms.add_leader(7, one.process);
+    two.stored.lock().terms.add_leader(7, two.process);
+    assert!(fit(&meet(one, three)));
+    for verdict in meet(two, three) {
+        let is_named = matches!(&verdict, Verdict::Refused(why) if why.contains("in term 7"));
+        assert!(is_named, "{verdict:?}");
+    }
+}
+
 /// The command `members` has moved server 1 from port 1 to port 2. Then the log commits port 3.
 #[test]
 fn only_a_later_move_overrides_the_command_members() {

@@ -81,6 +81,16 @@ fn the_last_copy_of_a_write_is_kept() {
     }));
 }
 
+/// The leader is the server that stops first, so the stale majority elects one in the same term as
+/// the lost writes.
+#[test]
+fn a_term_with_two_leaders_costs_no_data() {
+    lab_test!(options(), || run(Program::Tally, |seed| {
+        let step = |who| roughly(wrong(who, Mistake::OldCopyWithoutWitness));
+        Plan::of(seed, 3, (0..3).map(|nth| step(Who::Nth(nth))).collect())
+    }));
+}
+
 /// The first server still lists only itself.
 #[test]
 fn a_service_grows_from_one_server_and_shrinks_again() {
