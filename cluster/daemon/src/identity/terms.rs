@@ -84,7 +84,7 @@ impl Terms {
         self.leaders.iter().find(|(term, own)| differs(term, own)).map(|(term, _)| *term)
     }
 
-    /// The first index that is committed here, but has a later term in the committed log of `other`.
+    /// The first index that is committed here, but that `other` has committed in a later term.
     ///
     /// Terms never decrease along a log, and committed entries are the same everywhere (§5.4.3).
     /// So there is such an index only if disks have lost data. Of the two servers, this is the one

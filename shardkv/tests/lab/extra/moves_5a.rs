@@ -85,8 +85,8 @@ fn writes_at_each_step_of_a_move_5a() {
     });
 }
 
-/// At each stop, the old group elects another leader, and clerks then use the moving shard. Catches:
-/// a step of the move that changes only the leader's state, because it bypasses the log.
+/// At each stop, the old group elects another leader, and clerks then use the moving shard.
+/// Catches: a step of the move that changes only the leader's state, because it bypasses the log.
 #[test]
 fn a_leader_changes_at_each_step_of_a_move_5a() {
     lab_test!(options(), || {

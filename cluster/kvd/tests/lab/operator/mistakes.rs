@@ -185,7 +185,7 @@ impl World {
         self.restore_from_folder_of(third);
     }
 
-    /// Writes to these servers until their leader has compacted its log. No check counts the writes.
+    /// Writes to these servers until their leader has compacted its log. No check counts these.
     fn compact(&mut self, servers: &[usize]) {
         let (servers, program) = (self.addresses_of(servers), self.program);
         let job = self.command(move || {
