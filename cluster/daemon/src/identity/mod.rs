@@ -415,9 +415,14 @@ impl Identity {
             met.insert(caller.id, latest(facts, admitted.get(&caller.id)));
             caller
         });
+        let (disk, meets_data) = (summary(&self.persister), met.values().any(|peer| peer.has_data));
+        if meets_data && !*has_met_data && !disk.has_data {
+            // That server may have just started, with an outdated list of voters. Advise nothing
+            // until the others have had time to call, and to elect a leader.
+            *waits_until = now + FIRST_CALLS;
+        }
         // The server with data may be away for a while. Its cluster exists all the same.
-        *has_met_data |= met.values().any(|peer| peer.has_data);
-        let disk = summary(&self.persister);
+        *has_met_data |= meets_data;
         let situation = Situation {
             stored: &stored,
             disk,

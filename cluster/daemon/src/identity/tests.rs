@@ -13,6 +13,7 @@ use super::members::is_one_step;
 use super::rules::Disk;
 use super::stored::{FILE, Stored};
 use super::{Identity, Unfit, has_data, members};
+use crate::advice::Advice;
 use crate::config::{Founding, Members, Settings};
 use crate::peer::{Peer, Role};
 
@@ -349,6 +350,23 @@ fn servers_with_different_leaders_of_one_term_stay_apart() {
         let is_named = matches!(&verdict, Verdict::Refused(why) if why.contains("in term 7"));
         assert!(is_named, "{verdict:?}");
     }
+}
+
+/// Server 1 has been waiting for a long time when the first server with data starts.
+#[test]
+fn an_empty_server_gives_no_advice_on_first_contact() {
+    let mut group = Group::new("contact");
+    group.meet_all();
+    (1..=3).for_each(|id| group.fill(id));
+    group.empty(1);
+    let (one, two) = (&group.servers[0], &group.servers[1]);
+    let advice_after_waiting = || {
+        one.meetings.lock().waits_until = labrt::now();
+        meet(two, one);
+        one.waits_for().expect("it has met no majority").advice
+    };
+    assert_eq!(advice_after_waiting(), Advice::Wait);
+    assert_eq!(advice_after_waiting(), Advice::Start(vec![3]));
 }
 
 /// The command `members` has moved server 1 from port 1 to port 2. Then the log commits port 3.
