@@ -1,7 +1,7 @@
 //! Whether a server is ready, and the metrics that every program has.
 
 use std::fmt::Write as _;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use labrt::Instant;
@@ -56,7 +56,8 @@ impl Group {
 
     /// Finishes a readiness check once the leader has answered. A server is ready if another one
     /// may be stopped in its favour: it votes, has disk space and a valid certificate, and catches
-    /// up within a second. `has_caught_up` compares it with the leader's answer. Does not block.
+    /// up within a second, on its disk too. `has_caught_up` compares it with the leader's answer.
+    /// Does not block.
     pub fn await_ready(
         self: &Arc<Group>,
         raft: &Raft,
@@ -64,7 +65,13 @@ impl Group {
         then: Readiness,
     ) {
         let until = labrt::now() + CATCH_UP_TIMEOUT;
-        Arc::clone(self).poll_ready(raft.clone(), Box::new(has_caught_up), until, then);
+        // A follower applies entries before it has saved them, and would lose them if it stopped.
+        let (own, needed) = (raft.clone(), OnceLock::new());
+        let has_saved = move || {
+            has_caught_up()
+                && own.inspect(|node| node.durable_last() >= *needed.get_or_init(|| node.commit()))
+        };
+        Arc::clone(self).poll_ready(raft.clone(), Box::new(has_saved), until, then);
     }
 
     fn poll_ready(
