@@ -157,7 +157,11 @@ impl World {
     /// No server can prevent that acknowledged writes are lost. But the third server must keep
     /// them, so that its folder can be restored, even if the new leader would send it a snapshot.
     fn old_copy_without_witness(&mut self, at: usize) {
-        let [absent, third] = self.others(at)[..] else { return };
+        let [mut absent, mut third] = self.others(at)[..] else { return };
+        // If the leader crashes first, the lost writes and the stale majority get the same term.
+        if self.is_rough && third == self.choose(Who::Leader) {
+            (absent, third) = (third, absent);
+        }
         self.stop(absent);
         let copy = self.machines[at].folder.after_power_cut();
         self.must_store("while one server is stopped");
@@ -174,7 +178,7 @@ impl World {
             self.start(other);
         }
         self.pass(2 * MEETING);
-        if random_bool(0.5) {
+        if self.is_rough || random_bool(0.5) {
             self.compact(&[at, absent]);
         }
         self.start(third);

@@ -81,13 +81,14 @@ fn the_last_copy_of_a_write_is_kept() {
     }));
 }
 
-/// The leader is the server that stops first, so the stale majority elects one in the same term as
-/// the lost writes.
+/// The stale majority would send a snapshot. Its leader has a later term than the lost writes if
+/// the stale server was the leader, and the same term otherwise.
 #[test]
-fn a_term_with_two_leaders_costs_no_data() {
+fn no_snapshot_replaces_the_last_copy_of_a_write() {
     lab_test!(options(), || run(Program::Tally, |seed| {
         let step = |who| roughly(wrong(who, Mistake::OldCopyWithoutWitness));
-        Plan::of(seed, 3, (0..3).map(|nth| step(Who::Nth(nth))).collect())
+        let steps = [Who::Leader, FIRST, Who::Nth(1)].map(step).into();
+        Plan { load: Load::None, ..Plan::of(seed, 3, steps) }
     }));
 }
 
