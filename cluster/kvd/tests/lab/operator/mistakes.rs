@@ -26,6 +26,9 @@ const MEETING: Duration = Duration::from_secs(4);
 /// A server's data directory records a commit after this time, as the manual promises.
 const COMMIT_SAVED: Duration = Duration::from_secs(2);
 
+/// A disk is full if it has only the bytes that the log leaves free.
+const RESERVE: u64 = 64 << 10;
+
 /// This many writes of any program outgrow the log of a simulated server.
 const WRITES_PER_SNAPSHOT: u64 = 100;
 
@@ -269,7 +272,8 @@ impl World {
         }
         self.pass(lasts);
         self.outlast_faults();
-        if self.readiness(at).is_ok() {
+        // A snapshot that was being written may have made room.
+        if self.readiness(at).is_ok() && self.machines[at].folder.free_bytes() <= RESERVE {
             let name = self.machines[at].name.clone();
             breach("a misfit is named", &format!("{name} has a full disk, and is ready"));
         }
