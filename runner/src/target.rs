@@ -2,8 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-/// Cargo marks its target folders with this file.
-const MARK: &str = "CACHEDIR.TAG";
+/// Either file marks a target folder. Cargo writes the first only into a folder that it creates
+/// itself, so a mounted volume or a folder made with `mkdir` has only the second.
+const MARKS: [&str; 2] = ["CACHEDIR.TAG", ".rustc_info.json"];
+
+fn is_marked(folder: &Path) -> bool {
+    MARKS.iter().any(|mark| folder.join(mark).is_file())
+}
 
 /// The folder of one run: `target/lab/<test>-<run>`, where `run` is its seed or `threads`.
 #[must_use]
@@ -28,7 +33,7 @@ pub fn runs_folder() -> PathBuf {
         .or_else(|| {
             let here = std::env::current_dir().ok()?;
             let mut targets = here.ancestors().map(|folder| folder.join("target"));
-            targets.find(|folder| folder.join(MARK).is_file())
+            targets.find(|folder| is_marked(folder))
         })
         .unwrap_or_else(|| PathBuf::from("target"))
         .join("lab")
@@ -65,9 +70,8 @@ pub fn replay_command(input: &Path) -> String {
 /// The target folder that contains a program. With `cargo build --target`, cargo marks the folder
 /// of that target, too, which is inside.
 fn target_of(program: &Path) -> Option<PathBuf> {
-    let is_marked = |folder: &&Path| folder.join(MARK).is_file();
-    let inner = program.ancestors().find(is_marked)?;
-    inner.ancestors().take_while(is_marked).last().map(Path::to_path_buf)
+    let inner = program.ancestors().find(|folder| is_marked(folder))?;
+    inner.ancestors().take_while(|folder| is_marked(folder)).last().map(Path::to_path_buf)
 }
 
 #[cfg(test)]
@@ -82,11 +86,20 @@ mod tests {
         let platform = folder.join("platform");
         fs::create_dir_all(&platform).unwrap();
         for marked in [&folder, &platform] {
-            fs::write(marked.join(MARK), "").unwrap();
+            fs::write(marked.join("CACHEDIR.TAG"), "").unwrap();
         }
         assert_eq!(target_of(&folder.join("debug/deps/lab")), Some(folder.clone()));
         assert_eq!(target_of(&platform.join("debug/deps/lab")), Some(folder.clone()));
         assert_eq!(target_of(Path::new("/bin/lab")), None);
+        fs::remove_dir_all(folder).unwrap();
+    }
+
+    #[test]
+    fn a_target_folder_that_cargo_did_not_create_is_found() {
+        let folder = std::env::temp_dir().join(format!("runner-volume-{}", std::process::id()));
+        fs::create_dir_all(&folder).unwrap();
+        fs::write(folder.join(".rustc_info.json"), "{}").unwrap();
+        assert_eq!(target_of(&folder.join("debug/deps/lab")), Some(folder.clone()));
         fs::remove_dir_all(folder).unwrap();
     }
 }
