@@ -1,4 +1,10 @@
-//! The leader's part: it writes requests that all members can read, and announces its release.
+//! The leader's side of an upgrade.
+//!
+//! As long as possible, the leader encodes each request with the group's current definitions, so
+//! that old members can read it. A request that needs the new definitions waits while the leader
+//! asks every member whether it can execute the new release. If all can, the leader appends an
+//! announcement to the log, and then the request. Otherwise the request fails with
+//! [`SubmitError::NotYet`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,22 +20,22 @@ use super::release::{Announcement, CanExecute, Release};
 use crate::operation::Operation;
 use crate::{Rsm, StateMachine, SubmitError};
 
-/// The pause between two attempts to announce a release for which no request waits.
+/// The pause between two attempts to announce a release in the background.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The longest wait for one answer of a member.
+/// The timeout of one `CanExecute` RPC.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Whether a member can execute a release.
 enum Readiness {
-    /// It can. Contains the definitions of its state before.
+    /// It can. Contains the definitions that its state has before the upgrade.
     Ready(Vec<Fingerprint>),
     /// It cannot, for this reason.
     Older(String),
     Silent,
 }
 
-/// The last command in the log that is meant for the machine.
+/// The last command in the log, ignoring Raft's own entries, such as membership changes.
 fn newest_command(raft: &Raft) -> Option<Command> {
     raft.inspect(|node| Some(node.entry(node.last_delivered(node.last().index))?.command.clone()))
 }
@@ -45,7 +51,8 @@ fn last_announced(raft: &Raft) -> Option<Release> {
 }
 
 impl Releases {
-    /// The definition in which requests are written, if the group shows one.
+    /// The definition that the group uses for requests. `None` if neither the log nor a snapshot
+    /// reveals it.
     fn definition_of_requests(&self, raft: &Raft) -> Option<Fingerprint> {
         match newest_command(raft) {
             Some(command) if Announcement::is_in(&command) => {
@@ -56,7 +63,7 @@ impl Releases {
         }
     }
 
-    /// Asks a member whether it can execute this server's release, again if a message is lost.
+    /// Asks a member whether it can execute this server's release. Retries for up to `patience`.
     fn ask(&self, member: &ClientEnd, patience: Duration) -> Readiness {
         let until = labrt::now() + patience;
         loop {
@@ -72,8 +79,8 @@ impl Releases {
         }
     }
 
-    /// The definitions of the state before this server's release, if all members can execute it.
-    /// `announced` is the newest release so far.
+    /// Checks that all members can execute this server's release. Returns the definitions that the
+    /// state has before it, for the announcement. `announced` is the newest release so far.
     fn prepare(
         &self,
         raft: &Raft,
@@ -110,7 +117,7 @@ impl Releases {
 fn propose(raft: &Raft, term: Term, announcement: &Announcement) -> Result<Index, SubmitError> {
     let command = labgob::encode_with_limit(announcement, NO_LIMIT)?;
     if raft.state().term != term {
-        return Err(SubmitError::WrongLeader); // the log may be another one now
+        return Err(SubmitError::WrongLeader); // another leader may have changed the log
     }
     Ok(raft.propose(command)?.index)
 }
@@ -134,8 +141,10 @@ impl<M: StateMachine> Rsm<M> {
         Ok(self.releases().group.lock().release.clone())
     }
 
-    /// Writes the announcement of this server's release to the log. Returns its index. `before` was
-    /// found in `term`, when the newest release was `announced`.
+    /// Appends the announcement of this server's release to the log, and returns its index.
+    ///
+    /// The members were asked in `term`, when the newest release was `announced`, and `before` is
+    /// the result. If the term or the newest release has changed since, the result may be stale.
     fn propose_release(
         &self,
         term: Term,
@@ -145,7 +154,7 @@ impl<M: StateMachine> Rsm<M> {
         let own = &self.releases().own;
         let _proposing = self.releases().proposing.lock();
         let before = match (self.newest_release()?, announced) {
-            // Another task was faster. New fields must not be reset again.
+            // Another task has announced it already. Repeating `before` would reset the new fields.
             (Some(newest), _) if newest.is(own) => Vec::new(),
             (None, None) => before,
             // If the check fails, this server will stop at that entry.
@@ -155,8 +164,9 @@ impl<M: StateMachine> Rsm<M> {
         propose(self.raft(), term, &Announcement { release: own.clone(), before })
     }
 
-    /// Encodes an operation so that all members can read it. `None`: some member may not know such
-    /// a request. `has_failed`: an announcement was just tried, and a member was not ready for it.
+    /// Encodes an operation so that all members can read it. Returns `None` if that needs an
+    /// announcement first. `has_failed` says that the leader has just tried one, and that a member
+    /// was not ready for it.
     fn encode_for_all(
         &self,
         operation: &Operation<M::Request>,
@@ -169,7 +179,7 @@ impl<M: StateMachine> Rsm<M> {
         if definition == releases.own.requests.fingerprint {
             self.upgrade_later();
         } else if Some(definition) == Fingerprint::shallow_of::<Operation<M::Request>>() {
-            self.attempt(Rsm::upgrade); // no new request would start it
+            self.attempt(Rsm::upgrade); // no request needs this upgrade, so start it here
         }
         let is_ambiguous = labgob::is_ambiguous::<Operation<M::Request>>;
         match labgob::encode_as(operation, definition, NewFields::Refuse, NO_LIMIT) {
@@ -182,8 +192,8 @@ impl<M: StateMachine> Rsm<M> {
         }
     }
 
-    /// [`submit_then`](Rsm::submit_then) while the group may have another release than this server.
-    /// The request does not overtake those that wait for an announcement.
+    /// Like [`submit_then`](Rsm::submit_then), for a group whose release may differ from this
+    /// server's. The request queues behind any that wait for an announcement, to keep their order.
     pub(crate) fn submit_during_upgrade(
         &self,
         patience: Option<Duration>,
@@ -196,8 +206,8 @@ impl<M: StateMachine> Rsm<M> {
         }
     }
 
-    /// [`submit_then`](Rsm::submit_then) for a request that may overtake others. So a new request
-    /// that waits for an absent member does not delay it.
+    /// Like [`submit_then`](Rsm::submit_then), for a request whose order does not matter. It skips
+    /// the queue, so it is not delayed while an announcement waits for an absent member.
     pub(crate) fn submit_in_any_order(
         &self,
         request: M::Request,
@@ -243,9 +253,9 @@ impl<M: StateMachine> Rsm<M> {
             }
             let has_failed = matches!(announced, Err(SubmitError::NotYet { .. }));
             match rsm.encode_for_all(&operation, has_failed) {
-                // Also if a request before it was rejected.
+                // Submit it even if the announcement has failed, because it does not need one.
                 Ok(Some(command)) => rsm.propose_then(operation.id, patience, command, then),
-                // Clients ask again.
+                // The client retries after either error.
                 Ok(None) => then(Err(announced.err().unwrap_or(SubmitError::WrongLeader))),
                 Err(error) => then(Err(error)),
             }
@@ -262,10 +272,11 @@ impl<M: StateMachine> Rsm<M> {
         }
     }
 
-    /// Announces this server's release in a group whose log does not show how requests are written.
-    /// If a member is older, that member has to lead and to write the first request.
+    /// Announces this server's release in a group whose log is empty, and so does not reveal how
+    /// requests are encoded. The group is either new or has just taken a snapshot.
     ///
-    /// The log of a new group is empty. That of an old group may be, just after a snapshot.
+    /// If a member runs an older build, leadership moves to that member. The first request that it
+    /// appends then shows everyone which definitions it can read.
     fn announce_first_release(&self) -> Result<(), SubmitError> {
         let (releases, term) = (self.releases(), self.raft().state().term);
         for (id, member) in self.raft().other_members() {
@@ -290,9 +301,11 @@ impl<M: StateMachine> Rsm<M> {
         Ok(())
     }
 
-    /// Starts the release of this build in the whole group: new requests are accepted from now on,
-    /// and [`StateMachine::upgraded`] is called on all servers. An older build can then no longer
-    /// take part. The first new request does the same, so few programs need this.
+    /// Upgrades the whole group to this build's release, and waits until that is executed. All
+    /// servers call [`StateMachine::upgraded`] and accept the new kinds of request, and an older
+    /// build can no longer take part.
+    ///
+    /// Few programs need this, because the first request of a new kind triggers the upgrade too.
     ///
     /// # Errors
     /// [`SubmitError::NotYet`] if a member cannot execute this release, and those of
@@ -316,7 +329,7 @@ impl<M: StateMachine> Rsm<M> {
         let index = self.propose_release(term, announced.as_ref(), before)?;
         let (to, executed) = oneshot::channel();
         self.shared.when_executed(index, move |outcome| {
-            let _ = to.send(outcome); // the wait may be over
+            let _ = to.send(outcome); // the receiver may have timed out
         });
         match executed.recv_timeout(patience) {
             Ok(Ok(())) if self.releases().is_current() => Ok(()),
@@ -326,7 +339,8 @@ impl<M: StateMachine> Rsm<M> {
         }
     }
 
-    /// Announces a release that has no new requests, once all members can execute it.
+    /// Announces a release in the background. This is for a release that changes only the state or
+    /// the version, because no request would ever trigger its announcement.
     fn upgrade_later(&self) {
         let (releases, own) = (self.releases(), &self.releases().own);
         let group = releases.group.lock();
@@ -339,7 +353,8 @@ impl<M: StateMachine> Rsm<M> {
         self.attempt(Rsm::upgrade);
     }
 
-    /// Runs `announce` on a task of its own, unless such a task runs or has just ended.
+    /// Runs `announce` in a background task, unless one is running or has ended within the last
+    /// [`ATTEMPT_INTERVAL`].
     fn attempt(&self, announce: fn(&Rsm<M>) -> Result<(), SubmitError>) {
         let mut next_attempt = self.releases().next_attempt.lock();
         if labrt::now() < *next_attempt {
@@ -381,7 +396,8 @@ impl<M: StateMachine> Rsm<M> {
             return;
         }
         let raft = self.raft();
-        // The holder of the lock writes an entry, and may be this task: a proposal can end reads.
+        // Whoever holds the lock is appending an entry, which is all that is needed. It may even be
+        // this task, because a proposal can run the callbacks of reads, so waiting could deadlock.
         let Some(_proposing) = self.releases().proposing.try_lock() else { return };
         let (term, last) = raft.inspect(|node| (node.term(), node.last()));
         if !is_needed(term, last.term) {
@@ -392,7 +408,7 @@ impl<M: StateMachine> Rsm<M> {
         if let Some(release) = release {
             let _ = propose(raft, term, &Announcement { release, before: Vec::new() });
         } else if let Some(command) = newest_command(raft) {
-            // Builds that know no announcements may be members.
+            // A member may run a build that cannot read announcements, so repeat the last command.
             let _ = raft.propose(command);
         } else {
             self.attempt(|rsm| {
