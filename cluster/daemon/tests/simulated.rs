@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use daemon::{App, Client, Exit, Process};
 use labrt::channel::{self, Receiver};
-use labrt::files::SimFolder;
+use labrt::files::{Folder as _, SimFolder};
 use labrt::net::{SimNet, Stream};
+use labrt::sim::Stalls;
 use labrt::{Node, sim};
 use rsm::StateMachine;
 use rsm::exactly_once::{Clerk, Service};
@@ -221,6 +222,26 @@ fn a_new_server_is_alive_while_it_joins_and_ready_once_it_votes() {
         assert!(get(4, "/metrics").contains("\nsum_is_learner 1\n"));
         cluster.run("member", &[1, 2], "promote 4");
         wait_for_page(4, "/readyz", "200 OK");
+    });
+}
+
+/// A follower applies a committed entry without waiting for its own disk.
+#[test]
+fn a_ready_server_has_saved_every_acknowledged_write() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(&[1, 2, 3], "");
+        sim::set_stalls(Some(Stalls::new("cluster/wal/", 2, Duration::from_millis(200))));
+        for round in 0..10 {
+            let text = format!("write-{round}");
+            cluster.run("call", &[1, 2, 3], &format!("[1,{text:?}]"));
+            for (id, directory) in &cluster.directories {
+                wait_for_page(*id, "/readyz", "200 OK");
+                let left = directory.after_power_cut();
+                let files = left.list().unwrap().into_iter().filter_map(|name| left.read(&name));
+                let bytes = files.flatten().collect::<Vec<u8>>();
+                assert!(String::from_utf8_lossy(&bytes).contains(&text), "server {id}: {text}");
+            }
+        }
     });
 }
 
