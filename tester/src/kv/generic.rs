@@ -194,6 +194,7 @@ impl GenericTest {
             if let Err(error) = clerk.put("k", &i.to_string(), Version::new(i)) {
                 fatal!("Put(k, version {i}) gave {error}");
             }
+            harness.cluster().op();
         }
         let took = start.elapsed();
         if took > LIMIT {
