@@ -140,6 +140,7 @@ impl Draft<'_> {
         }
         let mut last: Vec<_> = last.into_values().collect();
         last.sort_by_key(|(_, call)| call.sent);
+        let mover = last.first().map(|(from, _)| *from);
         for (nth, (from, call)) in last.into_iter().enumerate() {
             let state =
                 usize::try_from(call.to).ok().and_then(|to| timeline.state_at(to, call.sent));
@@ -147,8 +148,9 @@ impl Draft<'_> {
             let (to, request) = (timeline.name(call.to), shortened(&timeline.request_of(call)));
             let reply = timeline.reply_of(call);
             let reply = shortened(reply.split_once(": ").map_or(&reply, |(_method, text)| text));
-            // The first calls of a move carry its data, and the later ones only clean up.
-            let weight = if nth < 2 { Helpful } else { Background };
+            // The first calls of a move carry its data, and the later ones only clean up. A call of
+            // another sender is a duplicate or belongs to a rival, so it may well be the cause.
+            let weight = if nth < 2 || Some(from) != mover { Helpful } else { Background };
             let text = format!("sends {to}{role} {request}; the reply is {reply}");
             self.add_call(weight, call.sent, from, call, &text);
         }

@@ -181,25 +181,47 @@ fn a_snapshot_next_to_the_violated_index_is_a_step() {
     assert!(!steps(&story(4)).contains(&snapshot), "{:?}", story(4));
 }
 
+/// Adds a call about `shard` from node `from` to node 1, which is answered at second `call`.
+fn add_shard_call(events: &mut synthetic::Run, call: u64, from: u32, method: &str, shard: u32) {
+    let sent = rpc::What::Sent {
+        from: events.node(from).into(),
+        to: Some(events.node(1).into()),
+        service: "KV".into(),
+        method: method.to_owned().into(),
+        bytes: 1,
+        fate: rpc::Fate::Delivered,
+    };
+    let request = rpc::What::Request { text: format!("{{shard: {shard}}}") };
+    let reply = rpc::What::Reply { text: format!("{{keys: {call}}}") };
+    for what in [sent, request, reply, rpc::What::Answered { bytes: 1 }] {
+        events.add(call * SECOND, "test", 0, Rpc { call, what });
+    }
+}
+
+#[test]
+fn a_full_story_keeps_the_call_of_another_sender() {
+    let mut events = synthetic::Run::new(3);
+    for (node, name) in [(0, "mover"), (2, "repeater")] {
+        events.add(0, "test", 0, Cluster::Named { node: events.node(node), name: name.to_owned() });
+    }
+    for (call, from, method) in [(5, 0, "Freeze"), (6, 0, "Delete"), (7, 2, "Install")] {
+        add_shard_call(&mut events, call, from, method, 1);
+    }
+    let given = (1..=3).map(|t| Step::new(t * SECOND, Vec::new(), format!("step {t}"))).collect();
+    let argument = Some("shard: 1".to_owned());
+    let evidence = Evidence { steps: given, argument, ..Evidence::default() };
+    let explained = explain(events, Run::default(), &evidence);
+    let times: Vec<_> = steps(&explained).iter().map(|(t, _)| *t).collect();
+    assert_eq!(times, [1, 2, 3, 6, 7, 10]);
+}
+
 #[test]
 fn a_controllers_last_call_about_the_shard_is_a_step() {
     let mut events = synthetic::Run::new(3);
     events.add(0, "test", 0, Cluster::Named { node: events.node(0), name: "mover".to_owned() });
     // Only the second call counts: the third is about another shard, and the fourth has no role.
     for (call, from, shard) in [(2, 0, 1), (3, 0, 1), (4, 0, 11), (5, 2, 1)] {
-        let sent = rpc::What::Sent {
-            from: events.node(from).into(),
-            to: Some(events.node(1).into()),
-            service: "KV".into(),
-            method: "Freeze".into(),
-            bytes: 1,
-            fate: rpc::Fate::Delivered,
-        };
-        let request = rpc::What::Request { text: format!("{{shard: {shard}}}") };
-        let reply = rpc::What::Reply { text: format!("{{keys: {call}}}") };
-        for what in [sent, request, reply, rpc::What::Answered { bytes: 1 }] {
-            events.add(call * SECOND, "test", 0, Rpc { call, what });
-        }
+        add_shard_call(&mut events, call, from, "Freeze", shard);
     }
     let evidence = Evidence {
         steps: vec![Step::new(SECOND, Vec::new(), "a move begins".to_owned())],

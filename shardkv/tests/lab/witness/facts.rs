@@ -120,9 +120,14 @@ impl Facts {
         }
     }
 
+    /// The name of the group that has given an answer.
+    fn group_of(&self, seen: Seen) -> String {
+        seen.server.map_or("a group".to_owned(), |it| format!("G{}", self.gid_of(it)))
+    }
+
     /// Adds the step in which a clerk gets an answer.
     fn with_answer(&self, finding: Finding, key: &str, seen: Seen) -> Finding {
-        let group = seen.server.map_or("a group".to_owned(), |it| format!("G{}", self.gid_of(it)));
+        let group = self.group_of(seen);
         let text = match seen.content.version {
             0 => format!("{group} answers that {key} does not exist"),
             version if seen.is_write => {
@@ -221,8 +226,8 @@ impl Facts {
             .caused_at(before.called)
     }
 
-    /// A Put has returned `ErrVersion`, and `seen` shows its value.
-    pub fn rejected_put_shows(&self, key: &str, seen: Seen) -> Finding {
+    /// `put` has returned `ErrVersion`, and `seen` shows its value.
+    pub fn rejected_put_shows(&self, key: &str, put: Seen, seen: Seen) -> Finding {
         let (version, shard) = (seen.content.version, ShardId::of_key(key));
         let moved = self.moves(shard).first().map(|it| self.describe_move(shard, *it));
         let observed = format!(
@@ -239,6 +244,12 @@ impl Facts {
         if let Some(&last) = self.moves(shard).first() {
             finding = self.with_move(finding, shard, last);
         }
+        let call = format!("a clerk calls Put({key}, version {})", version - 1);
+        let clerk = node_of(put.client);
+        let rejection =
+            format!("{} rejects the Put, and it returns ErrVersion", self.group_of(put));
+        let finding =
+            finding.step(put.called, [&clerk], call).step(put.returned, [&clerk], rejection);
         self.with_answer(finding, key, seen).nodes(seen.server)
     }
 

@@ -39,14 +39,15 @@ pub struct Seen {
 pub enum Breach {
     /// `now` has a lower version than `before`, or a content that cannot follow it.
     Contradiction { before: Seen, now: Seen },
-    /// The only Put of this content has returned `ErrVersion`.
-    RejectedPutShows(Seen),
+    /// `put` and every other Put of its content have returned `ErrVersion`, but `shown` has it.
+    RejectedPutShows { put: Seen, shown: Seen },
 }
 
 #[derive(Default)]
 struct Puts {
     called: usize,
     rejected: usize,
+    last_rejected: Option<Seen>,
 }
 
 /// The knowledge about one key.
@@ -63,14 +64,17 @@ impl Key {
         self.puts.entry(content).or_default().called += 1;
     }
 
-    pub fn put_is_rejected(&mut self, content: Content) -> Option<Breach> {
-        self.puts.get_mut(&content)?.rejected += 1;
-        let shown = self.newest.filter(|newest| newest.content == content)?;
-        self.is_rejected(content).then_some(Breach::RejectedPutShows(shown))
+    /// Records an `ErrVersion`. The content of `put` is the one that it would have written.
+    pub fn put_is_rejected(&mut self, put: Seen) -> Option<Breach> {
+        let puts = self.puts.get_mut(&put.content)?;
+        puts.rejected += 1;
+        puts.last_rejected = Some(put);
+        self.shows_rejected_put(self.newest.filter(|newest| newest.content == put.content)?)
     }
 
-    fn is_rejected(&self, content: Content) -> bool {
-        self.puts.get(&content).is_some_and(|puts| puts.called == puts.rejected)
+    fn shows_rejected_put(&self, shown: Seen) -> Option<Breach> {
+        let puts = self.puts.get(&shown.content).filter(|puts| puts.called == puts.rejected)?;
+        Some(Breach::RejectedPutShows { put: puts.last_rejected?, shown })
     }
 
     /// Records an answer. `floor` is the value of `newest` at the call of its operation.
@@ -95,6 +99,6 @@ impl Key {
         }
         self.newest = Some(now);
         self.puts.retain(|content, _| content.version >= version);
-        self.is_rejected(now.content).then_some(Breach::RejectedPutShows(now))
+        self.shows_rejected_put(now)
     }
 }

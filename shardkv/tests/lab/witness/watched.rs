@@ -68,7 +68,7 @@ impl WatchedClerk {
         let breach = match (&result, put) {
             (Ok(success), _) => known.answer(floor, seen(shown(success), put.is_some())),
             (Err(Error::NoKey), _) => known.answer(floor, seen(Content::new(0, ""), false)),
-            (Err(Error::Version), Some(content)) => known.put_is_rejected(content),
+            (Err(Error::Version), Some(content)) => known.put_is_rejected(seen(content, false)),
             (Err(_), _) => None,
         };
         drop(state);
@@ -79,7 +79,9 @@ impl WatchedClerk {
                 Breach::Contradiction { before, now } => {
                     state.facts.contradiction(key, before, now)
                 }
-                Breach::RejectedPutShows(seen) => state.facts.rejected_put_shows(key, seen),
+                Breach::RejectedPutShows { put, shown } => {
+                    state.facts.rejected_put_shows(key, put, shown)
+                }
             };
             drop(state);
             witness.report(Some(finding));
