@@ -230,17 +230,16 @@ fn a_new_server_is_alive_while_it_joins_and_ready_once_it_votes() {
 fn a_ready_server_has_saved_every_acknowledged_write() {
     simulate(PLAIN, |cluster| {
         cluster.start(&[1, 2, 3], "");
-        sim::set_stalls(Some(Stalls::new("cluster/wal/", 2, Duration::from_millis(200))));
-        for round in 0..10 {
-            let text = format!("write-{round}");
+        // A slow disk.
+        sim::set_stalls(Some(Stalls::new("labrt/src/disk", 3, Duration::from_millis(400))));
+        for (round, id) in (0..30).zip([1, 2, 3].into_iter().cycle()) {
+            let text = format!("write-{round:02}");
             cluster.run("call", &[1, 2, 3], &format!("[1,{text:?}]"));
-            for (id, directory) in &cluster.directories {
-                wait_for_page(*id, "/readyz", "200 OK");
-                let left = directory.after_power_cut();
-                let files = left.list().unwrap().into_iter().filter_map(|name| left.read(&name));
-                let bytes = files.flatten().collect::<Vec<u8>>();
-                assert!(String::from_utf8_lossy(&bytes).contains(&text), "server {id}: {text}");
-            }
+            wait_for_page(id, "/readyz", "200 OK");
+            let left = cluster.directories[&id].after_power_cut();
+            let files = left.list().unwrap().into_iter().filter_map(|name| left.read(&name));
+            let bytes: Vec<u8> = files.flatten().collect();
+            assert!(String::from_utf8_lossy(&bytes).contains(&text), "server {id} lacks {text}");
         }
     });
 }
