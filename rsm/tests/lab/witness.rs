@@ -132,7 +132,11 @@ impl Life {
                 Finding::new(SNAPSHOT, observed).hint("is each `ApplyMsg::Snapshot` restored?")
             }
             _ => {
-                Finding::new(ONCE, format!("S{server} has executed {count} requests, and {effect}"))
+                let observed = format!("S{server} has executed {count} requests, and {effect}");
+                let hint = (!skips && !self.has_met_a_snapshot()).then_some(
+                    "has `submit` proposed the request twice, or is one log entry executed twice?",
+                );
+                hint.into_iter().fold(Finding::new(ONCE, observed), Finding::hint)
             }
         };
         // The first request that is missing, or the one that is repeated.

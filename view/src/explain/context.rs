@@ -124,12 +124,14 @@ impl Draft<'_> {
         self.group = self.group.or(timeline.group_of(lane));
     }
 
-    /// For each method, the last answered request with `argument` that a client with a role has
-    /// sent since the story began.
+    /// For each method, the last request with `argument` that a client with a role has sent since
+    /// the story began. A request without a reply counts only if none has got one.
     pub(super) fn calls_with(&mut self, argument: &str) {
         let (timeline, span) = (self.timeline, self.start()..=self.end);
         let mut last = BTreeMap::new();
-        for call in timeline.calls.iter().filter(|it| it.end == End::Answered) {
+        let (answered, unanswered): (Vec<_>, Vec<_>) =
+            timeline.calls.iter().partition(|it| it.end == End::Answered);
+        for call in unanswered.into_iter().chain(answered) {
             let Ok(from) = usize::try_from(call.from) else { continue };
             if span.contains(&call.sent)
                 && timeline.members.has_role(&timeline.lanes.texts[from])
@@ -148,10 +150,13 @@ impl Draft<'_> {
             let (to, request) = (timeline.name(call.to), shortened(&timeline.request_of(call)));
             let reply = timeline.reply_of(call);
             let reply = shortened(reply.split_once(": ").map_or(&reply, |(_method, text)| text));
+            let text = match call.end {
+                End::Answered => format!("sends {to}{role} {request}; the reply is {reply}"),
+                _ => format!("last sends {request}, to {to}; no attempt gets a reply"),
+            };
             // The first calls of a move carry its data, and the later ones only clean up. A call of
             // another sender is a duplicate or belongs to a rival, so it may well be the cause.
             let weight = if nth < 2 || Some(from) != mover { Helpful } else { Background };
-            let text = format!("sends {to}{role} {request}; the reply is {reply}");
             self.add_call(weight, call.sent, from, call, &text);
         }
     }

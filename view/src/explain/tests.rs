@@ -181,8 +181,8 @@ fn a_snapshot_next_to_the_violated_index_is_a_step() {
     assert!(!steps(&story(4)).contains(&snapshot), "{:?}", story(4));
 }
 
-/// Adds a call about `shard` from node `from` to node 1, which is answered at second `call`.
-fn add_shard_call(events: &mut synthetic::Run, call: u64, from: u32, method: &str, shard: u32) {
+/// Adds a request about `shard` from node `from` to node 1, at second `call`.
+fn add_shard_request(events: &mut synthetic::Run, call: u64, from: u32, method: &str, shard: u32) {
     let sent = rpc::What::Sent {
         from: events.node(from).into(),
         to: Some(events.node(1).into()),
@@ -192,10 +192,36 @@ fn add_shard_call(events: &mut synthetic::Run, call: u64, from: u32, method: &st
         fate: rpc::Fate::Delivered,
     };
     let request = rpc::What::Request { text: format!("{{shard: {shard}}}") };
-    let reply = rpc::What::Reply { text: format!("{{keys: {call}}}") };
-    for what in [sent, request, reply, rpc::What::Answered { bytes: 1 }] {
+    for what in [sent, request] {
         events.add(call * SECOND, "test", 0, Rpc { call, what });
     }
+}
+
+/// Like [`add_shard_request`], with a reply.
+fn add_shard_call(events: &mut synthetic::Run, call: u64, from: u32, method: &str, shard: u32) {
+    add_shard_request(events, call, from, method, shard);
+    let reply = rpc::What::Reply { text: format!("{{keys: {call}}}") };
+    for what in [reply, rpc::What::Answered { bytes: 1 }] {
+        events.add(call * SECOND, "test", 0, Rpc { call, what });
+    }
+}
+
+#[test]
+fn a_request_without_a_reply_is_a_step_if_no_attempt_got_one() {
+    let mut events = synthetic::Run::new(3);
+    events.add(0, "test", 0, Cluster::Named { node: events.node(0), name: "mover".to_owned() });
+    add_shard_call(&mut events, 2, 0, "Freeze", 1);
+    for (call, method) in [(3, "Freeze"), (4, "Install"), (5, "Install")] {
+        add_shard_request(&mut events, call, 0, method, 1);
+    }
+    let given = vec![Step::new(SECOND, Vec::new(), "a move begins".to_owned())];
+    let argument = Some("shard: 1".to_owned());
+    let evidence = Evidence { steps: given, argument, ..Evidence::default() };
+    let expected = [
+        (2, "mover sends S1 Freeze {shard: 1}; the reply is {keys: 2}"),
+        (5, "mover last sends Install {shard: 1}, to S1; no attempt gets a reply"),
+    ];
+    assert_eq!(steps(&explain(events, Run::default(), &evidence))[1..3], expected);
 }
 
 #[test]

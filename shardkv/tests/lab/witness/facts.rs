@@ -318,6 +318,9 @@ impl Facts {
         }
         let is_rejected = trail.reply.is_some_and(|reply| reply.error == Some(Error::WrongGroup));
         let about_rejection = is_rejected.then_some(match last_move {
+            Some((next, ..)) if next > num => {
+                "the move has begun but never ended: why did its controller, or the next one, stop?"
+            }
             Some(_) => "was the shard never installed, or was it frozen or deleted afterwards?",
             None => "the shard has never moved: does group 1 begin with all shards?",
         });
