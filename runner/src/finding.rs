@@ -68,10 +68,12 @@ impl Finding {
 
     /// Adds a piece of evidence: at this [time](run_time), these nodes did what `text` says, such
     /// as "G1 accepts version 9 of k". The report numbers the steps in the order of time, and the
-    /// page marks each on the lane of its first node.
+    /// page marks each on the lane of its first node. Where `text` has the name of one of these
+    /// nodes, such as `client-3`, the report writes its role or short name, such as `controller`.
     ///
     /// A story has at most six steps. If there is room, the report adds the restarts of the
-    /// finding's [`nodes`](Finding::nodes()), and the snapshots that they have installed.
+    /// finding's [`nodes`](Finding::nodes()), the snapshots that they have installed, the entries
+    /// that they have overwritten, and the last requests of clients with a role.
     pub fn step(
         mut self,
         time: Duration,

@@ -103,12 +103,14 @@ impl Fixture {
         let stuck = self.leader_now().and_then(|leader| self.stuck_at(leader, index, command));
         if let Some((fact, hint)) = stuck {
             text += &format!(", {fact}");
-            Findings::of_run().hint_unless_explained(hint);
+            if !hint.is_empty() {
+                Findings::of_run().hint_unless_explained(hint);
+            }
         }
         text
     }
 
-    /// The step at which an entry is stuck, and a hint.
+    /// The step at which an entry is stuck, and a hint, which is empty if the run supports none.
     fn stuck_at(
         &self,
         leader: usize,
@@ -175,11 +177,8 @@ impl Fixture {
                  term (§7, Figure 13)?",
             )
         } else {
-            (
-                format!("and S{behind} does not catch up, though it is connected"),
-                "does it report success only for entries that it has, and does the leader go back \
-                 to the last entry that they share, to which prevLogIndex belongs (§5.3)?",
-            )
+            // Either side may be at fault. The story shows the messages that they repeat.
+            (format!("and S{behind} does not catch up, though it is connected"), "")
         })
     }
 }

@@ -3,11 +3,15 @@
 //! Each submitted increment has a number of its own. The first server that executes a request gives
 //! it the next *place* in the table. Every machine knows how many requests its state includes, also
 //! after a snapshot, so the table tells which request it must execute next.
+//!
+//! The witness also reports each call of `submit` as an operation, so that the page draws it.
 #![allow(dead_code, reason = "each test program uses a part of this file")]
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use labrt::events::{self, Cluster, Member, Operation};
 use labrt::{Mutex, Node};
 use tester::{Finding, Findings, run_time};
 
@@ -32,10 +36,15 @@ struct Table {
     order: Vec<Execution>,
     /// Set by the first finding. Later ones would only be its consequences.
     broken: bool,
+    /// The number of callers so far. Each is a lane of the page, with one call at a time.
+    callers: u32,
+    /// The callers whose last call has returned.
+    idle: BTreeSet<u32>,
 }
 
 struct Submitted {
     server: usize,
+    caller: u32,
     at: Duration,
     /// Its position in `Table::order`.
     place: Option<usize>,
@@ -86,9 +95,11 @@ impl Life {
     }
 
     /// The finding if this machine executes the request at `place` next, which is the wrong one.
-    /// `order` has the first execution of each request.
-    fn misplaced(&self, place: usize, order: &[Execution]) -> Finding {
-        let Life { server, count, .. } = *self;
+    fn misplaced(&self, place: usize, table: &Table) -> Finding {
+        let (Life { server, count, .. }, order) = (self, &table.order);
+        let (server, count) = (*server, *count);
+        // The first request that is missing, or the one that is repeated.
+        let earlier = &order[place.min(count).min(order.len() - 1)];
         let next = place + 1;
         let effect = match place.checked_sub(count) {
             None => format!("executes request {next} again"),
@@ -136,17 +147,25 @@ impl Life {
                 let hint = (!skips && !self.has_met_a_snapshot()).then_some(
                     "has `submit` proposed the request twice, or is one log entry executed twice?",
                 );
-                hint.into_iter().fold(Finding::new(ONCE, observed), Finding::hint)
+                let finding = hint.into_iter().fold(Finding::new(ONCE, observed), Finding::hint);
+                // The entry of this caller may have had the index of the missing request.
+                let before =
+                    order[..count.min(order.len())].last().map_or(self.started, |it| it.at);
+                let is_stranded = |it: &Submitted| {
+                    let is_between = (before..=earlier.at).contains(&it.at);
+                    skips && is_between && it.server == server && it.place.is_none()
+                };
+                let stranded = table.requests.iter().position(is_stranded);
+                let numbers = stranded.into_iter().chain([earlier.number]);
+                numbers.fold(finding, |finding, number| table.with_submission(finding, number))
             }
         };
-        // The first request that is missing, or the one that is repeated.
-        let earlier = &order[place.min(count).min(order.len() - 1)];
-        let (by, request) = (earlier.by.server, place.min(count) + 1);
+        let (by, number, request) = (earlier.by.server, earlier.number, place.min(count) + 1);
         finding
             .step(
                 earlier.at,
                 [earlier.by.node.name()],
-                format!("S{by} is the first to execute request {request}"),
+                format!("S{by} is the first to execute increment #{number}, as request {request}"),
             )
             .step(
                 run_time(),
@@ -157,7 +176,41 @@ impl Life {
     }
 }
 
+fn node_of_caller(caller: u32) -> String {
+    format!("caller-{caller}")
+}
+
 impl Table {
+    /// Takes an idle caller, or declares a new one.
+    fn take_caller(&mut self) -> u32 {
+        self.idle.pop_first().unwrap_or_else(|| {
+            self.callers += 1;
+            let (number, node) = (self.callers, || node_of_caller(self.callers));
+            let member = Member::Client { number: number.into() };
+            events::emit(|| Cluster::Member { node: node(), member });
+            events::emit(|| Cluster::Named { node: node(), name: "caller".to_owned() });
+            events::emit(|| Operation::Clerk { clerk: number.into(), node: node() });
+            number
+        })
+    }
+
+    /// Ends the operation of a request. `answer` is the counter, or `None` for an error.
+    fn returns(&mut self, number: usize, answer: Option<u64>) {
+        let caller = self.requests[number].caller;
+        let answer = || answer.map_or("an error".to_owned(), |value| format!("counter {value}"));
+        events::emit(|| Operation::Returned { clerk: caller.into(), answer: answer() });
+        self.idle.insert(caller);
+    }
+
+    /// Adds the step in which a request is submitted.
+    fn with_submission(&self, finding: Finding, number: usize) -> Finding {
+        let Submitted { server, caller, at, place, .. } = self.requests[number];
+        let caller = node_of_caller(caller);
+        let fate = if place.is_none() { ", but no server executes it" } else { "" };
+        let text = format!("{caller} submits increment #{number} to S{server}{fate}");
+        finding.step(at, [caller, format!("server-0-{server}")], text)
+    }
+
     /// Records an execution, and returns the rule that it breaks.
     fn execute(&mut self, life: &Life, number: usize, value: u64) -> Option<Finding> {
         let (at, request) = (run_time(), &mut self.requests[number]);
@@ -175,7 +228,7 @@ impl Table {
         // If nobody else has executed this request, the table may be wrong: the server that has
         // filled its place may have skipped it.
         let filled = self.order.get(life.count).filter(|_| is_new && !life.has_met_a_snapshot());
-        let Some(first) = filled else { return Some(life.misplaced(place, &self.order)) };
+        let Some(first) = filled else { return Some(life.misplaced(place, self)) };
         let (one, other, next) = (first.by.server, life.server, life.count + 1);
         let observed = match one == other {
             true => {
@@ -191,6 +244,7 @@ impl Table {
         };
         let executes =
             |server, number| format!("S{server} executes increment #{number} as request {next}");
+        let finding = self.with_submission(self.with_submission(finding, first.number), number);
         let finding = finding
             .step(first.at, [first.by.node.name()], executes(one, first.number))
             .step(at, [life.node.name()], executes(other, number));
@@ -206,9 +260,19 @@ impl Witness {
 
     /// Returns the number for a request that is about to be submitted to `server`.
     pub fn submits(&self, server: usize) -> usize {
-        let requests = &mut self.table.lock().requests;
-        requests.push(Submitted { server, at: run_time(), place: None, took: None, failed: false });
-        requests.len() - 1
+        let mut table = self.table.lock();
+        let (number, caller, at) = (table.requests.len(), table.take_caller(), run_time());
+        let request = || format!("submit(#{number}) at S{server}");
+        events::emit(|| Operation::Called { clerk: caller.into(), request: request() });
+        table.requests.push(Submitted {
+            server,
+            caller,
+            at,
+            place: None,
+            took: None,
+            failed: false,
+        });
+        number
     }
 
     /// The machine `life` executes a request, and its counter becomes `value`.
@@ -219,8 +283,9 @@ impl Witness {
 
     /// `submit` has returned this counter.
     pub fn answered(&self, number: usize, value: u64) {
-        let table = self.table.lock();
-        let Submitted { server, at, place, .. } = table.requests[number];
+        let mut table = self.table.lock();
+        table.returns(number, Some(value));
+        let Submitted { server, caller, at, place, .. } = table.requests[number];
         let observed = match place.map(|place| table.order[place].value) {
             Some(own) if own == value => return,
             Some(own) => format!("this request has set the counter to {own}"),
@@ -228,9 +293,8 @@ impl Witness {
         };
         let observed = format!("`submit` at S{server} returns the counter {value}, but {observed}");
         let node = [format!("server-0-{server}")];
-        let mut finding = Finding::new(OWN_REPLY, observed).caused_at(at).nodes(&node);
-        finding =
-            finding.step(at, &node, format!("a caller submits increment #{number} to S{server}"));
+        let finding = Finding::new(OWN_REPLY, observed).caused_at(at).nodes(&node);
+        let mut finding = table.with_submission(finding, number);
         for it in table.order.iter().filter(|it| it.value == value || it.number == number) {
             let Execution { number, value, at, by } = it;
             let text =
@@ -238,18 +302,18 @@ impl Witness {
             finding = finding.step(*at, [by.node.name()], text);
         }
         drop(table);
-        finding = finding.step(
-            run_time(),
-            &node,
-            format!("the caller of #{number} gets the reply {value}"),
-        );
+        let caller = node_of_caller(caller);
+        let text = format!("{caller} gets the counter {value} as the reply to #{number}");
+        finding = finding.step(run_time(), [caller], text);
         self.report(Some(finding.hint("can another request have the same index, or the same id?")));
     }
 
     /// `submit` has returned an error. Returns how long its server took to execute the request, if
     /// it has done so.
     pub fn failed(&self, number: usize) -> Option<Duration> {
-        let request = &mut self.table.lock().requests[number];
+        let mut table = self.table.lock();
+        table.returns(number, None);
+        let request = &mut table.requests[number];
         request.failed = true;
         request.took
     }

@@ -324,6 +324,8 @@ impl Harness<Versioned> {
                 Ok(()) => return version.next(),
                 Err(Error::Version) if version.get() >= limit => {
                     let (now, _) = self.get(clerk, key).unwrap_or_default();
+                    // This loop has gone astray because of an earlier answer.
+                    self.check_porcupine();
                     fatal!(
                         "Put({key}, version {version}) gave ErrVersion, but the key holds {now:?}"
                     )

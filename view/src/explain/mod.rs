@@ -6,15 +6,19 @@
 //! | a violated rule of Raft | the history of the entry or of the term | `raft.rs` |
 //! | a finding with steps of its own | these steps | this file |
 //! | operations that contradict each other | these operations, and who answered | `operations.rs` |
-//! | none | the last elections, faults and commits | `context.rs` |
+//! | none | the last requests, elections and faults | `context.rs` |
+//!
+//! `messages.rs` and `servers.rs` have the steps about RPCs and about the servers of a group.
 //!
 //! Each source proposes more steps than fit, each with a weight. A step states a fact from the
 //! trace and never a guess; guesses are the hints of the report.
 
 mod clues;
 mod context;
+mod messages;
 mod operations;
 mod raft;
+mod servers;
 #[cfg(test)]
 mod tests;
 
@@ -28,11 +32,13 @@ use crate::timeline::{Call, Timeline};
 /// The longest story.
 const STEPS: usize = 6;
 /// The longest text of a step, in characters. Requests may contain long values.
-const STEP_LENGTH: usize = 240;
+const STEP_LENGTH: usize = 280;
 /// The columns of the logs in a terminal.
 const COLUMNS: usize = 10;
 /// The faults that are listed in a terminal. The page shows all.
 const FAULTS: usize = 6;
+/// In nanoseconds.
+const SECOND: u64 = 1_000_000_000;
 
 /// Something that happened on the way to a failure.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -76,6 +82,9 @@ pub struct Story {
 pub struct Evidence {
     /// The name of the broken rule, if the check has one.
     pub rule: Option<String>,
+    /// What the check has observed, in one line. It becomes the last step, unless `steps` end with
+    /// the failure. Without other evidence, the story is about the servers that it names.
+    pub observed: String,
     pub steps: Vec<Step>,
     /// A field and its value, such as `shard: 5`. Requests that have it may become steps, too.
     pub argument: Option<String>,
@@ -144,7 +153,11 @@ impl Timeline {
         };
         let failed = run.failure.as_ref().map(|failure| &failure.node);
         let nodes = run.nodes.iter().chain(failed.filter(|_| run.nodes.is_empty()));
-        let lanes: Vec<usize> = nodes.filter_map(|node| self.find_lane(node)).collect();
+        let mut lanes: Vec<usize> = nodes.filter_map(|node| self.find_lane(node)).collect();
+        if lanes.is_empty() {
+            // A report begins with the situation, and ends with the server that has failed in it.
+            lanes.extend(self.servers_named_in(&evidence.observed).next_back());
+        }
         let rule = evidence.rule.as_deref();
         let violation = self.violation.as_ref().filter(|it| it.t <= end && rule == Some(&it.rule));
         if let Some(violation) = violation {
@@ -152,8 +165,12 @@ impl Timeline {
             draft.violation(violation.lane, &violation.rule, violation.index);
         } else if !evidence.steps.is_empty() {
             draft.given(&evidence.steps, &lanes);
-            if let Some(argument) = &evidence.argument {
-                draft.calls_with(argument);
+            match &evidence.argument {
+                Some(argument) => draft.calls_with(argument),
+                None => {
+                    draft.changes_by_roles(Weight::Helpful, draft.start());
+                    draft.predecessor();
+                }
             }
         } else if rule.is_none() && self.ops.iter().any(|op| op.marked) {
             draft.contradiction();
@@ -161,15 +178,42 @@ impl Timeline {
             draft.has_evidence = false;
             draft.latest_events(&lanes, evidence.has_waited || evidence.is_over_time);
         }
-        let text =
-            rule.map_or("the test fails".to_owned(), |it| format!("this breaks the rule \"{it}\""));
+        // The first line of the report has the details.
+        let text = match (evidence.observed.split("; ").next().unwrap_or_default(), rule) {
+            ("", None) => "the test fails".to_owned(),
+            ("", Some(rule)) => format!("this breaks the rule \"{rule}\""),
+            (observed, _) => observed.to_owned(),
+        };
         let last = draft.last.take().unwrap_or_else(|| draft.step(end, &lanes, text));
         draft.finish(last)
     }
 
+    /// The lanes of the servers that a text mentions, by either of their names.
+    fn servers_named_in(&self, text: &str) -> impl DoubleEndedIterator<Item = usize> {
+        let servers = (0..self.lanes.texts.len()).filter(|&lane| self.group_of(lane).is_some());
+        let names: Vec<_> = servers.map(|lane| (lane, self.short(lane))).collect();
+        text.split(ends_a_name).filter_map(move |word| {
+            let word = word.trim_end_matches('.');
+            let mut names = names.iter();
+            Some(names.find(|(lane, short)| short == word || self.lanes.texts[*lane] == word)?.0)
+        })
+    }
+
+    /// The text of a step, with its nodes under the names that the rest of the story uses.
+    fn with_short_names(&self, step: &Step) -> String {
+        let renamed = |piece: &str| {
+            let word = piece.trim_end_matches(ends_a_name);
+            match step.nodes.iter().any(|node| node == word) {
+                true => self.members.short(word) + &piece[word.len()..],
+                false => piece.to_owned(),
+            }
+        };
+        step.text.split_inclusive(ends_a_name).map(renamed).collect()
+    }
+
     fn lines_of(&self, story: &Story) -> Vec<String> {
         let mut lines = vec![format!("{}:", story.title)];
-        let time = |step: &Step| format!("{:.4} s", step.t as f64 / 1e9);
+        let time = |step: &Step| seconds(step.t);
         let width = story.steps.last().map_or(0, |last| time(last).len());
         for (number, step) in (1..).zip(&story.steps) {
             lines.push(format!("  {number}. {:>width$}  {}", time(step), one_line(&step.text)));
@@ -184,6 +228,16 @@ impl Timeline {
         }
         lines
     }
+}
+
+/// A time in nanoseconds, as stories write it.
+fn seconds(t: u64) -> String {
+    format!("{:.4} s", t as f64 / 1e9)
+}
+
+/// Whether a character cannot be part of a name such as `server-0-1` or `G1.S2`.
+fn ends_a_name(letter: char) -> bool {
+    !letter.is_alphanumeric() && !matches!(letter, '-' | '.' | '_')
 }
 
 impl Draft<'_> {
@@ -223,9 +277,10 @@ impl Draft<'_> {
         self.steps.iter().map(|(_, step)| step.t).min().unwrap_or(self.end)
     }
 
-    /// The steps that a check has given, and the snapshots and restarts of its servers since then.
+    /// The steps that a check has given, and what has changed the state of its servers since then.
     fn given(&mut self, steps: &[Step], lanes: &[usize]) {
-        let mut steps = steps.to_vec();
+        let named = |it: &Step| Step { text: self.timeline.with_short_names(it), ..it.clone() };
+        let mut steps: Vec<Step> = steps.iter().map(named).collect();
         steps.sort_by_key(|step| step.t);
         self.last = steps.pop_if(|last| last.t >= self.end);
         // The failure may have been noticed a moment after its last step.
@@ -234,6 +289,8 @@ impl Draft<'_> {
         let since = steps.first().map_or(self.end, |first| first.t);
         for &lane in lanes {
             self.recovery(Weight::Helpful, lane, since);
+            self.overwritten(lane, since);
+            self.outage(lane);
         }
         steps.into_iter().for_each(|step| self.propose(Weight::Essential, step));
     }

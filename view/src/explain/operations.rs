@@ -3,11 +3,13 @@
 use events::raft::Role;
 
 use super::Weight::{Background, Essential, Helpful};
-use super::{Draft, Step};
+use super::{Draft, SECOND, Step, seconds};
 use crate::timeline::{Call, End, OpRow};
 
 /// The operations that are told in addition to the one that makes the history illegal.
 const EARLIER: usize = 3;
+/// An operation that has waited this long, in nanoseconds, is told whatever the failure is.
+const STUCK: u64 = 2 * SECOND;
 
 impl<'a> Draft<'a> {
     /// The marked operations, and what had happened to the server that gave the last answer.
@@ -31,11 +33,35 @@ impl<'a> Draft<'a> {
         last.text += "; no order of the operations explains this";
         self.last = Some(last);
         let since = self.start().min(illegal.call);
-        marked.iter().chain([&illegal]).for_each(|op| self.lost_reply(op));
-        let Some(server) = self.answered_by(illegal).map(|(_, server)| server) else { return };
+        marked.iter().chain([&illegal]).for_each(|op| self.attempts(op));
+        let Some((call, server)) = self.answered_by(illegal) else { return };
+        if self.is_answered_without_log(call) {
+            self.exchange(Essential, call, "");
+        }
         self.recovery(Essential, server, since);
         self.recovery(Background, server, 0);
         self.newer_leader(server);
+    }
+
+    /// The operation that a failure without evidence is about, if there is one: the oldest that is
+    /// stuck, or one that has just returned. Returns the server that it has called last.
+    pub(super) fn last_operation(&mut self, has_waited: bool) -> Option<Option<usize>> {
+        let (ops, end) = (&self.timeline.ops, self.end);
+        let is_stuck =
+            |op: &&OpRow| op.returned.is_none() && (has_waited || op.call + STUCK <= end);
+        // A check that fails at the moment at which an operation returns is about this operation.
+        let returned = ops.iter().rfind(|op| op.returned.is_some_and(|t| t.abs_diff(end) < 1000));
+        let stuck = ops.iter().find(is_stuck);
+        let op = if has_waited { stuck.or(returned) } else { returned.or(stuck) }?;
+        self.end = end.max(op.returned.unwrap_or(0));
+        self.propose(Essential, self.operation(op));
+        self.attempts(op);
+        if op.returned.is_none() {
+            let calls = || self.calls_of(op).filter(|call| call.end != End::Open);
+            let last = calls().rfind(|it| self.has_reached_a_leader(it)).or(calls().next_back());
+            last.into_iter().for_each(|call| self.exchange(Essential, call, ""));
+        }
+        Some(self.calls_of(op).next_back().and_then(|call| usize::try_from(call.to).ok()))
     }
 
     /// The step in which an operation returns, or is called if it does not return in time.
@@ -47,13 +73,14 @@ impl<'a> Draft<'a> {
             let outcome =
                 op.returned.map_or("has not returned by the end".to_owned(), |returned| {
                     let answer = &timeline.texts.texts[op.answer];
-                    format!("later returns {answer}, at {:.4} s", returned as f64 / 1e9)
+                    format!("later returns {answer}, at {}", seconds(returned))
                 });
             let text = format!("{clerk} calls {request}, which {outcome}");
-            return self.step(op.call, &[op.lane], text);
+            let first = self.calls_of(op).next().map_or(op.call, |call| call.sent.min(op.call));
+            return self.step(first, &[op.lane], text);
         };
-        let (answer, called) = (&timeline.texts.texts[op.answer], op.call as f64 / 1e9);
-        let text = format!("{clerk}: {request}, called at {called:.4} s, returns {answer}");
+        let (answer, called) = (&timeline.texts.texts[op.answer], seconds(op.call));
+        let text = format!("{clerk}: {request}, called at {called}, returns {answer}");
         match self.answered_by(op) {
             Some((call, server)) => {
                 let text = format!("{text} from {}", timeline.short(server));
@@ -63,10 +90,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    pub(super) fn calls_of(
-        &self,
-        op: &OpRow,
-    ) -> impl DoubleEndedIterator<Item = &'a Call> + use<'a> {
+    fn calls_of(&self, op: &OpRow) -> impl DoubleEndedIterator<Item = &'a Call> + use<'a> {
         // A history moves its time stamps by some nanoseconds, so that no two are equal.
         const NUDGE: u64 = 100;
         let (lane, span) =
@@ -84,14 +108,10 @@ impl<'a> Draft<'a> {
         Some((call, usize::try_from(call.to).ok()?))
     }
 
-    /// The first attempt of a write that reached a server, but whose reply did not come back.
-    pub(super) fn lost_reply(&mut self, op: &OpRow) {
-        let is_lost = |call: &&Call| call.arrived.is_some() && call.end != End::Answered;
-        let Some(call) = self.calls_of(op).find(is_lost).filter(|_| op.write) else { return };
-        let (Some(arrived), Ok(server)) = (call.arrived, usize::try_from(call.to)) else { return };
-        let request = &self.timeline.texts.texts[op.request];
-        let text = format!("receives {request}, but its reply never reaches the clerk");
-        self.add_call(Helpful, arrived, server, call, &text);
+    /// An earlier attempt of a write, which may have taken effect.
+    fn attempts(&mut self, op: &OpRow) {
+        let attempts: Vec<&Call> = self.calls_of(op).filter(|_| op.write).collect();
+        self.earlier_attempt(Helpful, &attempts, self.answered_by(op).map(|(call, _)| call));
     }
 
     /// The election of a newer leader, if `server` still considers itself the leader.

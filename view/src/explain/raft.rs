@@ -6,13 +6,18 @@ use events::raft::Role;
 
 use super::Draft;
 use super::Weight::{Background, Essential, Helpful};
-use crate::timeline::Mark;
+use crate::timeline::{Mark, State};
 
 /// At one moment, what one server has at an index: the number of an entry, or none.
 struct Holding {
     t: u64,
     lane: usize,
     entry: Option<usize>,
+}
+
+/// The entry that a server has at time `t`.
+fn held(history: &[Holding], lane: usize, t: u64) -> Option<usize> {
+    history.iter().rfind(|it| it.lane == lane && it.t <= t)?.entry
 }
 
 impl Draft<'_> {
@@ -24,7 +29,7 @@ impl Draft<'_> {
         let is_election = rule.starts_with("election");
         // Replies to heartbeats follow an election immediately, but only votes have decided it.
         let is_about_votes = is_election || rule == "leader completeness";
-        self.last_message(Helpful, lane, if is_about_votes { "Vote" } else { "" });
+        self.last_message(Helpful, lane, self.end, if is_about_votes { "Vote" } else { "" });
         match index {
             Some(index) => self.entry(&servers, lane, index),
             None if is_election => self.term(&servers, lane),
@@ -107,8 +112,7 @@ impl Draft<'_> {
     fn entry(&mut self, servers: &[usize], culprit: usize, index: u64) {
         let timeline = self.timeline;
         let history = self.holdings(servers, index);
-        let held =
-            |lane: usize, t: u64| history.iter().rfind(|it| it.lane == lane && it.t <= t)?.entry;
+        let held = |lane, t| held(&history, lane, t);
         let name =
             |entry: usize| format!("entry {index} of T{}", timeline.logs.entries[entry].term);
 
@@ -119,16 +123,8 @@ impl Draft<'_> {
             let entry = held(it.lane, it.t).filter(|_| it.state.base.index < index);
             let Some(entry) = entry.filter(|entry| !committed.contains(entry)) else { continue };
             committed.push(entry);
-            let holders = servers.iter().filter(|&&lane| held(lane, it.t) == Some(entry));
-            let holders: Vec<String> = holders.map(|&lane| timeline.short(lane)).collect();
-            let (role, term) = (it.state.role.word(), it.state.term);
-            let (count, all, holders) = (holders.len(), servers.len(), holders.join(", "));
-            let text = format!(
-                "commits {} as {role} in T{term}, when {count} of {all} servers have it \
-                 ({holders})",
-                name(entry)
-            );
-            commits.push((it.t, it.lane, text));
+            commits
+                .extend(self.commit_of(servers, it, index).map(|(text, _)| (it.t, it.lane, text)));
         }
         let first_applied =
             timeline.applied.iter().find(|it| servers.contains(&it.0) && it.2 >= index);
@@ -169,6 +165,51 @@ impl Draft<'_> {
         let elected = timeline.elections(servers, self.end).last().map(|leader| leader.t);
         let weight = if elected >= Some(self.start()) { Essential } else { Background };
         self.elections(servers, &[weight, Background]);
+    }
+
+    /// The words for a server that has committed `index` in `state`, and the number of servers that
+    /// had the entry then. `None` if the trace does not show the entry.
+    pub(super) fn commit_of(
+        &self,
+        servers: &[usize],
+        state: &State,
+        index: u64,
+    ) -> Option<(String, usize)> {
+        let (timeline, history) = (self.timeline, self.holdings(servers, index));
+        let entry = held(&history, state.lane, state.t)?;
+        let has_it = |&&lane: &&usize| {
+            held(&history, lane, state.t) == Some(entry)
+                || timeline.state_at(lane, state.t).is_some_and(|it| it.state.base.index >= index)
+        };
+        let holders: Vec<_> = servers.iter().filter(has_it).map(|&it| timeline.short(it)).collect();
+        let (role, term) = (state.state.role.word(), state.state.term);
+        let (count, all, holders) = (holders.len(), servers.len(), holders.join(", "));
+        let text = format!(
+            "commits entry {index} of T{} as {role} in T{term}, when {count} of {all} servers have \
+             it ({holders})",
+            timeline.logs.entries[entry].term
+        );
+        Some((text, count))
+    }
+
+    /// The last time since `since` that a server has overwritten entries of its log.
+    pub(super) fn overwritten(&mut self, lane: usize, since: u64) {
+        let timeline = self.timeline;
+        let changes = timeline.logs.list.iter().filter(|it| it.lane == lane && it.t <= self.end);
+        let (mut log, mut last) = (BTreeMap::new(), None);
+        for change in changes {
+            let old = log.split_off(&change.first);
+            log.extend((change.first..).zip(change.entries.iter().copied()));
+            let differs = |(index, old): (u64, usize)| {
+                log.get(&index).filter(|new| **new != old).map(|new| (change.t, index, old, *new))
+            };
+            last = old.into_iter().find_map(differs).or(last);
+        }
+        let Some((t, index, old, new)) = last.filter(|(t, ..)| *t >= since) else { return };
+        let [old, new] = [old, new].map(|entry| timeline.logs.entries[entry].term);
+        let text = format!("replaces entry {index} of T{old} with an entry of T{new}");
+        self.add(Helpful, t, lane, &text);
+        self.group = self.group.or(timeline.group_of(lane));
     }
 
     /// Each time that one of the servers has written or cut its log at or before `index`.

@@ -3,6 +3,9 @@
 const MARK = 9; // the radius of a step's mark, in pixels
 const CROWD = 60; // with more calls in view, only the story's and rare ones are shown at first
 let steps = [], storyCalls = new Set();
+// If a step is about a heartbeat, then its repetitions are part of the story, too.
+let repeated = new Set();
+const seriesOf = (call) => (call.heartbeat ? `${call.from} ${call.to} ${call.requestText}` : "");
 
 function takeStory() {
   const laneOf = (name) => lanes.find((lane) => lane.name === name)?.id ?? -1;
@@ -11,11 +14,12 @@ function takeStory() {
     call: calls.find((call) => call.number === step.call),
   }));
   storyCalls = new Set(steps.map((step) => step.call).filter(Boolean));
+  repeated = new Set([...storyCalls].map(seriesOf).filter(Boolean));
 }
 
 // The filters that apply to a call, besides that of its method.
 function routineKinds(call) {
-  if (storyCalls.has(call)) return [];
+  if (storyCalls.has(call) || repeated.has(seriesOf(call))) return [];
   if (call.heartbeat) return ["heartbeat"];
   if (call.retry) return ["retry"];
   const isElection = /Vote|Snapshot|TimeoutNow/.test(D.methods[call.method]);
@@ -49,8 +53,10 @@ function goToStep(step) {
 // Shows the time span of all steps.
 function openStory() {
   const end = steps.at(-1).t, begin = Math.min(end - 1e6, Math.max(first, steps[0].t));
-  const [from, to] = [begin - (end - begin) / 12, end + (end - begin) / 8];
-  view(from, to);
+  const wait = longWait([begin, ...steps.map((step) => step.t).filter((t) => t > begin)]);
+  const span = end - begin - (wait ? (wait.to - wait.from) * (1 - wait.factor) : 0);
+  const [from, to] = [begin - span / 12, end + span / 8];
+  view(from, to, wait);
   for (const key of ["heartbeat", "retry"]) hide(key, true);
   hide("routine", false);
   hide("routine", calls.filter((c) => c.t >= from && c.t <= to && shown(c)).length > CROWD);
@@ -88,6 +94,12 @@ function drawSteps() {
   pen.font = "11px ui-monospace, monospace";
   pen.textAlign = "start";
   document.body.dataset.steps = placed.length;
+}
+
+// The first position from `px` on at which a label on this lane is not covered by a mark.
+function behindMarks(lane, px) {
+  const marks = steps.filter((step) => step.lane === lane).map((step) => x(step.t));
+  return marks.reduce((free, at) => (Math.abs(at - free) < 3 * MARK ? at + MARK + 3 : free), px);
 }
 
 const stepAt = (px, py) => steps.find(({ at }) => at && Math.hypot(at[0] - px, at[1] - py) <= MARK);

@@ -42,8 +42,16 @@ impl Timeline {
         }));
     }
 
-    /// The conditions as annotations. Equal ones that begin and end together become one. A run may
-    /// have hundreds of clients, so their conditions count only if `is_wanted` accepts their lane.
+    /// Whether a condition of this client alone, such as a disconnection, is in force at time `t`.
+    pub(crate) fn has_condition(&self, client: i64, t: u64) -> bool {
+        let name = usize::try_from(client).map(|lane| self.lanes.texts[lane].as_str());
+        let mut own = self.conditions.iter().filter(|it| name.is_ok_and(|name| it.nodes == [name]));
+        own.any(|it| it.start <= t && it.end.is_none_or(|end| t < end))
+    }
+
+    /// The conditions as annotations. Equal ones that begin and end together become one, and so do
+    /// the two directions of a link. A run may have hundreds of clients, so their conditions count
+    /// only if `is_wanted` accepts their lane.
     pub(crate) fn conditions(&self, is_wanted: impl Fn(usize) -> bool) -> Vec<Annotation> {
         let mut merged: BTreeMap<(u64, Option<u64>, &str), Vec<String>> = BTreeMap::new();
         for Condition { name, nodes, state, start, end } in &self.conditions {
@@ -52,7 +60,12 @@ impl Timeline {
                 [client] if !self.find_lane(client).is_some_and(&is_wanted) => continue,
                 _ => nodes.iter().map(|it| self.members.short(it)).collect::<Vec<_>>().join("→"),
             };
-            merged.entry((*start, *end, state)).or_default().push(subject);
+            let subjects = merged.entry((*start, *end, state)).or_default();
+            let back = subject.split_once('→').map(|(from, to)| format!("{to}→{from}"));
+            match subjects.iter_mut().find(|known| Some(&**known) == back.as_ref()) {
+                Some(back) => *back = back.replace('→', "↔"),
+                None => subjects.push(subject),
+            }
         }
         let annotation = |((start, end, state), subjects): ((_, _, &str), Vec<String>)| {
             let (tag, text) = (ROW.to_owned(), format!("{}: {state}", subjects.join(", ")));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tester::{fatal, lab_test};
+use tester::{Finding, Findings, fatal, lab_test, run_time};
 
 use super::{PROGRESS_TIME, catch_up, mute, strict, within};
 use crate::counter::Request;
@@ -26,7 +26,7 @@ fn an_equal_request_answers_no_other_caller_4a() {
 /// Calls `Rsm::submit` directly, because the fixture would give each request a number.
 fn round(f: &Fixture) {
     catch_up(f);
-    let old = f.disconnect_leader();
+    let (old, called) = (f.disconnect_leader(), run_time());
     let call = |_| {
         let server = f.server(old);
         labrt::spawn_named("submitter", move || server.submit(Request::Inc))
@@ -35,8 +35,8 @@ fn round(f: &Fixture) {
     let (mut replies, until) = (Vec::new(), labrt::now() + PROGRESS_TIME);
     while replies.len() < CALLERS && labrt::now() < until {
         let mut others = (0..SERVERS).filter(|other| *other != old);
-        match others.find_map(|other| f.server(other).submit(Request::Inc).ok()) {
-            Some(reply) => replies.push(reply),
+        match others.find_map(|other| Some((f.server(other).submit(Request::Inc).ok()?, other))) {
+            Some((reply, other)) => replies.push((reply, other, run_time())),
             None => labrt::sleep(Duration::from_millis(20)),
         }
     }
@@ -48,11 +48,20 @@ fn round(f: &Fixture) {
     }
     mute(f, old, false);
     let mut answers = callers.into_iter().filter_map(|caller| caller.join().ok()?.ok());
-    if let Some(reply) = answers.find(|reply| replies.contains(reply)) {
-        fatal!(
-            "{OWN_REPLY}: `submit` at the deposed leader S{old} returns {reply:?}, which is the \
-             reply to an equal request of another caller at the new leader\n\
-             hint: two requests can be equal. What tells the reader that an entry is its caller's?"
-        );
-    }
+    let Some((reply, (_, other, at))) =
+        answers.find_map(|reply| Some((reply, *replies.iter().find(|it| it.0 == reply)?)))
+    else {
+        return;
+    };
+    let observed = format!(
+        "`submit` at the deposed leader S{old} returns {reply:?}, which is the reply to an equal \
+         request of another caller at the new leader"
+    );
+    let [old_name, new_name] = [old, other].map(|server| f.group().server_name(server));
+    let finding = Finding::new(OWN_REPLY, observed)
+        .nodes([old_name])
+        .step(called, [old_name], format!("callers submit Inc to S{old}, which is cut off"))
+        .step(at, [new_name], format!("another caller submits Inc to S{other}, and gets {reply:?}"))
+        .hint("two requests can be equal. What tells the reader that an entry is its caller's?");
+    Findings::of_run().fail(finding);
 }

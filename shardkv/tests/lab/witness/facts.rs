@@ -2,17 +2,17 @@
 //! guess becomes a hint, and only if its premise has held.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
-use kvapi::Error;
-use shardkv::{Gid, ShardConfig, ShardId};
+use shardkv::{ShardConfig, ShardId};
 use tester::{Finding, ServerName, run_time};
 
 use super::keys::Seen;
-use crate::line::{Line, STORE_SERVER, Trail, node_of};
+use crate::line::{STORE_SERVER, node_of};
 
-/// A report about a call that is stuck ignores replies that are older than this.
-const RECENT: Duration = Duration::from_secs(5);
+/// A check that fails within this time after a controller's function has returned is about it.
+const JUST: Duration = Duration::from_millis(100);
 
 /// The function in which a clerk or a controller waits.
 #[derive(Clone)]
@@ -23,6 +23,28 @@ pub enum Work {
     InitController,
     /// `change_config_to`, with the number of its configuration.
     Change(u64),
+}
+
+impl fmt::Display for Work {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Work::Operation(name, key) => write!(f, "{name}({key})"),
+            Work::InitConfig => f.write_str("init_config"),
+            Work::InitController => f.write_str("init_controller"),
+            Work::Change(num) => write!(f, "change_config_to for configuration {num}"),
+        }
+    }
+}
+
+/// The move of a shard: the number of the configuration, the old owner and the new one.
+type Move = (u64, u64, u64);
+
+/// A call of a controller's function.
+pub struct Function {
+    pub work: Work,
+    /// The number of the controller's client.
+    pub client: u64,
+    pub called: Duration,
 }
 
 /// A configuration, and the time at which it was first seen.
@@ -37,13 +59,19 @@ pub struct Facts {
     pub configs: BTreeMap<u64, Dated>,
     /// The first argument of `change_config_to` for each number.
     pub proposed: BTreeMap<u64, Dated>,
+    /// The client of the controller that has made each of these proposals.
+    pub proposers: BTreeMap<u64, u64>,
+    /// The function of a controller that has returned last, and the time of its return.
+    pub returned: Option<(Function, Duration)>,
+    /// The last answer for a key of each shard.
+    pub served: BTreeMap<ShardId, Seen>,
     /// The last time at which a server of each group started from a snapshot.
     pub restored: BTreeMap<u64, Duration>,
     /// What the test is doing. It is not a cause: most bugs show in several situations.
     pub situation: Option<String>,
 }
 
-fn seconds(time: Duration) -> String {
+pub fn seconds(time: Duration) -> String {
     format!("{:.2} s", time.as_secs_f64())
 }
 
@@ -53,15 +81,14 @@ impl Facts {
     }
 
     /// The number by which configurations know the group of this server.
-    fn gid_of(&self, server: ServerName) -> u64 {
+    pub fn gid_of(&self, server: ServerName) -> u64 {
         let name = server.to_string();
         let mut groups = self.configs.values().rev().flat_map(|dated| dated.config.groups());
         groups.find(|(_, names)| names.contains(&name)).map_or(server.group, |(gid, _)| gid.get())
     }
 
-    /// The moves of a shard, the latest first: the number of the configuration, the old owner and
-    /// the new one. A change that is not yet current counts, too.
-    fn moves(&self, shard: ShardId) -> Vec<(u64, u64, u64)> {
+    /// The moves of a shard, the latest first. A change that is not yet current counts, too.
+    pub fn moves(&self, shard: ShardId) -> Vec<Move> {
         let next = self.current().and_then(|now| self.proposed.get(&now.num().next().get()));
         let configs: Vec<_> = self.configs.values().chain(next).map(|it| &it.config).collect();
         let owner = |config: &ShardConfig| config.gid_of(shard).get();
@@ -69,7 +96,7 @@ impl Facts {
         moves.filter(|(_, from, to)| from != to).rev().collect()
     }
 
-    fn describe_move(&self, shard: ShardId, (num, from, to): (u64, u64, u64)) -> String {
+    pub fn describe_move(&self, shard: ShardId, (num, from, to): Move) -> String {
         let verb = if self.configs.contains_key(&num) { "moved" } else { "is moving" };
         format!("shard {shard} {verb} from G{from} to G{to} in configuration {num}")
     }
@@ -83,45 +110,63 @@ impl Facts {
         hint.into_iter().fold(finding, Finding::hint)
     }
 
-    /// Adds the steps in which the change to configuration `num` began and, if it has, completed.
-    pub fn with_change(&self, mut finding: Finding, num: u64) -> Finding {
-        if let Some(proposed) = self.proposed.get(&num) {
-            let text = format!("a controller begins the change to configuration {num}");
-            finding = finding.step(proposed.since, [STORE_SERVER], text);
+    /// Adds the step in which a controller begins the change to configuration `num`. `what`
+    /// continues the sentence "the controller begins".
+    fn with_beginning(&self, finding: Finding, num: u64, what: &str) -> Finding {
+        let (Some(proposed), Some(&client)) = (self.proposed.get(&num), self.proposers.get(&num))
+        else {
+            return finding;
+        };
+        let controller = node_of(client);
+        finding.step(proposed.since, [&controller], format!("{controller} begins {what}"))
+    }
+
+    /// Adds the call and the return of a controller's function, if it has just returned.
+    pub fn with_function(&self, finding: Finding) -> Finding {
+        let recent = self.returned.as_ref().filter(|(_, at)| *at + JUST >= run_time());
+        let Some((Function { work, client, called }, returned)) = recent else { return finding };
+        let controller = node_of(*client);
+        let finding = finding.step(*called, [&controller], format!("{controller} calls {work}"));
+        match *returned < run_time() {
+            true => finding.step(*returned, [&controller], format!("{controller} returns from it")),
+            false => finding, // the observation tells of the return
         }
+    }
+
+    /// Adds the steps in which the change to configuration `num` began and, if it has, completed.
+    pub fn with_change(&self, finding: Finding, num: u64) -> Finding {
+        let what = format!("the change to configuration {num}");
+        let finding = self.with_beginning(finding, num, &what);
+        self.with_current(finding, num, format!("configuration {num} becomes current"))
+    }
+
+    /// Adds a step at the time at which configuration `num` became current, if it has.
+    pub fn with_current(&self, finding: Finding, num: u64, text: String) -> Finding {
         match self.configs.get(&num) {
-            Some(current) => finding.step(
-                current.since,
-                [STORE_SERVER],
-                format!("configuration {num} becomes current"),
-            ),
+            Some(current) => finding.step(current.since, [STORE_SERVER], text),
             None => finding,
         }
     }
 
     /// Like [`with_change`](Facts::with_change), for the change in which a shard moves.
-    fn with_move(
+    pub fn with_handover(
         &self,
-        mut finding: Finding,
+        finding: Finding,
         shard: ShardId,
-        (num, from, to): (u64, u64, u64),
+        (num, from, to): Move,
     ) -> Finding {
-        finding = finding.calls_with("shard", shard);
-        if let Some(proposed) = self.proposed.get(&num) {
-            let text = format!("a controller begins to move shard {shard} from G{from} to G{to}");
-            finding = finding.step(proposed.since, [STORE_SERVER], text);
-        }
-        match self.configs.get(&num) {
-            Some(current) => {
-                let text = format!("configuration {num} becomes current: G{to} owns shard {shard}");
-                finding.step(current.since, [STORE_SERVER], text)
-            }
-            None => finding,
-        }
+        let what = format!("to move shard {shard} from G{from} to G{to}");
+        let text = format!("configuration {num} becomes current: G{to} owns shard {shard}");
+        self.with_current(self.with_beginning(finding, num, &what), num, text)
+    }
+
+    /// Like [`with_handover`](Facts::with_handover), with the RPCs about the shard.
+    pub fn with_move(&self, finding: Finding, shard: ShardId, moved: Move) -> Finding {
+        self.with_handover(finding.calls_with("shard", shard), shard, moved)
     }
 
     /// The name of the group that has given an answer.
-    fn group_of(&self, seen: Seen) -> String {
+    pub fn group_of(&self, seen: Seen) -> String {
         seen.server.map_or("a group".to_owned(), |it| format!("G{}", self.gid_of(it)))
     }
 
@@ -140,7 +185,7 @@ impl Facts {
     }
 
     /// A fact and a hint, if a server of the group has started from a snapshot after this time.
-    fn restart(&self, server: Option<ServerName>, after: Duration) -> (String, Option<&str>) {
+    pub fn restart(&self, server: Option<ServerName>, after: Duration) -> (String, Option<&str>) {
         let restored =
             server.and_then(|it| Some((self.gid_of(it), *self.restored.get(&it.group)?)));
         match restored.filter(|(_, at)| *at >= after) {
@@ -244,130 +289,12 @@ impl Facts {
         if let Some(&last) = self.moves(shard).first() {
             finding = self.with_move(finding, shard, last);
         }
-        let call = format!("a clerk calls Put({key}, version {})", version - 1);
         let clerk = node_of(put.client);
+        let call = format!("{clerk} calls Put({key}, version {})", version - 1);
         let rejection =
             format!("{} rejects the Put, and it returns ErrVersion", self.group_of(put));
         let finding =
             finding.step(put.called, [&clerk], call).step(put.returned, [&clerk], rejection);
         self.with_answer(finding, key, seen).nodes(seen.server)
-    }
-
-    /// Describes a call that began at `since` and has not returned after `waited`.
-    pub fn stuck(&self, work: &Work, line: &Line, since: Duration, waited: Duration) -> Finding {
-        let (trail, caller) = (line.trail(), node_of(line.number()));
-        let asked = trail.asked.map(|(server, _)| server);
-        let reply = trail.reply.filter(|reply| {
-            let is_of_group = asked.is_some_and(|asked| asked.group == reply.server.group);
-            is_of_group && reply.at >= since && is_recent(reply.at)
-        });
-        let trail = Trail { reply, ..trail };
-        let (function, (rule, state, hint)) = match work {
-            Work::Operation(name, key) => (format!("{name}({key})"), self.stuck_clerk(key, trail)),
-            Work::InitConfig => ("init_config".to_owned(), self.stuck_controller(None, trail)),
-            Work::InitController => {
-                ("init_controller".to_owned(), self.stuck_controller(None, trail))
-            }
-            Work::Change(num) => (
-                format!("change_config_to for configuration {num}"),
-                match self.configs.get(num).filter(|known| known.since < since) {
-                    Some(known) => {
-                        let state = format!("the number was used at {}", seconds(known.since));
-                        ("a change with a used number returns Superseded", state, None)
-                    }
-                    None => self.stuck_controller(Some(*num), trail),
-                },
-            ),
-        };
-        let (waited, last_call) = (waited.as_secs(), last_call(trail));
-        let observed = format!("{function} has not returned for {waited} s; {last_call}; {state}");
-        let mut finding = self.finding(rule, observed, hint).nodes(asked).caused_at(since);
-        if let Work::Operation(_, key) = work {
-            let shard = ShardId::of_key(key);
-            if let Some(&last) = self.moves(shard).first() {
-                finding = self.with_move(finding, shard, last);
-            }
-        }
-        let nodes = [caller.clone()].into_iter().chain(asked.map(|server| server.to_string()));
-        finding.step(since, [caller], format!("{function} is called")).step(
-            run_time(),
-            nodes,
-            format!("{function} has still not returned; {last_call}"),
-        )
-    }
-
-    fn stuck_clerk(&self, key: &str, trail: Trail) -> Diagnosis<'_> {
-        let (shard, config) = (ShardId::of_key(key), self.current().cloned().unwrap_or_default());
-        let ((gid, names), num) = (config.group_of(shard).unwrap_or_default(), config.num().get());
-        let mut state = format!("G{gid} owns shard {shard} in configuration {num}");
-        let asked = trail.asked.map(|(server, _)| server);
-        if asked.is_none_or(|server| !names.contains(&server.to_string())) {
-            let hint = match trail.read_store.is_some_and(is_recent) {
-                true => "does the clerk use the servers of the latest configuration?",
-                false => "does the clerk call query after ErrWrongGroup, and after silence?",
-            };
-            return (
-                "a clerk finds the owner",
-                format!("{state}; {}", last_read(trail)),
-                Some(hint),
-            );
-        }
-        let last_move = self.moves(shard).first().copied();
-        if let Some(last_move) = last_move.filter(|(next, ..)| *next > num) {
-            state += &format!(", and {}", self.describe_move(shard, last_move));
-        }
-        let is_rejected = trail.reply.is_some_and(|reply| reply.error == Some(Error::WrongGroup));
-        let about_rejection = is_rejected.then_some(match last_move {
-            Some((next, ..)) if next > num => {
-                "the move has begun but never ended: why did its controller, or the next one, stop?"
-            }
-            Some(_) => "was the shard never installed, or was it frozen or deleted afterwards?",
-            None => "the shard has never moved: does group 1 begin with all shards?",
-        });
-        let (restart, _) = self.restart(asked, Duration::ZERO);
-        // A restart explains a rejection only if the shard had arrived before it.
-        let arrived = last_move.and_then(|(num, ..)| self.proposed.get(&num)).map(|it| it.since);
-        let (_, since_arrival) = self.restart(asked, arrived.unwrap_or_default());
-        let hint = since_arrival.or(about_rejection);
-        ("a reachable owner serves its shard", state + &restart, hint)
-    }
-
-    /// `own` is the number of the controller's change, if it is known.
-    fn stuck_controller(&self, own: Option<u64>, trail: Trail) -> Diagnosis<'_> {
-        const GROUPS_ARE_UP: &str = "a controller returns when its groups are up";
-        let Some(config) = self.current() else { return (GROUPS_ARE_UP, last_read(trail), None) };
-        let num = config.num().get();
-        let has = |config: &ShardConfig, gid| config.groups().contains_key(&Gid::new(gid));
-        let left = trail.asked.map(|(server, _)| self.gid_of(server)).filter(|&gid| {
-            !has(config, gid) && self.configs.values().any(|earlier| has(&earlier.config, gid))
-        });
-        let is_overtaken = own.map_or(left.is_some(), |own| own <= num);
-        let rule = if is_overtaken { "an overtaken controller returns" } else { GROUPS_ARE_UP };
-        let left = left.map_or(String::new(), |gid| format!(", and G{gid} has left"));
-        (rule, format!("configuration {num} is current{left}; {}", last_read(trail)), None)
-    }
-}
-
-/// A rule, the facts that concern it, and a hint.
-type Diagnosis<'a> = (&'static str, String, Option<&'a str>);
-
-fn is_recent(time: Duration) -> bool {
-    time + RECENT >= run_time()
-}
-
-fn last_call(trail: Trail) -> String {
-    let Some((server, method)) = trail.asked else { return "it has called no group".to_owned() };
-    let answer = match trail.reply.map(|reply| reply.error) {
-        Some(Some(error)) => format!("answers {error}"),
-        Some(None) => "replies".to_owned(),
-        None => "gives no answer".to_owned(),
-    };
-    format!("it last sent {method} to {server}, whose group {answer}")
-}
-
-fn last_read(trail: Trail) -> String {
-    match trail.read_store {
-        Some(at) => format!("it last read the store at {}", seconds(at)),
-        None => "it has never read the store".to_owned(),
     }
 }

@@ -18,6 +18,7 @@
 mod facts;
 mod keys;
 mod store;
+mod stuck;
 mod watched;
 
 use std::collections::BTreeMap;
@@ -32,7 +33,7 @@ use shardkv::{Connect, Gid, ShardConfig, ShardController};
 use tester::{Finding, Findings, run_time};
 
 use crate::line::{Line, STORE_SERVER};
-use facts::{Dated, Facts, Work};
+use facts::{Dated, Facts, Function, Work};
 use keys::Key;
 pub use watched::{Controller, WatchedClerk};
 
@@ -119,7 +120,9 @@ impl Witness {
     /// Ends the run, because the test has seen a broken rule.
     #[track_caller]
     pub fn fail(&self, rule: &'static str, observed: String) -> ! {
-        let finding = self.state.lock().facts.finding(rule, observed, None);
+        let state = self.state.lock();
+        let finding = state.facts.with_function(state.facts.finding(rule, observed, None));
+        drop(state);
         self.findings.fail(finding)
     }
 
@@ -151,7 +154,14 @@ impl Witness {
         state.waits.insert(number, Wait { line: line.clone(), work, since: run_time() });
         drop(state);
         let result = call();
-        let ended = self.state.lock().waits.remove(&number);
+        let mut state = self.state.lock();
+        let ended = state.waits.remove(&number);
+        if let Some(wait) = ended.as_ref().filter(|it| !matches!(it.work, Work::Operation(..))) {
+            let function =
+                Function { work: wait.work.clone(), client: line.number(), called: wait.since };
+            state.facts.returned = Some((function, run_time()));
+        }
+        drop(state);
         drop(ended);
         result
     }
@@ -173,8 +183,7 @@ impl Witness {
         let is_new = known.is_none();
         let finding = if let Some(before) = before.filter(|before| num < *before) {
             let observed = format!("query returned configuration {before}, and now returns {num}");
-            let hint = "does each Put name the version that was read when the change began?";
-            let finding = facts.finding("configuration numbers never fall", observed, Some(hint));
+            let finding = facts.finding("configuration numbers never fall", observed, None);
             let finding = facts.with_change(finding, before.get());
             Some(finding.step(
                 run_time(),

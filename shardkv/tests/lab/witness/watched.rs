@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvapi::{Clerk, Error, Version};
 use labrt::Instant;
-use shardkv::{Change, ControllerError, ShardClerk, ShardConfig, ShardController};
+use shardkv::{Change, ControllerError, ShardClerk, ShardConfig, ShardController, ShardId};
 use tester::run_time;
 
 use super::facts::{Dated, Work};
@@ -63,14 +63,16 @@ impl WatchedClerk {
             called,
             returned: run_time(),
         };
+        let served = result.as_ref().ok().map(|success| seen(shown(success), put.is_some()));
         let mut state = witness.state.lock();
         let known = state.keys.entry(key.to_owned()).or_default();
         let breach = match (&result, put) {
-            (Ok(success), _) => known.answer(floor, seen(shown(success), put.is_some())),
+            (Ok(_), _) => served.and_then(|served| known.answer(floor, served)),
             (Err(Error::NoKey), _) => known.answer(floor, seen(Content::new(0, ""), false)),
             (Err(Error::Version), Some(content)) => known.put_is_rejected(seen(content, false)),
             (Err(_), _) => None,
         };
+        state.facts.served.extend(served.map(|served| (ShardId::of_key(key), served)));
         drop(state);
         if let Some(breach) = breach {
             witness.look();
@@ -137,7 +139,10 @@ impl Controller {
 
     pub fn change_config_to(&self, new: &ShardConfig) -> Result<Change, ControllerError> {
         let (num, dated) = (new.num().get(), Dated { config: new.clone(), since: run_time() });
-        self.witness.state.lock().facts.proposed.entry(num).or_insert(dated);
+        let mut state = self.witness.state.lock();
+        state.facts.proposed.entry(num).or_insert(dated);
+        state.facts.proposers.entry(num).or_insert(self.line.number());
+        drop(state);
         let call = || self.controller.change_config_to(new);
         let change = self.witness.wait(&self.line, Work::Change(num), call)?;
         if change == Change::Done {

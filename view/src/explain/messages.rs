@@ -1,0 +1,230 @@
+//! Steps about RPCs: one request with its reply, and the requests of clerks and controllers that a
+//! story needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use events::raft::Role;
+
+use super::Weight::{Background, Essential, Helpful};
+use super::{Draft, SECOND, Weight, seconds};
+use crate::timeline::{Call, End};
+
+/// A message is called late after this time, in nanoseconds.
+const LATE: u64 = SECOND / 10;
+/// A check that fails within this time after a reply is about that reply. In nanoseconds.
+const INSTANT: u64 = 1000;
+/// The number of requests of controllers that are proposed as steps.
+const RECENT_REQUESTS: usize = 3;
+
+impl<'a> Draft<'a> {
+    /// A request and what has become of it. `note` is appended.
+    pub(super) fn exchange(&mut self, weight: Weight, call: &Call, note: &str) {
+        let (timeline, Ok(from)) = (self.timeline, usize::try_from(call.from)) else { return };
+        let (to, request) = (timeline.name(call.to), shortened(&timeline.request_of(call)));
+        let is_client = timeline.group_of(from).is_none();
+        let role = self.role_of_receiver(call).filter(|_| is_client);
+        let role = role.map_or(String::new(), |role| format!(" ({})", role.word()));
+        let outcome = match call.end {
+            End::Answered if self.is_answered_without_log(call) && is_client => {
+                format!("it appends nothing to its log, and replies {}", self.reply(call))
+            }
+            End::Answered => format!("the reply is {}", self.reply(call)),
+            End::Open if call.arrived.is_some() => "it arrives".to_owned(),
+            _ if call.arrived.is_some() => "it arrives, but no reply comes back".to_owned(),
+            _ => "it never arrives".to_owned(),
+        };
+        let text = format!("sends {to}{role} {request}; {outcome}{note}");
+        self.add_call(weight, call.sent, from, call, &text);
+    }
+
+    /// The reply to a call, without the name of its method.
+    pub(super) fn reply(&self, call: &Call) -> String {
+        let method = &self.timeline.methods.texts[call.method];
+        let reply = self.timeline.reply_of(call);
+        shortened(reply.strip_prefix(&format!("{method}: ")).unwrap_or(&reply))
+    }
+
+    fn role_of_receiver(&self, call: &Call) -> Option<Role> {
+        let t = call.arrived.unwrap_or(call.sent);
+        let lane = usize::try_from(call.to).ok().filter(|&it| !self.timeline.is_down(it, t))?;
+        Some(self.timeline.state_at(lane, t)?.state.role)
+    }
+
+    pub(super) fn has_reached_a_leader(&self, call: &Call) -> bool {
+        call.arrived.is_some() && self.role_of_receiver(call) == Some(Role::Leader)
+    }
+
+    /// Whether a leader has replied although its log has not grown since the request was sent.
+    pub(super) fn is_answered_without_log(&self, call: &Call) -> bool {
+        let last_at = |t| {
+            let state = self.timeline.state_at(usize::try_from(call.to).ok()?, t)?;
+            (state.has_indexes && state.state.role == Role::Leader).then_some(state.state.last)
+        };
+        let before = last_at(call.sent);
+        call.end == End::Answered && before.is_some() && before == call.ended.and_then(last_at)
+    }
+
+    /// The last message that a server has received by time `t`, of a method whose name contains
+    /// `method`.
+    pub(super) fn last_message(&mut self, weight: Weight, lane: usize, t: u64, method: &str) {
+        let timeline = self.timeline;
+        let Some(message) = timeline.last_received(lane, t, method) else { return };
+        let (call, sender) = (message.call, timeline.name(message.from));
+        let is_reply = call.from == lane as i64;
+        let mut text = match is_reply {
+            true => {
+                let method = &timeline.methods.texts[call.method];
+                format!("receives a reply to {method} from {sender}: {}", self.reply(call))
+            }
+            false => format!("receives a request from {sender}: {}", shortened(&message.text)),
+        };
+        if message.t.saturating_sub(call.sent) >= LATE {
+            text += &format!("; the request was sent at {}", seconds(call.sent));
+            let then =
+                usize::try_from(call.from).ok().and_then(|it| timeline.state_at(it, call.sent));
+            text.extend(then.map(|then| format!(", in T{}", then.state.term)));
+        }
+        self.add_call(weight, message.t, lane, call, &text);
+    }
+
+    /// The calls that clients with a role, such as controllers, have sent since `since`.
+    fn calls_of_roles(&self, since: u64) -> Vec<&'a Call> {
+        let timeline = self.timeline;
+        let has_role = |lane: usize| {
+            timeline.members.has_role(&timeline.lanes.texts[lane])
+                && timeline.group_of(lane).is_none()
+        };
+        let calls = timeline.calls.iter().filter(|call| (since..=self.end).contains(&call.sent));
+        calls.filter(|call| usize::try_from(call.from).is_ok_and(has_role)).collect()
+    }
+
+    /// For each method, the last request with `argument` that a client with a role has sent since
+    /// the story began. A request without a reply counts only if none has got one.
+    pub(super) fn calls_with(&mut self, argument: &str) {
+        let timeline = self.timeline;
+        let mut calls = self.calls_of_roles(self.start());
+        calls.retain(|call| {
+            timeline.request_of(call).split(['{', ',', '}']).any(|it| it.trim() == argument)
+        });
+        let (answered, unanswered): (Vec<&Call>, Vec<&Call>) =
+            calls.iter().partition(|call| call.end == End::Answered);
+        let last = unanswered.into_iter().chain(answered).map(|call| (call.method, call));
+        let last: BTreeMap<usize, &Call> = last.collect();
+        let mut last: Vec<&Call> = last.into_values().collect();
+        last.sort_by_key(|call| call.sent);
+        let mover = last.first().map(|call| call.from);
+        for (nth, call) in last.into_iter().enumerate() {
+            // The first calls of a move carry its data, and the later ones only clean up. A call of
+            // another sender is a duplicate or belongs to a rival, so it may well be the cause.
+            let weight = if nth < 2 || Some(call.from) != mover { Helpful } else { Background };
+            let note = if call.end == End::Answered { "" } else { "; no attempt gets a reply" };
+            self.exchange(weight, call, note);
+            // A group should answer a repeated request as it has answered the first one.
+            let is_other = |it: &&Call| {
+                request(it) == request(call)
+                    && it.end == End::Answered
+                    && it.reply_text != call.reply_text
+            };
+            let others: Vec<&Call> = calls.iter().copied().filter(is_other).chain([call]).collect();
+            self.earlier_attempt(weight, &others, Some(call));
+        }
+    }
+
+    /// The last requests that clients with a role have sent since `since`, other than Gets. Returns
+    /// their receivers.
+    pub(super) fn changes_by_roles(&mut self, weight: Weight, since: u64) -> Vec<usize> {
+        let mut calls = self.calls_of_roles(since);
+        calls.retain(|call| self.is_change(call));
+        self.last_requests(weight, &calls, RECENT_REQUESTS)
+    }
+
+    /// The last request before the story, if the test has since stopped its sender. The story may be
+    /// about a controller that takes over from there.
+    pub(super) fn predecessor(&mut self) {
+        let (timeline, start) = (self.timeline, self.start());
+        let calls = self.calls_of_roles(start.saturating_sub(SECOND));
+        let last = calls.into_iter().rfind(|it| it.sent < start && self.is_change(it));
+        let is_stopped = |it: &&Call| timeline.has_condition(it.from, self.end);
+        if let Some(call) = last.filter(is_stopped) {
+            self.exchange(Background, call, "; then the test stops the sender");
+        }
+    }
+
+    /// Whether a request may change something.
+    fn is_change(&self, call: &Call) -> bool {
+        !self.timeline.methods.texts[call.method].ends_with("Get")
+    }
+
+    /// If the failure follows a reply to a client, the last two requests of that client. Tests that
+    /// call a clerk directly record no operations, so its RPCs are all that the trace has. Returns
+    /// their receivers.
+    pub(super) fn requests_before_the_check(&mut self) -> Vec<usize> {
+        let (timeline, end) = (self.timeline, self.end);
+        let is_client = |lane: usize| timeline.group_of(lane).is_none();
+        let checked = timeline.calls.iter().rfind(|call| {
+            call.ended.is_some_and(|t| t.abs_diff(end) < INSTANT)
+                && usize::try_from(call.from).is_ok_and(is_client)
+        });
+        let Some(checked) = checked else { return Vec::new() };
+        let calls = timeline.calls.iter().filter(|it| it.from == checked.from && it.sent <= end);
+        self.last_requests(Essential, &calls.collect::<Vec<_>>(), 2)
+    }
+
+    /// The last `count` different requests among `calls`, each with its attempts.
+    fn last_requests(&mut self, weight: Weight, calls: &[&Call], count: usize) -> Vec<usize> {
+        let mut seen = BTreeSet::new();
+        let latest = calls.iter().rev().filter(|call| seen.insert(request(call))).take(count);
+        let mut receivers = Vec::new();
+        for last in latest {
+            // The same request may be made again much later, after others.
+            let own = calls.iter().rev().filter(|it| it.from == last.from && it.sent <= last.sent);
+            let mut attempts: Vec<&Call> =
+                own.copied().take_while(|it| request(it) == request(last)).collect();
+            attempts.reverse();
+            let last = attempts.iter().rfind(|it| it.end == End::Answered).unwrap_or(last);
+            self.exchange(weight, last, "");
+            self.earlier_attempt(weight, &attempts, Some(last));
+            receivers.extend(usize::try_from(last.to));
+        }
+        receivers
+    }
+
+    /// The first of these attempts that may have taken effect, unless it is the one that has
+    /// `decided` the outcome. A leader has received it, or a server without Raft.
+    pub(super) fn earlier_attempt(
+        &mut self,
+        weight: Weight,
+        attempts: &[&Call],
+        decided: Option<&Call>,
+    ) {
+        let may_count = |call: &&&Call| match self.role_of_receiver(call) {
+            Some(_) => self.has_reached_a_leader(call),
+            None => call.arrived.is_some(),
+        };
+        let first = attempts.iter().find(may_count);
+        if let Some(first) = first.filter(|it| decided.is_none_or(|last| it.sent < last.sent)) {
+            let is_retried = attempts.last().is_some_and(|last| last.sent > first.sent);
+            self.exchange(weight, first, if is_retried { "; the caller tries again" } else { "" });
+        }
+    }
+}
+
+/// Equal for all attempts of one request.
+fn request(call: &Call) -> (i64, usize, i64) {
+    (call.from, call.method, call.request_text)
+}
+
+/// The beginning and the end of a message, so that a request and its reply fit into one step. The
+/// long field is mostly a value or a list of entries, and numbers come before and after it.
+fn shortened(message: &str) -> String {
+    const HEAD: usize = 64;
+    const TAIL: usize = 30;
+    if message.len() <= HEAD + TAIL {
+        return message.to_owned();
+    }
+    let head = &message[..message.floor_char_boundary(HEAD)];
+    let tail = &message[message.floor_char_boundary(message.len() - TAIL)..];
+    let head =
+        head.rsplit_once(' ').filter(|(_, cut)| cut.len() < TAIL / 3).map_or(head, |it| it.0);
+    format!("{head} … {}", tail.split_once(", ").map_or(tail, |(_, fields)| fields))
+}

@@ -1,0 +1,260 @@
+//! Steps about Raft servers for a failure whose check has no evidence.
+//!
+//! Most of them look for something that a correct server does not do (Figure 2): a leader without a
+//! majority of replies, a commit without a majority of copies, a server that lets a timeout pass.
+//! Such a step still states only what the trace shows.
+
+use std::collections::BTreeMap;
+
+use events::raft::Role;
+
+use super::Weight::{Background, Essential, Helpful};
+use super::{Draft, SECOND, Weight};
+use crate::timeline::{Call, End, State};
+
+/// No election timeout in the labs is as long as this. In nanoseconds.
+const OVERDUE: u64 = 2 * SECOND;
+
+impl<'a> Draft<'a> {
+    /// What the servers of a group have done last. `named` are those that the failure mentions.
+    pub(super) fn group(&mut self, group: u64, named: &[usize]) {
+        let (timeline, end) = (self.timeline, self.end);
+        let servers = timeline.servers_of(group);
+        self.elections(&servers, &[Helpful, Background]);
+        let running = servers.iter().filter(|&&lane| !timeline.is_down(lane, end));
+        let mut now: Vec<&State> = running.filter_map(|&it| timeline.state_at(it, end)).collect();
+        now.sort_by_key(|it| !named.contains(&it.lane));
+        let highest = now.iter().map(|it| it.state.term).max().unwrap_or(0);
+        // One example is enough, since all servers run the same code.
+        let is_overdue = now.iter().any(|it| self.missed_timeout(&servers, it));
+        for leader in now.iter().filter(|it| it.state.role == Role::Leader) {
+            let is_named = named.contains(&leader.lane);
+            self.leadership(&servers, leader, is_named);
+            self.commit_without_majority(&servers, leader);
+            let is_deposed = is_named && leader.state.term < highest;
+            if !self.silent_leader(&now, leader) && is_deposed && !is_overdue {
+                self.last_heard_from(leader.lane);
+            }
+        }
+        let is_led = now.iter().any(|it| (it.state.role, it.state.term) == (Role::Leader, highest));
+        let candidates = now.iter().filter(|it| it.state.role == Role::Candidate);
+        let candidate = candidates.min_by_key(|it| (!named.contains(&it.lane), it.t));
+        if let Some(candidate) = candidate.filter(|_| !is_led && !is_overdue) {
+            self.votes(Essential, &servers, candidate, end);
+        }
+        now.iter().filter(|it| named.contains(&it.lane)).for_each(|it| self.old_snapshot(it, &now));
+        self.progress(group, &servers, &now);
+    }
+
+    /// The first state of the role and the term that a server has in `state`.
+    fn beginning_of(&self, state: &'a State) -> &'a State {
+        let earlier = self.timeline.states_until(state.t).iter().rev();
+        let role = |it: &State| (it.state.role, it.state.term);
+        let same =
+            earlier.filter(|it| it.lane == state.lane).take_while(|it| role(it) == role(state));
+        same.last().unwrap_or(state)
+    }
+
+    fn calls_between(
+        &self,
+        from: usize,
+        to: usize,
+    ) -> impl DoubleEndedIterator<Item = &'a Call> + use<'a> {
+        let (calls, end) = (self.timeline.calls.iter(), self.end);
+        calls.filter(move |it| (it.from, it.to) == (from as i64, to as i64) && it.sent <= end)
+    }
+
+    /// The election of a leader, if the failure names it or if too few servers had replied.
+    fn leadership(&mut self, servers: &[usize], leader: &'a State, is_named: bool) {
+        let elected = self.beginning_of(leader);
+        let requests = self.vote_requests(servers, elected.lane, elected.t);
+        let replies = requests.values().filter(|it| is_answered_by(it, elected.t)).count();
+        let lacks_majority = !requests.is_empty() && 2 * (replies + 1) <= servers.len();
+        if lacks_majority {
+            self.votes(Essential, servers, elected, elected.t);
+        }
+        if lacks_majority || is_named {
+            self.election(Essential, elected);
+        }
+    }
+
+    /// By receiver, the last request for a vote that a server has sent up to time `t`.
+    fn vote_requests(&self, servers: &[usize], lane: usize, t: u64) -> BTreeMap<usize, &'a Call> {
+        let is_request =
+            |it: &&Call| it.sent <= t && self.timeline.methods.texts[it.method].contains("Vote");
+        let last = |&to: &usize| Some((to, self.calls_between(lane, to).rfind(is_request)?));
+        servers.iter().filter_map(last).collect()
+    }
+
+    /// The last election that a server has started, with the replies that it had by time `t`.
+    fn votes(&mut self, weight: Weight, servers: &[usize], candidate: &State, t: u64) {
+        let requests = self.vote_requests(servers, candidate.lane, t);
+        let Some(last) = requests.values().max_by_key(|call| call.sent) else { return };
+        let mut senders: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (&to, call) in &requests {
+            let reply = if is_answered_by(call, t) { self.reply(call) } else { "nothing".into() };
+            senders.entry(reply).or_default().push(self.timeline.short(to));
+        }
+        let got = senders.iter().map(|(reply, from)| format!("{reply} from {}", from.join(", ")));
+        let (term, got) = (candidate.state.term, got.collect::<Vec<_>>().join("; "));
+        let text = format!("asks for votes in T{term}, and gets {got}");
+        self.add(weight, last.sent, candidate.lane, &text);
+    }
+
+    /// The last commit of a leader and the message before it, if only a minority had the entry.
+    fn commit_without_majority(&mut self, servers: &[usize], leader: &State) {
+        let (timeline, index) = (self.timeline, leader.state.commit);
+        let own = timeline.states_until(self.end).iter().rev().filter(|it| it.lane == leader.lane);
+        let commit = own.take_while(|it| it.state.commit == index).last().unwrap_or(leader);
+        let Some((text, copies)) = self.commit_of(servers, commit, index) else { return };
+        if commit.state.role == Role::Leader && 2 * copies <= servers.len() {
+            self.last_message(Essential, leader.lane, commit.t, "");
+            self.add(Essential, commit.t, leader.lane, &text);
+            (self.group, self.index) = (timeline.group_of(leader.lane), Some(index));
+        }
+    }
+
+    /// The last request of a leader to a running server, if that was long ago. Returns whether
+    /// there is such a server.
+    fn silent_leader(&mut self, running: &[&State], leader: &'a State) -> bool {
+        let elected = self.beginning_of(leader).t;
+        let others = running.iter().filter(|it| it.lane != leader.lane);
+        let last = others.filter_map(|it| self.calls_between(leader.lane, it.lane).next_back());
+        let Some(call) = last.min_by_key(|call| call.sent) else { return false };
+        let silence = self.end.saturating_sub(call.sent.max(elected));
+        if silence >= SECOND {
+            let note = format!("; it sends this server nothing more for {}", duration(silence));
+            self.exchange(Essential, call, &note);
+        }
+        silence >= SECOND
+    }
+
+    /// The last request of a server that has arrived.
+    fn last_heard_from(&mut self, lane: usize) {
+        let has_arrived = |it: &&Call| it.arrived.is_some_and(|t| t <= self.end);
+        let mut calls = self.timeline.calls.iter().filter(|it| it.from == lane as i64);
+        let Some(call) = calls.rfind(has_arrived) else { return };
+        if let (Ok(to), Some(t)) = (usize::try_from(call.to), call.arrived) {
+            self.last_message(Helpful, to, t, "");
+        }
+    }
+
+    /// A candidate that has stayed in its term for too long, or a follower that has stayed one
+    /// without hearing from the leader of its term. Returns whether `now` is such a server.
+    fn missed_timeout(&mut self, servers: &[usize], now: &'a State) -> bool {
+        let (timeline, began, term) = (self.timeline, self.beginning_of(now), now.state.term);
+        let leader = timeline.elections(servers, self.end).into_iter();
+        let leader = leader.filter(|it| it.state.term == term && now.state.role == Role::Follower);
+        let arrivals = leader.flat_map(|it| self.calls_between(it.lane, now.lane));
+        let heard = arrivals.filter_map(|call| call.arrived).filter(|t| *t <= self.end).max();
+        let since = heard.unwrap_or(0).max(began.t).max(self.last_start(now.lane));
+        let waited = self.end.saturating_sub(since);
+        if waited < OVERDUE {
+            return false;
+        }
+        let waited = duration(waited);
+        let text = match now.state.role {
+            Role::Follower => format!(
+                "hears from no leader of its term T{term} for the next {waited}, but starts no \
+                 election"
+            ),
+            Role::Candidate => {
+                format!("becomes a candidate in T{term}, and stays one for {waited}")
+            }
+            Role::PreCandidate | Role::Leader => return false,
+        };
+        self.add(Essential, since, now.lane, &text);
+        if now.state.role == Role::Candidate {
+            self.votes(Essential, servers, now, self.end);
+        } else if timeline.last_received(now.lane, self.end, "").is_some_and(|it| it.t > since) {
+            self.last_message(Essential, now.lane, self.end, "");
+        }
+        true
+    }
+
+    /// A server that has kept its snapshot for a second while it has committed more entries, and
+    /// another one has taken a later snapshot.
+    fn old_snapshot(&mut self, now: &State, running: &[&State]) {
+        let (base, commit) = (now.state.base.index, now.state.commit);
+        let own =
+            self.timeline.states_until(self.end).iter().rev().filter(|it| it.lane == now.lane);
+        let since = own.take_while(|it| it.state.base.index == base).last().unwrap_or(now);
+        let is_overtaken =
+            running.iter().any(|it| (base + 1..commit).contains(&it.state.base.index));
+        if is_overtaken && since.t + SECOND <= self.end {
+            let has =
+                if base > 0 { format!("a snapshot up to {base}") } else { "no snapshot".into() };
+            let text = format!("has {has}, and takes none while it commits up to {commit}");
+            self.add(Essential, since.t, now.lane, &text);
+        }
+    }
+
+    /// The last commit of the group, and a server that has not followed its leader for a second.
+    fn progress(&mut self, group: u64, servers: &[usize], running: &[&State]) {
+        let timeline = self.timeline;
+        let states = timeline.states_until(self.end);
+        let of_group = || states.iter().filter(|it| it.has_indexes && servers.contains(&it.lane));
+        let highest = of_group().map(|it| it.state.commit).max().unwrap_or(0);
+        let first = of_group().find(|it| highest > 0 && it.state.commit == highest);
+        if let Some(first) = first.filter(|_| self.index != Some(highest)) {
+            let text = format!("commits up to {highest}, the highest commit index of the run");
+            self.add(Background, first.t, first.lane, &text);
+        }
+        let Some(leader) = timeline.leader_at(servers, self.end).filter(|it| it.has_indexes) else {
+            return;
+        };
+        let numbers = |it: &State| (it.state.last, it.state.commit);
+        let mut has_example = false;
+        for now in running {
+            let applied = timeline.applied_at(now.lane, self.end);
+            if now.state.commit == leader.state.last.index
+                && applied.is_none_or(|it| it >= now.state.commit)
+            {
+                continue;
+            }
+            self.group = Some(group);
+            let unchanged = of_group().rev().filter(|it| it.lane == now.lane);
+            let since =
+                unchanged.take_while(|it| numbers(it) == numbers(now)).last().unwrap_or(now);
+            let is_behind =
+                numbers(now) != numbers(leader) || now.state.commit < now.state.last.index;
+            if is_behind && !has_example && self.end.saturating_sub(since.t) >= SECOND {
+                has_example = self.stuck(since, leader.lane);
+            }
+        }
+    }
+
+    /// A follower whose log has not changed since the state `since`, and its leader's last
+    /// attempts. Returns whether the follower replies to them.
+    fn stuck(&mut self, since: &State, leader: usize) -> bool {
+        let calls = self.calls_between(leader, since.lane).filter(|it| it.end != End::Open);
+        let calls: Vec<&Call> = calls.filter(|it| it.sent >= since.t).collect();
+        let Some(&last) = calls.last() else { return false };
+        // A server that the test has cut off is behind for an obvious reason.
+        let weight = if last.end == End::Answered { Essential } else { Background };
+        let (end, commit) = (since.state.last, since.state.commit);
+        let text = format!("has a log up to {end} with commit index {commit}, and gets no further");
+        self.add(weight, since.t, since.lane, &text);
+        let content = |it: &Call| (it.request_text, it.reply_text);
+        let count = |call: &Call| calls.iter().filter(|it| content(it) == content(call)).count();
+        // The log has not changed since, whatever this other reply has claimed.
+        let is_other = |it: &&Call| it.end == End::Answered && it.reply_text != last.reply_text;
+        let other = calls.iter().copied().rfind(is_other);
+        for call in other.into_iter().chain([last]) {
+            let note = match count(call) {
+                1 => String::new(),
+                count => format!("; this happens {count} times"),
+            };
+            self.exchange(weight, call, &note);
+        }
+        last.end == End::Answered
+    }
+}
+
+fn is_answered_by(call: &Call, t: u64) -> bool {
+    call.end == End::Answered && call.ended.is_some_and(|ended| ended <= t)
+}
+
+fn duration(nanos: u64) -> String {
+    format!("{:.1} s", nanos as f64 / 1e9)
+}
