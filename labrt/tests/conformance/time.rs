@@ -36,9 +36,20 @@ fn sleep_until_a_moment_that_has_passed_returns() {
     });
 }
 
+/// A busy operating system may run threads in any order, however far their deadlines are apart.
+/// So threads promise only that one sleeper does not wait for another.
 #[test]
-fn sleepers_wake_in_order_of_their_deadlines() {
+fn a_short_sleep_ends_during_a_long_one() {
     on_both(|| {
+        let long = labrt::spawn(|| labrt::sleep(Duration::from_secs(3600)));
+        labrt::spawn(|| labrt::sleep(ms(3))).join().unwrap();
+        assert!(!long.is_finished());
+    });
+}
+
+#[test]
+fn simulated_sleepers_wake_in_order_of_their_deadlines() {
+    in_sim(|| {
         let (sender, receiver) = channel::unbounded();
         for delay in [60_u64, 0, 30] {
             let sender = sender.clone();

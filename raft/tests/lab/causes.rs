@@ -28,10 +28,14 @@ pub struct Applied {
 }
 
 /// Describes that two of `n` servers have applied different commands at `index`. A hint follows in
-/// a second line.
+/// a second line. One that names several causes is left out if an earlier finding tells which it is.
 pub fn conflict(index: u64, first: &Applied, second: &Applied, n: usize) -> String {
     let (old, new) = (first.of_term, second.of_term);
     let is_majority = |copies: Option<usize>| copies.map(|copies| 2 * copies > n);
+    let unless_explained = |hint| {
+        Findings::of_run().hint_unless_explained(hint);
+        ""
+    };
     let hint = match is_majority(first.copies) {
         Some(false) => {
             "was the entry committed without a majority, or acknowledged before it was saved \
@@ -41,24 +45,24 @@ pub fn conflict(index: u64, first: &Applied, second: &Applied, n: usize) -> Stri
             "was a server with an older log elected? The last term of a log counts before its \
              length (§5.4.1)"
         }
-        _ if new < old => {
+        _ if new < old => unless_explained(
             "was a server with an older log elected (§5.4.1)? Or has a follower kept an entry that \
-             conflicts, or committed more than the request has checked (AppendEntries, 1 to 5)?"
-        }
+             conflicts, or committed more than the request has checked (AppendEntries, 1 to 5)?",
+        ),
         _ if new == old => "is an index shifted, or has the leader lost a part of its log (§5.3)?",
         _ if new < first.in_term => {
             "has a leader committed an entry of an earlier term by counting copies (§5.4.2, Figure \
              8)?"
         }
-        _ => {
+        _ => unless_explained(
             "was the later leader elected without the entry (§5.4.1), did the entry have no \
-             majority, or was it not saved?"
-        }
+             majority, or was it not saved?",
+        ),
     };
+    let hint = if hint.is_empty() { String::new() } else { format!("\nhint: {hint}") };
     let copies = first.copies.map(|copies| format!(", when {copies} of {n} servers had saved it"));
     format!(
-        "S{} applies another command at {index} (of T{new}) than S{} did (of T{old}) in T{}{}\n\
-         hint: {hint}",
+        "S{} applies another command at {index} (of T{new}) than S{} did (of T{old}) in T{}{}{hint}",
         second.by,
         first.by,
         first.in_term,

@@ -2,6 +2,7 @@
 //! failure whose check has no evidence.
 
 use super::Weight::{Essential, Helpful};
+use super::messages::shortened;
 use super::{Draft, SECOND, Weight};
 use crate::timeline::{Mark, State};
 
@@ -22,7 +23,10 @@ impl Draft<'_> {
         for &lane in &lanes {
             self.recovery(Helpful, lane, 0);
         }
-        named.iter().for_each(|&lane| self.overwritten(lane, 0));
+        for &lane in named {
+            self.overwritten(lane, 0);
+            self.truncated(lane);
+        }
         let mut groups = timeline.groups_of(lanes.iter().copied());
         if let (true, [only]) = (groups.is_empty(), &timeline.raft_groups()[..]) {
             groups.insert(*only);
@@ -66,7 +70,10 @@ impl Draft<'_> {
         let (t, text) = match installed {
             Some((t, _, text)) => (t, format!("{text}, sent by {sender}")),
             // Without a view into the Raft, only the message is certain.
-            None => (call.arrived.unwrap_or(until), format!("receives a snapshot from {sender}")),
+            None => {
+                let request = shortened(&timeline.request_of(call));
+                (call.arrived.unwrap_or(until), format!("receives from {sender}: {request}"))
+            }
         };
         self.add_call(weight, t, lane, call, &text);
         self.group = self.group.or(timeline.group_of(lane));

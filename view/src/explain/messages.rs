@@ -11,6 +11,8 @@ use crate::timeline::{Call, End};
 
 /// A message is called late after this time, in nanoseconds.
 const LATE: u64 = SECOND / 10;
+/// Other steps may fall into a call that takes this long, so the time of its reply is given.
+const SLOW: u64 = SECOND / 200;
 /// A check that fails within this time after a reply is about that reply. In nanoseconds.
 const INSTANT: u64 = 1000;
 /// The number of requests of controllers that are proposed as steps.
@@ -28,7 +30,13 @@ impl<'a> Draft<'a> {
             End::Answered if self.is_answered_without_log(call) && is_client => {
                 format!("it appends nothing to its log, and replies {}", self.reply(call))
             }
-            End::Answered => format!("the reply is {}", self.reply(call)),
+            End::Answered => match call.ended.filter(|ended| *ended >= call.sent + SLOW) {
+                Some(ended) => format!("the reply, at {}, is {}", seconds(ended), self.reply(call)),
+                None => format!("the reply is {}", self.reply(call)),
+            },
+            End::ReplyLost if call.reply_text >= 0 => {
+                format!("the reply {} is lost", self.reply(call))
+            }
             End::Open if call.arrived.is_some() => "it arrives".to_owned(),
             _ if call.arrived.is_some() => "it arrives, but no reply comes back".to_owned(),
             _ => "it never arrives".to_owned(),
@@ -84,16 +92,16 @@ impl<'a> Draft<'a> {
                 usize::try_from(call.from).ok().and_then(|it| timeline.state_at(it, call.sent));
             text.extend(then.map(|then| format!(", in T{}", then.state.term)));
         }
+        if !is_reply && call.reply_text >= 0 && call.handled.is_some_and(|t| t <= self.end) {
+            text += &format!("; it replies {}", self.reply(call));
+        }
         self.add_call(weight, message.t, lane, call, &text);
     }
 
     /// The calls that clients with a role, such as controllers, have sent since `since`.
     fn calls_of_roles(&self, since: u64) -> Vec<&'a Call> {
         let timeline = self.timeline;
-        let has_role = |lane: usize| {
-            timeline.members.has_role(&timeline.lanes.texts[lane])
-                && timeline.group_of(lane).is_none()
-        };
+        let has_role = |lane: usize| timeline.members.has_role(&timeline.lanes.texts[lane]);
         let calls = timeline.calls.iter().filter(|call| (since..=self.end).contains(&call.sent));
         calls.filter(|call| usize::try_from(call.from).is_ok_and(has_role)).collect()
     }
@@ -134,25 +142,24 @@ impl<'a> Draft<'a> {
     /// their receivers.
     pub(super) fn changes_by_roles(&mut self, weight: Weight, since: u64) -> Vec<usize> {
         let mut calls = self.calls_of_roles(since);
-        calls.retain(|call| self.is_change(call));
+        calls.retain(|call| self.timeline.is_change(call));
         self.last_requests(weight, &calls, RECENT_REQUESTS)
     }
 
-    /// The last request before the story, if the test has since stopped its sender. The story may be
-    /// about a controller that takes over from there.
-    pub(super) fn predecessor(&mut self) {
-        let (timeline, start) = (self.timeline, self.start());
-        let calls = self.calls_of_roles(start.saturating_sub(SECOND));
-        let last = calls.into_iter().rfind(|it| it.sent < start && self.is_change(it));
-        let is_stopped = |it: &&Call| timeline.has_condition(it.from, self.end);
-        if let Some(call) = last.filter(is_stopped) {
-            self.exchange(Background, call, "; then the test stops the sender");
+    /// The last request of each client with a role that a step is about. A Get counts only if the
+    /// client has sent nothing else.
+    pub(super) fn ends_of_roles(&mut self) {
+        let (timeline, calls) = (self.timeline, self.calls_of_roles(self.start()));
+        let named = self.steps.iter().filter_map(|(_, it)| timeline.find_lane(it.nodes.first()?));
+        for lane in named.collect::<BTreeSet<_>>() {
+            let own = || calls.iter().filter(|call| call.from == lane as i64);
+            let change = own().rfind(|call| timeline.is_change(call));
+            let Some(last) = change.or(own().next_back()) else { continue };
+            if self.steps.iter().all(|(_, step)| step.call != Some(last.number)) {
+                let note = if change.is_none() { "; it has sent nothing but Gets" } else { "" };
+                self.exchange(Helpful, last, note);
+            }
         }
-    }
-
-    /// Whether a request may change something.
-    fn is_change(&self, call: &Call) -> bool {
-        !self.timeline.methods.texts[call.method].ends_with("Get")
     }
 
     /// If the failure follows a reply to a client, the last two requests of that client. Tests that
@@ -216,7 +223,7 @@ fn request(call: &Call) -> (i64, usize, i64) {
 
 /// The beginning and the end of a message, so that a request and its reply fit into one step. The
 /// long field is mostly a value or a list of entries, and numbers come before and after it.
-fn shortened(message: &str) -> String {
+pub(super) fn shortened(message: &str) -> String {
     const HEAD: usize = 64;
     const TAIL: usize = 30;
     if message.len() <= HEAD + TAIL {
@@ -226,5 +233,6 @@ fn shortened(message: &str) -> String {
     let tail = &message[message.floor_char_boundary(message.len() - TAIL)..];
     let head =
         head.rsplit_once(' ').filter(|(_, cut)| cut.len() < TAIL / 3).map_or(head, |it| it.0);
-    format!("{head} … {}", tail.split_once(", ").map_or(tail, |(_, fields)| fields))
+    let tail = tail.split_once(", ").map_or(tail, |(_, fields)| fields);
+    format!("{head} … {}", tail.trim_start_matches("…, "))
 }

@@ -154,7 +154,7 @@ impl Timeline {
         let failed = run.failure.as_ref().map(|failure| &failure.node);
         let nodes = run.nodes.iter().chain(failed.filter(|_| run.nodes.is_empty()));
         let mut lanes: Vec<usize> = nodes.filter_map(|node| self.find_lane(node)).collect();
-        if lanes.is_empty() {
+        if lanes.is_empty() && !evidence.has_waited {
             // A report begins with the situation, and ends with the server that has failed in it.
             lanes.extend(self.servers_named_in(&evidence.observed).next_back());
         }
@@ -169,7 +169,7 @@ impl Timeline {
                 Some(argument) => draft.calls_with(argument),
                 None => {
                     draft.changes_by_roles(Weight::Helpful, draft.start());
-                    draft.predecessor();
+                    draft.ends_of_roles();
                 }
             }
         } else if rule.is_none() && self.ops.iter().any(|op| op.marked) {

@@ -10,6 +10,8 @@ use crate::timeline::{Call, End, OpRow};
 const EARLIER: usize = 3;
 /// An operation that has waited this long, in nanoseconds, is told whatever the failure is.
 const STUCK: u64 = 2 * SECOND;
+/// The calls in a row to one server that are worth a remark.
+const ENOUGH: usize = 10;
 
 impl<'a> Draft<'a> {
     /// The marked operations, and what had happened to the server that gave the last answer.
@@ -59,7 +61,11 @@ impl<'a> Draft<'a> {
         if op.returned.is_none() {
             let calls = || self.calls_of(op).filter(|call| call.end != End::Open);
             let last = calls().rfind(|it| self.has_reached_a_leader(it)).or(calls().next_back());
-            last.into_iter().for_each(|call| self.exchange(Essential, call, ""));
+            if let Some(last) = last {
+                let same = calls().rev().take_while(|it| it.to == last.to).count();
+                let note = format!("; its last {same} calls have all gone to this server");
+                self.exchange(Essential, last, if same >= ENOUGH { &note } else { "" });
+            }
         }
         Some(self.calls_of(op).next_back().and_then(|call| usize::try_from(call.to).ok()))
     }

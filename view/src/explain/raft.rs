@@ -35,6 +35,9 @@ impl Draft<'_> {
             None if is_election => self.term(&servers, lane),
             None => self.elections(&servers, &[Background]),
         }
+        if rule == "log matching" {
+            self.overwritten(lane, self.start());
+        }
         self.recovery(Helpful, lane, if index.is_some() || is_election { self.start() } else { 0 });
         if let Some(index) = index {
             self.own_snapshot(lane, index);
@@ -105,7 +108,11 @@ impl Draft<'_> {
             }
         }
         let since = self.start();
-        servers.iter().for_each(|&lane| self.restart(Helpful, lane, since));
+        // The deciding vote matters most.
+        let voter = timeline.last_received(culprit, self.end, "Vote").map(|message| message.from);
+        for &lane in servers {
+            self.restart(if voter == Some(lane as i64) { Essential } else { Helpful }, lane, since);
+        }
     }
 
     /// The history of one index: who created, committed, replaced and lost entries there.
@@ -210,6 +217,19 @@ impl Draft<'_> {
         let text = format!("replaces entry {index} of T{old} with an entry of T{new}");
         self.add(Helpful, t, lane, &text);
         self.group = self.group.or(timeline.group_of(lane));
+    }
+
+    /// The last time that a running server has removed entries from the end of its log.
+    pub(super) fn truncated(&mut self, lane: usize) {
+        let (timeline, start) = (self.timeline, self.last_start(lane));
+        let states = timeline.states_until(self.end).iter();
+        let own: Vec<_> = states.filter(|it| it.lane == lane && it.t > start).collect();
+        let last = |it: &State| it.state.last.index;
+        if let Some([before, now]) = own.windows(2).rfind(|it| last(it[1]) < last(it[0])) {
+            let text =
+                format!("had a log up to {}, and cuts it back to {}", last(before), last(now));
+            self.add(Helpful, now.t, lane, &text);
+        }
     }
 
     /// Each time that one of the servers has written or cut its log at or before `index`.

@@ -10,7 +10,7 @@ use events::raft::Role;
 
 use super::Weight::{Background, Essential, Helpful};
 use super::{Draft, SECOND, Weight};
-use crate::timeline::{Call, End, State};
+use crate::timeline::{Call, End, Mark, State};
 
 /// No election timeout in the labs is as long as this. In nanoseconds.
 const OVERDUE: u64 = 2 * SECOND;
@@ -172,18 +172,26 @@ impl<'a> Draft<'a> {
         true
     }
 
-    /// A server that has kept its snapshot for a second while it has committed more entries, and
-    /// another one has taken a later snapshot.
+    /// A server whose log still begins at the same index, although it has saved another snapshot
+    /// since, or although another server has taken one of entries that it has committed.
     fn old_snapshot(&mut self, now: &State, running: &[&State]) {
-        let (base, commit) = (now.state.base.index, now.state.commit);
-        let own =
-            self.timeline.states_until(self.end).iter().rev().filter(|it| it.lane == now.lane);
+        let (timeline, base, commit) = (self.timeline, now.state.base.index, now.state.commit);
+        let own = timeline.states_until(self.end).iter().rev().filter(|it| it.lane == now.lane);
         let since = own.take_while(|it| it.state.base.index == base).last().unwrap_or(now);
+        let saves =
+            timeline.marks.iter().filter(|it| it.0 == now.lane as i64 && it.2 == Mark::Snapshot);
+        let mut saves = saves.filter(|it| (since.t..=self.end).contains(&it.1));
         let is_overtaken =
             running.iter().any(|it| (base + 1..commit).contains(&it.state.base.index));
-        if is_overtaken && since.t + SECOND <= self.end {
-            let has =
-                if base > 0 { format!("a snapshot up to {base}") } else { "no snapshot".into() };
+        // The first save may be that of the snapshot itself.
+        let own_save = saves.next().filter(|it| it.1 > since.t);
+        let has = if base > 0 { format!("a snapshot up to {base}") } else { "no snapshot".into() };
+        if let Some(&(_, t, _, text)) = saves.next_back().or(own_save).filter(|_| now.has_indexes) {
+            self.add(Essential, since.t, now.lane, &format!("has {has}"));
+            let saved = &timeline.texts.texts[text];
+            let text = format!("{saved}, but its log still begins after index {base}");
+            self.add(Essential, t, now.lane, &text);
+        } else if is_overtaken && since.t + SECOND <= self.end {
             let text = format!("has {has}, and takes none while it commits up to {commit}");
             self.add(Essential, since.t, now.lane, &text);
         }

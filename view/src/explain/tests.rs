@@ -1,3 +1,5 @@
+mod latest;
+
 use events::raft::Role::{Candidate, Follower, Leader};
 use events::raft::{State, What};
 use events::{Cluster, Fault, Member, Operation, Rpc, rpc};
@@ -219,7 +221,7 @@ fn a_request_without_a_reply_is_a_step_if_no_attempt_got_one() {
     let evidence = Evidence { steps: given, argument, ..Evidence::default() };
     let expected = [
         (2, "mover sends S1 Freeze {shard: 1}; the reply is {keys: 2}"),
-        (5, "mover last sends Install {shard: 1}, to S1; no attempt gets a reply"),
+        (5, "mover sends S1 Install {shard: 1}; it never arrives; no attempt gets a reply"),
     ];
     assert_eq!(steps(&explain(events, Run::default(), &evidence))[1..3], expected);
 }

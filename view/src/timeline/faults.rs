@@ -42,13 +42,6 @@ impl Timeline {
         }));
     }
 
-    /// Whether a condition of this client alone, such as a disconnection, is in force at time `t`.
-    pub(crate) fn has_condition(&self, client: i64, t: u64) -> bool {
-        let name = usize::try_from(client).map(|lane| self.lanes.texts[lane].as_str());
-        let mut own = self.conditions.iter().filter(|it| name.is_ok_and(|name| it.nodes == [name]));
-        own.any(|it| it.start <= t && it.end.is_none_or(|end| t < end))
-    }
-
     /// The conditions as annotations. Equal ones that begin and end together become one, and so do
     /// the two directions of a link. A run may have hundreds of clients, so their conditions count
     /// only if `is_wanted` accepts their lane.

@@ -118,6 +118,11 @@ impl Timeline {
         })
     }
 
+    /// Whether a request may change something. Controllers send many Gets that explain nothing.
+    pub(crate) fn is_change(&self, call: &Call) -> bool {
+        !self.methods.texts[call.method].ends_with("Get")
+    }
+
     pub(crate) fn request_of(&self, call: &Call) -> String {
         let text = usize::try_from(call.request_text).map(|text| &self.texts.texts[text]);
         text.unwrap_or(&self.methods.texts[call.method]).clone()

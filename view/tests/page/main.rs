@@ -303,6 +303,32 @@ fn the_page_opens_on_the_story_and_hides_the_rest() {
 }
 
 #[test]
+fn a_long_wait_is_compressed_until_the_view_changes() {
+    let page = |last: u64| {
+        let mut events = with_logs();
+        events.call(0, last, 0, 1, false);
+        let step = |t| Step::new(t, vec!["server-0-0".to_owned()], "step".to_owned());
+        let (mut story, mut run) = (Story::default(), Run::default());
+        story.steps = [100_000_000, 180_000_000, last].map(step).to_vec();
+        (run.story, run.focus) = (Some(story), Some(last));
+        run.report = "task panic at 1.5 s (seed 1) in task #7 server-0-1/reader: stuck".to_owned();
+        draw(&run, &events.records, LIMIT)
+    };
+    let minute = page(60_200_000_000);
+    let Some((dom, console)) = browse("wait.html", &minute, "") else { return };
+    assert_eq!(console, "");
+    assert_eq!([data(&dom, "compressed"), data(&dom, "steps")], ["60.00 s", "3"]);
+    // The margins are those of a story of a tenth of a second.
+    let [from, to] = ["from", "to"].map(|name| data(&dom, name).parse::<u64>().unwrap());
+    assert!(from > 80_000_000 && (60_200_000_000..60_300_000_000).contains(&to), "{from} to {to}");
+    assert!(part(&dom, "first").starts_with(">stuck<"), "{}", part(&dom, "first"));
+    let (dom, _) = browse("wait.html", &minute, "step=1").unwrap();
+    assert_eq!(data(&dom, "compressed"), "");
+    let (dom, _) = browse("no-wait.html", &page(300_000_000), "").unwrap();
+    assert_eq!(data(&dom, "compressed"), "");
+}
+
+#[test]
 fn an_empty_run_has_a_page() {
     let page = draw(&Run::default(), &[], LIMIT);
     let Some((dom, console)) = browse("empty.html", &page, "") else { return };

@@ -32,7 +32,16 @@ fn a_controller_crashes_at_each_step_5b() {
             }
             sck = stage.take_over();
             let now = stage.config();
-            if now != new && first.line.calls().iter().any(|call| !call.is_to_store()) {
+            let calls = first.line.calls();
+            if now != new && calls.iter().any(|call| !call.is_to_store()) {
+                if calls.iter().all(|call| !call.is_to_store() || call.request.method != "Put") {
+                    let observed = format!(
+                        "a controller called a group without a Put to the store, and crashed, so \
+                         its successor did not find configuration {}",
+                        new.num()
+                    );
+                    stage.s.witness.fail("a change is recorded before it begins", observed);
+                }
                 let observed = format!(
                     "init_controller has returned, and query returns configuration {}, not {}",
                     now.num(),

@@ -126,9 +126,17 @@ impl Facts {
         let recent = self.returned.as_ref().filter(|(_, at)| *at + JUST >= run_time());
         let Some((Function { work, client, called }, returned)) = recent else { return finding };
         let controller = node_of(*client);
-        let finding = finding.step(*called, [&controller], format!("{controller} calls {work}"));
+        let mut finding =
+            finding.step(*called, [&controller], format!("{controller} calls {work}"));
+        // This call may be about the unfinished change of another controller.
+        let next = self.current().map_or(0, |config| config.num().next().get());
+        if self.proposers.get(&next).is_some_and(|proposer| proposer != client) {
+            finding = self.with_change(finding, next);
+        }
         match *returned < run_time() {
-            true => finding.step(*returned, [&controller], format!("{controller} returns from it")),
+            true => {
+                finding.step(*returned, [&controller], format!("{controller} returns from {work}"))
+            }
             false => finding, // the observation tells of the return
         }
     }
@@ -256,7 +264,10 @@ impl Facts {
         } else if about_restart.is_some() {
             about_restart
         } else if has_overlapped && !is_all_lost {
-            Some("the Put overlapped the move: can it be executed after the data was handed over?")
+            Some(
+                "the Put overlapped the move: does one operation in the log both freeze the shard \
+                 and copy its data, and does `do_op` reject every later Put?",
+            )
         } else {
             None
         };

@@ -193,9 +193,8 @@ impl Witness {
         } else {
             known.filter(|known| known.config != config).map(|known| {
                 let observed = format!(
-                    "query returned configuration {num} with {}, and now with {}",
-                    owners(&known.config),
-                    owners(&config)
+                    "query returned configuration {num}, and now another one with this number: {}",
+                    difference(&known.config, &config)
                 );
                 let finding = facts.finding("a number has one configuration", observed, None);
                 facts
@@ -226,14 +225,16 @@ impl Witness {
         let (num, state) = (new.num(), self.state.lock());
         let other = state.facts.configs.get(&num.get()).filter(|known| known.config != *new);
         let but = match other {
-            Some(other) => format!("this number became current with {}", owners(&other.config)),
+            Some(other) => {
+                format!(
+                    "another configuration {num} became current: {}",
+                    difference(new, &other.config)
+                )
+            }
             None if current.num() < num => format!("query returns configuration {}", current.num()),
             None => return,
         };
-        let observed = format!(
-            "change_config_to returned Done for configuration {num} with {}, but {but}",
-            owners(new)
-        );
+        let observed = format!("change_config_to returned Done for configuration {num}, but {but}");
         let finding = state.facts.finding("Done means current", observed, None);
         let finding = state.facts.with_change(finding, num.get());
         drop(state);
@@ -241,9 +242,13 @@ impl Witness {
     }
 }
 
-/// `the owners 2 2 1 … and the groups 1 2`
-fn owners(config: &ShardConfig) -> String {
-    let list = |gids: Vec<&Gid>| gids.iter().map(|gid| format!(" {gid}")).collect::<String>();
-    let (shards, groups) = (config.shards().iter().collect(), config.groups().keys().collect());
-    format!("the owners{} and the groups{}", list(shards), list(groups))
+/// How `other` differs from `config`: `it gives shard 1 to G3 instead of G2`.
+fn difference(config: &ShardConfig, other: &ShardConfig) -> String {
+    let mut owners = config.shards().iter().zip(other.shards()).enumerate();
+    match owners.find(|(_, (own, other))| own != other) {
+        Some((shard, (own, other))) => {
+            format!("it gives shard {shard} to G{other} instead of G{own}")
+        }
+        None => format!("it has the groups {:?} instead of {:?}", other.groups(), config.groups()),
+    }
 }

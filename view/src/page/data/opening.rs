@@ -85,6 +85,7 @@ impl Timeline {
             }
         }
         let calls = self.calls.iter().filter(|call| (since..=end).contains(&call.sent));
+        let calls = calls.filter(|call| self.is_change(call));
         let callers = calls.filter_map(|call| usize::try_from(call.from).ok());
         lanes.extend(callers.filter(|&lane| self.members.has_role(&self.lanes.texts[lane])));
         Opening { lanes, since: Some(since) }

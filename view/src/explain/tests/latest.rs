@@ -1,0 +1,235 @@
+//! The stories of failures whose checks have no evidence.
+
+use super::*;
+
+const MS: u64 = SECOND / 1000;
+
+/// An RPC at time `t`, which takes 2 ms. Without a reply, its request is lost.
+fn add_rpc(
+    events: &mut synthetic::Run,
+    t: u64,
+    (from, to): (u32, u32),
+    (method, request): (&str, &str),
+    reply: Option<&str>,
+) {
+    let sent = rpc::What::Sent {
+        from: events.node(from).into(),
+        to: Some(events.node(to).into()),
+        service: "Service".into(),
+        method: method.to_owned().into(),
+        bytes: 1,
+        fate: if reply.is_some() { rpc::Fate::Delivered } else { rpc::Fate::Lost },
+    };
+    let mut all = vec![(0, sent), (0, rpc::What::Request { text: request.to_owned() })];
+    match reply {
+        Some(reply) => all.extend([
+            (MS, rpc::What::Delivered),
+            (MS, rpc::What::Handled),
+            (MS, rpc::What::Reply { text: reply.to_owned() }),
+            (2 * MS, rpc::What::Answered { bytes: 1 }),
+        ]),
+        None => all.push((2 * MS, rpc::What::Failed { error: String::new() })),
+    }
+    let call = events.records.len() as u64;
+    all.into_iter().for_each(|(after, what)| events.add(t + after, "test", 0, Rpc { call, what }));
+}
+
+/// Three servers, and a client as node 3.
+fn with_client() -> synthetic::Run {
+    let names = ["server-0-0", "server-0-1", "server-0-2", "client-0"];
+    let mut events = synthetic::Run::of(names.map(String::from).to_vec());
+    let member = Member::Client { number: 0 };
+    events.add(0, "test", 0, Cluster::Member { node: events.node(3), member });
+    events
+}
+
+/// The texts of the steps for a check that has observed this.
+fn story(events: synthetic::Run, observed: &str) -> Vec<String> {
+    let evidence = Evidence { observed: observed.to_owned(), ..Evidence::default() };
+    let explanation = explain(events, Run::default(), &evidence);
+    steps(&explanation).iter().map(|(_, text)| (*text).to_owned()).collect()
+}
+
+#[track_caller]
+fn assert_has(story: &[String], step: &str) {
+    assert!(story.iter().any(|it| it == step), "no step {step:?} in {story:#?}");
+}
+
+#[test]
+fn the_last_step_is_the_observation_at_the_server_that_it_names_last() {
+    let mut events = synthetic::Run::new(12);
+    [1, 11].into_iter().for_each(|it| events.log(9 * SECOND, it, (Leader, 1), 0, &[], 0));
+    let observed = "S1 and S11 lead; the rest are details".to_owned();
+    let explanation =
+        explain(events, Run::default(), &Evidence { observed, ..Evidence::default() });
+    let last = explanation.story.unwrap().steps.pop().unwrap();
+    assert_eq!((&*last.text, &last.nodes[..]), ("S1 and S11 lead", &["server-0-11".into()][..]));
+}
+
+#[test]
+fn the_votes_of_a_leader_are_told_if_too_few_have_replied() {
+    let story = |third_reply| {
+        let mut events = synthetic::Run::new(4);
+        for (to, reply) in [(1, Some("yes")), (2, third_reply), (3, None)] {
+            add_rpc(&mut events, 9500 * MS, (0, to), ("RequestVote", "T2"), reply);
+        }
+        events.log(9600 * MS, 0, (Leader, 2), 0, &[], 0);
+        story(events, "")
+    };
+    assert_has(&story(None), "S0 asks for votes in T2, and gets nothing from S2, S3; yes from S1");
+    assert!(story(Some("yes")).iter().all(|it| !it.contains("votes")));
+}
+
+#[test]
+fn a_commit_without_a_majority_follows_the_late_reply() {
+    let mut events = synthetic::Run::new(3);
+    events.log(SECOND, 0, (Leader, 1), 0, &[], 0);
+    add_rpc(&mut events, 2 * SECOND, (0, 1), ("AppendEntries", "old"), Some("ok"));
+    // Delay the reply.
+    let answer = events.records.pop().unwrap();
+    events.add(9 * SECOND, "test", 0, answer.event);
+    events.log(8 * SECOND, 0, (Leader, 3), 0, &[3], 0);
+    events.log(9 * SECOND, 2, (Follower, 3), 0, &[], 0);
+    events.log(9 * SECOND, 0, (Leader, 3), 0, &[3], 1);
+    let story = story(events, "");
+    let reply =
+        "S0 receives a reply to AppendEntries from S1: ok; the request was sent at 2.0000 s";
+    assert_has(&story, &format!("{reply}, in T1"));
+    assert_has(
+        &story,
+        "S0 commits entry 1 of T3 as leader in T3, when 1 of 3 servers have it (S0)",
+    );
+}
+
+#[test]
+fn a_follower_that_hears_only_a_deposed_leader_has_missed_its_timeout() {
+    let story = |sender| {
+        let mut events = synthetic::Run::new(3);
+        for (server, role) in [(0, (Leader, 1)), (1, (Leader, 2)), (2, (Follower, 2))] {
+            events.log(SECOND, server, role, 0, &[], 0);
+        }
+        add_rpc(&mut events, 9900 * MS, (sender, 2), ("AppendEntries", "{}"), Some("no"));
+        story(events, "")
+    };
+    let timeout =
+        "S2 hears from no leader of its term T2 for the next 9.0 s, but starts no election";
+    assert_has(&story(0), timeout);
+    assert_has(&story(0), "S2 receives a request from S0: AppendEntries {}; it replies no");
+    assert!(story(1).iter().all(|it| it != timeout));
+}
+
+#[test]
+fn a_candidate_that_never_tries_again_and_a_silent_leader_are_told() {
+    let mut events = synthetic::Run::new(2);
+    events.log(SECOND, 0, (Leader, 1), 0, &[], 0);
+    add_rpc(&mut events, 2 * SECOND, (0, 1), ("AppendEntries", "{}"), None);
+    events.log(3 * SECOND, 1, (Candidate, 2), 0, &[], 0);
+    let story = story(events, "");
+    assert_has(&story, "S1 becomes a candidate in T2, and stays one for 7.0 s");
+    let last = "S0 sends S1 AppendEntries {}; it never arrives";
+    assert_has(&story, &format!("{last}; it sends this server nothing more for 8.0 s"));
+}
+
+#[test]
+fn a_stuck_follower_shows_the_reply_that_differs_from_the_repeated_one() {
+    let mut events = synthetic::Run::new(2);
+    events.log(SECOND, 1, (Follower, 1), 0, &[1], 1);
+    events.log(SECOND, 0, (Leader, 1), 0, &[1, 1], 1);
+    add_rpc(&mut events, 2 * SECOND, (0, 1), ("AppendEntries", "[2]"), Some("yes"));
+    for t in [8000, 9000, 9900] {
+        add_rpc(&mut events, t * MS, (0, 1), ("AppendEntries", "[]"), Some("no"));
+    }
+    let story = story(events, "");
+    assert_has(&story, "S0 sends S1 AppendEntries [2]; the reply is yes");
+    assert_has(&story, "S0 sends S1 AppendEntries []; the reply is no; this happens 3 times");
+}
+
+#[test]
+fn a_named_server_shows_what_its_log_has_lost() {
+    let mut events = synthetic::Run::new(1);
+    events.log(9000 * MS, 0, (Follower, 2), 0, &[1, 1, 1], 0);
+    events.log(9100 * MS, 0, (Follower, 2), 0, &[1, 2], 0);
+    let story = story(events, "S0 is wrong");
+    assert_has(&story, "S0 replaces entry 2 of T1 with an entry of T2");
+    assert_has(&story, "S0 had a log up to 3, and cuts it back to 2");
+}
+
+#[test]
+fn a_snapshot_that_does_not_shorten_the_log_is_told() {
+    let story = |saves: &[u64]| {
+        let mut events = synthetic::Run::new(2);
+        events.log(SECOND, 0, (Leader, 1), 2, &[1], 3);
+        events.log(2 * SECOND, 0, (Leader, 1), 2, &[1, 1, 1], 5);
+        events.log(2 * SECOND, 1, (Follower, 1), 4, &[1], 5);
+        for &t in saves {
+            events.add(t, "server-0-0", 0, events::Service::SavedSnapshot { bytes: 7 });
+        }
+        story(events, "S0 is too large").join("\n")
+    };
+    let none = "S0 has a snapshot up to 2, and takes none while it commits up to 5";
+    assert!(story(&[SECOND]).contains(none), "{}", story(&[SECOND]));
+    let second = story(&[SECOND, 3 * SECOND]);
+    assert!(second.contains("but its log still begins after index 2"), "{second}");
+    assert!(!second.contains(none), "{second}");
+}
+
+#[test]
+fn without_operations_the_requests_of_the_client_are_told() {
+    let mut events = with_client();
+    events.log(SECOND, 0, (Leader, 1), 0, &[], 0);
+    events.log(SECOND, 1, (Follower, 1), 0, &[], 0);
+    let put = ("Put", "{k}");
+    add_rpc(&mut events, 7 * SECOND, (3, 1), put, Some("WrongLeader"));
+    add_rpc(&mut events, 8 * SECOND, (3, 0), put, Some("WrongLeader"));
+    events.log(8 * SECOND + MS, 0, (Leader, 1), 0, &[1], 0);
+    add_rpc(&mut events, 10 * SECOND - 2 * MS, (3, 0), put, Some("Version"));
+    let story = story(events, "");
+    let sent = "C0 sends S0 (leader) Put {k}";
+    assert_has(&story, &format!("{sent}; the reply is WrongLeader; the caller tries again"));
+    assert_has(&story, &format!("{sent}; it appends nothing to its log, and replies Version"));
+    assert!(story.iter().all(|it| !it.contains("sends S1")), "{story:#?}");
+}
+
+#[test]
+fn a_clerk_that_waits_shows_the_server_that_it_keeps_calling() {
+    let mut events = with_client();
+    events.log(9 * SECOND, 1, (Follower, 1), 0, &[], 0);
+    events.add(0, "test", 0, Operation::Clerk { clerk: 0, node: events.node(3) });
+    events.add(SECOND, "test", 0, Operation::Called { clerk: 0, request: "get(k)".to_owned() });
+    for nth in 0..12 {
+        add_rpc(&mut events, (9000 + 10 * nth) * MS, (3, 1), ("Get", "{k}"), Some("WrongLeader"));
+    }
+    let story = story(events, "");
+    assert_has(&story, "clerk 0 calls get(k), which has not returned by the end");
+    let last = "clerk 0 sends S1 (follower) Get {k}; the reply is WrongLeader";
+    assert_has(&story, &format!("{last}; its last 12 calls have all gone to this server"));
+}
+
+#[test]
+fn a_controller_is_named_by_its_role_and_shows_its_changes_or_else_its_last_get() {
+    let story = |method| {
+        let mut events = with_client();
+        events.add(0, "test", 0, Cluster::Named { node: events.node(3), name: "boss".into() });
+        let long = format!("{{key: k, value: {}, version: 7}}", "é".repeat(100));
+        add_rpc(&mut events, 2 * SECOND, (3, 0), (method, &long), Some("ok"));
+        add_rpc(&mut events, 3 * SECOND, (3, 0), ("Get", "{j}"), Some("ok"));
+        let begins = Step::new(SECOND, vec![events.node(3)], "client-0 calls client-01".into());
+        let evidence = Evidence { steps: vec![begins], ..Evidence::default() };
+        let story = explain(events, Run::default(), &evidence).story.unwrap();
+        story.steps.into_iter().map(|step| step.text).collect::<Vec<_>>()
+    };
+    let with_put = story("Put");
+    assert_eq!((with_put.len(), &*with_put[0]), (3, "boss calls client-01"));
+    assert!(with_put[1].ends_with("éé … version: 7}; the reply is ok"), "{with_put:#?}");
+    assert!(story("Get")[1].ends_with("Get {j}; the reply is ok; it has sent nothing but Gets"));
+}
+
+#[test]
+fn a_link_that_fails_in_both_directions_is_one_fault() {
+    let mut events = synthetic::Run::new(3);
+    for link in [[0, 1], [0, 2], [1, 0]] {
+        let (nodes, state) = (link.map(|it| events.node(it)).to_vec(), Some("cut".to_owned()));
+        events.add(SECOND, "test", 0, Fault::Condition { name: "link".to_owned(), nodes, state });
+    }
+    assert_has(&story(events, ""), "a fault begins: S0↔S1, S0→S2: cut");
+}
