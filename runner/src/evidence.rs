@@ -1,11 +1,18 @@
 //! What a failed run knows about its failure. [`view`] turns this evidence into a story.
 
-use labrt::sim::FailureKind;
-use view::explain::Evidence;
+use std::time::Duration;
+
+use labrt::sim::{Failure, FailureKind, TaskReport};
+use view::explain::{Evidence, Step};
 
 use crate::cause::Specificity;
-use crate::finding::HINT;
+use crate::finding::{HINT, nanos};
 use crate::record::Outcome;
+
+/// A task counts as blocked if it has waited this long when the run fails.
+const BLOCKED: Duration = Duration::from_secs(1);
+/// The blocked tasks that become steps.
+const TASKS: usize = 2;
 
 /// The evidence of a run; `None` if there is nothing to explain, because it has passed or has
 /// reached a `todo!`.
@@ -19,7 +26,9 @@ pub(crate) fn evidence(outcome: &Outcome) -> Option<Evidence> {
     let breach = failure.filter(|failure| failure.kind == FailureKind::Breach);
     let mut evidence = Evidence::default();
     evidence.rule = breach.and_then(|breach| breach.cause.clone());
-    evidence.observed = failure.map_or("", |it| without_place(&it.message)).to_owned();
+    evidence.observed = failure.map(observation).unwrap_or_default();
+    let listed = record.notes.first().filter(|it| it.lists_tasks).map_or(&[][..], |it| &it.nodes);
+    evidence.tasks = failure.map(|it| blocked_tasks(it, listed)).unwrap_or_default();
     if let Some(finding) = record.notes.first() {
         evidence.observed.clone_from(&finding.observed);
         (evidence.rule, evidence.steps) = (Some(finding.rule.to_owned()), finding.steps.clone());
@@ -30,10 +39,52 @@ pub(crate) fn evidence(outcome: &Outcome) -> Option<Evidence> {
     Some(evidence)
 }
 
-/// The first line of a message, without the ` at file:line:column` that a panic appends.
-fn without_place(message: &str) -> &str {
-    let line = message.lines().next().unwrap_or_default();
-    line.rsplit_once(" at ").filter(|(_, place)| place.contains(".rs:")).map_or(line, |it| it.0)
+/// The first line of a failure's message, as the last step of its story.
+fn observation(failure: &Failure) -> String {
+    let line = failure.message.lines().next().unwrap_or_default();
+    // A panic appends ` at file:line:column`.
+    let place = line.rsplit_once(" at ").filter(|(_, place)| place.contains(".rs:"));
+    let is_in_service = |place: &str| place.contains("src/") && !place.contains("tester/src/");
+    match (failure.kind, place, failure.node.as_deref()) {
+        // A check of the test says what it has seen, but a service's message may be an `expect`.
+        (FailureKind::TaskPanic, Some((text, place)), node) if is_in_service(place) => {
+            let who = node.filter(|node| *node != "test").unwrap_or("a task");
+            format!("{who} panics at {place} with the message \"{text}\"")
+        }
+        (FailureKind::TaskPanic, Some((text, _)), _) => text.to_owned(),
+        (FailureKind::TaskPanic | FailureKind::Breach, ..) => line.to_owned(),
+        (kind, ..) => format!("{kind}: {line}"),
+    }
+}
+
+/// The tasks that may hold up the others, as steps: those that have long held a lock or waited for
+/// one, and those that have long been waiting on one of the `listed` nodes.
+fn blocked_tasks(failure: &Failure, listed: &[String]) -> Vec<Step> {
+    let is_long = |task: &&TaskReport| {
+        failure.kind == FailureKind::Deadlock || task.since + BLOCKED <= failure.at
+    };
+    let mut tasks = Vec::from_iter(failure.tasks.iter().filter(is_long));
+    tasks.sort_by_key(|task| task.since);
+    // One of each kind is enough, because the others mostly wait for the same reason.
+    let holder = tasks.iter().find(|task| !task.holds.is_empty());
+    let is_waiter = |task: &TaskReport| task.waits_for.starts_with("waits for the lock");
+    let others = || tasks.iter().filter(|task| holder.is_none_or(|it| it.number != task.number));
+    let waiter = others().find(|task| is_waiter(task));
+    let is_listed =
+        |task: &TaskReport| listed.contains(&task.node) && !task.name.ends_with("-of-test");
+    let rest = others().filter(|task| is_listed(task) && !is_waiter(task));
+    let step = |task: &TaskReport| {
+        let TaskReport { node, name, waits_for, .. } = task;
+        let mut text = match node.as_str() {
+            "test" => format!("the task {name} {waits_for}"),
+            _ => format!("{node}'s task {name} {waits_for}"),
+        };
+        text.extend(task.at.map(|at| format!(" at {at}")));
+        text += ", and never goes on";
+        text.extend(task.holds.first().map(|(_, at)| format!("; it holds the lock taken at {at}")));
+        Step::new(nanos(task.since), vec![node.clone()], text)
+    };
+    holder.into_iter().chain(waiter).chain(rest).take(TASKS).map(|task| step(task)).collect()
 }
 
 /// How closely the report of a failed run locates its bug.

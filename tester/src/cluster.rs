@@ -14,12 +14,12 @@ use runner::{CleanUp, Highlight, Run, Stopwatch, cancel_clean_up, current, on_cl
 use crate::annotations::{Annotations, Kind};
 use crate::client::Client;
 use crate::conditions;
-use crate::fatal;
 use crate::group::Group;
 use crate::invariants;
 use crate::options::ClusterOptions;
 use crate::report;
 use crate::server::{Hosted, ServerName, ServerSetup, Starter};
+use crate::{Finding, Findings, fatal};
 
 /// The group that always exists.
 pub const GROUP_0: u64 = 0;
@@ -420,7 +420,7 @@ impl Cluster {
         if !labrt::is_simulated() {
             return;
         }
-        let deadline = labrt::now() + LEAK_TIMEOUT;
+        let (killed, deadline) = (crate::run_time(), labrt::now() + LEAK_TIMEOUT);
         let mut pause = Duration::from_millis(1);
         loop {
             let survivors: Vec<Node> = groups.iter().flat_map(Group::survivors).collect();
@@ -430,6 +430,14 @@ impl Cluster {
                 let list = survivors.iter().map(name).collect::<Vec<String>>().join(", ");
                 let task = first.oldest_task().unwrap_or_default();
                 self.inner.annotations.point_of(Kind::Failure, "leak", &list, "");
+                let (name, waited) = (first.name(), LEAK_TIMEOUT.as_secs());
+                let observed =
+                    format!("{waited} s after the kill, {name} still has a task: {task}");
+                let finding = Finding::new("the tasks of a killed server end", observed)
+                    .nodes([name])
+                    .step(killed, [name], "the test is over, and kills all servers")
+                    .with_tasks();
+                Findings::of_run().record(finding);
                 fatal!(
                     "these servers still have running tasks {} s after they were killed: {list}; \
                      the first is {task}",

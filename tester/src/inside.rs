@@ -171,8 +171,10 @@ impl Viewer {
 
     fn look_at_disk(&mut self) {
         let snapshot = snapshot_on(&self.disk);
-        if let Some(saved) = snapshot.as_ref().filter(|_| snapshot != self.snapshot) {
-            events::emit(|| Service::SavedSnapshot { bytes: saved.len() as u64 });
+        if snapshot != self.snapshot {
+            // A save without a snapshot erases the earlier one.
+            let bytes = snapshot.as_ref().map_or(0, |saved| saved.len() as u64);
+            events::emit(|| Service::SavedSnapshot { bytes });
         }
         self.snapshot = snapshot;
     }

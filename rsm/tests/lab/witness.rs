@@ -197,7 +197,7 @@ impl Table {
     /// Ends the operation of a request. `answer` is the counter, or `None` for an error.
     fn returns(&mut self, number: usize, answer: Option<u64>) {
         let caller = self.requests[number].caller;
-        let answer = || answer.map_or("an error".to_owned(), |value| format!("counter {value}"));
+        let answer = || answer.map_or("Err".to_owned(), |value| format!("Ok({value})"));
         events::emit(|| Operation::Returned { clerk: caller.into(), answer: answer() });
         self.idle.insert(caller);
     }

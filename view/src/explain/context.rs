@@ -3,7 +3,7 @@
 
 use super::Weight::{Essential, Helpful};
 use super::messages::shortened;
-use super::{Draft, SECOND, Weight};
+use super::{Draft, SECOND, Step, Weight};
 use crate::timeline::{Mark, State};
 
 impl Draft<'_> {
@@ -19,6 +19,7 @@ impl Draft<'_> {
         let failed = self.run.failure.as_ref().and_then(|it| timeline.find_lane(&it.node));
         if let Some(lane) = failed {
             self.last_message(Essential, lane, self.end, "");
+            self.troubled_operation_at(lane);
         }
         for &lane in &lanes {
             self.recovery(Helpful, lane, 0);
@@ -58,6 +59,10 @@ impl Draft<'_> {
     pub(super) fn recovery(&mut self, weight: Weight, lane: usize, since: u64) {
         let timeline = self.timeline;
         self.restart(weight, lane, since);
+        if let Some(t) = self.erasure(lane) {
+            self.add(Essential, t, lane, "saves its state without the snapshot that its disk had");
+            self.restart(Essential, lane, t);
+        }
         let mut calls = timeline.calls.iter().filter(|call| call.to == lane as i64);
         let installed = timeline.last_mark(lane, self.end, &[Mark::Install]);
         let until = installed.map_or(self.end, |(t, ..)| t);
@@ -77,6 +82,12 @@ impl Draft<'_> {
         };
         self.add_call(weight, t, lane, call, &text);
         self.group = self.group.or(timeline.group_of(lane));
+    }
+
+    /// The time at which a server's disk has lost its snapshot, unless it has got another one since.
+    pub(super) fn erasure(&self, lane: usize) -> Option<u64> {
+        let last = self.timeline.snapshots.iter().rfind(|it| it.0 == lane && it.1 <= self.end);
+        last.filter(|(_, _, bytes)| *bytes == 0).map(|(_, t, _)| *t)
     }
 
     /// The time at which a server was last started.
@@ -102,7 +113,10 @@ impl Draft<'_> {
         let start = timeline.last_mark(lane, self.end, &[Mark::Start]);
         let Some((t, ..)) = start.filter(|(t, ..)| *t >= since) else { return };
         let node = &timeline.lanes.texts[lane];
-        if self.steps.iter().any(|(_, step)| step.t == t && step.nodes.first() == Some(node)) {
+        let is_told = |step: &Step| {
+            step.nodes.first() == Some(node) && step.text.contains(" restarts without ")
+        };
+        if self.steps.iter().any(|(_, step)| step.t == t && is_told(step)) {
             return; // the story already says what the server has started with
         }
         let Some((_, how, _)) = timeline.last_mark(lane, t, &[Mark::Crash, Mark::ShutDown]) else {
@@ -122,6 +136,9 @@ impl Draft<'_> {
                 text += &format!(" and a snapshot up to {base}");
                 self.group = self.group.or(timeline.group_of(lane));
             }
+            if state.commit > base {
+                text += &format!("; it starts with the commit index {}", state.commit);
+            }
         }
         self.add(weight, t, lane, &text);
     }
@@ -129,11 +146,16 @@ impl Draft<'_> {
     /// The last time that the test began or ended a fault.
     fn last_fault(&mut self, lanes: &[usize]) {
         let faults = self.timeline.all_faults(self.run, |lane| lanes.contains(&lane));
-        let ends = faults.iter().filter_map(|fault| Some((fault.end?, "ends", fault)));
-        let changes = ends.chain(faults.iter().map(|fault| (fault.start, "begins", fault)));
-        if let Some((t, verb, fault)) = changes.filter(|it| it.0 <= self.end).max_by_key(|it| it.0)
-        {
-            self.propose(Helpful, self.step(t, &[], format!("a fault {verb}: {}", fault.text)));
-        }
+        let faults = || faults.iter().filter(|fault| fault.end != Some(fault.start));
+        let ends = faults().filter_map(|fault| Some((fault.end?, "ends", fault)));
+        let changes = ends.chain(faults().map(|fault| (fault.start, "begins", fault)));
+        let Some((t, verb, fault)) = changes.filter(|it| it.0 <= self.end).max_by_key(|it| it.0)
+        else {
+            return;
+        };
+        let is_replaced =
+            verb == "begins" && faults().any(|it| it.end == Some(t) && it.tag == fault.tag);
+        let verb = if is_replaced { "takes the place of another" } else { verb };
+        self.propose(Helpful, self.step(t, &[], format!("a fault {verb}: {}", fault.text)));
     }
 }

@@ -42,6 +42,8 @@ impl<'a> Draft<'a> {
             _ => "it never arrives".to_owned(),
         };
         let text = format!("sends {to}{role} {request}; {outcome}{note}");
+        // This says more than a lighter step about the same call.
+        self.steps.retain(|(other, step)| step.call != Some(call.number) || *other >= weight);
         self.add_call(weight, call.sent, from, call, &text);
     }
 
@@ -125,8 +127,17 @@ impl<'a> Draft<'a> {
             // The first calls of a move carry its data, and the later ones only clean up. A call of
             // another sender is a duplicate or belongs to a rival, so it may well be the cause.
             let weight = if nth < 2 || Some(call.from) != mover { Helpful } else { Background };
-            let note = if call.end == End::Answered { "" } else { "; no attempt gets a reply" };
-            self.exchange(weight, call, note);
+            let is_original = |it: &&Call| {
+                (it.method, it.request_text) == (call.method, call.request_text)
+                    && it.sent < call.sent
+                    && self.has_reached_a_leader(it)
+            };
+            let note = match timeline.calls.iter().find(is_original) {
+                _ if call.end != End::Answered => "; no attempt gets a reply".to_owned(),
+                Some(first) => format!("; this repeats a request of {}", seconds(first.sent)),
+                None => String::new(),
+            };
+            self.exchange(weight, call, &note);
             // A group should answer a repeated request as it has answered the first one.
             let is_other = |it: &&Call| {
                 request(it) == request(call)
@@ -224,7 +235,7 @@ fn request(call: &Call) -> (i64, usize, i64) {
 /// The beginning and the end of a message, so that a request and its reply fit into one step. The
 /// long field is mostly a value or a list of entries, and numbers come before and after it.
 pub(super) fn shortened(message: &str) -> String {
-    const HEAD: usize = 64;
+    const HEAD: usize = 88;
     const TAIL: usize = 30;
     if message.len() <= HEAD + TAIL {
         return message.to_owned();

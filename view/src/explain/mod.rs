@@ -32,7 +32,7 @@ use crate::timeline::{Call, Timeline};
 /// The longest story.
 const STEPS: usize = 6;
 /// The longest text of a step, in characters. Requests may contain long values.
-const STEP_LENGTH: usize = 280;
+const STEP_LENGTH: usize = 320;
 /// The columns of the logs in a terminal.
 const COLUMNS: usize = 10;
 /// The faults that are listed in a terminal. The page shows all.
@@ -86,6 +86,8 @@ pub struct Evidence {
     /// the failure. Without other evidence, the story is about the servers that it names.
     pub observed: String,
     pub steps: Vec<Step>,
+    /// Tasks that are blocked, each at the time at which it began to wait. They join any story.
+    pub tasks: Vec<Step>,
     /// A field and its value, such as `shard: 5`. Requests that have it may become steps, too.
     pub argument: Option<String>,
     /// The run has failed because a clerk got no answer.
@@ -178,13 +180,18 @@ impl Timeline {
             draft.has_evidence = false;
             draft.latest_events(&lanes, evidence.has_waited || evidence.is_over_time);
         }
-        // The first line of the report has the details.
-        let text = match (evidence.observed.split("; ").next().unwrap_or_default(), rule) {
+        for task in &evidence.tasks {
+            draft.propose(Weight::Essential, self.with_short_names(task));
+        }
+        let text = match (evidence.observed.as_str(), rule) {
             ("", None) => "the test fails".to_owned(),
             ("", Some(rule)) => format!("this breaks the rule \"{rule}\""),
             (observed, _) => observed.to_owned(),
         };
-        let last = draft.last.take().unwrap_or_else(|| draft.step(end, &lanes, text));
+        let last = draft
+            .last
+            .take()
+            .unwrap_or_else(|| self.with_short_names(&draft.step(end, &lanes, text)));
         draft.finish(last)
     }
 
@@ -199,8 +206,8 @@ impl Timeline {
         })
     }
 
-    /// The text of a step, with its nodes under the names that the rest of the story uses.
-    fn with_short_names(&self, step: &Step) -> String {
+    /// A step whose text has its nodes under the names that the rest of the story uses.
+    fn with_short_names(&self, step: &Step) -> Step {
         let renamed = |piece: &str| {
             let word = piece.trim_end_matches(ends_a_name);
             match step.nodes.iter().any(|node| node == word) {
@@ -208,7 +215,7 @@ impl Timeline {
                 false => piece.to_owned(),
             }
         };
-        step.text.split_inclusive(ends_a_name).map(renamed).collect()
+        Step { text: step.text.split_inclusive(ends_a_name).map(renamed).collect(), ..step.clone() }
     }
 
     fn lines_of(&self, story: &Story) -> Vec<String> {
@@ -279,8 +286,8 @@ impl Draft<'_> {
 
     /// The steps that a check has given, and what has changed the state of its servers since then.
     fn given(&mut self, steps: &[Step], lanes: &[usize]) {
-        let named = |it: &Step| Step { text: self.timeline.with_short_names(it), ..it.clone() };
-        let mut steps: Vec<Step> = steps.iter().map(named).collect();
+        let mut steps: Vec<Step> =
+            steps.iter().map(|it| self.timeline.with_short_names(it)).collect();
         steps.sort_by_key(|step| step.t);
         self.last = steps.pop_if(|last| last.t >= self.end);
         // The failure may have been noticed a moment after its last step.

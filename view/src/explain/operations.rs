@@ -70,6 +70,23 @@ impl<'a> Draft<'a> {
         Some(self.calls_of(op).next_back().and_then(|call| usize::try_from(call.to).ok()))
     }
 
+    /// The last operation that has failed or is still open after a wait, among those whose request
+    /// names this server, as a `submit` of lab 4A does. A follower's rejection takes no time.
+    pub(super) fn troubled_operation_at(&mut self, server: usize) {
+        let (timeline, end) = (self.timeline, self.end);
+        let is_troubled = |op: &&OpRow| {
+            let request = &timeline.texts.texts[op.request];
+            (op.failed || op.returned.is_none())
+                && op.call + SECOND / 100 < op.returned.unwrap_or(end).min(end)
+                && timeline.servers_named_in(request).any(|lane| lane == server)
+        };
+        let (failed, open): (Vec<_>, Vec<_>) =
+            timeline.ops.iter().filter(is_troubled).partition(|op| op.failed);
+        if let Some(op) = failed.last().or(open.first()) {
+            self.propose(Essential, self.operation(op));
+        }
+    }
+
     /// The step in which an operation returns, or is called if it does not return in time.
     pub(super) fn operation(&self, op: &OpRow) -> Step {
         let timeline = self.timeline;

@@ -29,6 +29,8 @@ impl Draft<'_> {
         let is_election = rule.starts_with("election");
         // Replies to heartbeats follow an election immediately, but only votes have decided it.
         let is_about_votes = is_election || rule == "leader completeness";
+        // A violation at the moment of a restart comes from the disk, and not from a message.
+        self.restart(Essential, lane, self.end);
         self.last_message(Helpful, lane, self.end, if is_about_votes { "Vote" } else { "" });
         match index {
             Some(index) => self.entry(&servers, lane, index),
@@ -145,7 +147,9 @@ impl Draft<'_> {
         let (mut created, mut now) = (BTreeSet::new(), BTreeMap::new());
         for &Holding { t, lane, entry } in &history {
             let before = now.insert(lane, entry).flatten();
-            if let Some(entry) = entry.filter(|entry| created.insert(*entry)) {
+            // The trace may have missed an entry that a server has appended just before a crash.
+            let is_from_disk = t > 0 && t == self.last_start(lane);
+            if let Some(entry) = entry.filter(|entry| created.insert(*entry) && !is_from_disk) {
                 let command = &timeline.logs.entries[entry].command;
                 let weight = if matters(entry) { Essential } else { Background };
                 let is_twin = created.iter().any(|it| *it != entry && name(*it) == name(entry));

@@ -14,6 +14,8 @@ use crate::timeline::{Call, End, Mark, State};
 
 /// No election timeout in the labs is as long as this. In nanoseconds.
 const OVERDUE: u64 = 2 * SECOND;
+/// No election timeout in the labs is as short as this.
+const SOON: u64 = SECOND / 10;
 
 impl<'a> Draft<'a> {
     /// What the servers of a group have done last. `named` are those that the failure mentions.
@@ -73,8 +75,25 @@ impl<'a> Draft<'a> {
         if lacks_majority {
             self.votes(Essential, servers, elected, elected.t);
         }
+        if let Some(began) = requests.values().map(|call| call.sent).min().filter(|_| is_named) {
+            self.early_election(elected.lane, began);
+        }
         if lacks_majority || is_named {
             self.election(Essential, elected);
+        }
+    }
+
+    /// A recent election that a server has started at time `t`, right after a request that should
+    /// have reset its timer. A request that it has rejected need not do so.
+    fn early_election(&mut self, lane: usize, t: u64) {
+        let Some(heard) = self.timeline.last_received(lane, t, "") else { return };
+        let is_accepted = heard.call.to == lane as i64
+            && heard.call.reply_text >= 0
+            && !["false", "refused"].iter().any(|word| self.reply(heard.call).contains(word));
+        if is_accepted && heard.t + SOON > t && t + SECOND > self.end {
+            self.last_message(Essential, lane, t, "");
+            let text = format!("starts an election {} ms later", (t - heard.t) / 1_000_000);
+            self.add(Essential, t, lane, &text);
         }
     }
 
@@ -97,7 +116,11 @@ impl<'a> Draft<'a> {
         }
         let got = senders.iter().map(|(reply, from)| format!("{reply} from {}", from.join(", ")));
         let (term, got) = (candidate.state.term, got.collect::<Vec<_>>().join("; "));
-        let text = format!("asks for votes in T{term}, and gets {got}");
+        let log = match candidate.state.last {
+            end if end.index > 0 => format!(" with a log up to {end}"),
+            _ => String::new(),
+        };
+        let text = format!("asks for votes in T{term}{log}, and gets {got}");
         self.add(weight, last.sent, candidate.lane, &text);
     }
 
@@ -129,9 +152,10 @@ impl<'a> Draft<'a> {
         silence >= SECOND
     }
 
-    /// The last request of a server that has arrived.
+    /// The last request of a server, if one has arrived within the last second.
     fn last_heard_from(&mut self, lane: usize) {
-        let has_arrived = |it: &&Call| it.arrived.is_some_and(|t| t <= self.end);
+        let has_arrived =
+            |it: &&Call| it.arrived.is_some_and(|t| t <= self.end && t + SECOND > self.end);
         let mut calls = self.timeline.calls.iter().filter(|it| it.from == lane as i64);
         let Some(call) = calls.rfind(has_arrived) else { return };
         if let (Ok(to), Some(t)) = (usize::try_from(call.to), call.arrived) {
@@ -176,6 +200,9 @@ impl<'a> Draft<'a> {
     /// since, or although another server has taken one of entries that it has committed.
     fn old_snapshot(&mut self, now: &State, running: &[&State]) {
         let (timeline, base, commit) = (self.timeline, now.state.base.index, now.state.commit);
+        if self.erasure(now.lane).is_some() {
+            return;
+        }
         let own = timeline.states_until(self.end).iter().rev().filter(|it| it.lane == now.lane);
         let since = own.take_while(|it| it.state.base.index == base).last().unwrap_or(now);
         let saves =
@@ -227,23 +254,26 @@ impl<'a> Draft<'a> {
             let is_behind =
                 numbers(now) != numbers(leader) || now.state.commit < now.state.last.index;
             if is_behind && !has_example && self.end.saturating_sub(since.t) >= SECOND {
-                has_example = self.stuck(since, leader.lane);
+                has_example = self.stuck(since, leader);
             }
         }
     }
 
     /// A follower whose log has not changed since the state `since`, and its leader's last
-    /// attempts. Returns whether the follower replies to them.
-    fn stuck(&mut self, since: &State, leader: usize) -> bool {
-        let calls = self.calls_between(leader, since.lane).filter(|it| it.end != End::Open);
-        let calls: Vec<&Call> = calls.filter(|it| it.sent >= since.t).collect();
-        let Some(&last) = calls.last() else { return false };
+    /// attempts. Returns whether these have reached the follower for a second.
+    fn stuck(&mut self, since: &State, leader: &'a State) -> bool {
+        let elected = self.beginning_of(leader).t;
+        if elected + SECOND > self.end {
+            return false;
+        }
+        let calls = self.calls_between(leader.lane, since.lane).filter(|it| it.end != End::Open);
+        let calls: Vec<&Call> = calls.filter(|it| it.sent >= elected.max(since.t)).collect();
         // A server that the test has cut off is behind for an obvious reason.
-        let weight = if last.end == End::Answered { Essential } else { Background };
+        let Some(&last) = calls.last().filter(|it| it.arrived.is_some()) else { return false };
         let (end, commit) = (since.state.last, since.state.commit);
         let text = format!("has a log up to {end} with commit index {commit}, and gets no further");
-        self.add(weight, since.t, since.lane, &text);
-        let content = |it: &Call| (it.request_text, it.reply_text);
+        self.add(Essential, since.t, since.lane, &text);
+        let content = |it: &Call| (it.request_text, it.reply_text, it.end);
         let count = |call: &Call| calls.iter().filter(|it| content(it) == content(call)).count();
         // The log has not changed since, whatever this other reply has claimed.
         let is_other = |it: &&Call| it.end == End::Answered && it.reply_text != last.reply_text;
@@ -253,9 +283,9 @@ impl<'a> Draft<'a> {
                 1 => String::new(),
                 count => format!("; this happens {count} times"),
             };
-            self.exchange(weight, call, &note);
+            self.exchange(Essential, call, &note);
         }
-        last.end == End::Answered
+        true
     }
 }
 

@@ -273,9 +273,9 @@ impl Timeline {
             }
             Operation::Returned { clerk, answer } => {
                 self.operating.remove(&record.number);
-                let answer = self.texts.number(answer);
+                let (failed, answer) = (answer.starts_with("Err"), self.texts.number(answer));
                 if let Some(op) = self.open.remove(clerk).and_then(|at| self.ops.get_mut(at)) {
-                    (op.returned, op.answer) = (Some(record.t), answer);
+                    (op.returned, op.answer, op.failed) = (Some(record.t), answer, failed);
                 }
             }
             _ => self.line(record),

@@ -273,8 +273,9 @@ impl Facts {
         };
         let described = moved.map_or(String::new(), |it| self.describe_move(shard, it) + "; ");
         let finding = self.finding(rule, format!("{described}{answers}{restart}"), hint);
+        let finding = finding.calls_with("shard", shard);
         let finding =
-            moved.into_iter().fold(finding, |finding, it| self.with_move(finding, shard, it));
+            moved.into_iter().fold(finding, |finding, it| self.with_handover(finding, shard, it));
         [before, now]
             .into_iter()
             .fold(finding, |finding, seen| self.with_answer(finding, key, seen))

@@ -59,7 +59,7 @@ fn assert_has(story: &[String], step: &str) {
 fn the_last_step_is_the_observation_at_the_server_that_it_names_last() {
     let mut events = synthetic::Run::new(12);
     [1, 11].into_iter().for_each(|it| events.log(9 * SECOND, it, (Leader, 1), 0, &[], 0));
-    let observed = "S1 and S11 lead; the rest are details".to_owned();
+    let observed = "S1 and S11 lead".to_owned();
     let explanation =
         explain(events, Run::default(), &Evidence { observed, ..Evidence::default() });
     let last = explanation.story.unwrap().steps.pop().unwrap();
