@@ -248,10 +248,10 @@ impl Group {
         let follows_another = matches!((known_before, before), (Some(a), Some(b)) if a != b);
         if follows_another || known.command != command {
             let detail = format!(
-                "entry {index} of T{term} follows {} here and {} elsewhere, commands {}",
+                "entry {index} of T{term} follows {} in this log and {} in another{}",
                 or_none(before),
                 or_none(known_before),
-                if known.command == command { "equal" } else { "differ" }
+                if known.command == command { "" } else { ", which has another command" }
             );
             return breach_at("log matching", index, detail);
         }

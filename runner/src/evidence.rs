@@ -42,8 +42,9 @@ pub(crate) fn evidence(outcome: &Outcome) -> Option<Evidence> {
 /// The first line of a failure's message, as the last step of its story.
 fn observation(failure: &Failure) -> String {
     let line = failure.message.lines().next().unwrap_or_default();
-    // A panic appends ` at file:line:column`.
+    // A panic appends ` at file:line:column`, and a further fact may follow.
     let place = line.rsplit_once(" at ").filter(|(_, place)| place.contains(".rs:"));
+    let place = place.map(|(text, rest)| (text, rest.split("; ").next().unwrap_or(rest)));
     let is_in_service = |place: &str| place.contains("src/") && !place.contains("tester/src/");
     match (failure.kind, place, failure.node.as_deref()) {
         // A check of the test says what it has seen, but a service's message may be an `expect`.
@@ -80,7 +81,7 @@ fn blocked_tasks(failure: &Failure, listed: &[String]) -> Vec<Step> {
             _ => format!("{node}'s task {name} {waits_for}"),
         };
         text.extend(task.at.map(|at| format!(" at {at}")));
-        text += ", and never goes on";
+        text += ", until the run ends";
         text.extend(task.holds.first().map(|(_, at)| format!("; it holds the lock taken at {at}")));
         Step::new(nanos(task.since), vec![node.clone()], text)
     };

@@ -224,7 +224,16 @@ impl Peers {
                 }
             };
             match result {
-                Ok(Some((raft, index, snapshot))) => raft.snapshot(Index::new(index), snapshot),
+                Ok(Some((raft, index, snapshot))) => {
+                    // The story of a panic or of a wrong save shows this line.
+                    labrt::events::emit(|| labrt::events::Log {
+                        level: labrt::events::Level::Debug,
+                        target: "service".into(),
+                        text: format!("the service calls snapshot({index})"),
+                        fields: BTreeMap::new(),
+                    });
+                    raft.snapshot(Index::new(index), snapshot);
+                }
                 Ok(None) => {}
                 Err(error) => {
                     self.error.lock().get_or_insert_with(|| error.clone());

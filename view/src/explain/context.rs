@@ -6,6 +6,9 @@ use super::messages::shortened;
 use super::{Draft, SECOND, Step, Weight};
 use crate::timeline::{Mark, State};
 
+/// In nanoseconds.
+const RIGHT_BEFORE: u64 = SECOND / 1000;
+
 impl Draft<'_> {
     /// The latest events that concern these lanes. `has_waited`: a clerk got no answer.
     pub(super) fn latest_events(&mut self, named: &[usize], has_waited: bool) {
@@ -18,7 +21,10 @@ impl Draft<'_> {
         lanes.extend(self.changes_by_roles(Essential, self.end.saturating_sub(SECOND)));
         let failed = self.run.failure.as_ref().and_then(|it| timeline.find_lane(&it.node));
         if let Some(lane) = failed {
-            self.last_message(Essential, lane, self.end, "");
+            // A line that comes right before a panic says more about it than a message.
+            if !self.last_line(lane, self.end, "") {
+                self.last_message(Essential, lane, self.end, "");
+            }
             self.troubled_operation_at(lane);
         }
         for &lane in &lanes {
@@ -90,6 +96,16 @@ impl Draft<'_> {
         last.filter(|(_, _, bytes)| *bytes == 0).map(|(_, t, _)| *t)
     }
 
+    /// The last log line with `word` that a server has written right before time `t`. Returns
+    /// whether there is one.
+    pub(super) fn last_line(&mut self, lane: usize, t: u64, word: &str) -> bool {
+        let (timeline, span) = (self.timeline, t.saturating_sub(RIGHT_BEFORE)..=t);
+        let own = timeline.lines.iter().filter(|it| it.0 == lane as i64 && span.contains(&it.1));
+        let mut texts = own.map(|&(_, t, _, text)| (t, &timeline.texts.texts[text]));
+        let line = texts.rfind(|(_, text)| text.contains(word));
+        line.inspect(|(t, text)| self.add(Essential, *t, lane, &format!("logs: {text}"))).is_some()
+    }
+
     /// The time at which a server was last started.
     pub(super) fn last_start(&self, lane: usize) -> u64 {
         self.timeline.last_mark(lane, self.end, &[Mark::Start]).map_or(0, |(t, ..)| t)
@@ -136,6 +152,10 @@ impl Draft<'_> {
                 text += &format!(" and a snapshot up to {base}");
                 self.group = self.group.or(timeline.group_of(lane));
             }
+            let before = t.checked_sub(1).and_then(|t| timeline.state_at(lane, t));
+            if let Some(before) = before.filter(|before| before.state.term > state.term) {
+                text += &format!("; it was in T{} before", before.state.term);
+            }
             if state.commit > base {
                 text += &format!("; it starts with the commit index {}", state.commit);
             }
@@ -149,13 +169,17 @@ impl Draft<'_> {
         let faults = || faults.iter().filter(|fault| fault.end != Some(fault.start));
         let ends = faults().filter_map(|fault| Some((fault.end?, "ends", fault)));
         let changes = ends.chain(faults().map(|fault| (fault.start, "begins", fault)));
-        let Some((t, verb, fault)) = changes.filter(|it| it.0 <= self.end).max_by_key(|it| it.0)
+        let Some((t, verb, fault)) =
+            changes.filter(|it| (1..=self.end).contains(&it.0)).max_by_key(|it| it.0)
         else {
             return;
         };
         let is_replaced =
             verb == "begins" && faults().any(|it| it.end == Some(t) && it.tag == fault.tag);
-        let verb = if is_replaced { "takes the place of another" } else { verb };
-        self.propose(Helpful, self.step(t, &[], format!("a fault {verb}: {}", fault.text)));
+        let text = match is_replaced {
+            true => format!("the test changes the fault to: {}", fault.text),
+            false => format!("a fault {verb}: {}", fault.text),
+        };
+        self.propose(Helpful, self.step(t, &[], text));
     }
 }

@@ -132,20 +132,21 @@ impl<'a> Draft<'a> {
                     && it.sent < call.sent
                     && self.has_reached_a_leader(it)
             };
-            let note = match timeline.calls.iter().find(is_original) {
+            let original = timeline.calls.iter().find(is_original);
+            let note = match original {
                 _ if call.end != End::Answered => "; no attempt gets a reply".to_owned(),
                 Some(first) => format!("; this repeats a request of {}", seconds(first.sent)),
                 None => String::new(),
             };
-            self.exchange(weight, call, &note);
             // A group should answer a repeated request as it has answered the first one.
-            let is_other = |it: &&Call| {
-                request(it) == request(call)
-                    && it.end == End::Answered
-                    && it.reply_text != call.reply_text
-            };
-            let others: Vec<&Call> = calls.iter().copied().filter(is_other).chain([call]).collect();
-            self.earlier_attempt(weight, &others, Some(call));
+            let is_other = |it: &&Call| it.end == End::Answered && it.reply_text != call.reply_text;
+            let other = original
+                .filter(|it| it.from == call.from && call.end == End::Answered)
+                .filter(is_other);
+            if let Some(other) = other {
+                self.exchange(Essential, other, "; the caller tries again");
+            }
+            self.exchange(if other.is_some() { Essential } else { weight }, call, &note);
         }
     }
 

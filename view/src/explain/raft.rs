@@ -37,6 +37,13 @@ impl Draft<'_> {
             None if is_election => self.term(&servers, lane),
             None => self.elections(&servers, &[Background]),
         }
+        if rule == "monotonic state" {
+            let mut applied = timeline.applied.iter().filter(|it| it.0 == lane && it.1 <= self.end);
+            let beyond = applied.rfind(|it| index.is_some_and(|index| it.2 > index));
+            if let Some(&(_, t, last)) = beyond.filter(|it| it.1 >= self.last_start(lane)) {
+                self.add(Essential, t, lane, &format!("has applied up to {last}"));
+            }
+        }
         if rule == "log matching" {
             self.overwritten(lane, self.start());
         }

@@ -42,7 +42,7 @@ impl<'a> Draft<'a> {
         let candidates = now.iter().filter(|it| it.state.role == Role::Candidate);
         let candidate = candidates.min_by_key(|it| (!named.contains(&it.lane), it.t));
         if let Some(candidate) = candidate.filter(|_| !is_led && !is_overdue) {
-            self.votes(Essential, &servers, candidate, end);
+            self.votes(Essential, &servers, candidate.lane, end);
         }
         now.iter().filter(|it| named.contains(&it.lane)).for_each(|it| self.old_snapshot(it, &now));
         self.progress(group, &servers, &now);
@@ -50,11 +50,14 @@ impl<'a> Draft<'a> {
 
     /// The first state of the role and the term that a server has in `state`.
     fn beginning_of(&self, state: &'a State) -> &'a State {
+        self.first_with(state, |it| (it.state.role, it.state.term))
+    }
+
+    /// The earliest state from which on a server has had the same `part` as in `state`.
+    fn first_with<P: PartialEq>(&self, state: &'a State, part: impl Fn(&State) -> P) -> &'a State {
         let earlier = self.timeline.states_until(state.t).iter().rev();
-        let role = |it: &State| (it.state.role, it.state.term);
-        let same =
-            earlier.filter(|it| it.lane == state.lane).take_while(|it| role(it) == role(state));
-        same.last().unwrap_or(state)
+        let own = earlier.filter(|it| it.lane == state.lane);
+        own.take_while(|it| part(it) == part(state)).last().unwrap_or(state)
     }
 
     fn calls_between(
@@ -73,7 +76,7 @@ impl<'a> Draft<'a> {
         let replies = requests.values().filter(|it| is_answered_by(it, elected.t)).count();
         let lacks_majority = !requests.is_empty() && 2 * (replies + 1) <= servers.len();
         if lacks_majority {
-            self.votes(Essential, servers, elected, elected.t);
+            self.votes(Essential, servers, elected.lane, elected.t);
         }
         if let Some(began) = requests.values().map(|call| call.sent).min().filter(|_| is_named) {
             self.early_election(elected.lane, began);
@@ -89,7 +92,7 @@ impl<'a> Draft<'a> {
         let Some(heard) = self.timeline.last_received(lane, t, "") else { return };
         let is_accepted = heard.call.to == lane as i64
             && heard.call.reply_text >= 0
-            && !["false", "refused"].iter().any(|word| self.reply(heard.call).contains(word));
+            && !["false", "rejected"].iter().any(|word| self.reply(heard.call).contains(word));
         if is_accepted && heard.t + SOON > t && t + SECOND > self.end {
             self.last_message(Essential, lane, t, "");
             let text = format!("starts an election {} ms later", (t - heard.t) / 1_000_000);
@@ -106,8 +109,8 @@ impl<'a> Draft<'a> {
     }
 
     /// The last election that a server has started, with the replies that it had by time `t`.
-    fn votes(&mut self, weight: Weight, servers: &[usize], candidate: &State, t: u64) {
-        let requests = self.vote_requests(servers, candidate.lane, t);
+    fn votes(&mut self, weight: Weight, servers: &[usize], lane: usize, t: u64) {
+        let requests = self.vote_requests(servers, lane, t);
         let Some(last) = requests.values().max_by_key(|call| call.sent) else { return };
         let mut senders: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (&to, call) in &requests {
@@ -115,20 +118,14 @@ impl<'a> Draft<'a> {
             senders.entry(reply).or_default().push(self.timeline.short(to));
         }
         let got = senders.iter().map(|(reply, from)| format!("{reply} from {}", from.join(", ")));
-        let (term, got) = (candidate.state.term, got.collect::<Vec<_>>().join("; "));
-        let log = match candidate.state.last {
-            end if end.index > 0 => format!(" with a log up to {end}"),
-            _ => String::new(),
-        };
-        let text = format!("asks for votes in T{term}{log}, and gets {got}");
-        self.add(weight, last.sent, candidate.lane, &text);
+        let (request, got) = (self.timeline.request_of(last), got.collect::<Vec<_>>().join("; "));
+        self.add(weight, last.sent, lane, &format!("sends {request}, and gets {got}"));
     }
 
     /// The last commit of a leader and the message before it, if only a minority had the entry.
-    fn commit_without_majority(&mut self, servers: &[usize], leader: &State) {
+    fn commit_without_majority(&mut self, servers: &[usize], leader: &'a State) {
         let (timeline, index) = (self.timeline, leader.state.commit);
-        let own = timeline.states_until(self.end).iter().rev().filter(|it| it.lane == leader.lane);
-        let commit = own.take_while(|it| it.state.commit == index).last().unwrap_or(leader);
+        let commit = self.first_with(leader, |it| it.state.commit);
         let Some((text, copies)) = self.commit_of(servers, commit, index) else { return };
         if commit.state.role == Role::Leader && 2 * copies <= servers.len() {
             self.last_message(Essential, leader.lane, commit.t, "");
@@ -189,7 +186,7 @@ impl<'a> Draft<'a> {
         };
         self.add(Essential, since, now.lane, &text);
         if now.state.role == Role::Candidate {
-            self.votes(Essential, servers, now, self.end);
+            self.votes(Essential, servers, now.lane, self.end);
         } else if timeline.last_received(now.lane, self.end, "").is_some_and(|it| it.t > since) {
             self.last_message(Essential, now.lane, self.end, "");
         }
@@ -198,13 +195,12 @@ impl<'a> Draft<'a> {
 
     /// A server whose log still begins at the same index, although it has saved another snapshot
     /// since, or although another server has taken one of entries that it has committed.
-    fn old_snapshot(&mut self, now: &State, running: &[&State]) {
+    fn old_snapshot(&mut self, now: &'a State, running: &[&'a State]) {
         let (timeline, base, commit) = (self.timeline, now.state.base.index, now.state.commit);
         if self.erasure(now.lane).is_some() {
             return;
         }
-        let own = timeline.states_until(self.end).iter().rev().filter(|it| it.lane == now.lane);
-        let since = own.take_while(|it| it.state.base.index == base).last().unwrap_or(now);
+        let since = self.first_with(now, |it| it.state.base.index);
         let saves =
             timeline.marks.iter().filter(|it| it.0 == now.lane as i64 && it.2 == Mark::Snapshot);
         let mut saves = saves.filter(|it| (since.t..=self.end).contains(&it.1));
@@ -215,17 +211,33 @@ impl<'a> Draft<'a> {
         let has = if base > 0 { format!("a snapshot up to {base}") } else { "no snapshot".into() };
         if let Some(&(_, t, _, text)) = saves.next_back().or(own_save).filter(|_| now.has_indexes) {
             self.add(Essential, since.t, now.lane, &format!("has {has}"));
+            self.last_line(now.lane, t, "snapshot");
             let saved = &timeline.texts.texts[text];
             let text = format!("{saved}, but its log still begins after index {base}");
             self.add(Essential, t, now.lane, &text);
         } else if is_overtaken && since.t + SECOND <= self.end {
-            let text = format!("has {has}, and takes none while it commits up to {commit}");
+            let role = now.state.role.word();
+            let text =
+                format!("has {has}, and takes none as {role} while it commits up to {commit}");
             self.add(Essential, since.t, now.lane, &text);
+            // Only a leader's snapshot is certainly its own.
+            let leader = running
+                .iter()
+                .find(|it| it.state.role == Role::Leader && it.state.base.index > base);
+            if let Some(leader) = leader {
+                let text = format!("takes a snapshot up to {} as leader", leader.state.base.index);
+                self.add(
+                    Essential,
+                    self.first_with(leader, |it| it.state.base).t,
+                    leader.lane,
+                    &text,
+                );
+            }
         }
     }
 
     /// The last commit of the group, and a server that has not followed its leader for a second.
-    fn progress(&mut self, group: u64, servers: &[usize], running: &[&State]) {
+    fn progress(&mut self, group: u64, servers: &[usize], running: &[&'a State]) {
         let timeline = self.timeline;
         let states = timeline.states_until(self.end);
         let of_group = || states.iter().filter(|it| it.has_indexes && servers.contains(&it.lane));
@@ -248,9 +260,7 @@ impl<'a> Draft<'a> {
                 continue;
             }
             self.group = Some(group);
-            let unchanged = of_group().rev().filter(|it| it.lane == now.lane);
-            let since =
-                unchanged.take_while(|it| numbers(it) == numbers(now)).last().unwrap_or(now);
+            let since = self.first_with(now, numbers);
             let is_behind =
                 numbers(now) != numbers(leader) || now.state.commit < now.state.last.index;
             if is_behind && !has_example && self.end.saturating_sub(since.t) >= SECOND {

@@ -3,9 +3,9 @@
 const MARK = 9; // the radius of a step's mark, in pixels
 const CROWD = 60; // with more calls in view, only the story's and rare ones are shown at first
 let steps = [], storyCalls = new Set();
-// If a step is about a heartbeat, then its repetitions are part of the story, too.
+// If a step is about a heartbeat or a retried request, its repetitions are part of the story, too.
 let repeated = new Set();
-const seriesOf = (call) => (call.heartbeat ? `${call.from} ${call.to} ${call.requestText}` : "");
+const seriesOf = (call) => `${call.from} ${call.to} ${call.method} ${call.requestText}`;
 
 function takeStory() {
   const laneOf = (name) => lanes.find((lane) => lane.name === name)?.id ?? -1;
@@ -14,12 +14,13 @@ function takeStory() {
     call: calls.find((call) => call.number === step.call),
   }));
   storyCalls = new Set(steps.map((step) => step.call).filter(Boolean));
-  repeated = new Set([...storyCalls].map(seriesOf).filter(Boolean));
+  repeated = new Set([...storyCalls].map(seriesOf));
 }
 
 // The filters that apply to a call, besides that of its method.
 function routineKinds(call) {
-  if (storyCalls.has(call) || repeated.has(seriesOf(call))) return [];
+  const isRepetition = (call.heartbeat || call.retry) && repeated.has(seriesOf(call));
+  if (storyCalls.has(call) || isRepetition) return [];
   if (call.heartbeat) return ["heartbeat"];
   if (call.retry) return ["retry"];
   const isElection = /Vote|Snapshot|TimeoutNow/.test(D.methods[call.method]);

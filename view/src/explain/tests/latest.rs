@@ -76,8 +76,8 @@ fn the_votes_of_a_leader_are_told_if_too_few_have_replied() {
         events.log(9600 * MS, 0, (Leader, 2), 0, &[], 0);
         story(events, "")
     };
-    assert_has(&story(None), "S0 asks for votes in T2, and gets nothing from S2, S3; yes from S1");
-    assert!(story(Some("yes")).iter().all(|it| !it.contains("votes")));
+    assert_has(&story(None), "S0 sends RequestVote T2, and gets nothing from S2, S3; yes from S1");
+    assert!(story(Some("yes")).iter().all(|it| !it.contains("RequestVote")));
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn a_snapshot_that_does_not_shorten_the_log_is_told() {
         }
         story(events, "S0 is too large").join("\n")
     };
-    let none = "S0 has a snapshot up to 2, and takes none while it commits up to 5";
+    let none = "S0 has a snapshot up to 2, and takes none as leader while it commits up to 5";
     assert!(story(&[SECOND]).contains(none), "{}", story(&[SECOND]));
     let second = story(&[SECOND, 3 * SECOND]);
     assert!(second.contains("but its log still begins after index 2"), "{second}");
