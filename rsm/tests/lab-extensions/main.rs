@@ -19,6 +19,7 @@ mod promises;
 mod queries;
 mod reads;
 mod releases;
+mod reports;
 mod seeds;
 mod shared_clerk;
 mod single;

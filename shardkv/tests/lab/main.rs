@@ -20,6 +20,7 @@ mod operators_5b;
 mod play;
 mod progress_5a;
 mod recovery_5b;
+mod reports;
 mod static_5a;
 mod witness;
 mod writers;

@@ -39,6 +39,51 @@ fn the_steps_of_a_finding_are_numbered_and_its_scenario_stands_apart() {
     assert_eq!(failed.story[3..], [faults]);
 }
 
+#[test]
+fn a_panic_tells_of_the_task_that_holds_a_lock_and_of_one_that_waits_for_it() {
+    let failed = failure("held_lock", || {
+        let lock = std::sync::Arc::new(labrt::Mutex::new(()));
+        for name in ["holder", "waiter", "second waiter"] {
+            let lock = std::sync::Arc::clone(&lock);
+            labrt::spawn_named(name, move || {
+                let _guard = lock.lock();
+                labrt::sleep(Duration::from_secs(60));
+            });
+            labrt::sleep(Duration::from_secs(2));
+        }
+        fatal!("no progress");
+    });
+    let [_, holder, waiter, last] = &failed.story[..] else { panic!("{:#?}", failed.story) };
+    assert!(holder.contains("the task holder sleeps at "), "{holder}");
+    assert!(holder.contains("; it holds the lock taken at "), "{holder}");
+    assert!(waiter.contains("the task waiter waits for the lock"), "{waiter}");
+    assert!(last.ends_with("6.0000 s  no progress"), "{last}");
+}
+
+#[test]
+fn a_failure_that_names_a_rule_or_has_steps_outranks_a_bare_check() {
+    let rank = |name, body: fn()| failure(name, body).specificity;
+    let bare = rank("bare_check", || fatal!("1 is not 2"));
+    let history = rank("illegal_history", || fatal!("history is not linearizable: 1 is not 2"));
+    let steps = rank("finding_with_a_step", || {
+        let finding = Finding::new("order", "1 is not 2").step(Duration::ZERO, ["test"], "begins");
+        Findings::of_run().fail(finding)
+    });
+    assert!(bare < history && history < steps, "{bare:?}, {history:?}, {steps:?}");
+}
+
+#[test]
+fn a_task_that_outlives_its_server_is_shown_where_it_waits() {
+    let failed = failure("leak", || {
+        Cluster::new(ClusterOptions::new(1), |_| {
+            labrt::spawn_named("ticker", || labrt::sleep(Duration::from_secs(60)));
+            Vec::new()
+        });
+    });
+    assert!(failed.report[0].contains("the tasks of a killed server end"), "{:?}", failed.report);
+    assert!(failed.story.join("\n").contains("S0's task ticker sleeps at "), "{:?}", failed.story);
+}
+
 /// A register that keeps the largest number.
 struct Largest;
 

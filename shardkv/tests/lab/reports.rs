@@ -1,0 +1,89 @@
+//! The stories and the hints of the witness. These runs fail on purpose, although the service is
+//! correct: the test stops a controller for good, or destroys the disks of a group.
+
+use std::time::Duration;
+
+use shardkv::{Gid, ShardId};
+use tester::TestOptions;
+
+use crate::harness::{Sharded, group};
+
+/// The report and the story of a run that fails.
+fn failure(name: &str, body: impl Fn(&Sharded) + Send + Sync + 'static) -> String {
+    let mut settings = runner::Settings::default();
+    settings.seed = Some(1);
+    let (test, options) = (runner::TestId::new(name, "shardkv"), TestOptions::default());
+    let body = move || body(&Sharded::new("Test: a report", true, None));
+    let failed = runner::judge(&test, &options, &settings, body).failures.remove(0);
+    [failed.report, failed.story].concat().join("\n")
+}
+
+#[track_caller]
+fn assert_in_order(report: &str, parts: &[&str]) {
+    let mut rest = report;
+    for part in parts {
+        let found = rest.split_once(part);
+        rest = found.unwrap_or_else(|| panic!("{part:?} is missing or misplaced in\n{report}")).1;
+    }
+}
+
+/// Lets a second controller begin to move half of the shards to group 2, and holds back its calls
+/// from its first InstallShard on. Returns a key of the first shard that moves.
+fn stop_a_join(s: &Sharded) -> String {
+    let (gid, (controller, _)) = (s.new_gid(), s.controller());
+    s.start_group(gid);
+    let mut config = s.sck.query().unwrap();
+    config.join_balance(group(gid)).unwrap();
+    let shard = config.shards().iter().position(|owner| *owner == Gid::new(gid)).unwrap();
+    labrt::sleep(Duration::from_secs(2));
+    // The first call to the new leader only checks that the group is there.
+    controller.line.count(vec![s.kv.cluster().group(gid).server_name(s.leader(gid))], Some(1));
+    tester::spawn(move || controller.change_config_to(&config));
+    labrt::sleep(Duration::from_secs(2));
+    (0..).map(|nth| format!("k{nth}")).find(|key| ShardId::of_key(key).get() == shard).unwrap()
+}
+
+#[test]
+fn a_clerk_that_waits_for_a_frozen_shard_tells_of_the_move() {
+    let report = failure("frozen_shard", |s| drop(s.kv.get(&s.kv.make_clerk(), &stop_a_join(s))));
+    let steps = [
+        "a reachable owner serves its shard",
+        "hint: the move has begun but never ended",
+        "controller 2 begins to move shard",
+        "controller 2 sends G1.S",
+        "FreezeShard",
+        "clerk 0 calls Get(",
+        "has still not returned; it last sent Get to G1.S",
+    ];
+    assert_in_order(&report, &steps);
+}
+
+#[test]
+fn an_owner_that_has_served_a_shard_is_not_blamed_for_its_move() {
+    let report = failure("forgotten_shard", |s| {
+        let (gid, clerk) = (s.new_gid(), s.kv.make_clerk());
+        assert!(s.join_groups(&s.sck, &[gid]));
+        let spread = s.spread_puts(&clerk);
+        s.kv.cluster().exit_group(gid);
+        s.start_group(gid);
+        s.check_all(&clerk, &spread);
+    });
+    assert_in_order(&report, &["hint: the group has served this shard", "for the last time"]);
+    assert!(!report.contains("begins to move"), "{report}");
+}
+
+#[test]
+fn a_check_after_a_controllers_call_tells_of_it_and_of_the_unfinished_change() {
+    let report = failure("after_a_call", |s| {
+        stop_a_join(s);
+        let _ = s.sck.init_config(&s.sck.query().unwrap());
+        s.witness.fail("a rule", "an observation".to_owned());
+    });
+    let steps = [
+        "controller 2 begins the change to configuration 2",
+        "FreezeShard",
+        "controller 1 calls init_config",
+        "an observation",
+    ];
+    assert_in_order(&report, &steps);
+}
