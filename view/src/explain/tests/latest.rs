@@ -233,3 +233,65 @@ fn a_link_that_fails_in_both_directions_is_one_fault() {
     }
     assert_has(&story(events, ""), "a fault begins: S0↔S1, S0→S2: cut");
 }
+
+#[test]
+fn an_election_right_after_a_vote_is_told_unless_the_vote_was_refused() {
+    let story = |reply| {
+        let mut events = synthetic::Run::new(2);
+        add_rpc(&mut events, 9500 * MS, (1, 0), ("RequestVote", "T1"), Some(reply));
+        add_rpc(&mut events, 9508 * MS, (0, 1), ("RequestVote", "T2"), Some("granted: true"));
+        events.log(9510 * MS, 0, (Leader, 2), 0, &[], 0);
+        story(events, "S0 was elected")
+    };
+    assert_has(&story("granted: true"), "S0 starts an election 7 ms later");
+    assert!(story("granted: false").iter().all(|it| !it.contains("later")));
+}
+
+#[test]
+fn a_restart_shows_what_the_server_has_forgotten_or_made_up() {
+    let mut events = synthetic::Run::new(1);
+    events.log(SECOND, 0, (Follower, 3), 0, &[1, 1], 0);
+    events.add(2 * SECOND, "server-0-0", 0, events::Service::SavedSnapshot { bytes: 0 });
+    restart(&mut events, 9 * SECOND, 0);
+    events.log(9 * SECOND, 0, (Follower, 1), 0, &[1, 1], 2);
+    let story = story(events, "S0 is wrong");
+    assert_has(&story, "S0 saves its state without the snapshot that its disk had");
+    let restart = "S0 restarts after a crash, in T1 with a log up to 2";
+    assert_has(
+        &story,
+        &format!("{restart}; it was in T3 before; it starts with the commit index 2"),
+    );
+}
+
+#[test]
+fn a_line_that_is_logged_right_before_a_panic_is_a_step() {
+    let story = |t| {
+        let mut events = synthetic::Run::new(1);
+        let (level, text) = (events::Level::Debug, "snapshot(9)".to_owned());
+        let line = events::Log { level, target: "service".into(), text, fields: [].into() };
+        events.add(t, "server-0-0", 0, line);
+        let failure = Failure { t: 10 * SECOND, node: events.node(0), what: String::new() };
+        let run = Run { failure: Some(failure), ..Run::default() };
+        let timeline = Timeline::read(events.records.into_iter(), Words::default());
+        timeline.explain(&run, &Evidence::default()).lines.join("\n")
+    };
+    assert!(story(10 * SECOND).contains("S0 logs: snapshot(9)"), "{}", story(10 * SECOND));
+    assert_eq!(story(9 * SECOND), "");
+}
+
+#[test]
+fn a_repeated_request_with_another_reply_comes_with_the_first_one() {
+    let mut events = with_client();
+    events.add(0, "test", 0, Cluster::Named { node: events.node(3), name: "mover".into() });
+    events.log(0, 0, (Leader, 1), 0, &[], 0);
+    for (t, reply) in [(2, "data"), (3, "nothing")] {
+        add_rpc(&mut events, t * SECOND, (3, 0), ("Freeze", "{shard: 1}"), Some(reply));
+    }
+    let begins = vec![Step::new(SECOND, Vec::new(), "a move begins".to_owned())];
+    let argument = Some("shard: 1".to_owned());
+    let evidence = Evidence { steps: begins, argument, ..Evidence::default() };
+    let explanation = explain(events, Run::default(), &evidence);
+    let steps = steps(&explanation);
+    assert!(steps[1].1.ends_with("data; the caller tries again"), "{steps:?}");
+    assert!(steps[2].1.ends_with("nothing; this repeats a request of 2.0000 s"), "{steps:?}");
+}
