@@ -113,11 +113,17 @@ impl<R> Pending<R> {
     }
 
     /// Records that Raft has accepted the operation at `index` in `term`. Its caller may already
-    /// have been answered. If another caller still waits at this index, its entry was replaced, and
-    /// its wait ends.
+    /// have been answered. If another caller waits at this index, the entry of the earlier term was
+    /// replaced, and the wait for it ends.
     pub(crate) fn placed(&mut self, id: OperationId, index: Index, term: Term) -> Ended<R> {
         let mut ended = Ended::nobody();
         if !self.waiters.contains_key(&id) {
+            return ended;
+        }
+        // This task may have stalled since its proposal, for so long that the server leads again.
+        let other = self.places.get(&index).and_then(|other| self.waiters.get(other)?.place);
+        if other.is_some_and(|(_, proposed)| proposed > term) {
+            ended.waiters.extend(self.end(id, Err(SubmitError::WrongLeader)));
             return ended;
         }
         if let Some(older) = self.places.remove(&index) {
