@@ -57,6 +57,8 @@ struct Peer {
     last_applied: u64,
     /// The term with which index 1 was delivered.
     first_term: u64,
+    /// The index and the term of the last snapshot that was delivered since the start.
+    delivered_snapshot: Option<(u64, u64)>,
     checks: ServiceChecks,
     disk: Persister,
 }
@@ -151,6 +153,11 @@ impl Peers {
         self.list.lock()[i].first_term
     }
 
+    /// The index and the term of the last snapshot that a peer has received since its start.
+    pub fn delivered_snapshot(&self, i: usize) -> Option<(u64, u64)> {
+        self.list.lock()[i].delivered_snapshot
+    }
+
     /// The number of Rafts whose apply channel is open.
     pub fn open_channels(&self) -> usize {
         self.receiving.load(Ordering::SeqCst)
@@ -212,11 +219,12 @@ impl Peers {
             }
             let result = match message {
                 ApplyMsg::Snapshot { .. } if !self.snapshots => Ok(None),
-                ApplyMsg::Snapshot { index, data, .. } => {
+                ApplyMsg::Snapshot { index, term, data } => {
                     let mut list = self.list.lock();
                     if list[me].life != life {
                         return;
                     }
+                    list[me].delivered_snapshot = Some((index.get(), term.get()));
                     ingest(&mut list[me], &data, Some(index.get())).map(|()| None)
                 }
                 ApplyMsg::Command { index, command, .. } => {

@@ -1,9 +1,37 @@
 //! Tests beyond those of the course. Each creates a situation that the others meet only by chance.
 
+mod interface_3b;
+mod interface_3d;
 mod late_requests_3b;
 mod leader_crash_3c;
+mod roles_3a;
+mod saved_3c;
 mod second_term_3a;
 mod snapshot_timing_3d;
 mod stale_tail_3d;
 mod stalled_candidates_3a;
 mod votes_3a;
+
+use raft::{Status, Tuning};
+use tester::{ClusterOptions, ServerName};
+
+use crate::harness::Fixture;
+
+/// Three servers without pre-vote, which would keep an isolated server from changing its term.
+fn three_servers(title: &str, snapshots: bool) -> Fixture {
+    let options = ClusterOptions::new(3).tuning(Tuning::paper());
+    let f = Fixture::with_options(title, options, 3, snapshots);
+    // Calls over a cut link fail soon, so that a limit on open calls holds up no request.
+    f.cluster.set_long_delays(false);
+    f
+}
+
+/// The term and the role of a server that is not shut down.
+fn status(f: &Fixture, server: usize) -> Status {
+    f.peers.raft(server).expect("the server is not shut down").state()
+}
+
+/// The name of a server in a finding.
+fn name(server: usize) -> ServerName {
+    ServerName::new(0, server)
+}

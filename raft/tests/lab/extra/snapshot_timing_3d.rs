@@ -1,19 +1,11 @@
 //! Part 3D: a server's state changes while a snapshot is being taken or sent.
 
 use labrpc::LinkFaults;
-use raft::Tuning;
-use tester::{ClusterOptions, lab_test};
+use tester::lab_test;
 
+use super::three_servers;
 use crate::harness::{Fixture, ms, random_command};
 use crate::servers::SNAPSHOT_INTERVAL;
-
-/// Three servers without pre-vote, which would keep an isolated server from changing its term.
-fn three_servers(title: &str) -> Fixture {
-    let f = Fixture::with_options(title, ClusterOptions::new(3).tuning(Tuning::paper()), 3, true);
-    // Calls over a cut link fail soon, so that a limit on open calls holds up no request.
-    f.cluster.set_long_delays(false);
-    f
-}
 
 /// An isolated server takes a snapshot of its whole log after its term has risen. Its log is no
 /// more up to date than before, so it must not be elected (§5.4.1, §7). Catches: a snapshot that
@@ -27,7 +19,7 @@ fn three_servers(title: &str) -> Fixture {
 #[test]
 fn a_snapshot_has_the_term_of_its_last_entry_3d() {
     lab_test!(|| {
-        let f = three_servers("Test (3D): a snapshot in a later term");
+        let f = three_servers("Test (3D): a snapshot in a later term", true);
         let term = |i: usize| f.peers.state(i % 3).map_or(0, |(term, _)| term);
         (0..2).for_each(|_| _ = f.one(&random_command(), 3, true));
         let isolated = (f.leader() + 1) % 3;
@@ -62,7 +54,7 @@ fn a_snapshot_has_the_term_of_its_last_entry_3d() {
 #[test]
 fn a_reply_confirms_only_the_snapshot_that_was_sent_3d() {
     lab_test!(|| {
-        let f = three_servers("Test (3D): a newer snapshot before the reply");
+        let f = three_servers("Test (3D): a newer snapshot before the reply", true);
         f.attempts(2, |f| {
             let leader = f.leader();
             let follower = (leader + 1) % 3;

@@ -1,18 +1,11 @@
 //! Part 3A: a server's vote is cleared when its term changes, and at no other time.
 
 use labrpc::LinkFaults;
-use raft::{Role, Tuning};
-use tester::{ClusterOptions, TestOptions, lab_test};
+use raft::Role;
+use tester::{Finding, Findings, TestOptions, lab_test, run_time};
 
+use super::{name, status, three_servers};
 use crate::harness::{Fixture, ms};
-
-/// Three servers without pre-vote, which would keep an isolated server from changing its term.
-fn three_servers(title: &str) -> Fixture {
-    let f = Fixture::with_options(title, ClusterOptions::new(3).tuning(Tuning::paper()), 3, false);
-    // Calls over a cut link fail soon, so that a limit on open calls holds up no request.
-    f.cluster.set_long_delays(false);
-    f
-}
 
 /// A server that has voted for itself learns of a later term from a reply, and is then asked for
 /// its vote in that term. It has not voted there yet (Figure 2, All Servers), whether it was a
@@ -25,7 +18,7 @@ fn three_servers(title: &str) -> Fixture {
 #[test]
 fn a_reply_of_a_later_term_frees_the_vote_3a() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let f = three_servers("Test (3A): a vote after stepping down");
+        let f = three_servers("Test (3A): a vote after stepping down", false);
         // The scenario depends on the rates of the clocks, which only the simulator can set.
         let rounds = if labrt::is_simulated() { 2 } else { 0 };
         for role in [Role::Leader, Role::Candidate].repeat(rounds) {
@@ -41,7 +34,7 @@ fn a_reply_of_a_later_term_frees_the_vote_3a() {
 
 /// One attempt, in which the voter has this role at first. `None` if the terms are not as planned.
 fn ask_after_a_reply(f: &Fixture, role: Role) -> Option<()> {
-    let status = |i| f.peers.raft(i).expect("no server is shut down").state();
+    let status = |i| status(f, i);
     let term = |i| status(i).term.get();
     let leader = f.leader();
     let (candidate, follower) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -88,7 +81,7 @@ fn ask_after_a_reply(f: &Fixture, role: Role) -> Option<()> {
 #[test]
 fn a_heartbeat_does_not_free_the_vote_3a() {
     lab_test!(|| {
-        let f = three_servers("Test (3A): a second candidate after a heartbeat");
+        let f = three_servers("Test (3A): a second candidate after a heartbeat", false);
         for _ in 0..3 {
             let voter = f.leader();
             let (first, second) = ((voter + 1) % 3, (voter + 2) % 3);
@@ -110,4 +103,57 @@ fn a_heartbeat_does_not_free_the_vote_3a() {
         f.leader();
         f.finish();
     });
+}
+
+/// Two isolated servers time out one after the other, and so run for the same term. The second can
+/// ask only the first, which has voted for itself (Figure 2, Candidates). Catches: a candidate that
+/// counts its own vote without recording it.
+#[test]
+fn a_candidate_votes_for_no_rival_3a() {
+    lab_test!(|| {
+        let f = three_servers("Test (3A): two candidates of one term", false);
+        for _ in 0..3 {
+            let _ = ask_a_rival(&f);
+            f.split(&[&[0, 1, 2]]);
+        }
+        f.leader();
+        f.finish();
+    });
+}
+
+/// One attempt. `None` if the terms are not as planned.
+fn ask_a_rival(f: &Fixture) -> Option<()> {
+    let term = |i| status(f, i).term.get();
+    let leader = f.leader();
+    f.split(&[&[0], &[1], &[2]]);
+    let (split_at, next) = (run_time(), term(leader) + 1);
+    (0..3).all(|i| term(i) < next).then_some(())?;
+    let runs = |&i: &usize| term(i) == next && f.peers.is_candidate(i);
+    f.soon(|| (0..3).any(|i| runs(&i)))?;
+    let (first, ran_at) = ((0..3).find(runs).filter(|&i| i != leader)?, run_time());
+    let second = 3 - leader - first;
+    f.set_requests(second, first, true);
+    f.soon(|| term(second) >= next)?;
+    let asked_at = run_time();
+    labrt::sleep(ms(100)); // for the reply
+    if f.peers.state(second) == Some((next, true)) {
+        let observed = format!(
+            "S{second} is elected in T{next} with the vote of S{first}, which was itself a \
+             candidate in that term (§5.2)"
+        );
+        let finding = Finding::new("a server votes at most once per term", observed)
+            .nodes([first, second].map(name))
+            .caused_at(ran_at)
+            .step(split_at, [0, 1, 2].map(name), "all links are cut")
+            .step(ran_at, [name(first)], format!("S{first} is a candidate in T{next}"))
+            .step(
+                asked_at,
+                [name(second)],
+                format!("S{second} runs too, and reaches only S{first}"),
+            )
+            .step(run_time(), [name(second)], format!("S{second} leads T{next}"))
+            .hint("does a candidate record its vote for itself, and keep it for the whole term?");
+        Findings::of_run().fail(finding);
+    }
+    Some(())
 }

@@ -1,0 +1,67 @@
+//! Part 3B: what Raft tells its service besides the commands. Lab 4 depends on it.
+
+use raft::ProposeError;
+use tester::{Finding, Findings, lab_test, run_time};
+
+use super::{name, status, three_servers};
+use crate::harness::{FIRST, Fixture, random_command};
+
+/// A follower misses the first entry, and gets it from the next leader. Catches: the server's
+/// current term in `ApplyMsg`.
+#[test]
+fn a_late_delivery_has_the_term_of_its_entry_3b() {
+    lab_test!(|| {
+        let f = three_servers("Test (3B): an entry is delivered in a later term", false);
+        let _ = deliver_late(&f);
+        f.finish();
+    });
+}
+
+/// `None` if the first entry is not committed in the term in which it was proposed.
+fn deliver_late(f: &Fixture) -> Option<()> {
+    let (leader, command) = (f.leader(), random_command());
+    let late = (leader + 1) % 3;
+    f.cut(late);
+    let ((_, term), proposed_at) = (f.start(leader, &command)?, run_time());
+    f.soon(|| f.peers.committed(FIRST).0 == 2)?;
+    f.cut(leader);
+    f.join(late);
+    let joined_at = run_time();
+    f.one(&random_command(), 2, true);
+    let (delivered, now) = (f.peers.first_term(late), status(f, late).term.get());
+    if delivered != term {
+        let observed = format!("S{late} delivers entry 1 with T{delivered}, but it is of T{term}");
+        let finding = Finding::new("an `ApplyMsg` has the term of its entry", observed)
+            .nodes([late, leader].map(name))
+            .step(proposed_at, [name(leader)], format!("S{leader} appends entry 1 in T{term}"))
+            .step(joined_at, [name(late)], format!("S{late} returns, and S{leader} is cut off"))
+            .step(run_time(), [name(late)], format!("S{late}, in T{now}, has delivered entry 1"));
+        Findings::of_run().fail(finding);
+    }
+    Some(())
+}
+
+/// Catches: a `propose` that checks only the role.
+#[test]
+fn a_killed_server_refuses_proposals_3b() {
+    lab_test!(|| {
+        let f = three_servers("Test (3B): proposals after a kill", false);
+        f.one(&random_command(), 3, true);
+        for i in 0..3 {
+            let (raft, seen_at) = (f.peers.raft(i).expect("it runs"), run_time());
+            let role = raft.state().role;
+            raft.kill();
+            let (killed_at, result) = (run_time(), raft.propose(random_command().encode()));
+            if result != Err(ProposeError::ShutDown) {
+                let observed = format!("S{i} has been killed, and `propose` returns {result:?}");
+                let finding = Finding::new("`propose` returns `ShutDown` after `kill`", observed)
+                    .nodes([name(i)])
+                    .step(seen_at, [name(i)], format!("S{i} is a {role:?}"))
+                    .step(killed_at, [name(i)], "`kill` has returned")
+                    .step(run_time(), [name(i)], format!("`propose` returns {result:?}"));
+                Findings::of_run().fail(finding);
+            }
+        }
+        f.finish();
+    });
+}

@@ -1,0 +1,88 @@
+//! Part 3D: what Raft tells its service about snapshots.
+
+use tester::{Finding, Findings, lab_test, run_time};
+
+use super::saved_3c::check_persist_bytes;
+use super::{name, status, three_servers};
+use crate::harness::{Fixture, ms, random_command};
+use crate::servers::SNAPSHOT_INTERVAL;
+
+/// Catches: a size that includes the snapshot, with which lab 4 would take one after each command.
+#[test]
+fn persist_bytes_leaves_out_the_snapshot_3d() {
+    lab_test!(|| {
+        let f = three_servers("Test (3D): the size of the saved state", true);
+        check_persist_bytes(&f, |server| _ = f.peers.take_snapshot(server));
+        f.finish();
+    });
+}
+
+/// A follower misses all entries of a snapshot, and gets it from the next leader. Catches: the
+/// server's current term in `ApplyMsg::Snapshot`.
+#[test]
+fn a_delivered_snapshot_has_the_term_of_its_last_entry_3d() {
+    lab_test!(|| {
+        let f = three_servers("Test (3D): a snapshot is delivered in a later term", true);
+        let _ = deliver_late(&f);
+        f.finish();
+    });
+}
+
+/// `None` if the leader changes too early, or if the follower gets no snapshot.
+fn deliver_late(f: &Fixture) -> Option<()> {
+    let leader = f.leader();
+    let (late, before) = ((leader + 1) % 3, status(f, leader));
+    f.cut(late);
+    let last = (0..SNAPSHOT_INTERVAL).map(|_| f.one(&random_command(), 2, true)).max()?;
+    labrt::sleep(ms(200)); // for the services to take their snapshots
+    let term = (status(f, leader) == before).then_some(before.term.get())?;
+    let cut_at = run_time();
+    f.cut(leader);
+    f.join(late);
+    f.one(&random_command(), 2, true);
+    let (index, delivered) = f.peers.delivered_snapshot(late)?;
+    if index <= last && delivered != term {
+        let observed = format!(
+            "S{late} delivers a snapshot up to {index} with T{delivered}, but entry {index} is of \
+             T{term}"
+        );
+        let finding = Finding::new("a snapshot has the term of its last entry", observed)
+            .nodes([late, leader].map(name))
+            .step(cut_at, [name(leader)], format!("S{leader} has committed 1 to {last} in T{term}"))
+            .step(cut_at, [name(late)], format!("S{late} returns, and S{leader} is cut off"))
+            .step(run_time(), [name(late)], format!("S{late} has delivered the snapshot"));
+        Findings::of_run().fail(finding);
+    }
+    Some(())
+}
+
+/// A server restarts while it is cut off, so no snapshot can come from a leader. Catches: a Raft
+/// that delivers the snapshot which its service has already loaded.
+#[test]
+fn a_saved_snapshot_is_not_delivered_3d() {
+    lab_test!(|| {
+        let f = three_servers("Test (3D): a restart from a snapshot", true);
+        f.one(&random_command(), 3, true);
+        f.split(&[&[0], &[1, 2]]);
+        let (last, taken_at) = (f.peers.take_snapshot(0), run_time());
+        labrt::sleep(ms(200)); // a task may save in the background
+        f.down(0);
+        f.restart(0);
+        let restarted_at = run_time();
+        labrt::sleep(ms(200));
+        if let Some((index, _)) = f.peers.delivered_snapshot(0) {
+            let observed = format!(
+                "S0 has restarted and hears no leader, but delivers a snapshot up to {index}"
+            );
+            let finding = Finding::new("Raft does not deliver the saved snapshot", observed)
+                .nodes([name(0)])
+                .step(taken_at, [name(0)], format!("S0 takes a snapshot up to {last}"))
+                .step(restarted_at, [name(0)], "its service loads the snapshot from the disk")
+                .step(run_time(), [name(0)], "its service has received it again from Raft");
+            Findings::of_run().fail(finding);
+        }
+        f.split(&[&[0, 1, 2]]);
+        f.one(&random_command(), 3, true);
+        f.finish();
+    });
+}
