@@ -8,13 +8,13 @@ use kvraft::versioned::Clerk;
 use labrpc::{Answer, ClientEnd, LinkFaults, Request, Transport};
 use labrt::Instant;
 use parking_lot::Mutex;
-use tester::{TestOptions, assert_eq, fatal, lab_test};
+use tester::{Client, ServerName, TestOptions, assert_eq, fatal, lab_test, run_time};
 
 use crate::harness::Servers;
 
 /// The guide's limit for a pause is 100 ms. This leaves room for a clerk that sleeps in two places,
 /// and is still well below the 500 ms for which a clerk waits for one server.
-const SLACK: Duration = Duration::from_millis(200);
+pub const SLACK: Duration = Duration::from_millis(200);
 
 /// Makes a Get and a Put that get no answer, and calls `check` after each with the method's name
 /// and the time that it took.
@@ -57,8 +57,9 @@ fn a_call_returns_at_its_deadline_4b() {
 
 /// A clerk's requests, and its pauses: the times in which it has no request in flight.
 #[derive(Default)]
-struct Pace {
-    requests: usize,
+pub struct Pace {
+    /// The time and the receiver of each request.
+    pub sent: Vec<(Duration, ServerName)>,
     in_flight: usize,
     idle_since: Option<Instant>,
     pauses: Vec<Duration>,
@@ -67,6 +68,7 @@ struct Pace {
 /// A client end that records the [`Pace`] of its clerk.
 struct Metered {
     end: ClientEnd,
+    server: ServerName,
     /// Unknown to the simulator, so never held while a request or a reply is passed on.
     pace: Arc<Mutex<Pace>>,
 }
@@ -77,7 +79,7 @@ impl Transport for Metered {
         let mut pace = self.pace.lock();
         let pause = pace.idle_since.take().map(|since| now - since);
         pace.pauses.extend(pause.filter(|pause| !pause.is_zero()));
-        pace.requests += 1;
+        pace.sent.push((run_time(), self.server));
         pace.in_flight += 1;
         drop(pace);
         let record = move |outcome| {
@@ -92,6 +94,16 @@ impl Transport for Metered {
     }
 }
 
+/// A clerk that has the servers in this order, and the record of its requests.
+pub fn metered_clerk(client: &Client, servers: &[ServerName]) -> (Clerk, Arc<Mutex<Pace>>) {
+    let pace = Arc::<Mutex<Pace>>::default();
+    let metered = |&server: &ServerName| {
+        let (end, pace) = (client.end_to(server), Arc::clone(&pace));
+        ClientEnd::new(Arc::new(Metered { end, server, pace }))
+    };
+    (Clerk::new(servers.iter().map(metered).collect()).expect("there are servers"), pace)
+}
+
 /// No server can be elected, so all of them reply `WrongLeader` immediately. Catches: a clerk that
 /// floods them with requests, and one that pauses for so long that it would miss a new leader.
 #[test]
@@ -100,12 +112,10 @@ fn a_clerk_pauses_between_rounds_4b() {
         let (h, _) = Servers::new(3).set_up_versioned("Test: a group without a leader (4B)", false);
         let group = h.cluster().group(0);
         (0..3).for_each(|i| group.disconnect_all(i)); // before the first election
-        let pace = Arc::<Mutex<Pace>>::default();
-        let metered = |end| ClientEnd::new(Arc::new(Metered { end, pace: Arc::clone(&pace) }));
-        let ends = h.cluster().make_client().ends_to(&group.server_names());
-        let clerk = Clerk::new(ends.into_iter().map(metered).collect()).expect("there are servers");
+        let (clerk, pace) = metered_clerk(&h.cluster().make_client(), &group.server_names());
         time_out(&clerk, Duration::from_secs(2), |name, took| {
-            let Pace { requests, pauses, .. } = std::mem::take(&mut *pace.lock());
+            let Pace { sent, pauses, .. } = std::mem::take(&mut *pace.lock());
+            let requests = sent.len();
             // A round has three requests, or four if the last leader is also asked out of turn.
             if requests > 10 * (pauses.len() + 1) {
                 fatal!(

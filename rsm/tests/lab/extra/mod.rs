@@ -3,6 +3,8 @@
 mod equal_requests_4a;
 mod limits_4c;
 mod patience_4a;
+mod prompt_4a;
+mod reused_indexes_4a;
 mod snapshots_4c;
 mod stalls_4a;
 

@@ -11,7 +11,7 @@ use crate::harness::{Conditions, Fixture};
 const CALLERS: usize = 100;
 
 /// The shortest time limit that `submit` may have.
-const LEAST_LIMIT: Duration = Duration::from_millis(500);
+pub const LEAST_LIMIT: Duration = Duration::from_millis(500);
 
 /// The last of the callers gets its reply after about 400 ms.
 #[test]

@@ -10,16 +10,16 @@ use crate::counter::Request;
 use crate::harness::{Conditions, Fixture, SERVERS};
 
 /// One caller stalls at each of the first so many points of `submit`.
-const POINTS: u32 = 8;
+pub const POINTS: u32 = 8;
 
 /// An election and some commits fit into this stall.
-const LONG_STALL: Duration = Duration::from_secs(4);
+pub const LONG_STALL: Duration = Duration::from_secs(4);
 
 /// How long a caller may wait after its stall, once its server knows that it no longer leads.
 const SOON: Duration = Duration::from_secs(2);
 
 /// Callers of one server, of which the first one does not stall.
-struct Callers {
+pub struct Callers {
     server: usize,
     /// Each with the number of its request.
     tasks: Vec<(usize, JoinHandle<()>)>,
@@ -27,7 +27,7 @@ struct Callers {
 }
 
 impl Callers {
-    fn start(f: &Fixture, server: usize, stall: Duration) -> Callers {
+    pub fn start(f: &Fixture, server: usize, stall: Duration) -> Callers {
         let start = |nth| {
             let (f, number) = (f.clone(), f.witness.submits(server));
             let submit = move || drop(f.submit_numbered(server, number, nth, stall));
@@ -37,7 +37,7 @@ impl Callers {
     }
 
     /// All callers must return soon after `event`, which has just happened.
-    fn must_return(self, f: &Fixture, event: &str) {
+    pub fn must_return(self, f: &Fixture, event: &str) {
         let waiting = || self.tasks.iter().position(|(_, task)| !task.is_finished());
         within(self.stall + SOON, || waiting().is_none());
         let Some(nth) = waiting() else { return };
@@ -102,6 +102,16 @@ fn a_leader_is_deposed_while_its_callers_stall_4a() {
     });
 }
 
+/// Lets the next leader replace the entries of one that is cut off. From then on, only the former
+/// leader can ask for votes.
+pub fn lead_again(f: &Fixture, leader: usize) {
+    let value = f.inc();
+    mute(f, leader, true);
+    f.group().connect_one(leader);
+    within(SOON, || f.counters()[leader] >= value);
+    (0..SERVERS).for_each(|server| mute(f, server, server != leader));
+}
+
 /// The server loses its callers' entries, and leads again before they go on. Catches: a caller that
 /// checks only its server's role, and not the term.
 #[test]
@@ -111,12 +121,7 @@ fn a_leader_is_re_elected_while_its_callers_stall_4a() {
         catch_up(&f);
         let leader = f.disconnect_leader();
         let callers = Callers::start(&f, leader, 2 * LONG_STALL);
-        let value = f.inc();
-        mute(&f, leader, true);
-        f.group().connect_one(leader);
-        within(SOON, || f.counters()[leader] >= value);
-        // From now on, only this server can ask for votes.
-        (0..SERVERS).for_each(|server| mute(&f, server, server != leader));
+        lead_again(&f, leader);
         callers.must_return(&f, "its server has lost the leadership and won it back");
         (0..SERVERS).for_each(|server| mute(&f, server, false));
         catch_up(&f);

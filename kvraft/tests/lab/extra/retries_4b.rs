@@ -1,0 +1,129 @@
+//! Part 4B: which server a clerk asks, when it moves on to the next one, and when it gives up.
+
+use std::time::Duration;
+
+use kvapi::{Clerk as _, Error, Version};
+use labrpc::LinkFaults;
+use tester::{Finding, Findings, TestOptions, lab_test, run_time};
+
+use super::pace_4b::{SLACK, metered_clerk};
+use crate::harness::Servers;
+
+/// The leader has each position in a clerk's list in turn, and the clerk finds it with a Get or with
+/// a Put. Catches: a clerk that remembers the wrong position, or only in one kind of call.
+#[test]
+fn a_clerk_stays_with_the_leader_4b() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let (h, running) = Servers::new(3).set_up_versioned("Test: the same leader (4B)", false);
+        let _ = h.get(&h.make_clerk(), "k");
+        let states = || running.rafts().values().map(|raft| raft.state()).collect::<Vec<_>>();
+        for (first, is_put) in (0..3).flat_map(|first| [(first, false), (first, true)]) {
+            let mut servers = h.cluster().group(0).server_names();
+            servers.rotate_left(first);
+            let (clerk, pace) = metered_clerk(&h.cluster().make_client(), &servers);
+            // The Put changes nothing, because the key does not exist.
+            let call = || {
+                let _ = match is_put {
+                    true => clerk.put("k", "v", Version::new(1)),
+                    false => clerk.get("k").map(drop),
+                };
+                std::mem::take(&mut pace.lock().sent)
+            };
+            let (before, leader) = (states(), h.cluster().group(0).server_name(running.leader()));
+            call();
+            for nth in 2..=4 {
+                let (answered_at, sent) = (run_time(), call());
+                let Some(&(asked_at, asked)) = sent.first() else { continue };
+                // On threads, a reply can be so late that the clerk rightly moves on.
+                if asked != leader && states() == before && labrt::is_simulated() {
+                    let method = if is_put { "Put" } else { "Get" };
+                    let (old, new) = (leader.index, asked.index);
+                    let observed = format!(
+                        "S{old} has answered a clerk's {method} and still leads, but the clerk \
+                         sends its next {method} to S{new} first"
+                    );
+                    let rule = "a clerk starts with the server that last answered it";
+                    let finding = Finding::new(rule, observed)
+                        .nodes([leader, asked])
+                        .step(answered_at, [leader], format!("S{old} answers {method} {}", nth - 1))
+                        .step(asked_at, [asked], format!("{method} {nth} goes to S{new}"))
+                        .step(run_time(), [leader], format!("it took {} requests", sent.len()))
+                        .scenario(format!("the clerk's list of servers begins with S{first}"));
+                    Findings::of_run().fail(finding);
+                }
+            }
+        }
+        h.cleanup();
+    });
+}
+
+/// The leader's reply takes 400 ms. Catches: a timeout so short that a Put which takes effect
+/// returns `ErrMaybe`, or never returns, although nothing fails.
+#[test]
+fn a_clerk_waits_for_a_slow_reply_4b() {
+    const LATENCY: Duration = Duration::from_millis(200);
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let (h, running) = Servers::new(3).set_up_versioned("Test: a slow reply (4B)", false);
+        let (client, group) = (h.cluster().make_client(), h.cluster().group(0));
+        let (clerk, pace) = metered_clerk(&client, &group.server_names());
+        let _ = clerk.get("k");
+        let state = || running.server(running.leader()).rsm().raft().state();
+        let (before, leader) = (state(), group.server_name(running.leader()));
+        client.set_links(&LinkFaults { latency: LATENCY, ..LinkFaults::default() });
+        pace.lock().sent.clear();
+        let result = clerk.put_until(labrt::now() + 10 * LATENCY, "k", "v", Version::ZERO);
+        let sent = std::mem::take(&mut pace.lock().sent);
+        if let [(first_at, first), (second_at, second), ..] = sent[..]
+            && first == leader
+            && second != leader
+            && state() == before
+            && second_at - first_at < 2 * LATENCY
+        {
+            let (old, new) = (first.index, second.index);
+            let observed = format!(
+                "the clerk sends a Put to the leader S{old}, and {} ms later to S{new}",
+                (second_at - first_at).as_millis()
+            );
+            let finding = Finding::new("a clerk waits at least 500 ms for a reply", observed)
+                .nodes([first, second])
+                .step(
+                    first_at,
+                    [first],
+                    format!("the Put goes to S{old}, whose reply takes 400 ms"),
+                )
+                .step(second_at, [second], format!("the clerk moves on to S{new}"))
+                .step(run_time(), [first], format!("the Put returns {result:?}"));
+            Findings::of_run().fail(finding);
+        }
+        h.cleanup();
+    });
+}
+
+/// All servers are down. Catches: a clerk with a time limit or a number of attempts of its own.
+#[test]
+fn a_clerk_retries_until_a_distant_deadline_4b() {
+    lab_test!(|| {
+        let (h, _) = Servers::new(3).set_up_versioned("Test: a long outage (4B)", false);
+        let (clerk, group) = (h.make_clerk(), h.cluster().group(0));
+        let _ = h.get(&clerk, "k");
+        group.shutdown();
+        let (down_at, all) = (run_time(), &group.server_names());
+        let limit = Duration::from_secs(if labrt::is_simulated() { 40 } else { 1 });
+        let deadline = labrt::now() + limit;
+        let result = clerk.put_until(deadline, "k", "v", Version::ZERO);
+        if result != Err(Error::TimedOut) || deadline - labrt::now() > SLACK {
+            let observed = format!(
+                "`put_until` was given {} s while all servers were down, and returns {result:?} \
+                 after {} ms",
+                limit.as_secs(),
+                (run_time() - down_at).as_millis()
+            );
+            let finding = Finding::new("a clerk retries until its deadline", observed)
+                .step(down_at, all, "all servers are shut down")
+                .step(down_at, all, format!("a Put begins, with a deadline in {limit:?}"))
+                .step(run_time(), all, format!("the Put returns {result:?}"));
+            Findings::of_run().fail(finding);
+        }
+        h.cleanup();
+    });
+}

@@ -1,0 +1,104 @@
+//! Part 4A: a caller whose server cannot answer it gets its error soon.
+
+use std::time::Duration;
+
+use rsm::SubmitError;
+use tester::{Finding, Findings, TestOptions, lab_test, run_time};
+
+use super::{PROGRESS_TIME, catch_up, strict, within};
+use crate::counter::Request;
+use crate::harness::{Fixture, SERVERS};
+
+/// The time limit of the guide, or a generous one on threads, which a loaded machine can delay.
+fn limit(milliseconds: u64) -> Duration {
+    if labrt::is_simulated() { Duration::from_millis(milliseconds) } else { PROGRESS_TIME }
+}
+
+/// Catches: a `submit` that waits for its server to become leader, or returns another error.
+#[test]
+fn a_follower_refuses_immediately_4a() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let f = Fixture::with("Test requests at followers", strict(None));
+        catch_up(&f);
+        for server in 0..SERVERS {
+            let state = || f.server(server).raft().state();
+            let (before, called_at) = (state(), run_time());
+            let result = f.submit(server, Request::Inc);
+            let took = run_time() - called_at;
+            let is_right = result == Err(SubmitError::WrongLeader) && took <= limit(40);
+            if !is_right && !before.is_leader() && state() == before {
+                let (nodes, took) = ([f.group().server_name(server)], took.as_millis());
+                let observed = format!("`submit` at S{server} returns {result:?} after {took} ms");
+                let rule = "a server that does not lead returns `WrongLeader` without waiting";
+                let finding = Finding::new(rule, observed)
+                    .nodes(nodes)
+                    .step(called_at, nodes, format!("S{server} is a {:?}", before.role))
+                    .step(called_at, nodes, "`submit` is called")
+                    .step(run_time(), nodes, format!("`submit` returns {result:?}"));
+                Findings::of_run().fail(finding);
+            }
+        }
+        f.finish();
+    });
+}
+
+/// Starts callers at a leader that is cut off, and calls `end`, which does what `event` says.
+fn callers_return(f: &Fixture, leader: usize, event: &str, end: impl FnOnce()) {
+    /// More than the next leader has entries, so that the reader cannot wake all of them.
+    const CALLERS: usize = 8;
+    let called_at = run_time();
+    let callers = f.spawn(CALLERS, move |f| drop(f.submit(leader, Request::Inc)));
+    labrt::sleep(Duration::from_millis(20));
+    end();
+    let ended_at = run_time();
+    let waiting = || callers.iter().filter(|caller| !caller.is_finished()).count();
+    // The margin is for a caller that polls exactly every 500 ms.
+    if !within(limit(550), || waiting() == 0) {
+        let (nodes, waiting) = ([f.group().server_name(leader)], waiting());
+        let observed = format!(
+            "{waiting} of {CALLERS} callers still wait at S{leader} {} ms after {event}",
+            (run_time() - ended_at).as_millis()
+        );
+        let finding =
+            Finding::new("callers that cannot be answered return within 500 ms", observed)
+                .nodes(nodes)
+                .caused_at(ended_at)
+                .step(called_at, nodes, format!("S{leader} is cut off, and gets {CALLERS} callers"))
+                .step(ended_at, nodes, event)
+                .step(run_time(), nodes, format!("{waiting} callers are still in `submit`"))
+                .with_tasks();
+        Findings::of_run().fail(finding);
+    }
+}
+
+/// Catches: callers that poll the term too rarely, or rely on a long timeout instead.
+#[test]
+fn callers_of_a_deposed_leader_return_soon_4a() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let f = Fixture::with("Test how soon callers notice a new term", strict(None));
+        catch_up(&f);
+        let leader = f.disconnect_leader();
+        let term = || f.server(leader).raft().state().term;
+        let before = term();
+        f.inc();
+        callers_return(&f, leader, "its Raft has seen a higher term", || {
+            f.group().connect_one(leader);
+            within(PROGRESS_TIME, || term() > before);
+        });
+        f.finish();
+    });
+}
+
+/// Catches: callers that are not woken when the apply channel closes, and rely on a long timeout.
+#[test]
+fn callers_of_a_killed_leader_return_soon_4a() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let f = Fixture::with("Test how soon callers notice a kill", strict(None));
+        catch_up(&f);
+        let leader = f.disconnect_leader();
+        callers_return(&f, leader, "its Raft has been killed", || {
+            f.group().shutdown_server(leader)
+        });
+        f.finish();
+    });
+}
