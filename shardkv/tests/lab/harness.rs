@@ -206,6 +206,13 @@ impl Sharded {
         self.kv.cluster().group(gid).shutdown_server(self.leader(gid));
     }
 
+    /// The state of the machine on each server of the group, as a snapshot would hold it.
+    pub fn states(&self, gid: u64) -> Vec<Vec<u8>> {
+        let servers = self.servers.lock().clone();
+        let of_group = servers.range((gid, 0)..(gid + 1, 0));
+        of_group.map(|(_, server)| server.rsm().with_machine(rsm::Snapshot::snapshot)).collect()
+    }
+
     /// The size of all keys and values on each server of the group, in bytes.
     pub fn data_bytes(&self, gid: u64) -> Vec<usize> {
         let servers = self.servers.lock().clone();

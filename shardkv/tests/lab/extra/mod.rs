@@ -2,8 +2,10 @@
 //! they stop a controller at each of its calls, and let something happen there.
 
 mod crashes_5b;
+mod leaving_5a;
 mod moves_5a;
 mod new_groups_5a;
+mod outages;
 mod repeated_5a;
 mod rivals_5c;
 mod scope_5a;

@@ -193,3 +193,19 @@ fn an_overtaken_controller_outlives_its_group_5c() {
         stage.s.finish();
     });
 }
+
+/// Two controllers have computed the same configuration, and the second begins only after the first
+/// has finished. It may return either result, but no error, and must not undo later writes.
+#[test]
+fn a_change_to_the_current_configuration_does_nothing_5c() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5C): a change to the current configuration ...");
+        let new = rotated(&stage, 1);
+        stage.change(&stage.sck, &new);
+        stage.check();
+        stage.situation(format!("a second controller asked for configuration {} too", new.num()));
+        let _ = stage.wait(stage.start_change(&stage.take_over(), &new));
+        stage.check();
+        stage.s.finish();
+    });
+}
