@@ -65,3 +65,26 @@ fn a_killed_server_refuses_proposals_3b() {
         f.finish();
     });
 }
+
+/// Catches: another error than `NotLeader`, after which a service would give up on the server.
+#[test]
+fn a_follower_refuses_proposals_3b() {
+    lab_test!(|| {
+        let f = three_servers("Test (3B): a proposal at a follower", false);
+        f.one(&random_command(), 3, true);
+        let follower = (f.leader() + 1) % 3;
+        let (raft, called_at) = (f.peers.raft(follower).expect("it runs"), run_time());
+        let (before, result) = (raft.state(), raft.propose(random_command().encode()));
+        if result != Err(ProposeError::NotLeader) && !before.is_leader() && raft.state() == before {
+            let (nodes, role) = ([name(follower)], before.role);
+            let observed = format!("S{follower} is a {role:?}, and `propose` returns {result:?}");
+            let finding = Finding::new("`propose` returns `NotLeader` unless it leads", observed)
+                .nodes(nodes)
+                .step(called_at, nodes, format!("S{follower} is a {role:?}"))
+                .step(called_at, nodes, "`propose` is called")
+                .step(run_time(), nodes, format!("`propose` returns {result:?}"));
+            Findings::of_run().fail(finding);
+        }
+        f.finish();
+    });
+}

@@ -5,7 +5,7 @@ use tester::{Finding, Findings, lab_test, run_time};
 use super::saved_3c::check_persist_bytes;
 use super::{name, status, three_servers};
 use crate::harness::{Fixture, ms, random_command};
-use crate::servers::SNAPSHOT_INTERVAL;
+use crate::servers::{Cmd, SNAPSHOT_INTERVAL};
 
 /// Catches: a size that includes the snapshot, with which lab 4 would take one after each command.
 #[test]
@@ -83,6 +83,40 @@ fn a_saved_snapshot_is_not_delivered_3d() {
         }
         f.split(&[&[0, 1, 2]]);
         f.one(&random_command(), 3, true);
+        f.finish();
+    });
+}
+
+/// A snapshot covers a large command, and no entry follows. Catches: a `snapshot` that leaves the
+/// disk to the next save.
+#[test]
+fn a_snapshot_shrinks_the_saved_state_3d() {
+    const LIMIT: usize = 2000;
+    lab_test!(|| {
+        let f = three_servers("Test (3D): the disk after a snapshot", true);
+        let last = 2 * SNAPSHOT_INTERVAL - 1; // the service takes its second snapshot here
+        while f.one(&random_command(), 3, true) < last - 1 {}
+        let proposed_at = run_time();
+        // A command that was proposed twice ends up behind the snapshot.
+        let is_covered = f.one(&Cmd::Text(tester::randstring(LIMIT)), 3, true) == last;
+        let (applied_at, size) = (run_time(), |i| f.disk(i).raft_state_size());
+        let too_large = || (0..3).find(|&i| size(i) >= LIMIT);
+        if is_covered
+            && f.soon(|| too_large().is_none()).is_none()
+            && let Some(i) = too_large()
+        {
+            let (nodes, size) = ([name(i)], size(i));
+            let observed = format!(
+                "S{i} has {size} bytes of saved Raft state, a second after a snapshot of its whole \
+                 log; the limit is {LIMIT}"
+            );
+            let finding = Finding::new("`snapshot` discards entries on the disk too", observed)
+                .nodes(nodes)
+                .step(proposed_at, nodes, format!("entry {last} is proposed, with {LIMIT} bytes"))
+                .step(applied_at, nodes, format!("the service takes a snapshot up to {last}"))
+                .step(run_time(), nodes, format!("S{i} still has {size} bytes"));
+            Findings::of_run().fail(finding);
+        }
         f.finish();
     });
 }

@@ -4,12 +4,14 @@ mod interface_3b;
 mod interface_3d;
 mod late_requests_3b;
 mod leader_crash_3c;
+mod refusals_3b;
 mod roles_3a;
 mod saved_3c;
 mod second_term_3a;
 mod snapshot_timing_3d;
 mod stale_tail_3d;
 mod stalled_candidates_3a;
+mod two_leaders_3a;
 mod votes_3a;
 
 use raft::{Status, Tuning};
@@ -34,4 +36,13 @@ fn status(f: &Fixture, server: usize) -> Status {
 /// The name of a server in a finding.
 fn name(server: usize) -> ServerName {
     ServerName::new(0, server)
+}
+
+/// Isolates the leader of three servers, and returns its successor. `None` if there is none soon.
+fn replace_leader(f: &Fixture, old: usize) -> Option<usize> {
+    let others = [(old + 1) % 3, (old + 2) % 3];
+    f.split(&[&[old], &others]);
+    let leads = |&i: &usize| status(f, i).is_leader();
+    (0..3).find_map(|_| f.soon(|| others.iter().any(leads)))?;
+    others.into_iter().find(leads)
 }

@@ -33,15 +33,16 @@ fn a_server_starts_as_a_follower_in_term_0_3a() {
     });
 }
 
-/// Catches: a leader that sends heartbeats at each tick of a fast timer.
+/// Catches: a leader that sends heartbeats at each tick of a fast timer, and one that starts
+/// another heartbeat task for each vote beyond the majority.
 #[test]
 fn heartbeats_are_not_too_frequent_3a() {
     /// One request every 50 ms for two seconds, and a few for rounding.
     const MOST: u64 = 44;
     lab_test!(|| {
-        let f = three_servers("Test (3A): the rate of heartbeats", false);
+        let f = Fixture::new("Test (3A): the rate of heartbeats", 5, true);
         let leader = f.leader();
-        let follower = (leader + 1) % 3;
+        let follower = (leader + 1) % 5;
         let (before, from) = (status(&f, leader), run_time());
         let earlier = f.group().rpc_count(follower);
         labrt::sleep(ms(2000));

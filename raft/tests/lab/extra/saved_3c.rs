@@ -1,11 +1,18 @@
-//! Part 3C: changes that reach a server by a less common path are saved too.
+//! Part 3C: what a server saves, also when a change reaches it by a less common path.
 
 use labrpc::LinkFaults;
-use tester::{Finding, Findings, lab_test, run_time};
+use raft::Role;
+use tester::{Finding, Findings, TestOptions, lab_test, run_time};
 
-use super::{name, status, three_servers};
-use crate::harness::{Fixture, ms};
+use super::{name, replace_leader, status, three_servers};
+use crate::harness::{Fixture, ms, random_command};
 use crate::servers::Cmd;
+
+/// Makes a test fail with the task of this part if the servers save or restore nothing yet.
+fn restart_once(f: &Fixture) {
+    f.one(&random_command(), 3, true);
+    f.restart_all();
+}
 
 /// A deposed leader learns of the new term from a reply, and then acknowledges heartbeats in that
 /// term. Catches: a term that is saved only in the RPC handlers.
@@ -22,11 +29,7 @@ fn a_term_from_a_reply_survives_a_restart_3c() {
 fn restart_a_deposed_leader(f: &Fixture) -> Option<()> {
     let term = |i| status(f, i).term.get();
     let old = f.leader();
-    let others = [(old + 1) % 3, (old + 2) % 3];
-    f.split(&[&[old], &others]);
-    let leads = |&i: &usize| status(f, i).is_leader();
-    (0..3).find_map(|_| f.soon(|| others.iter().any(leads)))?;
-    let new = others.into_iter().find(leads)?;
+    let new = replace_leader(f, old)?;
     let later = term(new);
     f.set_requests(old, new, true);
     f.soon(|| term(old) == later)?;
@@ -34,7 +37,8 @@ fn restart_a_deposed_leader(f: &Fixture) -> Option<()> {
     f.set_requests(new, old, true);
     f.soon(|| f.group().rpc_count(old) >= requests + 3)?;
     let answered_at = run_time();
-    f.split(&[&[old], &others]);
+    f.set_requests(new, old, false);
+    f.set_requests(old, new, false);
     f.down(old);
     f.restart(old);
     let restored = term(old);
@@ -60,6 +64,7 @@ fn restart_a_deposed_leader(f: &Fixture) -> Option<()> {
 fn a_vote_in_the_current_term_is_saved_3c() {
     lab_test!(|| {
         let f = three_servers("Test (3C): a vote without a new term", false);
+        restart_once(&f);
         f.attempts(4, vote_after_a_reply);
         f.finish();
     });
@@ -106,6 +111,7 @@ fn vote_after_a_reply(f: &Fixture) -> Option<()> {
 fn persist_bytes_is_the_size_of_the_saved_state_3c() {
     lab_test!(|| {
         let f = three_servers("Test (3C): the size of the saved state", false);
+        restart_once(&f);
         check_persist_bytes(&f, |_| {});
         f.finish();
     });
@@ -134,4 +140,30 @@ pub fn check_persist_bytes(f: &Fixture, prepare: impl Fn(usize)) {
             .step(run_time(), nodes, format!("`persist_bytes` returns {reported}"));
         Findings::of_run().fail(finding);
     }
+}
+
+/// The saved vote shows that a server was a candidate, but not that it won (Figure 2, State).
+/// Catches: a role that is saved, or inferred from the vote.
+#[test]
+fn a_leader_restarts_as_a_follower_3c() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let f = three_servers("Test (3C): the role after a restart", false);
+        let leader = f.leader();
+        let (before, led_at) = (status(&f, leader), run_time());
+        f.down(leader);
+        f.restart(leader);
+        let (after, restarted_at) = (status(&f, leader), run_time());
+        if after.role != Role::Follower && after.term == before.term {
+            let (nodes, role, term) = ([name(leader)], after.role, after.term.get());
+            let observed = format!("S{leader} has led T{term}, and restarts as a {role:?} in it");
+            let finding = Finding::new("a server starts as a follower", observed)
+                .nodes(nodes)
+                .step(led_at, nodes, format!("S{leader} leads T{term}"))
+                .step(restarted_at, nodes, format!("S{leader} is killed, and starts from its disk"))
+                .step(run_time(), nodes, format!("S{leader} is a {role:?} in T{term}"));
+            Findings::of_run().fail(finding);
+        }
+        f.one(&random_command(), 3, true);
+        f.finish();
+    });
 }

@@ -1,9 +1,9 @@
 //! Part 3D: a server's state changes while a snapshot is being taken or sent.
 
 use labrpc::LinkFaults;
-use tester::lab_test;
+use tester::{Finding, Findings, lab_test, run_time};
 
-use super::three_servers;
+use super::{name, status, three_servers};
 use crate::harness::{Fixture, ms, random_command};
 use crate::servers::SNAPSHOT_INTERVAL;
 
@@ -92,4 +92,50 @@ fn commit_up_to_a_snapshot(f: &Fixture, leader: usize) -> Option<u64> {
     f.soon(|| f.peers.last_applied(leader) >= last)?;
     labrt::sleep(ms(20)); // for its service to take the snapshot
     Some(last)
+}
+
+/// The first request that a candidate gets from the winner of its term is a snapshot. Catches: an
+/// InstallSnapshot handler that steps down only for a later term.
+#[test]
+fn a_snapshot_ends_a_candidacy_3d() {
+    lab_test!(|| {
+        let f = three_servers("Test (3D): a snapshot for a candidate", true);
+        f.one(&random_command(), 3, true);
+        let leader = f.leader();
+        let _ = send_to_a_candidate(&f, leader);
+        // Also reaches `snapshot` if the attempt has ended early.
+        f.peers.take_snapshot(leader);
+        f.finish();
+    });
+}
+
+/// `None` if the candidate and the next leader are not in the same term.
+fn send_to_a_candidate(f: &Fixture, old: usize) -> Option<()> {
+    let (candidate, new) = ((old + 1) % 3, (old + 2) % 3);
+    f.split(&[&[old, new], &[candidate]]);
+    f.soon(|| f.peers.is_candidate(candidate))?;
+    f.set_clock_rate(candidate, 5); // so that it stays in this term
+    let (before, ran_at) = (status(f, candidate), run_time());
+    f.set_requests(old, new, false);
+    f.soon(|| status(f, new).is_leader())?;
+    let last = commit_up_to_a_snapshot(f, new)?;
+    (status(f, new).term == before.term).then_some(())?;
+
+    let connected_at = run_time();
+    f.lose_answers(new, candidate); // otherwise AppendEntries would follow
+    f.soon(|| f.peers.last_applied(candidate) >= last)?;
+    if f.soon(|| status(f, candidate) != before).is_none() {
+        let term = before.term.get();
+        let observed = format!(
+            "S{candidate} has installed a snapshot from S{new}, which leads T{term}, and is still a \
+             candidate in that term"
+        );
+        let finding = Finding::new("a candidate follows the leader of its term", observed)
+            .nodes([candidate, new].map(name))
+            .step(ran_at, [name(candidate)], format!("S{candidate} is a candidate in T{term}"))
+            .step(connected_at, [name(new)], format!("S{new} has won, and sends its snapshot"))
+            .step(run_time(), [name(candidate)], format!("S{candidate} is still a candidate"));
+        Findings::of_run().fail(finding);
+    }
+    Some(())
 }

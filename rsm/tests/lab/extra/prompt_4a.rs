@@ -102,3 +102,30 @@ fn callers_of_a_killed_leader_return_soon_4a() {
         f.finish();
     });
 }
+
+/// A caller waits at a leader that is cut off. Catches: a timeout that is reported as a shutdown.
+#[test]
+fn a_timeout_is_no_shutdown_4a() {
+    lab_test!(|| {
+        let f = Fixture::with("Test the error after a timeout", strict(None));
+        catch_up(&f);
+        let (leader, cut_at) = (f.disconnect_leader(), run_time());
+        let caller = f.clone();
+        let caller = labrt::spawn_named("submitter", move || caller.submit(leader, Request::Inc));
+        // `submit` needs no timeout, so the caller may go on waiting.
+        if within(Duration::from_secs(3), || caller.is_finished())
+            && let Ok(Err(error)) = caller.join()
+            && !matches!(error, SubmitError::TimedOut | SubmitError::WrongLeader)
+        {
+            let nodes = [f.group().server_name(leader)];
+            let observed = format!("S{leader} is running, but its `submit` returns {error:?}");
+            let finding = Finding::new("a timeout returns `TimedOut` or `WrongLeader`", observed)
+                .nodes(nodes)
+                .step(cut_at, nodes, format!("the leader S{leader} is cut off"))
+                .step(cut_at, nodes, "`submit` is called, and cannot be answered")
+                .step(run_time(), nodes, format!("`submit` returns {error:?}"));
+            Findings::of_run().fail(finding);
+        }
+        f.finish();
+    });
+}

@@ -2,7 +2,7 @@
 
 use tester::lab_test;
 
-use super::stage::{Stage, options};
+use super::stage::{Stage, key, options};
 
 /// A group joins without a shard, and leaves again.
 #[test]
@@ -36,6 +36,22 @@ fn other_shards_are_served_during_a_move_5a() {
         stage.situation(format!("the controller continued {}", change.place()));
         change.line.open();
         stage.done(change);
+        stage.s.finish();
+    });
+}
+
+/// Catches: a controller that skips the install when there is no data, and a group that takes an
+/// empty shard for one that it does not have.
+#[test]
+fn an_empty_shard_moves_too_5a() {
+    const EMPTY: usize = shardkv::SHARDS - 1;
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5A): a shard without keys moves ...");
+        stage.situation(format!("shard {EMPTY} had no keys when it moved to G2, and then to G3"));
+        for gid in [2, 3] {
+            stage.change(&stage.sck, &stage.next_config(&[(EMPTY, gid)], &[], &[]));
+        }
+        stage.write(&stage.s.kv.make_clerk(), &key(EMPTY, 0));
         stage.s.finish();
     });
 }
