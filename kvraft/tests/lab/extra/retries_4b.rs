@@ -9,8 +9,8 @@ use tester::{Finding, Findings, TestOptions, lab_test, run_time};
 use super::pace_4b::{SLACK, metered_clerk};
 use crate::harness::Servers;
 
-/// The leader has each position in a clerk's list in turn, and the clerk finds it with a Get or with
-/// a Put. Catches: a clerk that remembers the wrong position, or only in one kind of call.
+/// The leader has each position in a clerk's list in turn, and the clerk finds it with a Get or
+/// with a Put. Catches: a clerk that remembers the wrong position, or only in one kind of call.
 #[test]
 fn a_clerk_stays_with_the_leader_4b() {
     lab_test!(TestOptions::default().without_pauses(), || {

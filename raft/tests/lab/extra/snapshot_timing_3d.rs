@@ -103,8 +103,7 @@ fn a_snapshot_ends_a_candidacy_3d() {
         f.one(&random_command(), 3, true);
         let leader = f.leader();
         let _ = send_to_a_candidate(&f, leader);
-        // Also reaches `snapshot` if the attempt has ended early.
-        f.peers.take_snapshot(leader);
+        f.peers.take_snapshot(leader); // so that a stub fails even if the attempt has ended early
         f.finish();
     });
 }
@@ -127,8 +126,8 @@ fn send_to_a_candidate(f: &Fixture, old: usize) -> Option<()> {
     if f.soon(|| status(f, candidate) != before).is_none() {
         let term = before.term.get();
         let observed = format!(
-            "S{candidate} has installed a snapshot from S{new}, which leads T{term}, and is still a \
-             candidate in that term"
+            "S{candidate} has installed a snapshot from S{new}, which leads T{term}, and is still \
+             a candidate in that term"
         );
         let finding = Finding::new("a candidate follows the leader of its term", observed)
             .nodes([candidate, new].map(name))

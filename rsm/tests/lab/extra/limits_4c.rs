@@ -57,8 +57,8 @@ fn snapshots_go_on_after_a_restore_4c() {
     });
 }
 
-/// The log fills several times within milliseconds, and then no request follows. Catches: a snapshot
-/// that is put off until a later command, for example to limit the rate of snapshots.
+/// The log fills several times within milliseconds, and then no request follows. Catches: a
+/// snapshot that is put off until a later command, for example to limit the rate of snapshots.
 #[test]
 fn the_log_shrinks_after_a_burst_4c() {
     const CALLERS: usize = 100;

@@ -11,8 +11,8 @@ use super::{catch_up, mute, strict};
 use crate::counter::Request;
 use crate::harness::{Fixture, SERVERS};
 
-/// A leader loses the entries of its stalled callers, and is elected again. New callers get the same
-/// indexes, and still wait when the old ones continue and give up. Catches: a caller that
+/// A leader loses the entries of its stalled callers, and is elected again. New callers get the
+/// same indexes, and still wait when the old ones continue and give up. Catches: a caller that
 /// unregisters whoever waits at its index.
 #[test]
 fn a_caller_that_gives_up_evicts_no_other_4a() {
