@@ -113,7 +113,7 @@ fn send_to_a_candidate(f: &Fixture, old: usize) -> Option<()> {
     let (candidate, new) = ((old + 1) % 3, (old + 2) % 3);
     f.split(&[&[old, new], &[candidate]]);
     f.soon(|| f.peers.is_candidate(candidate))?;
-    f.set_clock_rate(candidate, 5); // so that it stays in this term
+    f.set_clock_rate(candidate, 25); // so that it stays in this term
     let (before, ran_at) = (status(f, candidate), run_time());
     f.set_requests(old, new, false);
     f.soon(|| status(f, new).is_leader())?;
