@@ -20,6 +20,7 @@ fn restart_once(f: &Fixture) {
 fn a_term_from_a_reply_survives_a_restart_3c() {
     lab_test!(|| {
         let f = three_servers("Test (3C): a restart after a reply of a later term", false);
+        restart_once(&f);
         f.attempts(3, restart_a_deposed_leader);
         f.finish();
     });
@@ -148,6 +149,7 @@ pub fn check_persist_bytes(f: &Fixture, prepare: impl Fn(usize)) {
 fn a_leader_restarts_as_a_follower_3c() {
     lab_test!(TestOptions::default().without_pauses(), || {
         let f = three_servers("Test (3C): the role after a restart", false);
+        restart_once(&f);
         let leader = f.leader();
         let (before, led_at) = (status(&f, leader), run_time());
         f.down(leader);
