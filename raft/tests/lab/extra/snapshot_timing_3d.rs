@@ -1,19 +1,11 @@
 //! Part 3D: a server's state changes while a snapshot is being taken or sent.
 
 use labrpc::LinkFaults;
-use raft::Tuning;
-use tester::{ClusterOptions, lab_test};
+use tester::{Finding, Findings, lab_test, run_time};
 
+use super::{name, status, three_servers};
 use crate::harness::{Fixture, ms, random_command};
 use crate::servers::SNAPSHOT_INTERVAL;
-
-/// Three servers without pre-vote, which would keep an isolated server from changing its term.
-fn three_servers(title: &str) -> Fixture {
-    let f = Fixture::with_options(title, ClusterOptions::new(3).tuning(Tuning::paper()), 3, true);
-    // Calls over a cut link fail soon, so that a limit on open calls holds up no request.
-    f.cluster.set_long_delays(false);
-    f
-}
 
 /// An isolated server takes a snapshot of its whole log after its term has risen. Its log is no
 /// more up to date than before, so it must not be elected (§5.4.1, §7). Catches: a snapshot that
@@ -27,7 +19,7 @@ fn three_servers(title: &str) -> Fixture {
 #[test]
 fn a_snapshot_has_the_term_of_its_last_entry_3d() {
     lab_test!(|| {
-        let f = three_servers("Test (3D): a snapshot in a later term");
+        let f = three_servers("Test (3D): a snapshot in a later term", true);
         let term = |i: usize| f.peers.state(i % 3).map_or(0, |(term, _)| term);
         (0..2).for_each(|_| _ = f.one(&random_command(), 3, true));
         let isolated = (f.leader() + 1) % 3;
@@ -62,7 +54,7 @@ fn a_snapshot_has_the_term_of_its_last_entry_3d() {
 #[test]
 fn a_reply_confirms_only_the_snapshot_that_was_sent_3d() {
     lab_test!(|| {
-        let f = three_servers("Test (3D): a newer snapshot before the reply");
+        let f = three_servers("Test (3D): a newer snapshot before the reply", true);
         f.attempts(2, |f| {
             let leader = f.leader();
             let follower = (leader + 1) % 3;
@@ -100,4 +92,49 @@ fn commit_up_to_a_snapshot(f: &Fixture, leader: usize) -> Option<u64> {
     f.soon(|| f.peers.last_applied(leader) >= last)?;
     labrt::sleep(ms(20)); // for its service to take the snapshot
     Some(last)
+}
+
+/// The first request that a candidate gets from the winner of its term is a snapshot. Catches: an
+/// InstallSnapshot handler that steps down only for a later term.
+#[test]
+fn a_snapshot_ends_a_candidacy_3d() {
+    lab_test!(|| {
+        let f = three_servers("Test (3D): a snapshot for a candidate", true);
+        f.one(&random_command(), 3, true);
+        let leader = f.leader();
+        let _ = send_to_a_candidate(&f, leader);
+        f.peers.take_snapshot(leader); // so that a stub fails even if the attempt has ended early
+        f.finish();
+    });
+}
+
+/// `None` if the candidate and the next leader are not in the same term.
+fn send_to_a_candidate(f: &Fixture, old: usize) -> Option<()> {
+    let (candidate, new) = ((old + 1) % 3, (old + 2) % 3);
+    f.split(&[&[old, new], &[candidate]]);
+    f.soon(|| f.peers.is_candidate(candidate))?;
+    f.set_clock_rate(candidate, 25); // so that it stays in this term
+    let (before, ran_at) = (status(f, candidate), run_time());
+    f.set_requests(old, new, false);
+    f.soon(|| status(f, new).is_leader())?;
+    let last = commit_up_to_a_snapshot(f, new)?;
+    (status(f, new).term == before.term).then_some(())?;
+
+    let connected_at = run_time();
+    f.lose_answers(new, candidate); // otherwise AppendEntries would follow
+    f.soon(|| f.peers.last_applied(candidate) >= last)?;
+    if f.soon(|| status(f, candidate) != before).is_none() {
+        let term = before.term.get();
+        let observed = format!(
+            "S{candidate} has installed a snapshot from S{new}, which leads T{term}, and is still \
+             a candidate in that term"
+        );
+        let finding = Finding::new("a candidate follows the leader of its term", observed)
+            .nodes([candidate, new].map(name))
+            .step(ran_at, [name(candidate)], format!("S{candidate} is a candidate in T{term}"))
+            .step(connected_at, [name(new)], format!("S{new} has won, and sends its snapshot"))
+            .step(run_time(), [name(candidate)], format!("S{candidate} is still a candidate"));
+        Findings::of_run().fail(finding);
+    }
+    Some(())
 }
