@@ -318,6 +318,15 @@ impl Witness {
         request.took
     }
 
+    /// Adds the steps in which a request is submitted and, if it is, executed by its server.
+    pub fn with_request(&self, finding: Finding, number: usize) -> Finding {
+        let table = self.table.lock();
+        let Submitted { server, at, took, .. } = table.requests[number];
+        let (node, text) = (format!("server-0-{server}"), format!("S{server} executes #{number}"));
+        let finding = table.with_submission(finding, number);
+        took.into_iter().fold(finding, |finding, took| finding.step(at + took, [&node], &text))
+    }
+
     /// Whether the server of a request has executed it.
     pub fn is_executed(&self, number: usize) -> bool {
         self.table.lock().requests[number].took.is_some()

@@ -298,6 +298,10 @@ impl Draft<'_> {
             self.recovery(Weight::Helpful, lane, since);
             self.overwritten(lane, since);
             self.outage(lane);
+            let elections = self.timeline.elections(&[lane], self.end);
+            if let Some(elected) = elections.last().filter(|it| it.t > since) {
+                self.election(Weight::Background, elected);
+            }
         }
         steps.into_iter().for_each(|step| self.propose(Weight::Essential, step));
     }

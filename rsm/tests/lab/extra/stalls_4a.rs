@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use labrt::JoinHandle;
-use tester::{fatal, lab_test};
+use tester::{Finding, Findings, fatal, lab_test};
 
 use super::{Load, catch_up, mute, strict, within};
 use crate::counter::Request;
@@ -41,20 +41,24 @@ impl Callers {
         let waiting = || self.tasks.iter().position(|(_, task)| !task.is_finished());
         within(self.stall + SOON, || waiting().is_none());
         let Some(nth) = waiting() else { return };
-        let (server, waited) = (self.server, (self.stall + SOON).as_secs());
+        let server = self.server;
         let executed = match f.witness.is_executed(self.tasks[nth].0) {
             true => format!(", and S{server} has executed its request"),
             false => String::new(),
         };
         let stalled = match nth {
             0 => String::new(),
-            _ => format!(
-                "; it was stalled for {:?} before its lock or send number {nth}\n\
-                 hint: can the caller miss its reply, or a change of the term, during that stall?",
-                self.stall
-            ),
+            _ => format!("; the test had stalled it for {:?} inside `submit`", self.stall),
         };
-        fatal!("`submit` at S{server} still waits {waited} s after {event}{executed}{stalled}");
+        let observed =
+            format!("`submit` at S{server} still waits after {event}{executed}{stalled}");
+        let finding =
+            Finding::new("every caller returns", observed).nodes([f.group().server_name(server)]);
+        let hint = (nth > 0).then_some(
+            "can the caller miss its reply, or a change of the term, during that stall?",
+        );
+        let finding = hint.into_iter().fold(finding, Finding::hint);
+        Findings::of_run().fail(f.witness.with_request(finding, self.tasks[nth].0));
     }
 }
 
