@@ -4,11 +4,16 @@
 //! shows which servers have an entry. It decides no verdict, because the format on the disk is
 //! free.
 
+use std::time::Duration;
+
 use labrt::Persister;
-use tester::Findings;
+use tester::{Finding, Findings, ServerName};
 
 use crate::harness::Fixture;
 use crate::servers::{Cmd, snapshot_index};
+
+/// The rule that no two servers apply different commands at an index (Figure 3).
+pub const SAFETY: &str = "state machine safety";
 
 /// Whether a disk in memory has these bytes in its Raft state.
 pub fn has_saved(disk: &Persister, command: &[u8]) -> bool {
@@ -18,6 +23,7 @@ pub fn has_saved(disk: &Persister, command: &[u8]) -> bool {
 /// A command that a service has received.
 pub struct Applied {
     pub by: usize,
+    pub at: Duration,
     pub command: raft::Command,
     /// The term of the entry.
     pub of_term: u64,
@@ -68,6 +74,18 @@ pub fn conflict(index: u64, first: &Applied, second: &Applied, n: usize) -> Stri
         first.in_term,
         copies.unwrap_or_default()
     )
+}
+
+/// Records the two applications of `index` as the steps of a [`conflict`]. A Raft without
+/// `Raft::inside` gives no other evidence.
+pub fn record_conflict(index: u64, first: &Applied, second: &Applied, conflict: &str) {
+    let step = |finding: Finding, Applied { by, at, of_term, in_term, .. }: &Applied| {
+        let text = format!("S{by}, in T{in_term}, applies an entry of T{of_term} at index {index}");
+        let node = [ServerName::new(0, *by)];
+        finding.nodes(node).step(*at, node, text)
+    };
+    let finding = Finding::new(SAFETY, conflict.lines().next().unwrap_or_default());
+    Findings::of_run().record([first, second].into_iter().fold(finding, step));
 }
 
 impl Fixture {

@@ -262,11 +262,13 @@ impl Peers {
         let copies = || list.iter().filter(|peer| causes::has_saved(&peer.disk, command)).count();
         let copies = (!self.snapshots && list.iter().all(is_short)).then(copies);
         let copies = copies.filter(|&copies| copies > 0);
-        let applied = Applied { by, command: command.clone(), of_term, in_term, copies };
+        let (at, command) = (tester::run_time(), command.clone());
+        let applied = Applied { by, at, command, of_term, in_term, copies };
         let Some(other) = first.get(&index) else { return drop(first.insert(index, applied)) };
         let detail = causes::conflict(index, other, &applied, list.len());
+        causes::record_conflict(index, other, &applied, &detail);
         drop((list, first));
-        labrt::sim::broken("state machine safety", &detail);
+        labrt::sim::broken(causes::SAFETY, &detail);
     }
 
     /// Applies one command. Returns a snapshot for Raft if one is due.

@@ -124,10 +124,14 @@ impl Line {
 
     /// Shows the state of the gate among the faults of a report.
     fn emit_gate(&self, is_closed: bool) {
+        self.emit_fault(is_closed.then_some("the test holds back its calls"));
+    }
+
+    fn emit_fault(&self, state: Option<&str>) {
         events::emit(|| Fault::Condition {
             name: "gate".to_owned(),
             nodes: vec![node_of(self.number())],
-            state: is_closed.then(|| "the test holds back its calls".to_owned()),
+            state: state.map(str::to_owned),
         });
     }
 
@@ -183,7 +187,9 @@ impl Line {
     /// Sends the held calls, and loses their replies. The gate stays closed, so it holds the
     /// caller's next attempt.
     pub fn lose_replies(&self) {
-        for (call, answer) in self.take_held(true) {
+        let held = self.take_held(true);
+        self.emit_fault(Some("its reply is lost, and its next calls are held back"));
+        for (call, answer) in held {
             self.send(call, Answer::from_fn(move |_| drop(answer)));
         }
     }

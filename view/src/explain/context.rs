@@ -81,6 +81,10 @@ impl Draft<'_> {
         let (t, text) = match installed {
             Some((t, _, text)) => (t, format!("{text}, sent by {sender}")),
             // Without a view into the Raft, only the message is certain.
+            None if self.steps.iter().any(|(_, step)| step.call == Some(call.number)) => {
+                self.group = self.group.or(timeline.group_of(lane));
+                return;
+            }
             None => {
                 let request = shortened(&timeline.request_of(call));
                 (call.arrived.unwrap_or(until), format!("receives from {sender}: {request}"))

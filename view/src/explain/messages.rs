@@ -27,7 +27,7 @@ impl<'a> Draft<'a> {
         let role = self.role_of_receiver(call).filter(|_| is_client);
         let role = role.map_or(String::new(), |role| format!(" ({})", role.word()));
         let outcome = match call.end {
-            End::Answered if self.is_answered_without_log(call) && is_client => {
+            End::Answered if is_client && self.is_answered_without_log(call) => {
                 format!("it appends nothing to its log, and replies {}", self.reply(call))
             }
             End::Answered => match call.ended.filter(|ended| *ended >= call.sent + SLOW) {
@@ -64,14 +64,23 @@ impl<'a> Draft<'a> {
         call.arrived.is_some() && self.role_of_receiver(call) == Some(Role::Leader)
     }
 
-    /// Whether a leader has replied although its log has not grown since the request was sent.
+    /// Whether a leader has replied although its log has not grown since the request was sent. The
+    /// trace may show a log late, so the leader must also have had no reply that could commit.
     pub(super) fn is_answered_without_log(&self, call: &Call) -> bool {
         let last_at = |t| {
             let state = self.timeline.state_at(usize::try_from(call.to).ok()?, t)?;
             (state.has_indexes && state.state.role == Role::Leader).then_some(state.state.last)
         };
         let before = last_at(call.sent);
-        call.end == End::Answered && before.is_some() && before == call.ended.and_then(last_at)
+        let is_meanwhile = |it: &Call| {
+            (it.from, it.end) == (call.to, End::Answered)
+                && it.ended > call.arrived
+                && it.ended <= call.handled
+        };
+        call.end == End::Answered
+            && before.is_some()
+            && before == call.ended.and_then(last_at)
+            && !self.timeline.calls.iter().any(is_meanwhile)
     }
 
     /// The last message that a server has received by time `t`, of a method whose name contains
@@ -243,8 +252,9 @@ pub(super) fn shortened(message: &str) -> String {
     }
     let head = &message[..message.floor_char_boundary(HEAD)];
     let tail = &message[message.floor_char_boundary(message.len() - TAIL)..];
-    let head =
-        head.rsplit_once(' ').filter(|(_, cut)| cut.len() < TAIL / 3).map_or(head, |it| it.0);
+    // Cut between two fields, unless that loses most of a long value.
+    let fields = head.rsplit_once(", ").filter(|(_, cut)| cut.len() < TAIL);
+    let head = fields.map_or(head.to_owned(), |(fields, _)| format!("{fields},"));
     let tail = tail.split_once(", ").map_or(tail, |(_, fields)| fields);
     format!("{head} … {}", tail.trim_start_matches("…, "))
 }

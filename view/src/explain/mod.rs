@@ -298,10 +298,11 @@ impl Draft<'_> {
             self.recovery(Weight::Helpful, lane, since);
             self.overwritten(lane, since);
             self.outage(lane);
-            let elections = self.timeline.elections(&[lane], self.end);
-            if let Some(elected) = elections.last().filter(|it| it.t > since) {
-                self.election(Weight::Background, elected);
-            }
+        }
+        for group in self.timeline.groups_of(lanes.iter().copied()) {
+            let elections = self.timeline.elections(&self.timeline.servers_of(group), self.end);
+            let recent = elections.into_iter().rev().take(2).filter(|it| it.t > since);
+            recent.for_each(|elected| self.election(Weight::Background, elected));
         }
         steps.into_iter().for_each(|step| self.propose(Weight::Essential, step));
     }

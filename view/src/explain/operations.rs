@@ -134,7 +134,17 @@ impl<'a> Draft<'a> {
     /// An earlier attempt of a write, which may have taken effect.
     fn attempts(&mut self, op: &OpRow) {
         let attempts: Vec<&Call> = self.calls_of(op).filter(|_| op.write).collect();
-        self.earlier_attempt(Helpful, &attempts, self.answered_by(op).map(|(call, _)| call));
+        let decided = self.answered_by(op).map(|(call, _)| call);
+        self.earlier_attempt(Helpful, &attempts, decided);
+        // All attempts of a write should be the same request.
+        let is_changed = |last: &&Call| {
+            attempts
+                .iter()
+                .any(|it| it.method == last.method && it.request_text != last.request_text)
+        };
+        if let Some(last) = decided.filter(is_changed) {
+            self.exchange(Essential, last, "; its first attempt was a different request");
+        }
     }
 
     /// The election of a newer leader, if `server` still considers itself the leader.

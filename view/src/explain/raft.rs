@@ -195,8 +195,17 @@ impl Draft<'_> {
     ) -> Option<(String, usize)> {
         let (timeline, history) = (self.timeline, self.holdings(servers, index));
         let entry = held(&history, state.lane, state.t)?;
+        // The trace may show a log late. Its next change counts unless a later request explains it.
+        let had_it_unseen = |lane: usize| {
+            let next = history.iter().find(|it| it.lane == lane && it.t > state.t);
+            next.filter(|next| next.entry == Some(entry)).is_some_and(|next| {
+                let mut calls = timeline.calls.iter().filter(|it| it.to == lane as i64);
+                !calls.any(|it| it.arrived.is_some_and(|t| state.t < t && t <= next.t))
+            })
+        };
         let has_it = |&&lane: &&usize| {
             held(&history, lane, state.t) == Some(entry)
+                || had_it_unseen(lane)
                 || timeline.state_at(lane, state.t).is_some_and(|it| it.state.base.index >= index)
         };
         let holders: Vec<_> = servers.iter().filter(has_it).map(|&it| timeline.short(it)).collect();

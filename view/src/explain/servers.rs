@@ -16,6 +16,8 @@ use crate::timeline::{Call, End, Mark, State};
 const OVERDUE: u64 = 2 * SECOND;
 /// No election timeout in the labs is as short as this.
 const SOON: u64 = SECOND / 10;
+/// The heartbeats and retries per second that no follower needs.
+const FLOOD: usize = 50;
 
 impl<'a> Draft<'a> {
     /// What the servers of a group have done last. `named` are those that the failure mentions.
@@ -33,6 +35,7 @@ impl<'a> Draft<'a> {
             let is_named = named.contains(&leader.lane);
             self.leadership(&servers, leader, is_named);
             self.commit_without_majority(&servers, leader);
+            self.flood(&servers, leader.lane);
             let is_deposed = is_named && leader.state.term < highest;
             if !self.silent_leader(&now, leader) && is_deposed && !is_overdue {
                 self.last_heard_from(leader.lane);
@@ -44,7 +47,11 @@ impl<'a> Draft<'a> {
         if let Some(candidate) = candidate.filter(|_| !is_led && !is_overdue) {
             self.votes(Essential, &servers, candidate.lane, end);
         }
-        now.iter().filter(|it| named.contains(&it.lane)).for_each(|it| self.old_snapshot(it, &now));
+        for server in now.iter().filter(|it| named.contains(&it.lane)) {
+            self.deposition(server);
+            self.old_snapshot(server, &now);
+        }
+        now.iter().take(1).for_each(|server| self.growth(server.lane));
         self.progress(group, &servers, &now);
     }
 
@@ -147,6 +154,51 @@ impl<'a> Draft<'a> {
             self.exchange(Essential, call, &note);
         }
         silence >= SECOND
+    }
+
+    /// The end of a server's leadership, if that is its last change of role, and the message that
+    /// came just before.
+    fn deposition(&mut self, now: &'a State) {
+        let (timeline, changed) = (self.timeline, self.first_with(now, |it| it.state.role));
+        let before = changed.t.checked_sub(1).and_then(|t| timeline.state_at(now.lane, t));
+        let Some(before) = before.filter(|it| it.state.role == Role::Leader) else { return };
+        if self.last_start(now.lane) > before.t {
+            return;
+        }
+        let heard = timeline.last_received(now.lane, changed.t, "");
+        if heard.is_some_and(|it| it.t + SOON / 10 > changed.t) {
+            self.last_message(Essential, now.lane, changed.t, "");
+        }
+        let (led, role, term) = (before.state.term, changed.state.role.word(), changed.state.term);
+        let text = format!("stops leading T{led}, and is a {role} in T{term}");
+        self.add(Essential, changed.t, now.lane, &text);
+    }
+
+    /// A leader that has sent one server far more heartbeats or retries than it needs.
+    fn flood(&mut self, servers: &[usize], leader: usize) {
+        let end = self.end;
+        let is_routine = |it: &&Call| it.sent + SECOND > end && (it.is_heartbeat || it.is_retry);
+        let to =
+            |&to: &usize| self.calls_between(leader, to).filter(is_routine).collect::<Vec<_>>();
+        let calls = servers.iter().map(to).max_by_key(Vec::len).unwrap_or_default();
+        if let Some(first) = calls.first().filter(|_| calls.len() > FLOOD) {
+            let note = format!("; {} such requests follow within a second", calls.len() - 1);
+            self.exchange(Essential, first, &note);
+        }
+    }
+
+    /// The first and the last snapshot of a server, if they have grown to several times the size.
+    fn growth(&mut self, lane: usize) {
+        let saved = self.timeline.snapshots.iter();
+        let mut saved = saved.filter(|it| it.0 == lane && it.1 <= self.end && it.2 > 0);
+        let (Some(first), Some(last)) = (saved.next(), saved.next_back()) else { return };
+        // Many snapshots grow for good reasons, so the failure must be about their size.
+        let observed = self.run.report.lines().next().unwrap_or_default();
+        if last.2 >= 4 * first.2 && observed.contains("snapshot too large") {
+            for (&(_, t, bytes), which) in [(first, "first"), (last, "latest")] {
+                self.add(Essential, t, lane, &format!("saves its {which} snapshot: {bytes} bytes"));
+            }
+        }
     }
 
     /// The last request of a server, if one has arrived within the last second.

@@ -127,3 +127,22 @@ fn a_clerk_retries_until_a_distant_deadline_4b() {
         h.cleanup();
     });
 }
+
+/// The leader's Raft is killed, but its handlers are still reached, and `submit` gives them another
+/// error than `WrongLeader`. Catches: a handler that turns such an error into an answer.
+#[test]
+fn a_server_whose_raft_is_killed_sends_clerks_on_4b() {
+    lab_test!(|| {
+        let (h, running) = Servers::new(5).set_up_versioned("Test: a killed Raft (4B)", false);
+        let clerk = h.make_clerk();
+        let version = h.put_at_least_once(&clerk, "k", "v", Version::ZERO);
+        let kill_leader = || running.server(running.leader()).rsm().raft().kill();
+        // The history is checked, so each answer must be one that the log could have given.
+        kill_leader();
+        let _ = h.get(&clerk, "k");
+        kill_leader();
+        let _ = h.put(&clerk, "k", "w", version);
+        let _ = h.get(&clerk, "k");
+        h.cleanup();
+    });
+}

@@ -157,3 +157,49 @@ fn ask_a_rival(f: &Fixture) -> Option<()> {
     }
     Some(())
 }
+
+/// The request of a candidate that has lost reaches the winner of the same term. Catches: a
+/// RequestVote handler that steps down for an equal term, as AppendEntries makes a candidate do.
+#[test]
+fn a_late_rival_deposes_no_leader_3a() {
+    lab_test!(|| {
+        let f = three_servers("Test (3A): a late request of the same term", false);
+        let _ = delay_a_rival(&f);
+        f.split(&[&[0, 1, 2]]);
+        f.leader();
+        f.finish();
+    });
+}
+
+/// `None` if the rival and the next leader are not in the same term.
+fn delay_a_rival(f: &Fixture) -> Option<()> {
+    let old = f.leader();
+    let (rival, new) = ((old + 1) % 3, (old + 2) % 3);
+    let slow = LinkFaults { latency: ms(2000), ..LinkFaults::default() };
+    f.set_link(rival, new, slow.clone());
+    [(rival, old), (old, rival), (new, rival)]
+        .iter()
+        .for_each(|&(a, b)| f.set_requests(a, b, false));
+    f.soon(|| f.peers.is_candidate(rival))?;
+    let (asked_at, term) = (run_time(), status(f, rival).term);
+    labrt::sleep(ms(20)); // for its requests to leave
+    f.set_link(rival, new, LinkFaults { cut_requests: true, ..slow });
+    f.set_requests(old, new, false);
+    f.soon(|| status(f, new).is_leader())?;
+    (status(f, new).term == term).then_some(())?;
+
+    (0..2).find_map(|_| f.soon(|| !status(f, new).is_leader() || run_time() > asked_at + ms(2200)));
+    let now = status(f, new);
+    if !now.is_leader() && now.term == term && run_time() >= asked_at + ms(1900) {
+        let term = term.get();
+        let observed =
+            format!("S{new} has stepped down as leader of T{term}, and is still in that term");
+        let finding = Finding::new("while nothing fails, the leader stays in office", observed)
+            .nodes([new, rival].map(name))
+            .step(asked_at, [name(rival)], format!("S{rival} asks for votes in T{term}"))
+            .step(asked_at + ms(2000), [name(new)], format!("S{new} gets the RequestVote"))
+            .step(run_time(), [name(new)], format!("S{new} is a {:?} in T{term}", now.role));
+        Findings::of_run().fail(finding);
+    }
+    Some(())
+}

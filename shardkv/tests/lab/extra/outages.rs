@@ -24,6 +24,7 @@ fn a_request_for_a_group_that_is_down_times_out_5a() {
         let s = Sharded::new("Test (5A): a deadline while a group is down ...", true, None);
         let clerk = s.kv.make_clerk();
         let _ = s.kv.get(&clerk, "k");
+        s.witness.expect_long_outage();
         s.shutdown(1);
         let limit = outage();
         let (down_at, deadline) = (run_time(), labrt::now() + limit);

@@ -59,8 +59,9 @@ pub struct Facts {
     pub configs: BTreeMap<u64, Dated>,
     /// The first argument of `change_config_to` for each number.
     pub proposed: BTreeMap<u64, Dated>,
-    /// The client of the controller that has made each of these proposals.
-    pub proposers: BTreeMap<u64, u64>,
+    /// For each number, the client of the last controller that has begun a change to it before it
+    /// was current, and the time.
+    pub proposers: BTreeMap<u64, (u64, Duration)>,
     /// The function of a controller that has returned last, and the time of its return.
     pub returned: Option<(Function, Duration)>,
     /// The last answer for a key of each shard.
@@ -113,12 +114,9 @@ impl Facts {
     /// Adds the step in which a controller begins the change to configuration `num`. `what`
     /// continues the sentence "the controller begins".
     fn with_beginning(&self, finding: Finding, num: u64, what: &str) -> Finding {
-        let (Some(proposed), Some(&client)) = (self.proposed.get(&num), self.proposers.get(&num))
-        else {
-            return finding;
-        };
+        let Some(&(client, began)) = self.proposers.get(&num) else { return finding };
         let controller = node_of(client);
-        finding.step(proposed.since, [&controller], format!("{controller} begins {what}"))
+        finding.step(began, [&controller], format!("{controller} begins {what}"))
     }
 
     /// Adds the call and the return of a controller's function, if it has just returned.
@@ -130,7 +128,7 @@ impl Facts {
             finding.step(*called, [&controller], format!("{controller} calls {work}"));
         // This call may be about the unfinished change of another controller.
         let next = self.current().map_or(0, |config| config.num().next().get());
-        if self.proposers.get(&next).is_some_and(|proposer| proposer != client) {
+        if self.proposers.get(&next).is_some_and(|(proposer, _)| proposer != client) {
             finding = self.with_change(finding, next);
         }
         match *returned < run_time() {

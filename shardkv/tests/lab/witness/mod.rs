@@ -63,6 +63,8 @@ struct State {
     direct: Option<Connect>,
     /// Whether `init_config` has returned. Before that, `query` may fail in any way.
     is_initialised: bool,
+    /// Whether the test keeps a group down for longer than [`STUCK_AFTER`].
+    has_long_outage: bool,
 }
 
 struct Wait {
@@ -111,6 +113,11 @@ impl Witness {
         self.state.lock().facts.situation = Some(what);
     }
 
+    /// From now on, a call that waits for a long time breaks no rule.
+    pub fn expect_long_outage(&self) {
+        self.state.lock().has_long_outage = true;
+    }
+
     /// Forgets all answers, because the test has destroyed data on purpose.
     #[allow(dead_code, reason = "a handout has no such test")]
     pub fn forget_keys(&self) {
@@ -140,6 +147,7 @@ impl Witness {
         let state = self.state.lock();
         let waited = |wait: &Wait| run_time().saturating_sub(wait.since.max(from));
         let stuck = state.waits.values().filter(|it| waited(it) >= limit && chosen(&it.line));
+        let stuck = stuck.filter(|_| !state.has_long_outage);
         let first = stuck.min_by_key(|wait| matches!(wait.work, Work::Operation(..)));
         let finding = first.map(|it| state.facts.stuck(&it.work, &it.line, it.since, waited(it)));
         drop(state);

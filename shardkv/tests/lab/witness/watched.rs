@@ -141,7 +141,9 @@ impl Controller {
         let (num, dated) = (new.num().get(), Dated { config: new.clone(), since: run_time() });
         let mut state = self.witness.state.lock();
         state.facts.proposed.entry(num).or_insert(dated);
-        state.facts.proposers.entry(num).or_insert(self.line.number());
+        if !state.facts.configs.contains_key(&num) {
+            state.facts.proposers.insert(num, (self.line.number(), run_time()));
+        }
         drop(state);
         let call = || self.controller.change_config_to(new);
         let change = self.witness.wait(&self.line, Work::Change(num), call)?;

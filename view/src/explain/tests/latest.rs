@@ -295,3 +295,49 @@ fn a_repeated_request_with_another_reply_comes_with_the_first_one() {
     assert!(steps[1].1.ends_with("data; the caller tries again"), "{steps:?}");
     assert!(steps[2].1.ends_with("nothing; this repeats a request of 2.0000 s"), "{steps:?}");
 }
+
+#[test]
+fn a_named_leader_that_steps_down_shows_the_message_before() {
+    let mut events = synthetic::Run::new(2);
+    events.log(SECOND, 0, (Leader, 5), 0, &[], 0);
+    add_rpc(&mut events, 9900 * MS, (1, 0), ("Install", "T1"), Some("T5"));
+    events.log(9902 * MS, 0, (Follower, 5), 0, &[], 0);
+    let story = story(events, "S0 no longer leads");
+    assert_has(&story, "S0 receives a request from S1: Install T1; it replies T5");
+    assert_has(&story, "S0 stops leading T5, and is a follower in T5");
+}
+
+#[test]
+fn a_flood_of_retries_is_counted() {
+    let story = |calls| {
+        let mut events = synthetic::Run::new(2);
+        events.log(SECOND, 0, (Leader, 1), 0, &[], 0);
+        for nth in 0..calls {
+            add_rpc(&mut events, (9500 + nth) * MS, (0, 1), ("Append", "{}"), None);
+        }
+        story(events, "").join("\n")
+    };
+    assert!(story(100).contains("98 such requests follow within a second"), "{}", story(100));
+    assert!(!story(20).contains("such requests"));
+}
+
+/// The trace of a Raft that is watched from outside shows its log only now and then.
+#[test]
+fn a_log_that_is_seen_late_accuses_nobody() {
+    let mut events = with_client();
+    events.log(SECOND, 0, (Leader, 1), 0, &[1], 0);
+    events.log(SECOND, 2, (Follower, 1), 0, &[], 0);
+    add_rpc(&mut events, 8 * SECOND, (0, 1), ("AppendEntries", "[1]"), Some("ok"));
+    events.log(8 * SECOND + 2 * MS, 0, (Leader, 1), 0, &[1], 1);
+    events.log(9 * SECOND, 1, (Follower, 1), 0, &[1], 0);
+    // This reply reaches the leader while it handles the Get.
+    add_rpc(&mut events, 10 * SECOND - 3 * MS, (0, 1), ("AppendEntries", "[2]"), Some("ok"));
+    add_rpc(&mut events, 10 * SECOND - 2 * MS, (3, 0), ("Get", "{k}"), Some("v"));
+    let is_delivery = |it: &&mut events::Record| {
+        matches!(it.event, events::Event::Rpc(Rpc { what: rpc::What::Delivered, .. }))
+    };
+    events.records.iter_mut().rfind(is_delivery).unwrap().t -= MS / 2;
+    let story = story(events, "");
+    assert_has(&story, "C0 sends S0 (leader) Get {k}; the reply is v");
+    assert!(story.iter().all(|it| !it.contains("servers have it")), "{story:#?}");
+}
