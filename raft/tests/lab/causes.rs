@@ -34,7 +34,7 @@ pub struct Applied {
 }
 
 /// Describes that two of `n` servers have applied different commands at `index`. A hint follows in
-/// a second line. One that names several causes is left out if an earlier finding tells which it is.
+/// a second line. One that names several causes is left out if an earlier finding decides.
 pub fn conflict(index: u64, first: &Applied, second: &Applied, n: usize) -> String {
     let (old, new) = (first.of_term, second.of_term);
     let is_majority = |copies: Option<usize>| copies.map(|copies| 2 * copies > n);
@@ -68,7 +68,8 @@ pub fn conflict(index: u64, first: &Applied, second: &Applied, n: usize) -> Stri
     let hint = if hint.is_empty() { String::new() } else { format!("\nhint: {hint}") };
     let copies = first.copies.map(|copies| format!(", when {copies} of {n} servers had saved it"));
     format!(
-        "S{} applies another command at {index} (of T{new}) than S{} did (of T{old}) in T{}{}{hint}",
+        "S{} applies another command at {index} (of T{new}) than S{} did (of T{old}) in \
+         T{}{}{hint}",
         second.by,
         first.by,
         first.in_term,

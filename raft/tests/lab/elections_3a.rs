@@ -233,9 +233,9 @@ fn an_answer_of_a_later_term_ends_a_candidacy_3a() {
         let now = term(candidate);
         assert!(
             now <= before + 1 || now >= later,
-            "S{ahead} has reached T{later}, but after its replies S{candidate} still asks for votes \
-             in T{now}: a reply has its sender's term, and a later term counts in any message \
-             (Figure 2)"
+            "S{ahead} has reached T{later}, but after its replies S{candidate} still asks for \
+             votes in T{now}: a reply has its sender's term, and a later term counts in any \
+             message (Figure 2)"
         );
         f.split(&[&[0, 1, 2]]);
         f.leader();

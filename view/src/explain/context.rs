@@ -94,7 +94,7 @@ impl Draft<'_> {
         self.group = self.group.or(timeline.group_of(lane));
     }
 
-    /// The time at which a server's disk has lost its snapshot, unless it has got another one since.
+    /// The time at which a server's disk has lost its snapshot, if it has got no other since.
     pub(super) fn erasure(&self, lane: usize) -> Option<u64> {
         let last = self.timeline.snapshots.iter().rfind(|it| it.0 == lane && it.1 <= self.end);
         last.filter(|(_, _, bytes)| *bytes == 0).map(|(_, t, _)| *t)
