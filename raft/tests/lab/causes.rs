@@ -48,8 +48,8 @@ pub fn conflict(index: u64, first: &Applied, second: &Applied, n: usize) -> Stri
              (Figure 2)?"
         }
         _ if new < old && is_majority(second.copies) == Some(true) => {
-            "was a server with an older log elected? The last term of a log counts before its \
-             length (§5.4.1)"
+            "was a server with an older log elected? RequestVote has the term of the candidate's \
+             last entry, and that term counts before the length of the log (§5.4.1)"
         }
         _ if new < old => unless_explained(
             "was a server with an older log elected (§5.4.1)? Or has a follower kept an entry that \
@@ -168,11 +168,7 @@ impl Fixture {
                      applies (Figure 2, Leaders)?",
                 )
             } else {
-                (
-                    "and nobody applies more".to_owned(),
-                    "do prevLogIndex and prevLogTerm belong to the entry before the new ones, and \
-                     does the leader go back after a rejection (§5.3)?",
-                )
+                ("and nobody applies more".to_owned(), "")
             }
         } else if lacks_it(&leader) {
             (

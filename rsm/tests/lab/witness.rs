@@ -7,7 +7,7 @@
 //! The witness also reports each call of `submit` as an operation, so that the page draws it.
 #![allow(dead_code, reason = "each test program uses a part of this file")]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,6 +40,8 @@ struct Table {
     callers: u32,
     /// The callers whose last call has returned.
     idle: BTreeSet<u32>,
+    /// By server, the number of the task that has executed its last request.
+    executors: BTreeMap<usize, u64>,
 }
 
 struct Submitted {
@@ -131,8 +133,8 @@ impl Life {
                     "S{server} has started with a snapshot on its disk, has not called `restore`, \
                      and {effect}"
                 );
-                let hint =
-                    "does rsm restore the saved snapshot when it starts? Raft does not deliver it";
+                let hint = "does rsm restore the saved snapshot before it executes any command? \
+                    Raft does not deliver it";
                 Finding::new(SNAPSHOT, observed).caused_at(self.started).hint(hint)
             }
             _ if place > count + 1 && self.node.has_received_snapshot() => {
@@ -222,6 +224,8 @@ impl Table {
         if is_new {
             self.order.push(Execution { number, value, at, by: life.clone() });
         }
+        let task = labrt::sim::task_context().map_or(0, |context| context.number);
+        let is_other_task = self.executors.insert(life.server, task).is_some_and(|it| it != task);
         if place == life.count {
             return None;
         }
@@ -239,6 +243,13 @@ impl Table {
         let finding = match first.by.last {
             Step::Restore { .. } => {
                 Finding::new(SNAPSHOT, format!("{observed}, S{one} directly after a `restore`"))
+            }
+            _ if is_other_task && matches!(life.last, Step::Request) => {
+                let hint = format!(
+                    "S{other} has executed its last two requests in different tasks: what keeps \
+                     them in the order of the log?"
+                );
+                Finding::new(ONCE, observed).hint(hint)
             }
             _ => Finding::new(ONCE, observed),
         };

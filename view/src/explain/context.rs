@@ -18,7 +18,7 @@ impl Draft<'_> {
             Some(servers) => lanes.extend(servers),
             None => lanes.extend(self.requests_before_the_check()),
         }
-        lanes.extend(self.changes_by_roles(Essential, self.end.saturating_sub(SECOND)));
+        lanes.extend(self.changes_by_roles(Essential, self.end.saturating_sub(SECOND), named));
         let failed = self.run.failure.as_ref().and_then(|it| timeline.find_lane(&it.node));
         if let Some(lane) = failed {
             // A line that comes right before a panic says more about it than a message.

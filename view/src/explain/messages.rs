@@ -38,6 +38,7 @@ impl<'a> Draft<'a> {
                 format!("the reply {} is lost", self.reply(call))
             }
             End::Open if call.arrived.is_some() => "it arrives".to_owned(),
+            End::Open if !call.lost && !call.unreachable => "it is still in flight".to_owned(),
             _ if call.arrived.is_some() => "it arrives, but no reply comes back".to_owned(),
             _ => "it never arrives".to_owned(),
         };
@@ -153,17 +154,26 @@ impl<'a> Draft<'a> {
                 .filter(|it| it.from == call.from && call.end == End::Answered)
                 .filter(is_other);
             if let Some(other) = other {
-                self.exchange(Essential, other, "; the caller tries again");
+                self.exchange(Essential, other, "; the request is sent again");
             }
             self.exchange(if other.is_some() { Essential } else { weight }, call, &note);
         }
     }
 
-    /// The last requests that clients with a role have sent since `since`, other than Gets. Returns
-    /// their receivers.
-    pub(super) fn changes_by_roles(&mut self, weight: Weight, since: u64) -> Vec<usize> {
+    /// The last requests that clients with a role have sent since `since`, other than Gets. If some
+    /// have gone to one of these `lanes`, only they count. Returns their receivers.
+    pub(super) fn changes_by_roles(
+        &mut self,
+        weight: Weight,
+        since: u64,
+        lanes: &[usize],
+    ) -> Vec<usize> {
         let mut calls = self.calls_of_roles(since);
         calls.retain(|call| self.timeline.is_change(call));
+        let is_to_lanes = |call: &&Call| lanes.iter().any(|&lane| lane as i64 == call.to);
+        if calls.iter().any(is_to_lanes) {
+            calls.retain(is_to_lanes);
+        }
         self.last_requests(weight, &calls, RECENT_REQUESTS)
     }
 
@@ -232,7 +242,11 @@ impl<'a> Draft<'a> {
         let first = attempts.iter().find(may_count);
         if let Some(first) = first.filter(|it| decided.is_none_or(|last| it.sent < last.sent)) {
             let is_retried = attempts.last().is_some_and(|last| last.sent > first.sent);
-            self.exchange(weight, first, if is_retried { "; the caller tries again" } else { "" });
+            self.exchange(
+                weight,
+                first,
+                if is_retried { "; the request is sent again" } else { "" },
+            );
         }
     }
 }

@@ -170,7 +170,7 @@ impl Timeline {
             match &evidence.argument {
                 Some(argument) => draft.calls_with(argument),
                 None => {
-                    draft.changes_by_roles(Weight::Helpful, draft.start());
+                    draft.changes_by_roles(Weight::Helpful, draft.start(), &lanes);
                     draft.ends_of_roles();
                 }
             }

@@ -127,7 +127,12 @@ impl<'a> Draft<'a> {
     /// The last call of an operation that got a reply, and its server.
     fn answered_by(&self, op: &OpRow) -> Option<(&'a Call, usize)> {
         let is_answered = |call: &&Call| call.end == End::Answered && call.ended <= op.returned;
-        let call = self.calls_of(op).rfind(is_answered)?;
+        // A clerk of lab 5 may read the store after the reply that decides.
+        let (lanes, members) = (&self.timeline.lanes.texts, &self.timeline.members);
+        let is_to_store =
+            |call: &&Call| usize::try_from(call.to).is_ok_and(|to| members.has_role(&lanes[to]));
+        let answered = || self.calls_of(op).filter(is_answered);
+        let call = answered().rfind(|call| !is_to_store(call)).or(answered().next_back())?;
         Some((call, usize::try_from(call.to).ok()?))
     }
 

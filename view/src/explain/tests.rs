@@ -221,7 +221,7 @@ fn a_request_without_a_reply_is_a_step_if_no_attempt_got_one() {
     let evidence = Evidence { steps: given, argument, ..Evidence::default() };
     let expected = [
         (2, "mover sends S1 Freeze {shard: 1}; the reply is {keys: 2}"),
-        (5, "mover sends S1 Install {shard: 1}; it never arrives; no attempt gets a reply"),
+        (5, "mover sends S1 Install {shard: 1}; it is still in flight; no attempt gets a reply"),
     ];
     assert_eq!(steps(&explain(events, Run::default(), &evidence))[1..3], expected);
 }

@@ -13,7 +13,8 @@ use crate::harness::{Fixture, SERVERS};
 const CALLERS: usize = 4;
 
 /// The entries of a leader that is cut off are replaced by entries with the same requests. Catches:
-/// a reader that recognises a caller's entry by its request rather than by an id or its term.
+/// a reader that recognises a caller's entry by its request rather than by an id or its term,
+/// and one that skips a request because it equals the one before.
 #[test]
 fn an_equal_request_answers_no_other_caller_4a() {
     lab_test!(|| {
@@ -39,6 +40,13 @@ fn round(f: &Fixture) {
             Some((reply, other)) => replies.push((reply, other, run_time())),
             None => labrt::sleep(Duration::from_millis(20)),
         }
+    }
+    if replies.len() < CALLERS {
+        fatal!(
+            "of many equal requests at a connected majority, only {} got a reply within {} s",
+            replies.len(),
+            PROGRESS_TIME.as_secs()
+        );
     }
     // Muted, it learns of the new term and of these entries at nearly the same moment.
     mute(f, old, true);

@@ -185,7 +185,7 @@ fn without_operations_the_requests_of_the_client_are_told() {
     add_rpc(&mut events, 10 * SECOND - 2 * MS, (3, 0), put, Some("Version"));
     let story = story(events, "");
     let sent = "C0 sends S0 (leader) Put {k}";
-    assert_has(&story, &format!("{sent}; the reply is WrongLeader; the caller tries again"));
+    assert_has(&story, &format!("{sent}; the reply is WrongLeader; the request is sent again"));
     assert_has(&story, &format!("{sent}; it appends nothing to its log, and replies Version"));
     assert!(story.iter().all(|it| !it.contains("sends S1")), "{story:#?}");
 }
@@ -292,7 +292,7 @@ fn a_repeated_request_with_another_reply_comes_with_the_first_one() {
     let evidence = Evidence { steps: begins, argument, ..Evidence::default() };
     let explanation = explain(events, Run::default(), &evidence);
     let steps = steps(&explanation);
-    assert!(steps[1].1.ends_with("data; the caller tries again"), "{steps:?}");
+    assert!(steps[1].1.ends_with("data; the request is sent again"), "{steps:?}");
     assert!(steps[2].1.ends_with("nothing; this repeats a request of 2.0000 s"), "{steps:?}");
 }
 
