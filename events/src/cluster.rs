@@ -98,7 +98,7 @@ pub enum Operation {
     Clerk { clerk: i64, node: String },
     /// An operation begins.
     Called { clerk: i64, request: String },
-    /// An operation ends.
+    /// An operation ends. If it has failed, `answer` begins with `Err`.
     Returned { clerk: i64, answer: String },
 }
 

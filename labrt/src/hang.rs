@@ -229,6 +229,7 @@ fn report(task: &Task, waiting: Option<Waiting>) -> TaskReport {
             Some(Waiting { wait, holder: 0, .. }) => wait.to_string(),
             Some(Waiting { wait, holder, .. }) => format!("{wait} (held by task #{holder})"),
         },
+        waits_for_lock: matches!(waiting, Some(Waiting { wait: Wait::Lock { .. }, .. })),
         at: waiting.map(|waiting| waiting.at),
         since: waiting.map_or(Duration::ZERO, |waiting| waiting.since),
         holds: Vec::new(),

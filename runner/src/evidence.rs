@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use labrt::sim::{Failure, FailureKind, TaskReport};
-use view::explain::{Evidence, Step};
+use view::explain::{Check, Evidence, Step};
 
 use crate::cause::Specificity;
 use crate::finding::{HINT, nanos};
@@ -33,7 +33,9 @@ pub(crate) fn evidence(outcome: &Outcome) -> Option<Evidence> {
         evidence.observed.clone_from(&finding.observed);
         (evidence.rule, evidence.steps) = (Some(finding.rule.to_owned()), finding.steps.clone());
         evidence.argument.clone_from(&finding.argument);
+        evidence.receivers.clone_from(&finding.receivers);
     }
+    evidence.check = record.failed_in;
     evidence.has_waited = record.has_waited;
     evidence.is_over_time = outcome.kind == Some(FailureKind::TimeLimit);
     Some(evidence)
@@ -68,12 +70,11 @@ fn blocked_tasks(failure: &Failure, listed: &[String]) -> Vec<Step> {
     tasks.sort_by_key(|task| task.since);
     // One of each kind is enough, because the others mostly wait for the same reason.
     let holder = tasks.iter().find(|task| !task.holds.is_empty());
-    let is_waiter = |task: &TaskReport| task.waits_for.starts_with("waits for the lock");
     let others = || tasks.iter().filter(|task| holder.is_none_or(|it| it.number != task.number));
-    let waiter = others().find(|task| is_waiter(task));
+    let waiter = others().find(|task| task.waits_for_lock);
     let is_listed =
         |task: &TaskReport| listed.contains(&task.node) && !task.name.ends_with("-of-test");
-    let rest = others().filter(|task| is_listed(task) && !is_waiter(task));
+    let rest = others().filter(|task| is_listed(task) && !task.waits_for_lock);
     let step = |task: &TaskReport| {
         let TaskReport { node, name, waits_for, .. } = task;
         let mut text = match node.as_str() {
@@ -90,16 +91,17 @@ fn blocked_tasks(failure: &Failure, listed: &[String]) -> Vec<Step> {
 
 /// How closely the report of a failed run locates its bug.
 pub(crate) fn specificity(outcome: &Outcome) -> Specificity {
-    if let Some(finding) = outcome.run.record.lock().notes.first() {
+    let record = outcome.run.record.lock();
+    if let Some(finding) = record.notes.first() {
         // A finding without a cause says that a rule is broken, perhaps long after the mistake.
         let has_cause = finding.caused_at.is_some() || !finding.steps.is_empty();
         return if has_cause { Specificity::Cause } else { Specificity::Rule };
     }
     let node = outcome.failure.as_ref().and_then(|failure| failure.node.as_deref());
     // These checks name a rule, although they record no finding.
-    let names_a_rule = outcome.failure.as_ref().is_some_and(|it| {
-        it.message.starts_with("history is not linearizable") || it.message.contains(HINT)
-    });
+    let has_hint = |it: &Failure| it.message.lines().any(|line| line.starts_with(HINT));
+    let names_a_rule = record.failed_in == Some(Check::Linearizability)
+        || outcome.failure.as_deref().is_some_and(has_hint);
     match outcome.kind {
         Some(FailureKind::TimeLimit) => Specificity::Timeout,
         Some(FailureKind::TaskPanic) if node.is_none_or(|node| node == "test") => {

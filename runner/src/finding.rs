@@ -31,6 +31,7 @@ pub struct Finding {
     pub(crate) hint: Option<String>,
     pub(crate) steps: Vec<Step>,
     pub(crate) argument: Option<String>,
+    pub(crate) receivers: Vec<(u64, String)>,
     scenario: Option<String>,
     pub(crate) lists_tasks: bool,
 }
@@ -48,6 +49,7 @@ impl Finding {
             hint: None,
             steps: Vec::new(),
             argument: None,
+            receivers: Vec::new(),
             scenario: None,
             lists_tasks: false,
         }
@@ -91,6 +93,14 @@ impl Finding {
     #[doc(hidden)]
     pub fn calls_with(mut self, field: &str, value: impl fmt::Display) -> Finding {
         self.argument = Some(format!("{field}: {value}"));
+        self
+    }
+
+    /// Says that from this [time](run_time) on, the group of `server` should have been sent one of
+    /// the requests of [`calls_with`](Finding::calls_with). If it was not, that becomes a step.
+    #[doc(hidden)]
+    pub fn expects_call(mut self, time: Duration, server: impl fmt::Display) -> Finding {
+        self.receivers.push((nanos(time), server.to_string()));
         self
     }
 

@@ -65,3 +65,5 @@ pub use state::fail_test;
 pub use state::{CleanUp, cancel_clean_up, current, inconclusive, on_clean_up, spawn, spawn_named};
 pub use target::{folder_of, has_makefile, lab_program, replay_command, runs_folder};
 pub use test_id::TestId;
+#[doc(hidden)]
+pub use view::explain::Check;

@@ -14,6 +14,7 @@ use std::time::Duration;
 use labrt::events::{self, Service};
 use labrt::sim::FailureKind;
 use parking_lot::Mutex;
+use view::explain::Check;
 
 use crate::cause::Cause;
 use crate::finding::{Finding, HINT, Notes};
@@ -53,6 +54,7 @@ pub(crate) struct Record {
     pub(crate) notes: Notes,
     /// Whether the run has failed because a clerk has no answer.
     pub(crate) has_waited: bool,
+    pub(crate) failed_in: Option<Check>,
     artifacts: Vec<Artifact>,
     pub(crate) on_failure: Vec<OnFailure>,
 }
@@ -153,6 +155,13 @@ impl Run {
     /// the servers that this clerk has asked, and their replies.
     pub fn fails_by_waiting(&self) {
         self.record.lock().has_waited = true;
+    }
+
+    /// Records the kind of check in which the run is about to fail, so that the story and the rank
+    /// of its report do not depend on the words of the message.
+    #[doc(hidden)]
+    pub fn fails_in(&self, check: Check) {
+        self.record.lock().failed_in.get_or_insert(check);
     }
 
     /// Whether [`fail`](Run::fail) was called.

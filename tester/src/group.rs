@@ -547,6 +547,17 @@ impl Group {
         self.largest(Persister::snapshot_size)
     }
 
+    /// Fails the test if a saved snapshot has more than `limit` bytes. The story of the failure
+    /// shows whether the snapshots have kept growing.
+    #[track_caller]
+    pub fn check_snapshot_size(&self, limit: usize) {
+        let size = self.snapshot_size();
+        if size > limit {
+            runner::current().fails_in(runner::Check::SnapshotSize);
+            runner::fatal!("snapshot too large ({size} > {limit})");
+        }
+    }
+
     /// The number of RPCs that server `i` has received since its last start, or 0 if it is down.
     pub fn rpc_count(&self, i: usize) -> u64 {
         self.inner.network.count(self.server_name(i)).unwrap_or(0)

@@ -98,8 +98,7 @@ fn snapshot_size_4c() {
             }
         }
         check_log_size(&h);
-        let size = h.cluster().group(0).snapshot_size();
-        assert!(size <= 500, "snapshot too large ({size} > 500)");
+        h.cluster().group(0).check_snapshot_size(500);
         h.check_porcupine();
         h.cleanup();
     });

@@ -61,6 +61,8 @@ pub struct TaskReport {
     pub spawned: &'static Location<'static>,
     /// The reason for its wait, or a text that says that it can run.
     pub waits_for: String,
+    /// Whether that reason is a lock.
+    pub waits_for_lock: bool,
     /// The line at which it waits.
     pub at: Option<&'static Location<'static>>,
     /// Virtual time since when.

@@ -1,9 +1,10 @@
 //! Part 3B: log replication.
 
+use crate::causes::{Proposal, record_shared_index};
 use crate::harness::{ELECTION_TIMEOUT, Fixture, random_command};
 use crate::servers::Cmd;
 use std::time::Duration;
-use tester::lab_test;
+use tester::{lab_test, run_time};
 
 /// Three commands are committed in order on all servers. Catches: a first index other than 1, gaps,
 /// commits before the first proposal.
@@ -155,21 +156,25 @@ fn concurrent_starts(f: &Fixture) -> bool {
     let starters: Vec<_> = (0..5)
         .map(|i| {
             let f = f.clone();
-            labrt::spawn(move || f.start(leader, &Cmd::Int(100 + i)))
+            labrt::spawn(move || {
+                (Cmd::Int(100 + i), f.start(leader, &Cmd::Int(100 + i)), run_time())
+            })
         })
         .collect();
-    let mut indexes = Vec::new();
+    let mut proposals = Vec::new();
     for starter in starters {
-        match starter.join().unwrap() {
-            Some((index, in_term)) if in_term == term => indexes.push(index),
-            _ => {}
+        if let (command, Some((index, in_term)), at) = starter.join().unwrap()
+            && in_term == term
+        {
+            proposals.push(Proposal { command, index, at });
         }
     }
+    record_shared_index(leader, &proposals);
     if !f.all_in_term(term) {
         return false;
     }
     let mut commands = Vec::new();
-    for index in indexes {
+    for Proposal { index, .. } in proposals {
         match f.wait(index, f.n, Some(term)) {
             Some(command) => commands.push(command),
             None => return false,

@@ -140,17 +140,33 @@ impl Fixture {
                     && before.is_leader()
                     && server.raft().state() == before
                 {
-                    fatal!(
-                        "{OWN_REPLY}: `submit` at S{i} returns {error:?}, but S{i} has led all the \
-                         time, and has executed the request after {} ms\n\
-                         hint: can the reply come before the caller is registered? Can the change \
-                         to this term end a caller of this term?",
-                        took.as_millis()
-                    );
+                    self.fail_needless_error(i, number, error, took);
                 }
             }
         }
         outcome
+    }
+
+    /// Ends the run, because `submit` has failed at a server that has led all the time, and that
+    /// has executed the request `took` after its submission.
+    fn fail_needless_error(
+        &self,
+        i: usize,
+        number: usize,
+        error: &SubmitError,
+        took: Duration,
+    ) -> ! {
+        let observed = format!(
+            "`submit` at S{i} returns {error:?} for #{number}, but S{i} has led all the time, and \
+             has executed the request after {} ms",
+            took.as_millis()
+        );
+        let hint = "can the reply come before the caller is registered? Can another entry, or the \
+                    change to this term, end a caller of this term?";
+        let finding =
+            Finding::new(OWN_REPLY, observed).hint(hint).nodes([self.group().server_name(i)]);
+        let finding = self.witness.with_request(finding, number);
+        Findings::of_run().fail(self.witness.with_predecessor(finding, number))
     }
 
     /// Submits to the servers in `among`, one after the other, until one of them executes the

@@ -163,12 +163,20 @@ impl Life {
             }
         };
         let (by, number, request) = (earlier.by.server, earlier.number, place.min(count) + 1);
+        let first =
+            format!("S{by} is the first to execute increment #{number}, as request {request}");
+        let finding = match self.last {
+            // All requests of the snapshot are missing, so the first of them explains nothing.
+            Step::Start { has_snapshot: true } if skips => {
+                let text = format!(
+                    "S{server} starts with a snapshot on its disk, and has not called `restore` \
+                     by the last step"
+                );
+                finding.step(self.started, [self.node.name()], text)
+            }
+            _ => finding.step(earlier.at, [earlier.by.node.name()], first),
+        };
         finding
-            .step(
-                earlier.at,
-                [earlier.by.node.name()],
-                format!("S{by} is the first to execute increment #{number}, as request {request}"),
-            )
             .step(
                 run_time(),
                 [self.node.name()],
@@ -336,6 +344,19 @@ impl Witness {
         let (node, text) = (format!("server-0-{server}"), format!("S{server} executes #{number}"));
         let finding = table.with_submission(finding, number);
         took.into_iter().fold(finding, |finding, took| finding.step(at + took, [&node], &text))
+    }
+
+    /// Adds the step in which the server of a request executes the request before it, if it does so
+    /// while this one is waiting.
+    pub fn with_predecessor(&self, finding: Finding, number: usize) -> Finding {
+        let table = self.table.lock();
+        let Submitted { server, at, place, .. } = table.requests[number];
+        let before = place.and_then(|place| table.order.get(place.checked_sub(1)?));
+        let Some(before) = before.filter(|it| it.by.server == server && it.at >= at) else {
+            return finding;
+        };
+        let text = format!("S{server} executes #{}, while #{number} is waiting", before.number);
+        finding.step(before.at, [before.by.node.name()], text)
     }
 
     /// Whether the server of a request has executed it.

@@ -124,7 +124,7 @@ impl Line {
 
     /// Shows the state of the gate among the faults of a report.
     fn emit_gate(&self, is_closed: bool) {
-        self.emit_fault(is_closed.then_some("the test holds back its calls"));
+        self.emit_fault(is_closed.then_some("stopped by the test"));
     }
 
     fn emit_fault(&self, state: Option<&str>) {

@@ -3,7 +3,7 @@
 
 use super::Weight::{Essential, Helpful};
 use super::messages::shortened;
-use super::{Draft, SECOND, Step, Weight};
+use super::{Draft, SECOND, Weight};
 use crate::timeline::{Mark, State};
 
 /// In nanoseconds.
@@ -132,11 +132,7 @@ impl Draft<'_> {
         let timeline = self.timeline;
         let start = timeline.last_mark(lane, self.end, &[Mark::Start]);
         let Some((t, ..)) = start.filter(|(t, ..)| *t >= since) else { return };
-        let node = &timeline.lanes.texts[lane];
-        let is_told = |step: &Step| {
-            step.nodes.first() == Some(node) && step.text.contains(" restarts without ")
-        };
-        if self.steps.iter().any(|(_, step)| step.t == t && is_told(step)) {
+        if self.told_restarts.contains(&(lane, t)) {
             return; // the story already says what the server has started with
         }
         let Some((_, how, _)) = timeline.last_mark(lane, t, &[Mark::Crash, Mark::ShutDown]) else {

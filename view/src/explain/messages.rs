@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use events::raft::Role;
 
 use super::Weight::{Background, Essential, Helpful};
-use super::{Draft, SECOND, Weight, seconds};
+use super::{Draft, SECOND, Step, Weight, seconds};
 use crate::timeline::{Call, End};
 
 /// A message is called late after this time, in nanoseconds.
@@ -118,14 +118,38 @@ impl<'a> Draft<'a> {
         calls.filter(|call| usize::try_from(call.from).is_ok_and(has_role)).collect()
     }
 
+    fn has_argument(&self, call: &Call, argument: &str) -> bool {
+        self.timeline.request_of(call).split(['{', ',', '}']).any(|it| it.trim() == argument)
+    }
+
+    /// Each group of `receivers` that has not been sent a request with `argument` since its time.
+    pub(super) fn missing_calls(&mut self, argument: &str, receivers: &[(u64, String)]) {
+        let timeline = self.timeline;
+        let mut calls = self.calls_of_roles(0);
+        calls.retain(|call| self.has_argument(call, argument));
+        // A solution may give the field another name, and a trace may have lost its beginning.
+        let is_known = |since| !calls.is_empty() && timeline.begin <= Some(since);
+        for (since, server) in receivers.iter().filter(|(since, _)| is_known(*since)) {
+            let Some(group) = timeline.find_lane(server).and_then(|it| timeline.group_of(it))
+            else {
+                continue;
+            };
+            let is_to_group = |call: &&Call| {
+                usize::try_from(call.to).is_ok_and(|to| timeline.group_of(to) == Some(group))
+            };
+            if !calls.iter().any(|call| call.sent >= *since && is_to_group(call)) {
+                let text = format!("from here on, G{group} is sent no request with `{argument}`");
+                self.propose(Essential, Step::new(*since, vec![server.clone()], text));
+            }
+        }
+    }
+
     /// For each method, the last request with `argument` that a client with a role has sent since
     /// the story began. A request without a reply counts only if none has got one.
     pub(super) fn calls_with(&mut self, argument: &str) {
         let timeline = self.timeline;
         let mut calls = self.calls_of_roles(self.start());
-        calls.retain(|call| {
-            timeline.request_of(call).split(['{', ',', '}']).any(|it| it.trim() == argument)
-        });
+        calls.retain(|call| self.has_argument(call, argument));
         let (answered, unanswered): (Vec<&Call>, Vec<&Call>) =
             calls.iter().partition(|call| call.end == End::Answered);
         let last = unanswered.into_iter().chain(answered).map(|call| (call.method, call));

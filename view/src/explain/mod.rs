@@ -8,17 +8,20 @@
 //! | operations that contradict each other | these operations, and who answered | `operations.rs` |
 //! | none | the last requests, elections and faults | `context.rs` |
 //!
-//! `messages.rs` and `servers.rs` have the steps about RPCs and about the servers of a group.
+//! `messages.rs` has the steps about RPCs. `servers.rs` has those about the servers of a group,
+//! together with `elections.rs` and `snapshots.rs`.
 //!
 //! Each source proposes more steps than fit, each with a weight. A step states a fact from the
 //! trace and never a guess; guesses are the hints of the report.
 
 mod clues;
 mod context;
+mod elections;
 mod messages;
 mod operations;
 mod raft;
 mod servers;
+mod snapshots;
 #[cfg(test)]
 mod tests;
 
@@ -90,10 +93,25 @@ pub struct Evidence {
     pub tasks: Vec<Step>,
     /// A field and its value, such as `shard: 5`. Requests that have it may become steps, too.
     pub argument: Option<String>,
+    /// Times in nanoseconds, each with a server whose group should have been sent a request with
+    /// `argument` from then on. A missing request becomes a step.
+    pub receivers: Vec<(u64, String)>,
+    /// The kind of check that has failed, if it is one that needs special treatment.
+    pub check: Option<Check>,
     /// The run has failed because a clerk got no answer.
     pub has_waited: bool,
     /// The run has reached its time limit.
     pub is_over_time: bool,
+}
+
+/// A kind of check whose failure has no steps of its own, but says what to look for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Check {
+    /// The history is not linearizable.
+    Linearizability,
+    /// A snapshot is larger than the test allows.
+    SnapshotSize,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -126,6 +144,9 @@ struct Draft<'a> {
     last: Option<Step>,
     /// Whether the steps come from the evidence of a check.
     has_evidence: bool,
+    check: Option<Check>,
+    /// The lanes and times of the restarts that a step already tells of.
+    told_restarts: Vec<(usize, u64)>,
     group: Option<u64>,
     index: Option<u64>,
 }
@@ -150,6 +171,8 @@ impl Timeline {
             steps: Vec::new(),
             last: None,
             has_evidence: true,
+            check: evidence.check,
+            told_restarts: Vec::new(),
             group: None,
             index: None,
         };
@@ -168,7 +191,10 @@ impl Timeline {
         } else if !evidence.steps.is_empty() {
             draft.given(&evidence.steps, &lanes);
             match &evidence.argument {
-                Some(argument) => draft.calls_with(argument),
+                Some(argument) => {
+                    draft.calls_with(argument);
+                    draft.missing_calls(argument, &evidence.receivers);
+                }
                 None => {
                     draft.changes_by_roles(Weight::Helpful, draft.start(), &lanes);
                     draft.ends_of_roles();

@@ -27,11 +27,13 @@ impl Draft<'_> {
         let group = timeline.group_of(lane);
         let servers = group.map(|group| timeline.servers_of(group)).unwrap_or_default();
         let is_election = rule.starts_with("election");
-        // Replies to heartbeats follow an election immediately, but only votes have decided it.
-        let is_about_votes = is_election || rule == "leader completeness";
         // A violation at the moment of a restart comes from the disk, and not from a message.
         self.restart(Essential, lane, self.end);
-        self.last_message(Helpful, lane, self.end, if is_about_votes { "Vote" } else { "" });
+        match rule {
+            "leader completeness" => self.deciding_vote(&servers, lane, self.end),
+            // Replies to heartbeats follow an election immediately, but only votes have decided it.
+            _ => self.last_message(Helpful, lane, self.end, if is_election { "Vote" } else { "" }),
+        }
         match index {
             Some(index) => self.entry(&servers, lane, index),
             None if is_election => self.term(&servers, lane),
@@ -166,6 +168,7 @@ impl Draft<'_> {
             let Some(before) = before.filter(|before| Some(*before) != entry) else { continue };
             let text = match entry.map(|entry| timeline.logs.entries[entry].term) {
                 _ if self.is_first_change(lane, t) => {
+                    self.told_restarts.push((lane, t));
                     format!("restarts without {}, which it had before", name(before))
                 }
                 Some(term) => format!("replaces {} with an entry of T{term}", name(before)),

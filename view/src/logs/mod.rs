@@ -84,13 +84,17 @@ impl Group<'_> {
         state.filter(|it| it.base.index < index && index <= it.last.index).and(log.get(index))
     }
 
-    /// Whether a server's entry differs from the leader's. Where the leader has none, the entry
-    /// with the most copies is the reference.
+    /// Whether a server's entry differs from the reference. That is the committed entry, because a
+    /// faulty leader may lack it; otherwise the leader's; otherwise the one with the most copies.
     fn conflicts(&self, server: usize, index: u64) -> bool {
         let all = || (0..self.logs.len()).filter_map(|other| self.entry(other, index));
         let copies = |entry: &usize| (all().filter(|other| other == entry).count(), *entry);
         let of_leader = self.leader.and_then(|leader| self.entry(leader, index));
-        let reference = of_leader.or_else(|| all().max_by_key(copies));
+        let has_committed = |it: &usize| self.logs[*it].0.is_some_and(|it| index <= it.commit);
+        let mut committed =
+            (0..self.logs.len()).filter(has_committed).filter_map(|it| self.entry(it, index));
+        let undisputed = committed.next().filter(|first| committed.all(|it| it == *first));
+        let reference = undisputed.or(of_leader).or_else(|| all().max_by_key(copies));
         self.entry(server, index).is_some_and(|entry| Some(entry) != reference)
     }
 

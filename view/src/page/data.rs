@@ -391,7 +391,10 @@ fn finding((t, text): &(u64, String)) -> NoteRow {
 fn note(note: &Annotation) -> NoteRow {
     (
         // On this page, a failure is the event that ended the run.
-        note.tag.trim_start_matches("$ ").replace("Failure", "Faults"),
+        note.tag
+            .trim_start_matches("$ ")
+            .replace("Failure ", "Faults G")
+            .replace("Failure", "Faults"),
         note.start,
         note.end.map_or(-1, |end| end as i64),
         shortened(note.text.clone()),

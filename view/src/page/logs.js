@@ -39,9 +39,15 @@ function conflictsAmong(rows) {
     const copies = (entry) => all.filter((it) => it === entry).length;
     return [...all].sort((a, b) => copies(b) - copies(a) || b - a)[0];
   };
+  const committed = (index) => {
+    const sure = rows.filter((row) => row.known && index <= row.state.commit);
+    const distinct = new Set(sure.map((row) => row.entry(index)).filter((it) => it !== undefined));
+    return distinct.size === 1 ? [...distinct][0] : undefined;
+  };
   return (row, index) => {
     const entry = row.entry(index);
-    return entry !== undefined && entry !== (leader?.entry(index) ?? commonest(index));
+    if (entry === undefined) return false;
+    return entry !== (committed(index) ?? leader?.entry(index) ?? commonest(index));
   };
 }
 

@@ -73,8 +73,7 @@ fn snapshot_size_kv3b() {
             }
         }
         check_log_size(&h);
-        let size = h.cluster().group(0).snapshot_size();
-        assert!(size <= 500, "snapshot too large ({size} > 500)");
+        h.cluster().group(0).check_snapshot_size(500);
         h.cleanup();
     });
 }

@@ -354,6 +354,7 @@ impl World {
             node: self.nodes.name(task.node).to_string(),
             spawned: task.spawned,
             waits_for,
+            waits_for_lock: matches!(task.state, State::Blocked { wait: Wait::Lock { .. }, .. }),
             at,
             since: Duration::from_nanos(since),
             holds: self.tasks.held_by(slot).map(|lock| (lock.created, lock.taken)).collect(),

@@ -40,6 +40,7 @@ impl fmt::Display for Work {
 type Move = (u64, u64, u64);
 
 /// A call of a controller's function.
+#[derive(Clone)]
 pub struct Function {
     pub work: Work,
     /// The number of the controller's client.
@@ -62,6 +63,8 @@ pub struct Facts {
     /// For each number, the client of the last controller that has begun a change to it before it
     /// was current, and the time.
     pub proposers: BTreeMap<u64, (u64, Duration)>,
+    /// For each number, the function in which it has become current, if only one was running.
+    pub publishers: BTreeMap<u64, Function>,
     /// The function of a controller that has returned last, and the time of its return.
     pub returned: Option<(Function, Duration)>,
     /// The last answer for a key of each shard.
@@ -147,11 +150,16 @@ impl Facts {
     }
 
     /// Adds a step at the time at which configuration `num` became current, if it has.
-    pub fn with_current(&self, finding: Finding, num: u64, text: String) -> Finding {
-        match self.configs.get(&num) {
-            Some(current) => finding.step(current.since, [STORE_SERVER], text),
-            None => finding,
+    pub fn with_current(&self, finding: Finding, num: u64, mut text: String) -> Finding {
+        let Some(current) = self.configs.get(&num) else { return finding };
+        let mut nodes = vec![STORE_SERVER.to_string()];
+        // Usually the controller that has begun the change also ends it.
+        let proposer = self.proposers.get(&num).map(|(client, _)| *client);
+        if let Some(other) = self.publishers.get(&num).filter(|it| Some(it.client) != proposer) {
+            nodes.push(node_of(other.client));
+            text += &format!("; {} has published it in {}", nodes[1], other.work);
         }
+        finding.step(current.since, nodes, text)
     }
 
     /// Like [`with_change`](Facts::with_change), for the change in which a shard moves.
@@ -166,9 +174,20 @@ impl Facts {
         self.with_current(self.with_beginning(finding, num, &what), num, text)
     }
 
-    /// Like [`with_handover`](Facts::with_handover), with the RPCs about the shard.
+    /// Like [`with_handover`](Facts::with_handover), with the RPCs about the shard. Both owners
+    /// must have got one by the time the move is complete.
     pub fn with_move(&self, finding: Finding, shard: ShardId, moved: Move) -> Finding {
-        self.with_handover(finding.calls_with("shard", shard), shard, moved)
+        let (num, from, to) = moved;
+        let mut finding = self.with_handover(finding.calls_with("shard", shard), shard, moved);
+        if let Some(proposed) = self.proposed.get(&num).filter(|_| self.configs.contains_key(&num))
+        {
+            let groups = || self.configs.values().flat_map(|dated| dated.config.groups());
+            let server_of = |gid| groups().find(|(known, _)| known.get() == gid)?.1.first();
+            for server in [from, to].into_iter().filter_map(server_of) {
+                finding = finding.expects_call(proposed.since, server);
+            }
+        }
+        finding
     }
 
     /// The name of the group that has given an answer.
@@ -273,7 +292,7 @@ impl Facts {
         let finding = self.finding(rule, format!("{described}{answers}{restart}"), hint);
         let finding = finding.calls_with("shard", shard);
         let finding =
-            moved.into_iter().fold(finding, |finding, it| self.with_handover(finding, shard, it));
+            moved.into_iter().fold(finding, |finding, it| self.with_move(finding, shard, it));
         [before, now]
             .into_iter()
             .fold(finding, |finding, seen| self.with_answer(finding, key, seen))

@@ -73,6 +73,14 @@ struct Wait {
     since: Duration,
 }
 
+impl Wait {
+    /// The call, if it is one of a controller.
+    fn function(&self) -> Option<Function> {
+        let (work, client, called) = (self.work.clone(), self.line.number(), self.since);
+        (!matches!(work, Work::Operation(..))).then_some(Function { work, client, called })
+    }
+}
+
 impl Witness {
     pub fn new(is_strict: bool) -> Witness {
         let (findings, node) = (Findings::of_run(), Node::current());
@@ -164,9 +172,7 @@ impl Witness {
         let result = call();
         let mut state = self.state.lock();
         let ended = state.waits.remove(&number);
-        if let Some(wait) = ended.as_ref().filter(|it| !matches!(it.work, Work::Operation(..))) {
-            let function =
-                Function { work: wait.work.clone(), client: line.number(), called: wait.since };
+        if let Some(function) = ended.as_ref().and_then(Wait::function) {
             state.facts.returned = Some((function, run_time()));
         }
         drop(state);
@@ -186,7 +192,7 @@ impl Witness {
         let num = config.num();
 
         let mut state = self.state.lock();
-        let facts = &mut state.facts;
+        let State { facts, waits, .. } = &mut *state;
         let known = facts.configs.get(&num.get());
         let is_new = known.is_none();
         let finding = if let Some(before) = before.filter(|before| num < *before) {
@@ -217,6 +223,10 @@ impl Witness {
         };
         if is_new {
             facts.configs.insert(num.get(), Dated { config: config.clone(), since: run_time() });
+            let mut running =
+                waits.values().filter(|it| it.line.is_free()).filter_map(Wait::function);
+            let only = running.next().filter(|_| running.next().is_none());
+            facts.publishers.extend(only.map(|function| (num.get(), function)));
         }
         drop(state);
         if is_new && before.is_none_or(|before| before < num) {

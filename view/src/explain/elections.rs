@@ -1,0 +1,169 @@
+//! Steps about elections: the votes that made a leader, and timers that ran out early or never.
+
+use std::collections::BTreeMap;
+
+use events::raft::{self, Role};
+
+use super::Weight::Essential;
+use super::servers::duration;
+use super::{Draft, SECOND, Weight};
+use crate::timeline::{Call, End, State};
+
+/// No election timeout in the labs is as long as this. In nanoseconds.
+const OVERDUE: u64 = 2 * SECOND;
+/// No election timeout in the labs is as short as this.
+const SOON: u64 = SECOND / 10;
+
+impl<'a> Draft<'a> {
+    /// The election of a leader, if the failure names it or if too few servers had replied.
+    pub(super) fn leadership(&mut self, servers: &[usize], leader: &'a State, is_named: bool) {
+        let elected = self.beginning_of(leader);
+        let requests = self.vote_requests(servers, elected.lane, elected.t);
+        let replies = requests.values().filter(|it| is_answered_by(it, elected.t)).count();
+        let lacks_majority = !requests.is_empty() && 2 * (replies + 1) <= servers.len();
+        if lacks_majority {
+            self.votes(Essential, servers, elected.lane, elected.t);
+        }
+        if let Some(began) = requests.values().map(|call| call.sent).min().filter(|_| is_named) {
+            self.early_election(elected.lane, began);
+        }
+        if lacks_majority || is_named {
+            self.election(Essential, elected);
+        }
+    }
+
+    /// A recent election that a server has started at time `t`, right after a request that should
+    /// have reset its timer.
+    fn early_election(&mut self, lane: usize, t: u64) {
+        let Some(heard) = self.timeline.last_received(lane, t, "") else { return };
+        let resets = heard.call.to == lane as i64 && self.should_reset_timer(heard.call, lane);
+        if resets && heard.t + SOON > t && t + SECOND > self.end {
+            self.last_message(Essential, lane, t, "");
+            let text = format!("starts an election {} ms later", (t - heard.t) / 1_000_000);
+            self.add(Essential, t, lane, &text);
+        }
+    }
+
+    /// Whether a request comes from the current leader, or from a candidate that deserves the vote
+    /// of the server at `lane` (Figure 2, Followers). The states decide, because the fields of a
+    /// reply belong to the solution.
+    fn should_reset_timer(&self, request: &Call, lane: usize) -> bool {
+        let state = |lane, t| Some(self.timeline.state_at(lane, t)?.state);
+        let sender = usize::try_from(request.from).ok().and_then(|it| state(it, request.sent));
+        let receiver = request.arrived.and_then(|t| state(lane, t.checked_sub(1)?));
+        let (Some(sender), Some(receiver)) = (sender, receiver) else { return false };
+        let log = |it: raft::State| (it.last.term, it.last.index);
+        match sender.role {
+            Role::Leader => sender.term >= receiver.term,
+            Role::Candidate => sender.term > receiver.term && log(sender) >= log(receiver),
+            Role::Follower | Role::PreCandidate => false,
+        }
+    }
+
+    /// The request that has won a server the last vote up to time `t`. If a voter has a newer log
+    /// than the winner (§5.4.1), it is the request to that voter.
+    pub(super) fn deciding_vote(&mut self, servers: &[usize], lane: usize, t: u64) {
+        let timeline = self.timeline;
+        let last_entry =
+            |lane, t| Some(timeline.state_at(lane, t).filter(|it| it.has_indexes)?.state.last);
+        let rank = |it: Option<raft::Position>| it.map(|it| (it.term, it.index));
+        let of_voter = |voter, call: &Call| last_entry(voter, call.arrived?);
+        let requests = self.vote_requests(servers, lane, t).into_iter();
+        let answered = requests.filter(|(_, call)| is_answered_by(call, t));
+        let is_newer = |voter, call| rank(of_voter(voter, call)) > rank(last_entry(lane, t));
+        // All other servers may have replied, but a bare majority of replies are all votes.
+        let are_votes = |count: usize| 2 * count <= servers.len();
+        let answered: Vec<_> = answered.collect();
+        let counts = are_votes(answered.len());
+        let last = answered
+            .into_iter()
+            .max_by_key(|&(voter, call)| (counts && is_newer(voter, call), call.ended));
+        let Some((voter, call)) = last else { return };
+        let note = of_voter(voter, call).map_or(String::new(), |last| {
+            format!(
+                "; {}'s log ends with entry {} of T{}",
+                timeline.short(voter),
+                last.index,
+                last.term
+            )
+        });
+        self.exchange(Essential, call, &note);
+    }
+
+    /// By receiver, the last request for a vote that a server has sent up to time `t`.
+    fn vote_requests(&self, servers: &[usize], lane: usize, t: u64) -> BTreeMap<usize, &'a Call> {
+        let is_request =
+            |it: &&Call| it.sent <= t && self.timeline.methods.texts[it.method].contains("Vote");
+        let last = |&to: &usize| Some((to, self.calls_between(lane, to).rfind(is_request)?));
+        servers.iter().filter_map(last).collect()
+    }
+
+    /// The last election that a server has started, with the replies that it had by time `t`.
+    pub(super) fn votes(&mut self, weight: Weight, servers: &[usize], lane: usize, t: u64) {
+        let requests = self.vote_requests(servers, lane, t);
+        let Some(last) = requests.values().max_by_key(|call| call.sent) else { return };
+        let mut senders: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (&to, call) in &requests {
+            let reply = if is_answered_by(call, t) { self.reply(call) } else { "nothing".into() };
+            senders.entry(reply).or_default().push(self.timeline.short(to));
+        }
+        let got = senders.iter().map(|(reply, from)| format!("{reply} from {}", from.join(", ")));
+        let (request, got) = (self.timeline.request_of(last), got.collect::<Vec<_>>().join("; "));
+        self.add(weight, last.sent, lane, &format!("sends {request}, and gets {got}"));
+    }
+
+    /// The end of a server's leadership, if that is its last change of role, and the message that
+    /// came just before.
+    pub(super) fn deposition(&mut self, now: &'a State) {
+        let (timeline, changed) = (self.timeline, self.first_with(now, |it| it.state.role));
+        let before = changed.t.checked_sub(1).and_then(|t| timeline.state_at(now.lane, t));
+        let Some(before) = before.filter(|it| it.state.role == Role::Leader) else { return };
+        if self.last_start(now.lane) > before.t {
+            return;
+        }
+        let heard = timeline.last_received(now.lane, changed.t, "");
+        if heard.is_some_and(|it| it.t + SOON / 10 > changed.t) {
+            self.last_message(Essential, now.lane, changed.t, "");
+        }
+        let (led, role, term) = (before.state.term, changed.state.role.word(), changed.state.term);
+        let text = format!("stops leading T{led}, and is a {role} in T{term}");
+        self.add(Essential, changed.t, now.lane, &text);
+    }
+
+    /// A candidate that has stayed in its term for too long, or a follower that has stayed one
+    /// without hearing from the leader of its term. Returns whether `now` is such a server.
+    pub(super) fn missed_timeout(&mut self, servers: &[usize], now: &'a State) -> bool {
+        let (timeline, began, term) = (self.timeline, self.beginning_of(now), now.state.term);
+        let leader = timeline.elections(servers, self.end).into_iter();
+        let leader = leader.filter(|it| it.state.term == term && now.state.role == Role::Follower);
+        let arrivals = leader.flat_map(|it| self.calls_between(it.lane, now.lane));
+        let heard = arrivals.filter_map(|call| call.arrived).filter(|t| *t <= self.end).max();
+        let since = heard.unwrap_or(0).max(began.t).max(self.last_start(now.lane));
+        let waited = self.end.saturating_sub(since);
+        if waited < OVERDUE {
+            return false;
+        }
+        let waited = duration(waited);
+        let text = match now.state.role {
+            Role::Follower => format!(
+                "hears from no leader of its term T{term} for the next {waited}, but starts no \
+                 election"
+            ),
+            Role::Candidate => {
+                format!("becomes a candidate in T{term}, and stays one for {waited}")
+            }
+            Role::PreCandidate | Role::Leader => return false,
+        };
+        self.add(Essential, since, now.lane, &text);
+        if now.state.role == Role::Candidate {
+            self.votes(Essential, servers, now.lane, self.end);
+        } else if timeline.last_received(now.lane, self.end, "").is_some_and(|it| it.t > since) {
+            self.last_message(Essential, now.lane, self.end, "");
+        }
+        true
+    }
+}
+
+fn is_answered_by(call: &Call, t: u64) -> bool {
+    call.end == End::Answered && call.ended.is_some_and(|ended| ended <= t)
+}

@@ -1,0 +1,65 @@
+//! Steps about snapshots that keep growing, or that fail to shorten the log.
+
+use events::raft::Role;
+
+use super::Weight::Essential;
+use super::{Check, Draft, SECOND};
+use crate::timeline::{Mark, State};
+
+impl<'a> Draft<'a> {
+    /// The first and the last snapshot of a server, if they have grown to several times the size.
+    pub(super) fn growth(&mut self, lane: usize) {
+        let saved = self.timeline.snapshots.iter();
+        let mut saved = saved.filter(|it| it.0 == lane && it.1 <= self.end && it.2 > 0);
+        let (Some(first), Some(last)) = (saved.next(), saved.next_back()) else { return };
+        // Many snapshots grow for good reasons, so the failure must be about their size.
+        if last.2 >= 4 * first.2 && self.check == Some(Check::SnapshotSize) {
+            for (&(_, t, bytes), which) in [(first, "first"), (last, "latest")] {
+                self.add(Essential, t, lane, &format!("saves its {which} snapshot: {bytes} bytes"));
+            }
+        }
+    }
+
+    /// A server whose log still begins at the same index, although it has saved another snapshot
+    /// since, or although another server has taken one of entries that it has committed.
+    pub(super) fn old_snapshot(&mut self, now: &'a State, running: &[&'a State]) {
+        let (timeline, base, commit) = (self.timeline, now.state.base.index, now.state.commit);
+        if self.erasure(now.lane).is_some() {
+            return;
+        }
+        let since = self.first_with(now, |it| it.state.base.index);
+        let saves =
+            timeline.marks.iter().filter(|it| it.0 == now.lane as i64 && it.2 == Mark::Snapshot);
+        let mut saves = saves.filter(|it| (since.t..=self.end).contains(&it.1));
+        let is_overtaken =
+            running.iter().any(|it| (base + 1..commit).contains(&it.state.base.index));
+        // The first save may be that of the snapshot itself.
+        let own_save = saves.next().filter(|it| it.1 > since.t);
+        let has = if base > 0 { format!("a snapshot up to {base}") } else { "no snapshot".into() };
+        if let Some(&(_, t, _, text)) = saves.next_back().or(own_save).filter(|_| now.has_indexes) {
+            self.add(Essential, since.t, now.lane, &format!("has {has}"));
+            self.last_line(now.lane, t, "snapshot");
+            let saved = &timeline.texts.texts[text];
+            let text = format!("{saved}, but its log still begins after index {base}");
+            self.add(Essential, t, now.lane, &text);
+        } else if is_overtaken && since.t + SECOND <= self.end {
+            let role = now.state.role.word();
+            let text =
+                format!("has {has}, and takes none as {role} while it commits up to {commit}");
+            self.add(Essential, since.t, now.lane, &text);
+            // Only a leader's snapshot is certainly its own.
+            let leader = running
+                .iter()
+                .find(|it| it.state.role == Role::Leader && it.state.base.index > base);
+            if let Some(leader) = leader {
+                let text = format!("takes a snapshot up to {} as leader", leader.state.base.index);
+                self.add(
+                    Essential,
+                    self.first_with(leader, |it| it.state.base).t,
+                    leader.lane,
+                    &text,
+                );
+            }
+        }
+    }
+}
