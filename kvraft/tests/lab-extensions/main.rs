@@ -8,6 +8,7 @@ mod distant;
 mod harness;
 mod reads;
 mod regressions;
+mod reports;
 mod running;
 mod sessions;
 mod slow_disk;

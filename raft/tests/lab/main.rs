@@ -23,6 +23,7 @@ mod nemesis;
 mod oracle;
 mod persist_3c;
 mod play;
+mod reports;
 mod returning;
 mod servers;
 mod slow_disk;

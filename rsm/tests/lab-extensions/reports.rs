@@ -2,17 +2,21 @@
 
 use std::time::Duration;
 
-use tester::TestOptions;
+use tester::{Finding, Findings, TestOptions};
 
-use crate::counter::witness::{Life, Witness};
+use crate::counter::witness::{Life, Step, Witness};
 
-/// The steps of a run that fails, without their numbers and times.
-fn story(name: &str, body: impl Fn(&Witness) + Send + Sync + 'static) -> Vec<String> {
+fn failure(name: &str, body: impl Fn(&Witness) + Send + Sync + 'static) -> runner::Failed {
     let mut settings = runner::Settings::default();
     settings.seed = Some(1);
     let (test, options) = (runner::TestId::new(name, "rsm"), TestOptions::default());
     let body = move || body(&Witness::new(true));
-    let failed = runner::judge(&test, &options, &settings, body).failures.remove(0);
+    runner::judge(&test, &options, &settings, body).failures.remove(0)
+}
+
+/// The steps of a run that fails, without their numbers and times.
+fn story(name: &str, body: impl Fn(&Witness) + Send + Sync + 'static) -> Vec<String> {
+    let failed = failure(name, body);
     failed.story.iter().filter_map(|line| Some(line.split_once(" s  ")?.1.to_owned())).collect()
 }
 
@@ -51,4 +55,52 @@ fn a_submit_that_does_not_return_is_an_operation_of_the_story() {
         story,
         ["caller calls submit(#1) at S2, which has not returned by the end", "too late"]
     );
+}
+
+#[test]
+fn a_waiting_request_is_told_with_the_one_that_its_server_executes_before_it() {
+    let story = story("predecessor", |witness| {
+        let mut life = Life::new(0, false);
+        for number in [witness.submits(0), witness.submits(0)] {
+            labrt::sleep(Duration::from_secs(1));
+            witness.executes(&life, number, number as u64 + 1);
+            life.count += 1;
+        }
+        Findings::of_run().fail(witness.with_predecessor(Finding::new("a rule", "the end"), 1))
+    });
+    assert_eq!(story, ["S0 executes #0, while #1 is waiting", "the end"]);
+}
+
+#[test]
+fn a_start_without_restore_is_told_instead_of_the_first_missing_request() {
+    let story = story("no_restore", |witness| {
+        let mut life = Life::new(0, false);
+        for value in 1..=2 {
+            witness.executes(&life, witness.submits(0), value);
+            life.count += 1;
+        }
+        witness.executes(&Life::new(1, true), 1, 1);
+    });
+    assert!(story[0].starts_with("S1 starts with a snapshot on its disk"), "{story:#?}");
+}
+
+#[test]
+fn the_hint_about_tasks_needs_two_tasks() {
+    let report = |in_another_task: bool| {
+        let failed = failure("two_tasks", move |witness| {
+            let numbers = [witness.submits(0), witness.submits(0), witness.submits(0)];
+            let mut lives = [0, 1].map(|server| Life::new(server, false));
+            for life in &mut lives {
+                witness.executes(life, numbers[0], 1);
+                (life.count, life.last) = (1, Step::Request);
+            }
+            witness.executes(&lives[0], numbers[1], 2);
+            let witness = witness.clone();
+            let last = move || witness.executes(&lives[1], numbers[2], 2);
+            if in_another_task { drop(labrt::spawn(last).join()) } else { last() }
+        });
+        failed.report.join("\n")
+    };
+    assert!(report(true).contains("hint: S1 has executed its last two requests in different"));
+    assert!(!report(false).contains("different tasks"), "{}", report(false));
 }

@@ -165,8 +165,8 @@ impl Fixture {
                     change to this term, end a caller of this term?";
         let finding =
             Finding::new(OWN_REPLY, observed).hint(hint).nodes([self.group().server_name(i)]);
-        let finding = self.witness.with_request(finding, number);
-        Findings::of_run().fail(self.witness.with_predecessor(finding, number))
+        let finding = self.witness.with_predecessor(finding, number);
+        Findings::of_run().fail(self.witness.with_request(finding, number))
     }
 
     /// Submits to the servers in `among`, one after the other, until one of them executes the

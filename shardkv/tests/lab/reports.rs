@@ -3,10 +3,13 @@
 
 use std::time::Duration;
 
-use shardkv::{Gid, ShardId};
+use kvapi::{Clerk, Version};
+use shardkv::{Gid, ShardClerk, ShardId};
 use tester::TestOptions;
 
 use crate::harness::{Sharded, group};
+use crate::line::{Line, STORE_SERVER};
+use crate::witness::WatchedClerk;
 
 /// The report and the story of a run that fails.
 fn failure(name: &str, body: impl Fn(&Sharded) + Send + Sync + 'static) -> String {
@@ -85,5 +88,34 @@ fn a_check_after_a_controllers_call_tells_of_it_and_of_the_unfinished_change() {
         "controller 1 calls init_config",
         "an observation",
     ];
+    assert_in_order(&report, &steps);
+}
+
+#[test]
+fn a_change_that_another_controller_has_ended_names_that_one() {
+    let report = failure("publisher", |s| {
+        let key = stop_a_join(s);
+        s.sck.init_controller().unwrap();
+        s.kv.cluster().exit_group(2);
+        s.start_group(2);
+        drop(s.kv.get(&s.kv.make_clerk(), &key));
+    });
+    let steps = ["controller 2 begins to move", "controller 1 has published it in init_controller"];
+    assert_in_order(&report, &steps);
+}
+
+#[test]
+fn a_rejected_put_whose_value_shows_is_told_from_its_call() {
+    let report = failure("rejected_put", |s| {
+        let line = || Line::new(&s.kv.cluster().make_client());
+        // The witness does not see this Put, so it attributes the value to the next one.
+        let unseen = ShardClerk::new(line().connect(), &STORE_SERVER.to_string());
+        unseen.put("k", "v", Version::new(0)).unwrap();
+        let clerk = WatchedClerk::new(&s.witness, line());
+        clerk.put("k", "v", Version::new(0)).unwrap_err();
+        clerk.get("k").unwrap();
+        tester::fatal!("the end");
+    });
+    let steps = ["calls Put(k, version 0)", "G1 rejects the Put", "G1 answers", "version 1"];
     assert_in_order(&report, &steps);
 }

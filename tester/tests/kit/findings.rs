@@ -64,7 +64,12 @@ fn a_panic_tells_of_the_task_that_holds_a_lock_and_of_one_that_waits_for_it() {
 fn a_failure_that_names_a_rule_or_has_steps_outranks_a_bare_check() {
     let rank = |name, body: fn()| failure(name, body).specificity;
     let bare = rank("bare_check", || fatal!("1 is not 2"));
-    let history = rank("illegal_history", || fatal!("history is not linearizable: 1 is not 2"));
+    let history = rank("illegal_history", || {
+        let cluster = Cluster::new(ClusterOptions::new(1), |_| Vec::new());
+        let history = History::new(&cluster, Largest);
+        let _ = history.record(history.new_client(), 2, |_| Ok::<u64, ()>(1));
+        history.check();
+    });
     let steps = rank("finding_with_a_step", || {
         let finding = Finding::new("order", "1 is not 2").step(Duration::ZERO, ["test"], "begins");
         Findings::of_run().fail(finding)

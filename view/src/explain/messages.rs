@@ -292,7 +292,22 @@ pub(super) fn shortened(message: &str) -> String {
     let tail = &message[message.floor_char_boundary(message.len() - TAIL)..];
     // Cut between two fields, unless that loses most of a long value.
     let fields = head.rsplit_once(", ").filter(|(_, cut)| cut.len() < TAIL);
-    let head = fields.map_or(head.to_owned(), |(fields, _)| format!("{fields},"));
-    let tail = tail.split_once(", ").map_or(tail, |(_, fields)| fields);
-    format!("{head} … {}", tail.trim_start_matches("…, "))
+    let head = fields.map_or(head, |(fields, _)| &head[..=fields.len()]);
+    let tail = tail.split_once(", ").map_or(tail, |(_, fields)| fields).trim_start_matches("…, ");
+    let (closed, opened) = unmatched_brackets(&message[head.len()..message.len() - tail.len()]);
+    let comma = if closed.is_empty() { "" } else { "," };
+    format!("{head} …{closed}{comma} {opened}{tail}")
+}
+
+/// The brackets that `text` closes without having opened them, and those that it leaves open.
+fn unmatched_brackets(text: &str) -> (String, String) {
+    let (mut closed, mut opened) = (String::new(), String::new());
+    for character in text.chars() {
+        match character {
+            '{' | '[' | '(' => opened.push(character),
+            '}' | ']' | ')' if opened.pop().is_none() => closed.push(character),
+            _ => {}
+        }
+    }
+    (closed, opened)
 }

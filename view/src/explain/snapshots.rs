@@ -7,15 +7,17 @@ use super::{Check, Draft, SECOND};
 use crate::timeline::{Mark, State};
 
 impl<'a> Draft<'a> {
-    /// The first and the last snapshot of a server, if they have grown to several times the size.
+    /// The first and the last snapshot of a server, with their sizes. Many snapshots grow for good
+    /// reasons, so the failure must be about their size.
     pub(super) fn growth(&mut self, lane: usize) {
-        let saved = self.timeline.snapshots.iter();
-        let mut saved = saved.filter(|it| it.0 == lane && it.1 <= self.end && it.2 > 0);
-        let (Some(first), Some(last)) = (saved.next(), saved.next_back()) else { return };
-        // Many snapshots grow for good reasons, so the failure must be about their size.
-        if last.2 >= 4 * first.2 && self.check == Some(Check::SnapshotSize) {
-            for (&(_, t, bytes), which) in [(first, "first"), (last, "latest")] {
-                self.add(Essential, t, lane, &format!("saves its {which} snapshot: {bytes} bytes"));
+        let timeline = self.timeline;
+        let saves = timeline.marks.iter().filter(|it| it.0 == lane as i64 && it.1 <= self.end);
+        let mut saves = saves.filter(|it| it.2 == Mark::Snapshot);
+        let (Some(first), Some(last)) = (saves.next(), saves.next_back()) else { return };
+        if self.check == Some(Check::SnapshotSize) {
+            for (&(_, t, _, text), which) in [(first, "first"), (last, "latest")] {
+                let text = format!("{}, its {which}", timeline.texts.texts[text]);
+                self.add(Essential, t, lane, &text);
             }
         }
     }

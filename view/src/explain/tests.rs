@@ -1,3 +1,4 @@
+mod given;
 mod latest;
 
 use events::raft::Role::{Candidate, Follower, Leader};

@@ -113,3 +113,12 @@ fn a_recording_without_entries_shows_their_terms() {
     ];
     assert_eq!(rows(&timeline, 8, None, 10)[1..], expected);
 }
+
+#[test]
+fn a_leader_that_lacks_the_committed_entry_is_the_one_that_conflicts() {
+    let mut run = Run::new(2);
+    run.log(1, 0, (Leader, 3), 0, &[1], 0);
+    run.log(1, 1, (Follower, 3), 0, &[2], 1);
+    let expected = ["index 1", "S0 leader T3 1! commit 0", "S1 follower T3 [2] commit 1"];
+    assert_eq!(rows(&timeline(run), 1, None, 10), expected);
+}

@@ -271,6 +271,18 @@ fn the_logs_follow_the_cursor() {
 }
 
 #[test]
+fn a_leader_that_lacks_the_committed_entry_is_the_one_that_conflicts() {
+    let mut events = synthetic::Run::new(2);
+    events.log(1_000_000, 0, (Role::Leader, 3), 0, &[1], 0);
+    events.log(1_000_000, 1, (Role::Follower, 3), 0, &[2], 1);
+    let page = draw(&Run::default(), &events.records, LIMIT);
+    let Some((dom, _)) = browse("committed.html", &page, "at=1") else { return };
+    let logs = part(&dom, "groups");
+    assert_eq!(logs.matches("conflict").count(), 1, "{logs}");
+    assert!(logs.contains("conflict\" title=\"entry 1 of T1"), "{logs}");
+}
+
+#[test]
 fn the_page_opens_on_the_story_and_hides_the_rest() {
     let mut events = with_logs();
     let member = Member::Client { number: 0 };

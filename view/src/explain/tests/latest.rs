@@ -2,10 +2,10 @@
 
 use super::*;
 
-const MS: u64 = SECOND / 1000;
+pub(super) const MS: u64 = SECOND / 1000;
 
 /// An RPC at time `t`, which takes 2 ms. Without a reply, its request is lost.
-fn add_rpc(
+pub(super) fn add_rpc(
     events: &mut synthetic::Run,
     t: u64,
     (from, to): (u32, u32),
@@ -35,7 +35,7 @@ fn add_rpc(
 }
 
 /// Three servers, and a client as node 3.
-fn with_client() -> synthetic::Run {
+pub(super) fn with_client() -> synthetic::Run {
     let names = ["server-0-0", "server-0-1", "server-0-2", "client-0"];
     let mut events = synthetic::Run::of(names.map(String::from).to_vec());
     let member = Member::Client { number: 0 };
@@ -51,7 +51,7 @@ fn story(events: synthetic::Run, observed: &str) -> Vec<String> {
 }
 
 #[track_caller]
-fn assert_has(story: &[String], step: &str) {
+pub(super) fn assert_has(story: &[String], step: &str) {
     assert!(story.iter().any(|it| it == step), "no step {step:?} in {story:#?}");
 }
 
@@ -235,16 +235,18 @@ fn a_link_that_fails_in_both_directions_is_one_fault() {
 }
 
 #[test]
-fn an_election_right_after_a_vote_is_told_unless_the_vote_was_refused() {
-    let story = |reply| {
+fn an_election_right_after_a_vote_is_told_unless_the_candidate_had_an_older_log() {
+    let story = |log: &[u64]| {
         let mut events = synthetic::Run::new(2);
-        add_rpc(&mut events, 9500 * MS, (1, 0), ("RequestVote", "T1"), Some(reply));
-        add_rpc(&mut events, 9508 * MS, (0, 1), ("RequestVote", "T2"), Some("granted: true"));
-        events.log(9510 * MS, 0, (Leader, 2), 0, &[], 0);
+        events.log(9000 * MS, 0, (Follower, 1), 0, &[1], 0);
+        events.log(9400 * MS, 1, (Candidate, 2), 0, log, 0);
+        add_rpc(&mut events, 9500 * MS, (1, 0), ("RequestVote", "T2"), Some("a reply"));
+        add_rpc(&mut events, 9508 * MS, (0, 1), ("RequestVote", "T3"), Some("a reply"));
+        events.log(9510 * MS, 0, (Leader, 3), 0, &[1], 0);
         story(events, "S0 was elected")
     };
-    assert_has(&story("granted: true"), "S0 starts an election 7 ms later");
-    assert!(story("granted: false").iter().all(|it| !it.contains("later")));
+    assert_has(&story(&[1]), "S0 starts an election 7 ms later");
+    assert!(story(&[]).iter().all(|it| !it.contains("later")));
 }
 
 #[test]
@@ -340,4 +342,14 @@ fn a_log_that_is_seen_late_accuses_nobody() {
     let story = story(events, "");
     assert_has(&story, "C0 sends S0 (leader) Get {k}; the reply is v");
     assert!(story.iter().all(|it| !it.contains("servers have it")), "{story:#?}");
+}
+
+#[test]
+fn a_shortened_message_keeps_its_brackets_balanced() {
+    let entries = ["{term: 1, command: 123456}"; 9].join(", ");
+    let short =
+        messages::shortened(&format!("{{term: 1, entries: [{entries}], commit: 123456789012345}}"));
+    assert!(short.ends_with(" …}], commit: 123456789012345}"), "{short}");
+    let count = |brackets: [char; 2]| short.matches(brackets).count();
+    assert_eq!(count(['{', '[']), count(['}', ']']), "{short}");
 }

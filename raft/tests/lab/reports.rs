@@ -1,0 +1,47 @@
+//! The steps that the tests record without `Raft::inside`. They are given made-up observations.
+
+use std::time::Duration;
+
+use tester::{TestOptions, fatal};
+
+use crate::causes::{Applied, Proposal, record_conflict, record_shared_index};
+use crate::servers::Cmd;
+
+/// The story of a run that fails after three seconds, in which `body` records its findings.
+fn story(name: &str, body: fn()) -> String {
+    let mut settings = runner::Settings::default();
+    settings.seed = Some(1);
+    let (test, options) = (runner::TestId::new(name, "raft"), TestOptions::default());
+    let body = move || {
+        labrt::sleep(Duration::from_secs(3));
+        body();
+        fatal!("the end");
+    };
+    runner::judge(&test, &options, &settings, body).failures.remove(0).story.join("\n")
+}
+
+#[test]
+fn a_conflict_is_told_with_both_applications() {
+    let story = story("conflict", || {
+        let applied = |by: usize, of_term| {
+            let (at, command) = (Duration::from_secs(by as u64), Vec::new().into());
+            Applied { by, at, command, of_term, in_term: 5, copies: None }
+        };
+        record_conflict(7, &applied(1, 3), &applied(2, 4), "they differ\nhint: why?");
+    });
+    assert!(story.contains("1.0000 s  S1, in T5, applies an entry of T3 at index 7"), "{story}");
+    assert!(story.contains("2.0000 s  S2, in T5, applies an entry of T4 at index 7"), "{story}");
+}
+
+#[test]
+fn only_the_proposals_that_share_an_index_are_told() {
+    let story = story("shared_index", || {
+        let at = Duration::from_secs(1);
+        let proposal = |(value, index)| Proposal { command: Cmd::Int(value), index, at };
+        record_shared_index(0, &[(1, 4), (2, 5)].map(proposal));
+        record_shared_index(1, &[(1, 4), (2, 5), (3, 4)].map(proposal));
+    });
+    assert!(story.contains("`propose(Int(1))` at S1 returns index 4"), "{story}");
+    assert!(story.contains("`propose(Int(3))` at S1 returns index 4"), "{story}");
+    assert!(!story.contains("Int(2)"), "{story}");
+}

@@ -1,0 +1,99 @@
+//! Steps that depend on what the failed check says about itself.
+
+use super::latest::{MS, add_rpc, assert_has, with_client};
+use super::*;
+
+fn texts(explanation: &Explanation) -> Vec<String> {
+    steps(explanation).iter().map(|(_, text)| (*text).to_owned()).collect()
+}
+
+#[test]
+fn an_incomplete_leader_shows_the_vote_of_the_server_with_the_newer_log() {
+    let mut events = synthetic::Run::new(5);
+    [0, 2, 3, 4].into_iter().for_each(|it| events.log(SECOND, it, (Follower, 2), 0, &[1], 0));
+    events.log(SECOND, 1, (Follower, 2), 0, &[1, 2], 2);
+    add_rpc(&mut events, 9000 * MS, (0, 1), ("RequestVote", "T3"), Some("yes"));
+    add_rpc(&mut events, 9500 * MS, (0, 2), ("RequestVote", "T3"), Some("yes"));
+    events.log(10 * SECOND, 0, (Leader, 3), 0, &[1], 0);
+    assert_has(
+        &texts(&violation(events, 0, "leader completeness", Some(2))),
+        "S0 sends S1 RequestVote T3; the reply is yes; S1's log ends with entry 2 of T2",
+    );
+}
+
+#[test]
+fn a_commit_index_that_goes_back_shows_what_this_life_has_applied() {
+    let story = |restarts| {
+        let mut events = synthetic::Run::new(1);
+        events.log(SECOND, 0, (Follower, 1), 0, &[1, 1, 1], 3);
+        events.raft(2 * SECOND, 0, 1, What::Applied { index: 3 });
+        if restarts {
+            restart(&mut events, 3 * SECOND, 0);
+        }
+        texts(&violation(events, 0, "monotonic state", Some(1)))
+    };
+    assert_has(&story(false), "S0 has applied up to 3");
+    assert!(story(true).iter().all(|it| !it.contains("has applied")));
+}
+
+#[test]
+fn growing_snapshots_are_told_only_for_a_check_of_their_size() {
+    let story = |check| {
+        let mut events = synthetic::Run::new(1);
+        events.log(SECOND, 0, (Leader, 1), 0, &[], 0);
+        for (t, bytes) in [(2, 50), (3, 100), (4, 900)] {
+            events.add(t * SECOND, "server-0-0", 0, events::Service::SavedSnapshot { bytes });
+        }
+        texts(&explain(events, Run::default(), &Evidence { check, ..Evidence::default() }))
+    };
+    assert_has(&story(Some(Check::SnapshotSize)), "S0 saves a snapshot (50 bytes), its first");
+    assert_has(&story(Some(Check::SnapshotSize)), "S0 saves a snapshot (900 bytes), its latest");
+    assert!(story(None).iter().all(|it| !it.contains("bytes")));
+}
+
+#[test]
+fn a_group_that_gets_no_request_is_a_step_if_another_one_gets_it() {
+    let story = |request| {
+        let names = ["server-1-0", "server-2-0", "client-0"].map(String::from);
+        let mut events = synthetic::Run::of(names.to_vec());
+        for (nth, group) in [(0, 1), (1, 2)] {
+            let (node, member) = (events.node(nth), Member::Server { group, server: 0 });
+            events.add(0, "test", 0, Cluster::Member { node, member });
+            events.log(0, nth, (Leader, 1), 0, &[], 0);
+        }
+        events.add(0, "test", 0, Cluster::Named { node: events.node(2), name: "mover".into() });
+        add_rpc(&mut events, 2 * SECOND, (2, 1), ("Install", request), Some("ok"));
+        let evidence = Evidence {
+            steps: vec![Step::new(SECOND, Vec::new(), "a move begins".to_owned())],
+            argument: Some("shard: 1".to_owned()),
+            receivers: [0, 1].map(|it| (SECOND, events.node(it))).to_vec(),
+            ..Evidence::default()
+        };
+        let mut story = texts(&explain(events, Run::default(), &evidence));
+        story.retain(|it| it.contains("no request"));
+        story
+    };
+    assert_eq!(story("{shard: 1}"), ["from here on, G1 is sent no request with `shard: 1`"]);
+    // This solution has another name for the field.
+    assert_eq!(story("{id: 1}"), [""; 0]);
+}
+
+#[test]
+fn a_write_shows_its_changed_retry_and_not_the_later_read_of_the_store() {
+    let story = |retry| {
+        let mut events = with_client();
+        events.add(0, "test", 0, Cluster::Named { node: events.node(2), name: "store".into() });
+        events.add(0, "test", 0, Operation::Clerk { clerk: 0, node: events.node(3) });
+        add_rpc(&mut events, 6100 * MS, (3, 0), ("Put", "{version: 1}"), None);
+        add_rpc(&mut events, 6200 * MS, (3, 1), ("Put", retry), Some("ok"));
+        add_rpc(&mut events, 6300 * MS, (3, 2), ("Get", "{config}"), Some("c"));
+        let (call, returned) = (6 * SECOND, Some(7 * SECOND));
+        let put = Op { op: "put".into(), key: "k".into(), call, returned, ..Op::default() };
+        let run = Run { ops: vec![put], marked: vec![0], ..Run::default() };
+        texts(&explain(events, run, &Evidence::default())).join("\n")
+    };
+    let changed = "Put {version: 2}; the reply is ok; its first attempt was a different request";
+    assert!(story("{version: 2}").contains(changed), "{}", story("{version: 2}"));
+    let same = story("{version: 1}");
+    assert!(same.contains("ok from server-0-1") && !same.contains("different"), "{same}");
+}
