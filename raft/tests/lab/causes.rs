@@ -56,10 +56,10 @@ pub fn conflict(index: u64, first: &Applied, second: &Applied, n: usize) -> Stri
              conflicts, or committed more than the request has checked (AppendEntries, 1 to 5)?",
         ),
         _ if new == old => "is an index shifted, or has the leader lost a part of its log (§5.3)?",
-        _ if new < first.in_term => {
+        _ if new < first.in_term => unless_explained(
             "has a leader committed an entry of an earlier term by counting copies (§5.4.2, Figure \
-             8)?"
-        }
+             8)?",
+        ),
         _ => unless_explained(
             "was the later leader elected without the entry (§5.4.1), did the entry have no \
              majority, or was it not saved?",

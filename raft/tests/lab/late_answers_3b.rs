@@ -50,8 +50,8 @@ fn round(f: &Fixture) -> Option<()> {
     labrt::sleep(ms(1500));
     assert!(
         f.peers.committed(index).0 == 0,
-        "S{a} has committed entry {index} without a majority: a late answer to a request of an \
-         earlier term must not count (Figure 2, Leaders)"
+        "S{a} has committed entry {index} without a majority: no acknowledgement of an earlier \
+         term may count, whether it is late or remembered (Figure 2, Leaders)"
     );
     Some(())
 }

@@ -60,6 +60,7 @@ impl fmt::Display for Call {
 pub struct Trail {
     /// The last call to a server of a group, and its method.
     pub asked: Option<(ServerName, &'static str)>,
+    pub asked_at: Duration,
     /// The last reply of such a server, other than `WrongLeader`.
     pub reply: Option<Reply>,
     /// The time of the last reply of the store.
@@ -207,7 +208,8 @@ impl Line {
         let instead = state.lock().redirected.iter().find(|it| it.group == server.group).copied();
         let server = instead.unwrap_or(server);
         if server != STORE_SERVER {
-            state.lock().trail.asked = Some((server, method));
+            let trail = &mut state.lock().trail;
+            (trail.asked, trail.asked_at) = (Some((server, method)), run_time());
         }
         let noted = Answer::from_fn(move |outcome| {
             match &outcome {

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use kvapi::{Clerk, Version};
 use shardkv::{Gid, ShardClerk, ShardId};
-use tester::TestOptions;
+use tester::{Findings, TestOptions, run_time};
 
 use crate::harness::{Sharded, group};
 use crate::line::{Line, STORE_SERVER};
 use crate::witness::WatchedClerk;
+use crate::witness::facts::{Facts, Work};
 
 /// The report and the story of a run that fails.
 fn failure(name: &str, body: impl Fn(&Sharded) + Send + Sync + 'static) -> String {
@@ -118,4 +119,49 @@ fn a_rejected_put_whose_value_shows_is_told_from_its_call() {
     });
     let steps = ["calls Put(k, version 0)", "G1 rejects the Put", "G1 answers", "version 1"];
     assert_in_order(&report, &steps);
+}
+
+#[test]
+fn a_false_done_is_told_with_the_controller_that_has_returned_it() {
+    let report = failure("false_done", |s| {
+        let ((loser, _), called) = (s.controller(), run_time());
+        let mut own = loser.query().unwrap();
+        own.join_balance(group(9)).unwrap();
+        assert!(s.join_groups(&s.sck, &[s.new_gid()]));
+        s.witness.check_done(&own, &loser.line, called);
+        tester::fatal!("the end");
+    });
+    let steps = ["controller 2 calls change_config_to", "another configuration 2 becomes current"];
+    assert_in_order(&report, &steps);
+}
+
+#[test]
+fn a_controller_that_is_stuck_at_the_store_is_not_said_to_wait_for_a_group() {
+    let report = failure("stuck_at_the_store", |s| {
+        assert!(s.join_groups(&s.sck, &[s.new_gid()]));
+        let waited = Duration::from_secs(10);
+        labrt::sleep(waited);
+        s.sck.query().unwrap();
+        let finding = Facts::default().stuck(&Work::Change(2), &s.sck.line, Duration::ZERO, waited);
+        Findings::of_run().fail(finding)
+    });
+    assert_in_order(&report, &["has not returned for 10 s; since ", "has called only the store"]);
+}
+
+#[test]
+fn a_group_with_the_servers_of_another_number_is_said_to_have_them() {
+    let report = failure("other_servers", |s| {
+        s.start_group_as(7, Gid::new(2));
+        let mut config = s.sck.query().unwrap();
+        let names = group(7).into_values().next().unwrap();
+        config.join_balance([(Gid::new(2), names)].into()).unwrap();
+        assert_eq!(s.sck.change_config_to(&config), Ok(shardkv::Change::Done));
+        let mut keys = (0..).map(|nth| format!("k{nth}"));
+        let key = keys.find(|key| config.gid_of(ShardId::of_key(key)).get() == 2).unwrap();
+        s.kv.cluster().exit_group(7);
+        s.start_group_as(7, Gid::new(2));
+        drop(s.kv.get(&s.kv.make_clerk(), &key));
+    });
+    assert_in_order(&report, &["G2 owns shard", "its servers are those named G7"]);
+    assert!(!report.contains("is sent no request"), "{report}");
 }

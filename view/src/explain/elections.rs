@@ -103,13 +103,26 @@ impl<'a> Draft<'a> {
         let requests = self.vote_requests(servers, lane, t);
         let Some(last) = requests.values().max_by_key(|call| call.sent) else { return };
         let mut senders: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for (&to, call) in &requests {
+        let mut unasked = Vec::new();
+        for &to in servers.iter().filter(|&&to| to != lane) {
+            // The last request to a server may belong to an earlier election.
+            let is_same =
+                |it: &&&Call| it.request_text == last.request_text || it.sent + SOON > last.sent;
+            let Some(call) = requests.get(&to).filter(is_same) else {
+                unasked.push(self.timeline.short(to));
+                continue;
+            };
             let reply = if is_answered_by(call, t) { self.reply(call) } else { "nothing".into() };
             senders.entry(reply).or_default().push(self.timeline.short(to));
         }
         let got = senders.iter().map(|(reply, from)| format!("{reply} from {}", from.join(", ")));
         let (request, got) = (self.timeline.request_of(last), got.collect::<Vec<_>>().join("; "));
-        self.add(weight, last.sent, lane, &format!("sends {request}, and gets {got}"));
+        let mut text = format!("sends {request}, and gets {got}");
+        // The other requests of an election that has just begun may still follow.
+        if !unasked.is_empty() && last.sent + SOON / 10 < t {
+            text += &format!("; it has not asked {}", unasked.join(", "));
+        }
+        self.add(weight, last.sent, lane, &text);
     }
 
     /// The end of a server's leadership, if that is its last change of role, and the message that

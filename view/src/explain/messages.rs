@@ -201,18 +201,31 @@ impl<'a> Draft<'a> {
         self.last_requests(weight, &calls, RECENT_REQUESTS)
     }
 
-    /// The last request of each client with a role that a step is about. A Get counts only if the
-    /// client has sent nothing else.
+    /// The last request of each client with a role that a step is about. Gets count only if the
+    /// client has sent nothing else, and then the last two different ones do.
     pub(super) fn ends_of_roles(&mut self) {
         let (timeline, calls) = (self.timeline, self.calls_of_roles(self.start()));
         let named = self.steps.iter().filter_map(|(_, it)| timeline.find_lane(it.nodes.first()?));
         for lane in named.collect::<BTreeSet<_>>() {
             let own = || calls.iter().filter(|call| call.from == lane as i64);
-            let change = own().rfind(|call| timeline.is_change(call));
-            let Some(last) = change.or(own().next_back()) else { continue };
-            if self.steps.iter().all(|(_, step)| step.call != Some(last.number)) {
-                let note = if change.is_none() { "; it has sent nothing but Gets" } else { "" };
-                self.exchange(Helpful, last, note);
+            if let Some(last) = own().rfind(|call| timeline.is_change(call)) {
+                let is_same =
+                    |it: &&&Call| (request(it), it.reply_text) == (request(last), last.reply_text);
+                let times = own().filter(is_same).count();
+                let note = format!("; this happens {times} times");
+                if times > 2 {
+                    self.steps.retain(|(_, step)| step.call != Some(last.number));
+                    self.exchange(Essential, last, &note);
+                } else if self.steps.iter().all(|(_, step)| step.call != Some(last.number)) {
+                    self.exchange(Helpful, last, "");
+                }
+                continue;
+            }
+            let answered = || own().filter(|call| call.end == End::Answered);
+            let Some(last) = answered().next_back().or(own().next_back()) else { continue };
+            self.exchange(Essential, last, "; it has sent nothing but Gets");
+            if let Some(other) = answered().rfind(|it| request(it) != request(last)) {
+                self.exchange(Background, other, "");
             }
         }
     }

@@ -190,6 +190,7 @@ impl Timeline {
             draft.violation(violation.lane, &violation.rule, violation.index);
         } else if !evidence.steps.is_empty() {
             draft.given(&evidence.steps, &lanes);
+            draft.attempts_of_steps(&evidence.steps);
             match &evidence.argument {
                 Some(argument) => {
                     draft.calls_with(argument);

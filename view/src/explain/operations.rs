@@ -12,6 +12,8 @@ const EARLIER: usize = 3;
 const STUCK: u64 = 2 * SECOND;
 /// The calls in a row to one server that are worth a remark.
 const ENOUGH: usize = 10;
+/// A history moves its time stamps by up to this many nanoseconds, so that no two are equal.
+const NUDGE: u64 = 100;
 
 impl<'a> Draft<'a> {
     /// The marked operations, and what had happened to the server that gave the last answer.
@@ -114,8 +116,6 @@ impl<'a> Draft<'a> {
     }
 
     fn calls_of(&self, op: &OpRow) -> impl DoubleEndedIterator<Item = &'a Call> + use<'a> {
-        // A history moves its time stamps by some nanoseconds, so that no two are equal.
-        const NUDGE: u64 = 100;
         let (lane, span) =
             (op.lane as i64, op.call.saturating_sub(NUDGE)..op.returned.unwrap_or(u64::MAX));
         self.timeline
@@ -134,6 +134,22 @@ impl<'a> Draft<'a> {
         let answered = || self.calls_of(op).filter(is_answered);
         let call = answered().rfind(|call| !is_to_store(call)).or(answered().next_back())?;
         Some((call, usize::try_from(call.to).ok()?))
+    }
+
+    /// For each of these steps that is the call of a clerk's write, the attempt of the write that
+    /// may have taken effect before the last one.
+    pub(super) fn attempts_of_steps(&mut self, steps: &[Step]) {
+        let timeline = self.timeline;
+        for step in steps {
+            let lane = step.nodes.first().and_then(|node| timeline.find_lane(node));
+            let is_called =
+                |op: &&OpRow| Some(op.lane) == lane && op.call.abs_diff(step.t) <= NUDGE;
+            if let Some(op) = timeline.ops.iter().rfind(is_called).filter(|op| op.write) {
+                let attempts: Vec<&Call> =
+                    self.calls_of(op).filter(|it| timeline.is_change(it)).collect();
+                self.earlier_attempt(Essential, &attempts, self.answered_by(op).map(|it| it.0));
+            }
+        }
     }
 
     /// An earlier attempt of a write, which may have taken effect.

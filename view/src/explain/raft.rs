@@ -141,8 +141,7 @@ impl Draft<'_> {
             let entry = held(it.lane, it.t).filter(|_| it.state.base.index < index);
             let Some(entry) = entry.filter(|entry| !committed.contains(entry)) else { continue };
             committed.push(entry);
-            commits
-                .extend(self.commit_of(servers, it, index).map(|(text, _)| (it.t, it.lane, text)));
+            commits.push(it);
         }
         let first_applied =
             timeline.applied.iter().find(|it| servers.contains(&it.0) && it.2 >= index);
@@ -182,7 +181,14 @@ impl Draft<'_> {
             self.add(weight, t, lane, &text);
         }
         // Last, because a follower may append and commit an entry in a single step.
-        commits.iter().for_each(|(t, lane, text)| self.add(Essential, *t, *lane, text));
+        for commit in commits {
+            // The entry may have had a majority, and have been committed by a later one without.
+            if !self.commit_without_majority(servers, commit)
+                && let Some((text, _)) = self.commit_of(servers, commit, index)
+            {
+                self.add(Essential, commit.t, commit.lane, &text);
+            }
+        }
         let elected = timeline.elections(servers, self.end).last().map(|leader| leader.t);
         let weight = if elected >= Some(self.start()) { Essential } else { Background };
         self.elections(servers, &[weight, Background]);

@@ -75,15 +75,18 @@ impl<'a> Draft<'a> {
     }
 
     /// The last commit of a leader and the message before it, if only a minority had the entry.
-    fn commit_without_majority(&mut self, servers: &[usize], leader: &'a State) {
+    /// Returns whether that is so.
+    pub(super) fn commit_without_majority(&mut self, servers: &[usize], leader: &'a State) -> bool {
         let (timeline, index) = (self.timeline, leader.state.commit);
         let commit = self.first_with(leader, |it| it.state.commit);
-        let Some((text, copies)) = self.commit_of(servers, commit, index) else { return };
-        if commit.state.role == Role::Leader && 2 * copies <= servers.len() {
+        let Some((text, copies)) = self.commit_of(servers, commit, index) else { return false };
+        let is_minority = commit.state.role == Role::Leader && 2 * copies <= servers.len();
+        if is_minority {
             self.last_message(Essential, leader.lane, commit.t, "");
             self.add(Essential, commit.t, leader.lane, &text);
             (self.group, self.index) = (timeline.group_of(leader.lane), Some(index));
         }
+        is_minority
     }
 
     /// The last request of a leader to a running server, if that was long ago. Returns whether
@@ -172,6 +175,7 @@ impl<'a> Draft<'a> {
         let (end, commit) = (since.state.last, since.state.commit);
         let text = format!("has a log up to {end} with commit index {commit}, and gets no further");
         self.add(Essential, since.t, since.lane, &text);
+        self.overtaken_snapshot(leader.lane, since.lane);
         let content = |it: &Call| (it.request_text, it.reply_text, it.end);
         let count = |call: &Call| calls.iter().filter(|it| content(it) == content(call)).count();
         // The log has not changed since, whatever this other reply has claimed.

@@ -4,7 +4,7 @@ use events::raft::Role;
 
 use super::Weight::Essential;
 use super::{Check, Draft, SECOND};
-use crate::timeline::{Mark, State};
+use crate::timeline::{Call, End, Mark, State};
 
 impl<'a> Draft<'a> {
     /// The first and the last snapshot of a server, with their sizes. Many snapshots grow for good
@@ -19,6 +19,23 @@ impl<'a> Draft<'a> {
                 let text = format!("{}, its {which}", timeline.texts.texts[text]);
                 self.add(Essential, t, lane, &text);
             }
+        }
+    }
+
+    /// The last snapshot that a leader has sent a follower, if the leader has taken a newer one
+    /// before the reply came.
+    pub(super) fn overtaken_snapshot(&mut self, leader: usize, follower: usize) {
+        let timeline = self.timeline;
+        let is_snapshot = |call: &&Call| {
+            call.end == End::Answered && timeline.methods.texts[call.method].contains("Snapshot")
+        };
+        let Some(call) = self.calls_between(leader, follower).rfind(is_snapshot) else { return };
+        let base_at = |t| Some(timeline.state_at(leader, t?)?.state.base.index);
+        if let (Some(sent), Some(now)) = (base_at(Some(call.sent)), base_at(call.ended))
+            && sent < now
+        {
+            let note = format!("; by then the sender's own snapshot ends at {now}");
+            self.exchange(Essential, call, &note);
         }
     }
 

@@ -8,7 +8,9 @@ use kvraft::versioned::Clerk;
 use labrpc::{Answer, ClientEnd, LinkFaults, Request, Transport};
 use labrt::Instant;
 use parking_lot::Mutex;
-use tester::{Client, ServerName, TestOptions, assert_eq, fatal, lab_test, run_time};
+use tester::{
+    Client, Finding, Findings, ServerName, TestOptions, assert_eq, fatal, lab_test, run_time,
+};
 
 use crate::harness::Servers;
 
@@ -28,6 +30,23 @@ fn time_out(clerk: &impl kvapi::Clerk, limit: Duration, check: impl Fn(&str, Dur
     timed("put_until", &|deadline| clerk.put_until(deadline, "k", "v", Version::ZERO));
 }
 
+/// Ends the run, because the method `name` has just returned after `took` instead of `limit`.
+fn fail_at_deadline(client: &Client, name: &str, limit: Duration, took: Duration) -> ! {
+    let (node, called) = (format!("client-{}", client.number()), run_time().saturating_sub(took));
+    let (limit_ms, took_ms) = (limit.as_millis(), took.as_millis());
+    let observed = format!(
+        "`{name}` was given {limit_ms} ms while no server replied, and returned after {took_ms} ms"
+    );
+    let call = format!("{node} calls `{name}` with a deadline in {limit_ms} ms");
+    let finding = Finding::new("a call returns at its deadline", observed).nodes([&node]);
+    let mut finding = finding.step(called, [&node], call);
+    if limit < took {
+        finding =
+            finding.step(called + limit, [&node], "the deadline passes, but the call goes on");
+    }
+    Findings::of_run().fail(finding)
+}
+
 /// Every reply takes ten seconds. Catches: a clerk that looks at its deadline only between RPCs.
 #[test]
 fn a_call_returns_at_its_deadline_4b() {
@@ -42,12 +61,7 @@ fn a_call_returns_at_its_deadline_4b() {
         for limit in [100, 1100].map(Duration::from_millis) {
             time_out(&clerk, limit, |name, took| {
                 if took.abs_diff(limit) > slack {
-                    fatal!(
-                        "a call returns at its deadline: `{name}` was given {} ms while no server \
-                         replied, and returned after {} ms",
-                        limit.as_millis(),
-                        took.as_millis()
-                    );
+                    fail_at_deadline(clerk.client(), name, limit, took);
                 }
             });
         }

@@ -95,8 +95,8 @@ fn a_candidate_leads_only_the_term_that_it_won_3a() {
                 scene.term(a) >= term || scene.term(b) >= term,
                 "S{candidate} leads T{term} without the votes of a majority: S{a} and S{b}, half \
                  of the group, have not reached that term (§5.2)\n\
-                 hint: are the votes counted and the role changed without releasing the lock in \
-                 between?"
+                 hint: is half of the group taken for a majority? Or is the lock released between \
+                 the count of the votes and the change of the role?"
             );
         });
         sim::set_pauses(None);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use shardkv::{ShardConfig, ShardId};
+use shardkv::{Gid, ShardConfig, ShardId};
 use tester::{Finding, ServerName, run_time};
 
 use super::keys::Seen;
@@ -91,6 +91,11 @@ impl Facts {
         groups.find(|(_, names)| names.contains(&name)).map_or(server.group, |(gid, _)| gid.get())
     }
 
+    /// The first server of a group in configuration `num`.
+    fn server_of(&self, num: u64, gid: u64) -> Option<ServerName> {
+        self.configs.get(&num)?.config.groups().get(&Gid::new(gid))?.first()?.parse().ok()
+    }
+
     /// The moves of a shard, the latest first. A change that is not yet current counts, too.
     pub fn moves(&self, shard: ShardId) -> Vec<Move> {
         let next = self.current().and_then(|now| self.proposed.get(&now.num().next().get()));
@@ -170,7 +175,11 @@ impl Facts {
         (num, from, to): Move,
     ) -> Finding {
         let what = format!("to move shard {shard} from G{from} to G{to}");
-        let text = format!("configuration {num} becomes current: G{to} owns shard {shard}");
+        let mut text = format!("configuration {num} becomes current: G{to} owns shard {shard}");
+        // A group that returns with other servers keeps its number, but their names have another.
+        if let Some(server) = self.server_of(num, to).filter(|it| it.group != to) {
+            text += &format!(", and its servers are those named G{}", server.group);
+        }
         self.with_current(self.with_beginning(finding, num, &what), num, text)
     }
 
@@ -181,9 +190,8 @@ impl Facts {
         let mut finding = self.with_handover(finding.calls_with("shard", shard), shard, moved);
         if let Some(proposed) = self.proposed.get(&num).filter(|_| self.configs.contains_key(&num))
         {
-            let groups = || self.configs.values().flat_map(|dated| dated.config.groups());
-            let server_of = |gid| groups().find(|(known, _)| known.get() == gid)?.1.first();
-            for server in [from, to].into_iter().filter_map(server_of) {
+            let owners = [self.server_of(num - 1, from), self.server_of(num, to)];
+            for server in owners.into_iter().flatten() {
                 finding = finding.expects_call(proposed.since, server);
             }
         }

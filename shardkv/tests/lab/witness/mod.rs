@@ -15,7 +15,7 @@
 //! In the tests of the course, a broken rule only leads the report of a run that fails anyway. In
 //! the module `extra`, it ends the run.
 
-mod facts;
+pub mod facts;
 mod keys;
 mod store;
 mod stuck;
@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 use shardkv::{Connect, Gid, ShardConfig, ShardController};
 use tester::{Finding, Findings, run_time};
 
-use crate::line::{Line, STORE_SERVER};
+use crate::line::{Line, STORE_SERVER, node_of};
 use facts::{Dated, Facts, Function, Work};
 use keys::Key;
 pub use watched::{Controller, WatchedClerk};
@@ -238,7 +238,7 @@ impl Witness {
     }
 
     /// Checks that a configuration is current, or has been.
-    fn check_done(&self, new: &ShardConfig) {
+    pub fn check_done(&self, new: &ShardConfig, line: &Line, called: Duration) {
         let Some(current) = self.look() else { return };
         let (num, state) = (new.num(), self.state.lock());
         let other = state.facts.configs.get(&num.get()).filter(|known| known.config != *new);
@@ -254,7 +254,11 @@ impl Witness {
         };
         let observed = format!("change_config_to returned Done for configuration {num}, but {but}");
         let finding = state.facts.finding("Done means current", observed, None);
-        let finding = state.facts.with_change(finding, num.get());
+        let controller = node_of(line.number());
+        let call = format!("{controller} calls {}", Work::Change(num.get()));
+        let finding = finding.nodes([&controller]).step(called, [&controller], call);
+        let text = format!("another configuration {num} becomes current");
+        let finding = state.facts.with_current(finding, num.get(), text);
         drop(state);
         self.report(Some(finding.nodes([STORE_SERVER])));
     }

@@ -151,6 +151,9 @@ fn is_recent(time: Duration) -> bool {
 
 fn last_call(trail: Trail) -> String {
     let Some((server, method)) = trail.asked else { return "it has called no group".to_owned() };
+    if !is_recent(trail.asked_at) && trail.read_store.is_some_and(is_recent) {
+        return format!("since {} it has called only the store", seconds(trail.asked_at));
+    }
     let answer = match trail.reply.map(|reply| reply.error) {
         Some(Some(error)) => format!("answers {error}"),
         Some(None) => "replies".to_owned(),

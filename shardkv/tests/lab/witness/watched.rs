@@ -145,10 +145,10 @@ impl Controller {
             state.facts.proposers.insert(num, (self.line.number(), run_time()));
         }
         drop(state);
-        let call = || self.controller.change_config_to(new);
+        let (call, called) = (|| self.controller.change_config_to(new), run_time());
         let change = self.witness.wait(&self.line, Work::Change(num), call)?;
         if change == Change::Done {
-            self.witness.check_done(new);
+            self.witness.check_done(new, &self.line, called);
         }
         Ok(change)
     }

@@ -97,3 +97,46 @@ fn a_write_shows_its_changed_retry_and_not_the_later_read_of_the_store() {
     let same = story("{version: 1}");
     assert!(same.contains("ok from server-0-1") && !same.contains("different"), "{same}");
 }
+
+#[test]
+fn a_lost_entry_that_was_committed_with_a_later_one_shows_the_copies_of_that_one() {
+    let mut events = synthetic::Run::new(3);
+    events.log(SECOND, 1, (Follower, 3), 0, &[1], 0);
+    events.log(SECOND, 2, (Follower, 3), 0, &[2], 0);
+    events.log(SECOND, 0, (Leader, 3), 0, &[1, 3], 0);
+    events.log(2 * SECOND, 0, (Leader, 3), 0, &[1, 3], 2);
+    events.log(10 * SECOND, 2, (Leader, 4), 0, &[2], 0);
+    assert_has(
+        &texts(&violation(events, 2, "leader completeness", Some(1))),
+        "S0 commits entry 2 of T3 as leader in T3, when 1 of 3 servers have it (S0)",
+    );
+}
+
+/// The story of a check whose only step is at the client, at second 1.
+fn story_of_client(events: synthetic::Run, run: Run) -> String {
+    let steps = vec![Step::new(SECOND, vec![events.node(3)], "it begins".to_owned())];
+    texts(&explain(events, run, &Evidence { steps, ..Evidence::default() })).join("\n")
+}
+
+#[test]
+fn a_step_at_the_call_of_a_write_brings_its_first_attempt() {
+    let mut events = with_client();
+    events.add(0, "test", 0, Operation::Clerk { clerk: 0, node: events.node(3) });
+    add_rpc(&mut events, 2 * SECOND, (3, 0), ("Put", "{k}"), Some("WrongGroup"));
+    add_rpc(&mut events, 3 * SECOND, (3, 1), ("Put", "{k}"), Some("Version"));
+    let put = Op { op: "put".into(), call: SECOND, returned: Some(4 * SECOND), ..Op::default() };
+    let story = story_of_client(events, Run { ops: vec![put], ..Run::default() });
+    assert!(story.contains("the reply is WrongGroup; the request is sent again"), "{story}");
+}
+
+#[test]
+fn a_controller_that_repeats_a_request_shows_how_often() {
+    let mut events = with_client();
+    events.add(0, "test", 0, Cluster::Named { node: events.node(3), name: "boss".into() });
+    for t in 2..6 {
+        add_rpc(&mut events, t * SECOND, (3, 0), ("Put", "{k}"), Some("Version"));
+        add_rpc(&mut events, t * SECOND + 9 * MS, (3, 0), ("Get", "{k}"), Some("v"));
+    }
+    let story = story_of_client(events, Run::default());
+    assert!(story.contains("the reply is Version; this happens 4 times"), "{story}");
+}

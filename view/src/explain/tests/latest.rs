@@ -221,7 +221,8 @@ fn a_controller_is_named_by_its_role_and_shows_its_changes_or_else_its_last_get(
     let with_put = story("Put");
     assert_eq!((with_put.len(), &*with_put[0]), (3, "boss calls client-01"));
     assert!(with_put[1].ends_with("éé … version: 7}; the reply is ok"), "{with_put:#?}");
-    assert!(story("Get")[1].ends_with("Get {j}; the reply is ok; it has sent nothing but Gets"));
+    assert!(story("Get")[1].contains("Get {key: k, "));
+    assert!(story("Get")[2].ends_with("Get {j}; the reply is ok; it has sent nothing but Gets"));
 }
 
 #[test]
@@ -352,4 +353,30 @@ fn a_shortened_message_keeps_its_brackets_balanced() {
     assert!(short.ends_with(" …}], commit: 123456789012345}"), "{short}");
     let count = |brackets: [char; 2]| short.matches(brackets).count();
     assert_eq!(count(['{', '[']), count(['}', ']']), "{short}");
+}
+
+#[test]
+fn a_vote_of_an_earlier_election_is_not_counted_for_the_last_one() {
+    let mut events = synthetic::Run::new(3);
+    add_rpc(&mut events, 2 * SECOND, (0, 2), ("RequestVote", "T1"), Some("yes"));
+    events.log(9 * SECOND, 0, (Candidate, 2), 0, &[], 0);
+    add_rpc(&mut events, 9 * SECOND, (0, 1), ("RequestVote", "T2"), None);
+    let step = "S0 sends RequestVote T2, and gets nothing from S1; it has not asked S2";
+    assert_has(&story(events, ""), step);
+}
+
+#[test]
+fn a_stuck_follower_shows_a_snapshot_that_was_outdated_before_its_reply() {
+    let story = |taken| {
+        let mut events = synthetic::Run::new(2);
+        events.log(SECOND, 0, (Leader, 1), 2, &[1, 1, 1], 5);
+        add_rpc(&mut events, 2 * SECOND, (0, 1), ("InstallSnapshot", "2"), Some("ok"));
+        events.log(2001 * MS, 1, (Follower, 1), 2, &[], 2);
+        events.log(taken, 0, (Leader, 1), 4, &[1], 5);
+        add_rpc(&mut events, 9 * SECOND, (0, 1), ("AppendEntries", "[5]"), Some("no"));
+        story(events, "").join("\n")
+    };
+    let step = "InstallSnapshot 2; the reply is ok; by then the sender's own snapshot ends at 4";
+    assert!(story(2001 * MS).contains(step), "{}", story(2001 * MS));
+    assert!(!story(3 * SECOND).contains("by then"));
 }
