@@ -64,7 +64,8 @@ impl SavedLog {
             let detail = format!(
                 "{server}: in T{term} the saved state shrinks from {most} to {bytes} bytes, and \
                  there is no snapshot: a log loses only entries that conflict with the leader's \
-                 (AppendEntries, 3) or that a saved snapshot includes (§7)"
+                 (AppendEntries, 3) or that a saved snapshot includes (§7), and an older state \
+                 must not overwrite a newer one"
             );
             labrt::sim::broken("log matching", &detail);
         }

@@ -318,20 +318,21 @@ fn a_panicking_task_stops_the_run() {
 /// The log of a server that has saved a snapshot does not begin at index 1.
 #[test]
 fn an_index_out_of_range_after_a_snapshot_is_explained() {
-    let message_of = |snapshot: Option<Vec<u8>>| {
+    let message_of = |snapshot: Option<Vec<u8>>, base: usize| {
         let failure = failure_of(Config::new(1), move || {
             let task = Node::new("server-3").spawn("applier", move || {
                 Persister::new().save(vec![1], snapshot.clone()).expect("a sound disk");
                 let log = snapshot.unwrap_or_default();
-                log[log.len()]
+                log[log.len() - base]
             });
             let _ = task.join();
         });
         failure.message
     };
-    let hint = "; server-3 has saved a snapshot\nhint: does the index lie before the end";
-    assert!(message_of(Some(vec![5])).contains(hint));
-    assert!(!message_of(None).contains(hint));
+    let hint = "; server-3 has saved a snapshot\nhint: ";
+    assert!(message_of(Some(vec![5]), 0).contains(&format!("{hint}is the snapshot's index")));
+    assert!(message_of(Some(vec![5]), 2).contains(&format!("{hint}does the index lie before")));
+    assert!(!message_of(None, 0).contains(hint));
 }
 
 #[test]

@@ -57,20 +57,23 @@ impl World {
     /// The message of a panic. If an index does not fit, and the server has saved a snapshot, the
     /// first line says so: its log no longer begins at index 1.
     fn explained(&self, message: String) -> String {
-        const QUESTION: &str = "does the index lie before the end of the snapshot (§7)?";
-        const OF_INDEXES: [&str; 4] = [
-            "attempt to subtract",
-            "out of bounds",
-            "out of range for slice",
-            "slice index starts",
+        const TOO_LOW: &str = "does the index lie before the end of the snapshot (§7)?";
+        const TOO_HIGH: &str = "is the snapshot's index subtracted, and does the log keep the \
+                                entries after the snapshot (§7)?";
+        const HINTS: [(&str, &str); 4] = [
+            ("attempt to subtract", TOO_LOW),
+            ("slice index starts", TOO_LOW),
+            ("out of bounds", TOO_HIGH),
+            ("out of range for slice", TOO_HIGH),
         ];
         let node = self.tasks.running_task().map_or(self.callback_panicked, |task| task.node);
         let (first, rest) = message.split_at(message.find('\n').unwrap_or(message.len()));
-        if !self.nodes.has_snapshot(node) || !OF_INDEXES.iter().any(|part| first.contains(part)) {
+        let hint = HINTS.iter().find(|(part, _)| first.contains(part));
+        let Some((_, hint)) = hint.filter(|_| self.nodes.has_snapshot(node)) else {
             return message;
-        }
+        };
         let name = self.nodes.name(node);
-        format!("{first}; {name} has saved a snapshot\nhint: {QUESTION}{rest}")
+        format!("{first}; {name} has saved a snapshot\nhint: {hint}{rest}")
     }
 
     pub(in crate::sim) fn new_failure(

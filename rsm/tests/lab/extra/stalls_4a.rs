@@ -42,7 +42,8 @@ impl Callers {
         within(self.stall + SOON, || waiting().is_none());
         let Some(nth) = waiting() else { return };
         let server = self.server;
-        let executed = match f.witness.is_executed(self.tasks[nth].0) {
+        let is_executed = f.witness.is_executed(self.tasks[nth].0);
+        let executed = match is_executed {
             true => format!(", and S{server} has executed its request"),
             false => String::new(),
         };
@@ -54,9 +55,12 @@ impl Callers {
             format!("`submit` at S{server} still waits after {event}{executed}{stalled}");
         let finding =
             Finding::new("every caller returns", observed).nodes([f.group().server_name(server)]);
-        let hint = (nth > 0).then_some(
-            "can the caller miss its reply, or a change of the term, during that stall?",
-        );
+        let hint = (nth > 0).then_some(match is_executed {
+            true => "can the caller miss its reply during that stall?",
+            false => {
+                "does a waiting caller notice a change of the term, even one during that stall?"
+            }
+        });
         let finding = hint.into_iter().fold(finding, Finding::hint);
         Findings::of_run().fail(f.witness.with_request(finding, self.tasks[nth].0));
     }
