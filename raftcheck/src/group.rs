@@ -261,13 +261,21 @@ impl Group {
 
     /// Records that a server in the term `now` has committed the entry of `term` at `index`.
     pub(crate) fn commits(&mut self, index: u64, term: u64, now: u64) -> Checked {
+        self.commits_as("commits an entry", index, term, now)
+    }
+
+    /// Like [`commits`](Self::commits), for the last entry of the server's snapshot.
+    pub(crate) fn ends_snapshot(&mut self, index: u64, term: u64, now: u64) -> Checked {
+        self.commits_as("has a snapshot that claims to end with an entry", index, term, now)
+    }
+
+    fn commits_as(&mut self, what: &str, index: u64, term: u64, now: u64) -> Checked {
         let Some(slot) = self.slot(index) else { return Ok(()) };
         slot.committed_in = Some(slot.committed_in.map_or(now, |since| since.min(now)));
         let known = *slot.committed.get_or_insert(term);
         if known != term {
-            let detail = format!(
-                "commits an entry of T{term} at {index}, where one of T{known} is committed"
-            );
+            let detail =
+                format!("{what} of T{term} at {index}, where one of T{known} is committed");
             return breach_at("state machine safety", index, detail);
         }
         Ok(())
@@ -313,7 +321,8 @@ impl Group {
             && term > since
         {
             let detail = format!(
-                "leads T{term} without the entry committed at {index} in T{known}; has T{of} there"
+                "leads T{term} without the entry committed at {index} in T{known}; its own entry \
+                 at that index is of T{of}"
             );
             return breach_at("leader completeness", index, detail);
         }

@@ -621,8 +621,12 @@ impl Shown {
             return breach_at("commit rule", commit, detail);
         }
         for index in (known + 1).max(state.first_index().saturating_sub(1))..=commit {
-            if let Some(term) = state.term_at(index) {
-                group.commits(index, term, state.term())?;
+            match state.term_at(index) {
+                Some(term) if index < state.first_index() => {
+                    group.ends_snapshot(index, term, state.term())?
+                }
+                Some(term) => group.commits(index, term, state.term())?,
+                None => {}
             }
         }
         group.committed_up_to(commit);

@@ -67,6 +67,7 @@ impl SavedLog {
                  (AppendEntries, 3) or that a saved snapshot includes (§7), and an older state \
                  must not overwrite a newer one"
             );
+            runner::current().fails_in(runner::Check::SavedLog);
             labrt::sim::broken("log matching", &detail);
         }
     }

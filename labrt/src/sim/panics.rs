@@ -149,7 +149,8 @@ fn own_frames(backtrace: &str) -> String {
             if place.contains("labrt/src/sim/executor.rs") {
                 break; // the bottom of the task
             }
-            if !FOREIGN.iter().any(|part| place.contains(part)) {
+            // With debug symbols for the C library, its frames have places, too.
+            if place.contains(".rs:") && !FOREIGN.iter().any(|part| place.contains(part)) {
                 frames.push(format!("at {place}, in {name}"));
             }
         } else if let Some((_, frame)) = line.split_once(": ") {
@@ -170,6 +171,7 @@ mod tests {
                          at /labs/labrt/src/sim/executor.rs:146:13\n  3: start_thread\n      at \
                          ./nptl/pthread_create.c:442:8";
         assert_eq!(own_frames(backtrace), "at ./src/raft.rs:43:9, in raft::Raft::start");
+        assert_eq!(own_frames("  3: start_thread\n      at ./nptl/pthread_create.c:442:8"), "");
     }
 
     #[test]

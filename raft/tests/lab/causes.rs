@@ -68,8 +68,8 @@ pub fn conflict(index: u64, first: &Applied, second: &Applied, n: usize) -> Stri
     let hint = if hint.is_empty() { String::new() } else { format!("\nhint: {hint}") };
     let copies = first.copies.map(|copies| format!(", when {copies} of {n} servers had saved it"));
     format!(
-        "S{} applies another command at {index} (of T{new}) than S{} did (of T{old}) in \
-         T{}{}{hint}",
+        "S{} applies another command at {index}, an entry of T{new}; S{} has applied an entry of \
+         T{old} there in T{}{}{hint}",
         second.by,
         first.by,
         first.in_term,

@@ -17,8 +17,7 @@ fn initial_election_3a() {
         let second = f.term();
         assert!(
             second < first + 3,
-            "{} elections in 2 s, though nobody was cut off\nhint: does the leader send \
-             heartbeats?",
+            "{} elections in 2 s, though nobody was cut off",
             second - first
         );
         if first != second {

@@ -20,7 +20,8 @@ fn snapshot_4c() {
         }
         assert!(
             longest >= MAX_RAFT_STATE / 5,
-            "the log may have {MAX_RAFT_STATE} bytes, and never had more than {longest}\n\
+            "snapshots come too early: the limit is {MAX_RAFT_STATE} bytes, but the log never had \
+             more than {longest}\n\
              hint: is there a snapshot after each command?"
         );
         f.check_counter(f.expected(100), 3);

@@ -169,8 +169,8 @@ impl Life {
             // All requests of the snapshot are missing, so the first of them explains nothing.
             Step::Start { has_snapshot: true } if skips => {
                 let text = format!(
-                    "S{server} starts with a snapshot on its disk, and has not called `restore` \
-                     by the last step"
+                    "S{server} starts with a snapshot on its disk, but has not called `restore` \
+                     since"
                 );
                 finding.step(self.started, [self.node.name()], text)
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvapi::{Clerk as _, Version};
+use kvapi::{Clerk as _, Error, Version};
 use labrt::channel::{self, RecvTimeoutError};
 use shardkv::group::{Options, ShardServer};
 use shardkv::{Change, Gid, Groups, ShardConfig, ShardId};
@@ -317,15 +317,21 @@ impl Sharded {
     /// values.
     pub fn check_shutdown_sharding(&self, down: u64, spread: &Spread) {
         const QUIET: Duration = Duration::from_secs(2);
+        /// The waiting Gets are ignored once the group is back. Without a deadline, dozens of
+        /// clerks would retry a lost shard for the rest of the run, each time with a log entry.
+        const PATIENCE: Duration = Duration::from_secs(5);
         self.shutdown(down);
         let (done, finished) = channel::unbounded();
         for (key, value) in spread.keys.iter().cloned().zip(spread.values.iter().cloned()) {
             let (kv, done) = (self.kv.clone(), done.clone());
             tester::spawn(move || {
                 let ck = kv.make_clerk();
-                let got = ck.get(&key).map(|(value, _)| value);
+                let begun = labrt::now();
+                let got = ck.get_until(begun + PATIENCE, &key).map(|(value, _)| value);
                 let is_right = got.as_ref() == Ok(&value);
-                let _ = done.send(is_right.then_some(()).ok_or((key, got)));
+                if got != Err(Error::TimedOut) || begun.elapsed() < QUIET {
+                    let _ = done.send(is_right.then_some(()).ok_or((key, got)));
+                }
                 kv.delete_clerk(&ck);
             });
         }

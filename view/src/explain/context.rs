@@ -7,7 +7,7 @@ use super::{Draft, SECOND, Weight};
 use crate::timeline::{Mark, State};
 
 /// In nanoseconds.
-const RIGHT_BEFORE: u64 = SECOND / 1000;
+pub(super) const RIGHT_BEFORE: u64 = SECOND / 1000;
 
 impl Draft<'_> {
     /// The latest events that concern these lanes. `has_waited`: a clerk got no answer.
@@ -17,6 +17,9 @@ impl Draft<'_> {
         match self.last_operation(has_waited) {
             Some(servers) => lanes.extend(servers),
             None => lanes.extend(self.requests_before_the_check()),
+        }
+        if named.is_empty() {
+            self.requests_of_client(&[], 0);
         }
         lanes.extend(self.changes_by_roles(Essential, self.end.saturating_sub(SECOND), named));
         let failed = self.run.failure.as_ref().and_then(|it| timeline.find_lane(&it.node));

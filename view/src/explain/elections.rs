@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use events::raft::{self, Role};
 
-use super::Weight::Essential;
+use super::Weight::{Essential, Helpful};
 use super::servers::duration;
 use super::{Draft, SECOND, Weight};
 use crate::timeline::{Call, End, State};
@@ -24,8 +24,8 @@ impl<'a> Draft<'a> {
         if lacks_majority {
             self.votes(Essential, servers, elected.lane, elected.t);
         }
-        if let Some(began) = requests.values().map(|call| call.sent).min().filter(|_| is_named) {
-            self.early_election(elected.lane, began);
+        if let Some(began) = requests.values().map(|call| call.sent).min() {
+            self.early_election(elected.lane, began, is_named);
         }
         if lacks_majority || is_named {
             self.election(Essential, elected);
@@ -33,14 +33,15 @@ impl<'a> Draft<'a> {
     }
 
     /// A recent election that a server has started at time `t`, right after a request that should
-    /// have reset its timer.
-    fn early_election(&mut self, lane: usize, t: u64) {
+    /// have reset its timer. If the failure does not name the server, it is less likely to matter.
+    fn early_election(&mut self, lane: usize, t: u64, is_named: bool) {
+        let weight = if is_named { Essential } else { Helpful };
         let Some(heard) = self.timeline.last_received(lane, t, "") else { return };
         let resets = heard.call.to == lane as i64 && self.should_reset_timer(heard.call, lane);
         if resets && heard.t + SOON > t && t + SECOND > self.end {
-            self.last_message(Essential, lane, t, "");
+            self.last_message(weight, lane, t, "");
             let text = format!("starts an election {} ms later", (t - heard.t) / 1_000_000);
-            self.add(Essential, t, lane, &text);
+            self.add(weight, t, lane, &text);
         }
     }
 
@@ -90,6 +91,22 @@ impl<'a> Draft<'a> {
         self.exchange(Essential, call, &note);
     }
 
+    /// The requests of two leaders of one term to a server that has sent both the same reply. A
+    /// learner's Raft does not show its vote, so its replies have to tell.
+    pub(super) fn shared_voter(&mut self, servers: &[usize], first: &State, second: &State) {
+        let [earlier, later] = [first, second].map(|leader| {
+            let mut requests = self.vote_requests(servers, leader.lane, leader.t);
+            requests.retain(|_, call| is_answered_by(call, leader.t));
+            requests
+        });
+        let pairs = earlier.iter().filter_map(|(voter, call)| Some((*call, *later.get(voter)?)));
+        let same = pairs.filter(|(one, other)| one.reply_text == other.reply_text);
+        if let Some((one, other)) = same.max_by_key(|(_, other)| other.ended) {
+            self.exchange(Essential, one, "");
+            self.exchange(Essential, other, ", as it was for the first leader");
+        }
+    }
+
     /// By receiver, the last request for a vote that a server has sent up to time `t`.
     fn vote_requests(&self, servers: &[usize], lane: usize, t: u64) -> BTreeMap<usize, &'a Call> {
         let is_request =
@@ -131,16 +148,34 @@ impl<'a> Draft<'a> {
         let (timeline, changed) = (self.timeline, self.first_with(now, |it| it.state.role));
         let before = changed.t.checked_sub(1).and_then(|t| timeline.state_at(now.lane, t));
         let Some(before) = before.filter(|it| it.state.role == Role::Leader) else { return };
-        if self.last_start(now.lane) > before.t {
+        // A server that has followed other leaders since has left this leadership behind.
+        if self.last_start(now.lane) > before.t || changed.state.term < now.state.term {
             return;
         }
         let heard = timeline.last_received(now.lane, changed.t, "");
         if heard.is_some_and(|it| it.t + SOON / 10 > changed.t) {
             self.last_message(Essential, now.lane, changed.t, "");
         }
-        let (led, role, term) = (before.state.term, changed.state.role.word(), changed.state.term);
-        let text = format!("stops leading T{led}, and is a {role} in T{term}");
-        self.add(Essential, changed.t, now.lane, &text);
+        self.add(Essential, changed.t, now.lane, &stepping_down(before, changed));
+    }
+
+    /// The moment at which a server has lost the leadership that it had at time `since`.
+    pub(super) fn end_of_leadership(&mut self, lane: usize, since: u64) {
+        let timeline = self.timeline;
+        let led = timeline.state_at(lane, since).filter(|it| it.state.role == Role::Leader);
+        let Some(led) = led.filter(|it| self.last_start(lane) <= it.t) else { return };
+        let mut later = timeline.states_until(self.end).iter().filter(|it| it.t > since);
+        let Some(changed) = later.find(|it| it.lane == lane && it.state.role != Role::Leader)
+        else {
+            return;
+        };
+        let before = timeline.state_at(lane, changed.t - 1).unwrap_or(led);
+        let mut text = stepping_down(before, changed);
+        let (first, last) = (before.state.commit + 1, before.state.last.index);
+        if before.has_indexes && first <= last {
+            text += &format!("; it has not committed its entries from {first} to {last}");
+        }
+        self.add(Helpful, changed.t, lane, &text);
     }
 
     /// A candidate that has stayed in its term for too long, or a follower that has stayed one
@@ -179,4 +214,9 @@ impl<'a> Draft<'a> {
 
 fn is_answered_by(call: &Call, t: u64) -> bool {
     call.end == End::Answered && call.ended.is_some_and(|ended| ended <= t)
+}
+
+fn stepping_down(leader: &State, next: &State) -> String {
+    let (led, role, term) = (leader.state.term, next.state.role.word(), next.state.term);
+    format!("stops leading T{led}, and is a {role} in T{term}")
 }

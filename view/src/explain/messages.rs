@@ -14,7 +14,7 @@ const LATE: u64 = SECOND / 10;
 /// Other steps may fall into a call that takes this long, so the time of its reply is given.
 const SLOW: u64 = SECOND / 200;
 /// A check that fails within this time after a reply is about that reply. In nanoseconds.
-const INSTANT: u64 = 1000;
+pub(super) const INSTANT: u64 = 1000;
 /// The number of requests of controllers that are proposed as steps.
 const RECENT_REQUESTS: usize = 3;
 
@@ -156,11 +156,14 @@ impl<'a> Draft<'a> {
         let last: BTreeMap<usize, &Call> = last.collect();
         let mut last: Vec<&Call> = last.into_values().collect();
         last.sort_by_key(|call| call.sent);
-        let mover = last.first().map(|call| call.from);
+        let [mover, last_sender] = [last.first(), last.last()].map(|it| Some(it?.from));
         for (nth, call) in last.into_iter().enumerate() {
             // The first calls of a move carry its data, and the later ones only clean up. A call of
             // another sender is a duplicate or belongs to a rival, so it may well be the cause.
             let weight = if nth < 2 || Some(call.from) != mover { Helpful } else { Background };
+            // If another sender has taken over, this is how far the first one had got.
+            let is_last_of_mover = nth == 0 && last_sender != mover;
+            let weight = if is_last_of_mover { Essential } else { weight };
             let is_original = |it: &&Call| {
                 (it.method, it.request_text) == (call.method, call.request_text)
                     && it.sent < call.sent
@@ -243,6 +246,33 @@ impl<'a> Draft<'a> {
         let Some(checked) = checked else { return Vec::new() };
         let calls = timeline.calls.iter().filter(|it| it.from == checked.from && it.sent <= end);
         self.last_requests(Essential, &calls.collect::<Vec<_>>(), 2)
+    }
+
+    /// The requests of a client that no step shows yet: the last one, and how many there were. The
+    /// client is among `lanes`, or else it is the only one in the run.
+    pub(super) fn requests_of_client(&mut self, lanes: &[usize], since: u64) {
+        let timeline = self.timeline;
+        let is_client = |lane: &usize| {
+            timeline.group_of(*lane).is_none()
+                && !timeline.members.has_role(&timeline.lanes.texts[*lane])
+        };
+        let callers = timeline.calls.iter().filter_map(|it| usize::try_from(it.from).ok());
+        let mut clients: BTreeSet<usize> = callers.filter(is_client).collect();
+        if !lanes.is_empty() {
+            clients.retain(|lane| lanes.contains(lane));
+        }
+        let Some(&client) = clients.first().filter(|_| clients.len() == 1) else { return };
+        let own = timeline.calls.iter().filter(|it| it.from == client as i64);
+        let calls: Vec<&Call> = own.filter(|it| (since..=self.end).contains(&it.sent)).collect();
+        let is_told = |call: &&Call| self.steps.iter().any(|it| it.1.call == Some(call.number));
+        let Some(last) = calls.last().filter(|_| !calls.iter().any(is_told)) else { return };
+        let attempts = calls.iter().rev().take_while(|it| request(it) == request(last));
+        let (count, first) = (attempts.clone().count(), attempts.last().unwrap_or(last));
+        let note = match count {
+            1 => "; it sends nothing after this".to_owned(),
+            _ => format!("; it makes {count} attempts, the last at {}", seconds(last.sent)),
+        };
+        self.exchange(Helpful, first, &note);
     }
 
     /// The last `count` different requests among `calls`, each with its attempts.

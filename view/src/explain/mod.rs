@@ -28,6 +28,7 @@ mod tests;
 use serde::{Deserialize, Serialize};
 
 pub use self::clues::{in_vain, last_message, longest_wait};
+use self::messages::INSTANT;
 use crate::Run;
 use crate::columns::one_line;
 use crate::timeline::{Call, Timeline};
@@ -112,6 +113,8 @@ pub enum Check {
     Linearizability,
     /// A snapshot is larger than the test allows.
     SnapshotSize,
+    /// A server's saved log has become shorter.
+    SavedLog,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -199,6 +202,9 @@ impl Timeline {
                 None => {
                     draft.changes_by_roles(Weight::Helpful, draft.start(), &lanes);
                     draft.ends_of_roles();
+                    if !lanes.is_empty() {
+                        draft.requests_of_client(&lanes, draft.start().saturating_sub(INSTANT));
+                    }
                 }
             }
         } else if rule.is_none() && self.ops.iter().any(|op| op.marked) {
@@ -323,15 +329,25 @@ impl Draft<'_> {
         let since = steps.first().map_or(self.end, |first| first.t);
         for &lane in lanes {
             self.recovery(Weight::Helpful, lane, since);
+            self.end_of_leadership(lane, since);
             self.overwritten(lane, since);
             self.outage(lane);
         }
         for group in self.timeline.groups_of(lanes.iter().copied()) {
-            let elections = self.timeline.elections(&self.timeline.servers_of(group), self.end);
+            let servers = self.timeline.servers_of(group);
+            // A test may speed up clocks, so only a flood between the named servers counts.
+            if let Some(leader) = self.timeline.leader_at(&servers, self.end)
+                && lanes.contains(&leader.lane)
+                && self.beginning_of(leader).t <= since
+            {
+                self.flood(lanes, leader.lane);
+            }
+            let elections = self.timeline.elections(&servers, self.end);
             let recent = elections.into_iter().rev().take(2).filter(|it| it.t > since);
             recent.for_each(|elected| self.election(Weight::Background, elected));
         }
         steps.into_iter().for_each(|step| self.propose(Weight::Essential, step));
+        self.last_request_between(lanes, since);
     }
 
     fn finish(mut self, last: Step) -> Option<Story> {

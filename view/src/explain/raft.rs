@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use events::raft::Role;
 
-use super::Draft;
 use super::Weight::{Background, Essential, Helpful};
+use super::context::RIGHT_BEFORE;
+use super::{Check, Draft};
 use crate::timeline::{Mark, State};
 
 /// At one moment, what one server has at an index: the number of an entry, or none.
@@ -32,7 +33,8 @@ impl Draft<'_> {
         match rule {
             "leader completeness" => self.deciding_vote(&servers, lane, self.end),
             // Replies to heartbeats follow an election immediately, but only votes have decided it.
-            _ => self.last_message(Helpful, lane, self.end, if is_election { "Vote" } else { "" }),
+            _ if is_election => self.last_message(Helpful, lane, self.end, "Vote"),
+            _ => self.trigger(lane),
         }
         match index {
             Some(index) => self.entry(&servers, lane, index),
@@ -65,6 +67,14 @@ impl Draft<'_> {
             (None, _) => format!("{name} violates the rule \"{rule}\""),
         };
         self.last = Some(self.step(self.end, &[lane], text));
+    }
+
+    /// The last message before a violation. A request that has arrived right before is its cause.
+    fn trigger(&mut self, lane: usize) {
+        let heard = self.timeline.last_received(lane, self.end, "");
+        let is_cause =
+            heard.is_some_and(|it| it.call.to == lane as i64 && it.t + RIGHT_BEFORE >= self.end);
+        self.last_message(if is_cause { Essential } else { Helpful }, lane, self.end, "");
     }
 
     /// The last snapshot of a server, if it has taken it itself since the story began, and if it
@@ -113,10 +123,11 @@ impl Draft<'_> {
                 self.add(Essential, *t, voter, &format!("votes for S{vote} in T{term}"));
             }
         }
-        for leader in timeline.elections(servers, self.end) {
-            if leader.state.term == term {
-                self.election(Essential, leader);
-            }
+        let mut leaders = timeline.elections(servers, self.end);
+        leaders.retain(|leader| leader.state.term == term);
+        leaders.iter().for_each(|leader| self.election(Essential, leader));
+        if let ([first, second], false) = (&leaders[..], votes.values().any(|it| it.len() > 1)) {
+            self.shared_voter(servers, first, second);
         }
         let since = self.start();
         // The deciding vote matters most.
@@ -190,7 +201,9 @@ impl Draft<'_> {
             }
         }
         let elected = timeline.elections(servers, self.end).last().map(|leader| leader.t);
-        let weight = if elected >= Some(self.start()) { Essential } else { Background };
+        // A follower's mistake has more to do with the leader's request than with its election.
+        let recent = if leader == Some(culprit) { Essential } else { Helpful };
+        let weight = if elected >= Some(self.start()) { recent } else { Background };
         self.elections(servers, &[weight, Background]);
     }
 
@@ -248,16 +261,27 @@ impl Draft<'_> {
         self.group = self.group.or(timeline.group_of(lane));
     }
 
-    /// The last time that a running server has removed entries from the end of its log.
+    /// The last time that a running server has removed entries from the end of its log. If only its
+    /// saved log has lost entries, the last time that the one in memory has grown.
     pub(super) fn truncated(&mut self, lane: usize) {
         let (timeline, start) = (self.timeline, self.last_start(lane));
         let states = timeline.states_until(self.end).iter();
         let own: Vec<_> = states.filter(|it| it.lane == lane && it.t > start).collect();
         let last = |it: &State| it.state.last.index;
-        if let Some([before, now]) = own.windows(2).rfind(|it| last(it[1]) < last(it[0])) {
+        let is_about_disk = self.check == Some(Check::SavedLog);
+        let cut = own.windows(2).rfind(|it| last(it[1]) < last(it[0]));
+        // The check compares sizes within one term.
+        let term = own.last().map(|it| it.state.term);
+        let cut = cut.filter(|it| !is_about_disk || Some(it[1].state.term) == term);
+        if let Some([before, now]) = cut {
             let text =
                 format!("had a log up to {}, and cuts it back to {}", last(before), last(now));
-            self.add(Helpful, now.t, lane, &text);
+            let weight = if is_about_disk { Essential } else { Helpful };
+            self.add(weight, now.t, lane, &text);
+        } else if let Some(now) = own.last().filter(|it| is_about_disk && it.has_indexes) {
+            let grown = own.iter().find(|it| last(it) == last(now)).unwrap_or(now);
+            let text = format!("has a log up to {} in memory, which loses no entry", last(now));
+            self.add(Essential, grown.t, lane, &text);
         }
     }
 

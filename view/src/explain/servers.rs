@@ -105,7 +105,7 @@ impl<'a> Draft<'a> {
     }
 
     /// A leader that has sent one server far more heartbeats or retries than it needs.
-    fn flood(&mut self, servers: &[usize], leader: usize) {
+    pub(super) fn flood(&mut self, servers: &[usize], leader: usize) {
         let end = self.end;
         let is_routine = |it: &&Call| it.sent + SECOND > end && (it.is_heartbeat || it.is_retry);
         let to =
@@ -181,6 +181,7 @@ impl<'a> Draft<'a> {
         // The log has not changed since, whatever this other reply has claimed.
         let is_other = |it: &&Call| it.end == End::Answered && it.reply_text != last.reply_text;
         let other = calls.iter().copied().rfind(is_other);
+        self.overlapping_requests(leader.lane, since);
         for call in other.into_iter().chain([last]) {
             let note = match count(call) {
                 1 => String::new(),
@@ -189,6 +190,39 @@ impl<'a> Draft<'a> {
             self.exchange(Essential, call, &note);
         }
         true
+    }
+
+    /// The request that has last extended a follower's log, if others with entries were in flight
+    /// at the same time and got the same reply. A leader may count an entry for each of them.
+    fn overlapping_requests(&mut self, leader: usize, since: &State) {
+        let grown = self.first_with(since, |it| it.state.last).t;
+        let calls = self.calls_between(leader, since.lane);
+        let calls: Vec<_> =
+            calls.filter(|it| it.end == End::Answered && !it.is_heartbeat).collect();
+        let arrived = calls.iter().filter(|it| it.arrived.is_some_and(|t| t <= grown));
+        let Some(last) = arrived.max_by_key(|it| it.arrived) else { return };
+        let overlaps = |it: &&&Call| {
+            it.reply_text == last.reply_text
+                && Some(it.sent) < last.ended
+                && Some(last.sent) < it.ended
+        };
+        let count = calls.iter().filter(overlaps).count();
+        if count > 1 {
+            let note = format!("; it overlaps with other requests, and {count} get this reply");
+            self.exchange(Essential, last, &note);
+        }
+    }
+
+    /// The last request that the first of two servers has got through to the second since `since`,
+    /// unless a step already shows a call between them.
+    pub(super) fn last_request_between(&mut self, lanes: &[usize], since: u64) {
+        let &[from, to] = lanes else { return };
+        let (end, calls) = (self.end, || self.calls_between(from, to));
+        let is_told = |call: &Call| self.steps.iter().any(|it| it.1.call == Some(call.number));
+        let last = calls().rfind(|it| it.arrived.is_some_and(|t| (since..=end).contains(&t)));
+        if let Some(last) = last.filter(|_| !calls().any(is_told)) {
+            self.exchange(Background, last, "");
+        }
     }
 }
 

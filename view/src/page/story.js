@@ -5,7 +5,9 @@ const CROWD = 60; // with more calls in view, only the story's and rare ones are
 let steps = [], storyCalls = new Set();
 // If a step is about a heartbeat or a retried request, its repetitions are part of the story, too.
 let repeated = new Set();
-const seriesOf = (call) => `${call.from} ${call.to} ${call.method} ${call.requestText}`;
+// A clerk repeats its request at one server after another.
+const receiverOf = (call) => (lanes[call.from]?.kind === 1 ? "any" : call.to);
+const seriesOf = (call) => `${call.from} ${receiverOf(call)} ${call.method} ${call.requestText}`;
 
 function takeStory() {
   const laneOf = (name) => lanes.find((lane) => lane.name === name)?.id ?? -1;
@@ -65,24 +67,29 @@ function openStory() {
   cursor = end;
 }
 
-// Steps may be microseconds apart, so a mark gives way to the left if a later one is in its place.
-// A step without a lane is marked on the time axis.
+// Steps may be microseconds apart, so a mark gives way if a later one is in its place: upwards,
+// which keeps its time, and to the left once its lane has no more room. A step without a lane is
+// marked on the time axis.
 function drawSteps() {
   const placed = [];
   for (const step of [...steps].reverse()) {
     const isOnLane = step.lane >= 0 && !lanes[step.lane].folded;
-    const py = isOnLane ? wire(step.lane) : AXIS / 2;
-    let px = x(step.t);
+    step.home = [x(step.t), isOnLane ? wire(step.lane) : AXIS / 2];
+    const ceiling = isOnLane ? y(step.lane) + BAND + MARK : AXIS;
+    let [px, py] = step.home;
     const covers = ({ at }) => Math.abs(at[1] - py) < 2 * MARK && Math.abs(at[0] - px) < 2 * MARK;
-    while (placed.some(covers)) px -= 2 * MARK + 4;
+    while (placed.some(covers)) {
+      if (py - 2 * MARK - 2 >= ceiling) py -= 2 * MARK + 2;
+      else [px, py] = [px - 2 * MARK - 4, step.home[1]];
+    }
     const isInView = px >= GUTTER && px <= width && py < height && (!isOnLane || py > top0());
     step.at = isInView ? [px, py] : null;
     if (isInView) placed.push(step);
   }
   pen.strokeStyle = css.ink;
   pen.lineWidth = 1.5;
-  for (const { at, t } of placed) {
-    pen.beginPath(); pen.moveTo(...at); pen.lineTo(x(t), at[1]); pen.stroke();
+  for (const { at, home } of placed) {
+    pen.beginPath(); pen.moveTo(...at); pen.lineTo(...home); pen.stroke();
   }
   pen.font = "bold 11px system-ui, sans-serif";
   pen.textAlign = "center";
@@ -95,6 +102,7 @@ function drawSteps() {
   pen.font = "11px ui-monospace, monospace";
   pen.textAlign = "start";
   document.body.dataset.steps = placed.length;
+  document.body.dataset.displaced = placed.filter(({ at, home }) => at[0] !== home[0]).length;
 }
 
 // The first position from `px` on at which a label on this lane is not covered by a mark.

@@ -58,7 +58,7 @@ fn heartbeats_are_not_too_frequent_3a() {
                 .nodes([leader, follower].map(name))
                 .step(from, [name(leader)], format!("S{leader} leads T{term}, and nothing fails"))
                 .step(from, [name(follower)], format!("S{follower} has had {earlier} requests"))
-                .step(run_time(), [name(follower)], format!("it has had {requests} more"));
+                .step(run_time(), [name(follower)], format!("S{follower} has had {requests} more"));
             Findings::of_run().fail(finding);
         }
         f.finish();

@@ -1,6 +1,6 @@
-//! Part 3A: a candidate's term changes while one of its tasks is stalled between two locks.
+//! Part 3A: a server's term changes while one of its tasks is stalled between two locks.
 //!
-//! Both tests let one of four servers run for election again and again. It reaches two voters, and
+//! The tests let one of four servers run for election again and again. It reaches two voters, and
 //! a server that is always some terms ahead, whose reply ends each candidacy:
 //!
 //! ```text
@@ -10,14 +10,15 @@
 //!
 //! No other request arrives anywhere, so only the candidate can tell the voters about a term.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use labrpc::LinkFaults;
 use labrt::sim::{self, Pauses};
 use raft::{Role, Tuning};
-use tester::{ClusterOptions, lab_test, stall_tasks};
+use tester::{ClusterOptions, Finding, Findings, lab_test, run_time, stall_tasks};
 
+use super::name;
 use crate::harness::{Fixture, ms};
 
 /// The longest stall that the guide announces.
@@ -51,6 +52,42 @@ impl Scene {
     fn follows_in(&self, i: usize) -> Option<u64> {
         let status = self.f.peers.raft(i)?.state();
         (status.role == Role::Follower).then(|| status.term.get())
+    }
+
+    /// Stalls the candidate's tasks, and fails if a voter hears from it of a term that it has
+    /// entered as a follower.
+    fn watch_for_requests_of_a_follower(&self) {
+        let Scene { candidate, ahead, voters, .. } = *self;
+        // The terms that the candidate has entered as a follower, and when.
+        let (mut adopted, mut last) = (BTreeMap::new(), self.term(candidate));
+        let stalling = stall_tasks("raft/src", 2, STALL);
+        watch(ms(10_000), ms(2), || {
+            let before = std::mem::replace(&mut last, self.term(candidate));
+            // A server that is close to a term could get there by its own elections.
+            let is_far = |from: u64| last > from + 2;
+            let is_jump = is_far(before) && voters.iter().all(|&voter| is_far(self.term(voter)));
+            if is_jump && self.follows_in(candidate) == Some(last) {
+                adopted.insert(last, run_time());
+            }
+            for voter in voters {
+                let Some(term) = self.follows_in(voter) else { continue };
+                let Some(&since) = adopted.get(&term) else { continue };
+                let observed = format!(
+                    "S{candidate} has sent S{voter} a request of T{term}, although it is only a \
+                     follower in that term (Figure 2, Rules for Servers)"
+                );
+                let learnt = format!("S{candidate} has learnt of T{term} from S{ahead}'s reply");
+                let finding = Finding::new("a follower sends no requests", observed)
+                    .nodes([candidate, voter].map(name))
+                    .step(since, [name(candidate)], learnt)
+                    .hint(
+                        "are the arguments of a request built under the same lock as the role is \
+                         checked?",
+                    );
+                Findings::of_run().fail(finding);
+            }
+        });
+        drop(stalling);
     }
 
     fn finish(&self) {
@@ -116,29 +153,26 @@ fn a_follower_asks_for_no_votes_3a() {
         f.set_requests(*candidate, *ahead, true);
         f.set_clock_rate(*candidate, 200);
         f.set_clock_rate(*ahead, 1000);
-        // The terms that the candidate has entered as a follower.
-        let (mut adopted, mut last) = (BTreeSet::new(), scene.term(*candidate));
-        let stalling = stall_tasks("raft/src", 2, STALL);
-        watch(ms(10_000), ms(2), || {
-            let before = std::mem::replace(&mut last, scene.term(*candidate));
-            // A server that is close to a term could get there by its own elections.
-            let is_far = |from: u64| last > from + 2;
-            let is_jump = is_far(before) && voters.iter().all(|&voter| is_far(scene.term(voter)));
-            if is_jump && scene.follows_in(*candidate) == Some(last) {
-                adopted.insert(last);
-            }
-            for &voter in voters {
-                let Some(term) = scene.follows_in(voter) else { continue };
-                assert!(
-                    !adopted.contains(&term),
-                    "S{candidate} has sent S{voter} a request of T{term}, although it is only a \
-                     follower in that term (Figure 2, Candidates)\n\
-                     hint: are the arguments of a request built under the same lock as the role \
-                     is checked?"
-                );
-            }
-        });
-        drop(stalling);
+        scene.watch_for_requests_of_a_follower();
+        scene.finish();
+    });
+}
+
+/// The candidate wins, and steps down before one of its tasks has sent its first heartbeat. That
+/// must not go out with the new term, which belongs to another leader (§5.2). Catches: a task that
+/// reads the term for its AppendEntries without checking the role again.
+#[test]
+fn a_follower_sends_no_heartbeats_3a() {
+    lab_test!(|| {
+        let scene = Scene::new("Test (3A): a term ends while a heartbeat stalls");
+        let Scene { f, candidate, ahead, voters } = &scene;
+        voters.iter().for_each(|&voter| f.set_requests(*candidate, voter, true));
+        // The votes usually arrive first, and the higher term less than a stall later.
+        let latency = STALL / 2;
+        f.set_link(*candidate, *ahead, LinkFaults { latency, ..LinkFaults::default() });
+        f.set_clock_rate(*candidate, 400);
+        f.set_clock_rate(*ahead, 3000);
+        scene.watch_for_requests_of_a_follower();
         scene.finish();
     });
 }

@@ -52,7 +52,7 @@ fn round(f: &Fixture) {
     mute(f, old, true);
     f.group().connect_one(old);
     if !within(PROGRESS_TIME, || callers.iter().all(|caller| caller.is_finished())) {
-        fatal!("`submit` at S{old} still waits long after its server came back to a new leader");
+        fatal!("`submit` at S{old} still waits long after another leader has replaced its entry");
     }
     mute(f, old, false);
     let mut answers = callers.into_iter().filter_map(|caller| caller.join().ok()?.ok());

@@ -93,7 +93,7 @@ pub fn depose_with_callers(f: &Fixture, commits: usize) {
     }
     mute(f, leader, true);
     f.group().connect_one(leader);
-    callers.must_return(f, "its server came back to a new leader");
+    callers.must_return(f, "its server has heard from the leader of a later term");
     mute(f, leader, false);
 }
 

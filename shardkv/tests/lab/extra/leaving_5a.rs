@@ -3,9 +3,20 @@
 use std::time::Duration;
 
 use shardkv::{Gid, ShardId};
+use tester::kv::rand_value;
 use tester::{Finding, Findings, ServerName, lab_test, run_time};
 
+use super::stage::{MOVING, Stage, key, options};
 use crate::harness::{KEYS, Sharded};
+use crate::line::node_of;
+
+const DELETES: &str = "a former owner deletes the shard";
+
+/// Whether a value is in the state of a group. A single server may lag behind, so it counts only if
+/// all of them have it.
+fn is_kept(states: &[Vec<u8>], value: &str) -> bool {
+    states.iter().all(|state| state.windows(value.len()).any(|it| it == value.as_bytes()))
+}
 
 /// Group 1 gives half of its shards away, and then leaves but keeps running. The test searches the
 /// state of its machines for the values, which are random. Catches: a controller that expects a
@@ -23,15 +34,9 @@ fn a_group_that_leaves_deletes_its_shards_5a() {
             // The guide allows a second, and threads may be delayed beyond that.
             labrt::sleep(Duration::from_millis(if labrt::is_simulated() { 1200 } else { 3000 }));
             let (config, states) = (s.sck.query().unwrap(), s.states(1));
-            // A single server may lag behind, so a value counts only if all of them have it.
-            let is_kept = |value: &String| {
-                let has =
-                    |state: &Vec<u8>| state.windows(value.len()).any(|it| it == value.as_bytes());
-                states.iter().all(has)
-            };
             let has_moved = |key: &str| config.gid_of(ShardId::of_key(key)) != Gid::FIRST;
-            let mut pairs = keys.iter().zip(&values);
-            if let Some((key, _)) = pairs.find(|(key, value)| has_moved(key) && is_kept(value)) {
+            let mut moved = keys.iter().zip(&values).filter(|(key, _)| has_moved(key));
+            if let Some((key, _)) = moved.find(|(_, value)| is_kept(&states, value)) {
                 let (shard, num) = (ShardId::of_key(key).get(), config.num());
                 let observed = format!(
                     "configuration {num} has moved shard {shard} from G1 to G{gid}, but a second \
@@ -40,12 +45,58 @@ fn a_group_that_leaves_deletes_its_shards_5a() {
                 let change =
                     if leaves { "G1 has left".to_owned() } else { format!("G{gid} has joined") };
                 let [old, new] = [1, gid].map(|gid| [ServerName::new(gid, 0)]);
-                let finding = Finding::new("a former owner deletes the shard", observed)
+                let finding = Finding::new(DELETES, observed)
                     .nodes(old)
                     .caused_at(changed_at)
                     .step(written_at, old, format!("G1 has stored {key} in shard {shard}"))
                     .step(changed_at, new, format!("`change_config_to` returns: {change}"))
                     .step(run_time(), old, format!("a snapshot of G1 would still contain {key}"));
+                Findings::of_run().fail(finding);
+            }
+        }
+        s.finish();
+    });
+}
+
+/// Each request of a move to a group is lost in turn. Catches: a controller that treats the delete
+/// as optional, and does not repeat it.
+#[test]
+fn a_lost_request_leaves_no_copy_behind_5a() {
+    /// The guide allows a second. A delete in the background may first have to time out.
+    const SOON: Duration = Duration::from_secs(3);
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5A): a request of a move is lost ...");
+        let (s, key) = (&stage.s, key(MOVING, 1));
+        let clerk = s.kv.make_clerk();
+        for stop in stage.stops(&stage.back_or_forth(), |call| !call.is_to_store()) {
+            let (from, value) = (stage.owner(MOVING), rand_value(32));
+            let (_, version) = s.kv.get(&clerk, &key).expect("the stage has written the key");
+            s.kv.put_at_least_once(&clerk, &key, &value, version);
+            let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
+            let (place, lost_at) = (change.place(), run_time());
+            let controller = [node_of(change.line.number())];
+            change.line.open_and_lose();
+            stage.done(change);
+            let changed_at = run_time();
+            while is_kept(&s.states(from), &value) && run_time() < changed_at + SOON {
+                labrt::sleep(SOON / 30);
+            }
+            if is_kept(&s.states(from), &value) {
+                let (old, [name]) = ([stage.leader(from)], &controller);
+                let observed = format!(
+                    "shard {MOVING} has left G{from}, but {} s later the state of G{from} still \
+                     has the value of {key}",
+                    SOON.as_secs()
+                );
+                let finding = Finding::new(DELETES, observed)
+                    .nodes(old)
+                    .calls_with("shard", MOVING)
+                    .step(
+                        lost_at,
+                        &controller,
+                        format!("the test drops a request of {name}, {place}"),
+                    )
+                    .step(changed_at, &controller, "`change_config_to` has returned Done");
                 Findings::of_run().fail(finding);
             }
         }

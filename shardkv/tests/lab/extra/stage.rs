@@ -130,7 +130,7 @@ impl Stage {
         s.start_group(1);
         s.new_gids(2).into_iter().for_each(|gid| s.start_group(gid));
         let repeater = s.kv.cluster().make_client();
-        repeater.set_role("late duplicate");
+        repeater.set_role("duplicator");
         let (sck, client) = s.controller();
         let stage = Stage { s, sck, client, repeater, values: Arc::default() };
 
