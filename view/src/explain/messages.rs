@@ -156,14 +156,14 @@ impl<'a> Draft<'a> {
         let last: BTreeMap<usize, &Call> = last.collect();
         let mut last: Vec<&Call> = last.into_values().collect();
         last.sort_by_key(|call| call.sent);
-        let [mover, last_sender] = [last.first(), last.last()].map(|it| Some(it?.from));
+        let mover = last.first().map(|call| call.from);
+        let is_taken_over = last.len() > 1 && last[1..].iter().all(|it| Some(it.from) != mover);
         for (nth, call) in last.into_iter().enumerate() {
             // The first calls of a move carry its data, and the later ones only clean up. A call of
             // another sender is a duplicate or belongs to a rival, so it may well be the cause.
             let weight = if nth < 2 || Some(call.from) != mover { Helpful } else { Background };
             // If another sender has taken over, this is how far the first one had got.
-            let is_last_of_mover = nth == 0 && last_sender != mover;
-            let weight = if is_last_of_mover { Essential } else { weight };
+            let weight = if nth == 0 && is_taken_over { Essential } else { weight };
             let is_original = |it: &&Call| {
                 (it.method, it.request_text) == (call.method, call.request_text)
                     && it.sent < call.sent

@@ -1,3 +1,4 @@
+mod causes;
 mod given;
 mod latest;
 

@@ -315,6 +315,22 @@ fn the_page_opens_on_the_story_and_hides_the_rest() {
 }
 
 #[test]
+fn steps_of_one_moment_keep_their_time_and_a_failed_run_has_not_passed() {
+    let (mut run, records) = small();
+    let step = |t| Step::new(t, vec!["server-0-1".to_owned()], "step".to_owned());
+    let mut story = Story::default();
+    story.steps = [1_000_000, 12_800_000, 12_800_000].map(step).to_vec();
+    run.story = Some(story);
+    let note =
+        r#"{"tag": "$ Test Info", "start": 12700000, "text": "test passed", "kind": "info"}"#;
+    run.annotations = vec![serde_json::from_str(note).unwrap()];
+    let page = draw(&run, &records, LIMIT);
+    let Some((dom, console)) = browse("moment.html", &page, "find=test passed") else { return };
+    assert_eq!(console, "");
+    assert_eq!(["steps", "displaced", "hits"].map(|name| data(&dom, name)), ["3", "0", "0"]);
+}
+
+#[test]
 fn a_long_wait_is_compressed_until_the_view_changes() {
     let page = |last: u64| {
         let mut events = with_logs();

@@ -3,7 +3,7 @@
 use super::latest::{MS, add_rpc, assert_has, with_client};
 use super::*;
 
-fn texts(explanation: &Explanation) -> Vec<String> {
+pub(super) fn texts(explanation: &Explanation) -> Vec<String> {
     steps(explanation).iter().map(|(_, text)| (*text).to_owned()).collect()
 }
 

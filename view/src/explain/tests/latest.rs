@@ -44,7 +44,7 @@ pub(super) fn with_client() -> synthetic::Run {
 }
 
 /// The texts of the steps for a check that has observed this.
-fn story(events: synthetic::Run, observed: &str) -> Vec<String> {
+pub(super) fn story(events: synthetic::Run, observed: &str) -> Vec<String> {
     let evidence = Evidence { observed: observed.to_owned(), ..Evidence::default() };
     let explanation = explain(events, Run::default(), &evidence);
     steps(&explanation).iter().map(|(_, text)| (*text).to_owned()).collect()

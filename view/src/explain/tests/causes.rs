@@ -1,0 +1,132 @@
+//! Steps that show the event behind a failure, although its check knows nothing of that event.
+
+use super::given::texts;
+use super::latest::{MS, add_rpc, assert_has, story, with_client};
+use super::*;
+
+/// The story of a check that names these nodes, and whose only step is at second 1.
+fn story_about(events: synthetic::Run, nodes: &[u32]) -> Vec<String> {
+    let nodes: Vec<String> = nodes.iter().map(|&it| events.node(it)).collect();
+    let steps = vec![Step::new(SECOND, nodes.clone(), "it begins".to_owned())];
+    let evidence = Evidence { steps, ..Evidence::default() };
+    texts(&explain(events, Run { nodes, ..Run::default() }, &evidence))
+}
+
+fn mentions(story: &[String], words: &str) -> bool {
+    story.iter().any(|it| it.contains(words))
+}
+
+#[test]
+fn two_leaders_of_a_term_show_the_server_that_has_answered_both_alike() {
+    let story = |second_reply| {
+        let mut events = synthetic::Run::new(3);
+        add_rpc(&mut events, SECOND, (0, 2), ("RequestVote", "A"), Some("yes"));
+        events.log(2 * SECOND, 0, (Leader, 3), 0, &[], 0);
+        add_rpc(&mut events, 9 * SECOND, (1, 2), ("RequestVote", "B"), Some(second_reply));
+        events.log(10 * SECOND, 1, (Leader, 3), 0, &[], 0);
+        texts(&violation(events, 1, "election safety", None))
+    };
+    assert_has(&story("yes"), "S0 sends S2 RequestVote A; the reply is yes");
+    assert!(mentions(&story("yes"), "B; the reply is yes, as it was for the first leader"));
+    assert!(!mentions(&story("no"), "RequestVote A"));
+}
+
+#[test]
+fn the_request_right_before_a_wrong_commit_outweighs_the_election() {
+    let mut events = synthetic::Run::new(3);
+    events.log(SECOND, 1, (Follower, 1), 0, &[1], 0);
+    events.log(2 * SECOND, 0, (Follower, 2), 0, &[2], 0);
+    events.log(3 * SECOND, 0, (Follower, 2), 0, &[2], 1);
+    events.log(4 * SECOND, 0, (Leader, 3), 0, &[2], 1);
+    add_rpc(&mut events, 10 * SECOND - MS, (0, 1), ("Append", "{commit: 1}"), Some("no"));
+    events.log(10 * SECOND, 1, (Follower, 3), 0, &[1], 1);
+    assert_has(
+        &texts(&violation(events, 1, "state machine safety", Some(1))),
+        "S1 receives a request from S0: Append {commit: 1}; it replies no",
+    );
+}
+
+#[test]
+fn a_stuck_follower_shows_requests_that_have_overlapped() {
+    let story = |gap| {
+        let mut events = synthetic::Run::new(2);
+        events.log(SECOND, 0, (Leader, 1), 0, &[1, 1], 1);
+        add_rpc(&mut events, 2 * SECOND, (0, 1), ("Append", "{1}"), Some("yes"));
+        add_rpc(&mut events, 2 * SECOND + gap, (0, 1), ("Append", "{1}"), Some("yes"));
+        events.log(3 * SECOND, 1, (Follower, 1), 0, &[1], 1);
+        add_rpc(&mut events, 9 * SECOND, (0, 1), ("Append", "{3}"), Some("no"));
+        story(events, "no agreement")
+    };
+    assert!(mentions(&story(MS), "it overlaps with other requests, and 2 get this reply"));
+    assert!(!mentions(&story(5 * MS), "overlaps"));
+}
+
+#[test]
+fn a_saved_log_that_shrinks_is_compared_with_the_log_in_memory() {
+    let story = |check, last: &[u64]| {
+        let mut events = synthetic::Run::new(1);
+        events.log(SECOND, 0, (Follower, 1), 0, &[1, 1], 0);
+        events.log(2 * SECOND, 0, (Follower, 1), 0, last, 1);
+        let evidence = Evidence { check, observed: "S0".to_owned(), ..Evidence::default() };
+        texts(&explain(events, Run::default(), &evidence))
+    };
+    let check = Some(Check::SavedLog);
+    assert_has(&story(check, &[1, 1]), "S0 has a log up to 2 in memory, which loses no entry");
+    assert_has(&story(check, &[1]), "S0 had a log up to 2, and cuts it back to 1");
+    assert!(!mentions(&story(None, &[1, 1]), "in memory"));
+}
+
+#[test]
+fn a_named_leader_shows_when_it_stepped_down_and_what_it_left_uncommitted() {
+    let mut events = synthetic::Run::new(3);
+    events.log(0, 0, (Leader, 1), 0, &[1], 1);
+    events.log(2 * SECOND, 0, (Leader, 1), 0, &[1, 1, 1], 1);
+    events.log(3 * SECOND, 0, (Follower, 2), 0, &[1, 1, 1], 1);
+    assert_has(
+        &story_about(events, &[0]),
+        "S0 stops leading T1, and is a follower in T2; it has not committed its entries from 2 to 3",
+    );
+}
+
+#[test]
+fn two_named_servers_show_their_last_request_or_a_flood_of_them() {
+    let story = |requests| {
+        let mut events = synthetic::Run::new(3);
+        events.log(0, 0, (Leader, 1), 0, &[], 0);
+        for nth in 0..requests {
+            add_rpc(&mut events, 9100 * MS + nth * 10 * MS, (0, 1), ("Beat", "{}"), Some("ok"));
+        }
+        story_about(events, &[0, 1])
+    };
+    assert_has(&story(1), "S0 sends S1 Beat {}; the reply is ok");
+    assert!(mentions(&story(80), "78 such requests follow within a second"));
+}
+
+#[test]
+fn a_client_without_recorded_operations_shows_its_attempts() {
+    let events = |attempts: u32| {
+        let mut events = with_client();
+        for nth in 0..attempts {
+            let t = u64::from(2 + nth) * SECOND;
+            add_rpc(&mut events, t, (3, nth), ("Get", "{k}"), Some("no"));
+        }
+        events
+    };
+    assert!(mentions(&story(events(3), "too many"), "it makes 3 attempts, the last at 4.0000 s"));
+    assert!(mentions(&story_about(events(1), &[3]), "it sends nothing after this"));
+}
+
+#[test]
+fn a_move_that_is_taken_over_keeps_the_last_request_of_its_first_controller() {
+    let names = ["server-1-0", "client-0", "client-1"].map(String::from);
+    let mut events = synthetic::Run::of(names.to_vec());
+    for nth in [1, 2] {
+        events.add(0, "test", 0, Cluster::Named { node: events.node(nth), name: "mover".into() });
+    }
+    add_rpc(&mut events, 2 * SECOND, (1, 0), ("Delete", "{shard: 1}"), Some("ok"));
+    add_rpc(&mut events, 3 * SECOND, (2, 0), ("Freeze", "{shard: 1}"), Some("gone"));
+    let step = |t| Step::new(t * SECOND, Vec::new(), format!("step {t}"));
+    let (steps, argument) = ([1, 4, 5, 6].map(step).to_vec(), Some("shard: 1".to_owned()));
+    let evidence = Evidence { steps, argument, ..Evidence::default() };
+    assert!(mentions(&texts(&explain(events, Run::default(), &evidence)), "Delete {shard: 1}"));
+}
