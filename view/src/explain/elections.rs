@@ -104,6 +104,14 @@ impl<'a> Draft<'a> {
         if let Some((one, other)) = same.max_by_key(|(_, other)| other.ended) {
             self.exchange(Essential, one, "");
             self.exchange(Essential, other, ", as it was for the first leader");
+            // Whatever the voter has handled in between may have cleared its vote.
+            let (Ok(voter), Some(second)) = (usize::try_from(other.to), other.arrived) else {
+                return;
+            };
+            let before = second.saturating_sub(1);
+            if self.timeline.last_received(voter, before, "").map(|it| it.t) > one.arrived {
+                self.last_message(Helpful, voter, before, "");
+            }
         }
     }
 

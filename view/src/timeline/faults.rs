@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use super::Timeline;
-use crate::Run;
 use crate::annotation::{Annotation, Kind, NEMESIS_ROW};
+use crate::{Run, members};
 
 /// The row of the page in which conditions are shown.
 const ROW: &str = "Network";
@@ -61,10 +61,28 @@ impl Timeline {
             }
         }
         let annotation = |((start, end, state), subjects): ((_, _, &str), Vec<String>)| {
-            let (tag, text) = (ROW.to_owned(), format!("{}: {state}", subjects.join(", ")));
+            let text = format!("{}: {}", subjects.join(", "), self.with_roles(state));
+            let tag = ROW.to_owned();
             Annotation { tag, start, end, text, details: String::new(), kind: Kind::Fault }
         };
         merged.into_iter().map(annotation).collect()
+    }
+
+    /// A condition lists the servers of group 0 as `S0`, but the test may have given one a role.
+    fn with_roles(&self, state: &str) -> String {
+        let renamed = |piece: &str| {
+            let word = piece.trim_end_matches([',', ' ']);
+            let server = word.strip_prefix('S').and_then(|number| number.parse().ok());
+            let has_role = |node: &&String| {
+                Some(self.members.kind(node)) == server.map(|it| members::Kind::Server(0, it))
+                    && self.members.has_role(node)
+            };
+            match self.lanes.texts.iter().find(has_role) {
+                Some(node) => self.members.short(node) + &piece[word.len()..],
+                None => piece.to_owned(),
+            }
+        };
+        state.split_inclusive(' ').map(renamed).collect()
     }
 
     /// All faults of the run, with the conditions of those clients that `is_wanted` accepts.

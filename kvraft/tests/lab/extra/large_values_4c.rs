@@ -29,12 +29,18 @@ fn a_few_large_puts_cause_a_snapshot_4c() {
                 let (nodes, size) = ([group.server_name(server)], size(server));
                 let observed =
                     format!("S{server} has {size} bytes with a limit of {MAX_RAFT_STATE}");
+                let last = format!(
+                    "S{server} still has {size} bytes; its snapshot has {}, and the largest \
+                     snapshot in the group {}",
+                    group.persister(server).snapshot_size(),
+                    group.snapshot_size()
+                );
                 let rule = "the saved Raft state is at most twice the limit";
                 let finding = Finding::new(rule, observed)
                     .nodes(nodes)
                     .step(begun_at, nodes, format!("{PUTS} Puts of {VALUE} bytes each begin"))
                     .step(ended_at, nodes, "the last Put has returned")
-                    .step(run_time(), nodes, format!("S{server} still has {size} bytes"));
+                    .step(run_time(), nodes, last);
                 Findings::of_run().fail(finding);
             }
         }

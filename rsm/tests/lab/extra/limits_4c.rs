@@ -30,11 +30,13 @@ fn check(f: &Fixture, begun_at: Duration, after: &str) {
             let observed = format!("S{server} has {size} bytes with a limit of {MAX_RAFT_STATE}");
             let finding = Finding::new("the saved Raft state is at most twice the limit", observed);
             let nodes = [f.group().server_name(server)];
+            let snapshot = f.group().persister(server).snapshot_size();
+            let last = format!("S{server} still has {size} bytes, and a snapshot of {snapshot}");
             let finding = finding
                 .nodes(nodes)
                 .step(begun_at, nodes, "the requests begin")
                 .step(ended_at, nodes, "the last request has returned")
-                .step(run_time(), nodes, format!("S{server} still has {size} bytes"));
+                .step(run_time(), nodes, last);
             Findings::of_run().fail(finding.scenario(format!("after {after}")));
         }
     }

@@ -22,12 +22,14 @@ fn two_leaders_of_a_term_show_the_server_that_has_answered_both_alike() {
         let mut events = synthetic::Run::new(3);
         add_rpc(&mut events, SECOND, (0, 2), ("RequestVote", "A"), Some("yes"));
         events.log(2 * SECOND, 0, (Leader, 3), 0, &[], 0);
+        add_rpc(&mut events, 3 * SECOND, (0, 2), ("Beat", "{}"), Some("ok"));
         add_rpc(&mut events, 9 * SECOND, (1, 2), ("RequestVote", "B"), Some(second_reply));
         events.log(10 * SECOND, 1, (Leader, 3), 0, &[], 0);
         texts(&violation(events, 1, "election safety", None))
     };
     assert_has(&story("yes"), "S0 sends S2 RequestVote A; the reply is yes");
     assert!(mentions(&story("yes"), "B; the reply is yes, as it was for the first leader"));
+    assert_has(&story("yes"), "S2 receives a request from S0: Beat {}; it replies ok");
     assert!(!mentions(&story("no"), "RequestVote A"));
 }
 
@@ -84,7 +86,8 @@ fn a_named_leader_shows_when_it_stepped_down_and_what_it_left_uncommitted() {
     events.log(3 * SECOND, 0, (Follower, 2), 0, &[1, 1, 1], 1);
     assert_has(
         &story_about(events, &[0]),
-        "S0 stops leading T1, and is a follower in T2; it has not committed its entries from 2 to 3",
+        "S0 stops leading T1, and is a follower in T2; it has not committed its entries from 2 \
+         to 3",
     );
 }
 
@@ -129,4 +132,15 @@ fn a_move_that_is_taken_over_keeps_the_last_request_of_its_first_controller() {
     let (steps, argument) = ([1, 4, 5, 6].map(step).to_vec(), Some("shard: 1".to_owned()));
     let evidence = Evidence { steps, argument, ..Evidence::default() };
     assert!(mentions(&texts(&explain(events, Run::default(), &evidence)), "Delete {shard: 1}"));
+}
+
+#[test]
+fn a_fault_calls_a_server_by_its_role() {
+    let mut events = synthetic::Run::new(2);
+    events.log(0, 0, (Follower, 1), 0, &[], 0);
+    events.add(0, "test", 0, Cluster::Named { node: events.node(0), name: "store".into() });
+    let (name, state) = ("clients".to_owned(), Some("reach only S0, S1, G1.S0".to_owned()));
+    events.add(SECOND, "test", 0, Fault::Condition { name, nodes: Vec::new(), state });
+    let story = explain(events, Run::default(), &Evidence::default()).story.unwrap();
+    assert_eq!(story.faults, ["clients: reach only store, S1, G1.S0"]);
 }
