@@ -321,8 +321,7 @@ impl Group {
             && term > since
         {
             let detail = format!(
-                "leads T{term} without the entry committed at {index} in T{known}; its own entry \
-                 at that index is of T{of}"
+                "leads T{term} without the entry committed at {index} in T{known}; has T{of} there"
             );
             return breach_at("leader completeness", index, detail);
         }

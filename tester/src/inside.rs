@@ -371,8 +371,7 @@ mod tests {
             assert!(story.iter().any(|line| line.contains(step)), "{step}: {story:#?}");
         }
         let first = "FAIL inside_completeness (seed 1): leader completeness: group 0, S0: leads T3 \
-                     without the entry committed at 2 in T2; its own entry at that index is \
-                     of T1";
+                     without the entry committed at 2 in T2; has T1 there";
         assert_eq!(report[0], first);
         assert!(report[1].starts_with("then: no agreement"), "{report:?}");
     }
