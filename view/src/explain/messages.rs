@@ -150,6 +150,7 @@ impl<'a> Draft<'a> {
         let timeline = self.timeline;
         let mut calls = self.calls_of_roles(self.start());
         calls.retain(|call| self.has_argument(call, argument));
+        self.keep_one_duplicate(&mut calls);
         let (answered, unanswered): (Vec<&Call>, Vec<&Call>) =
             calls.iter().partition(|call| call.end == End::Answered);
         let last = unanswered.into_iter().chain(answered).map(|call| (call.method, call));
@@ -185,6 +186,21 @@ impl<'a> Draft<'a> {
             }
             self.exchange(if other.is_some() { Essential } else { weight }, call, &note);
         }
+    }
+
+    /// If the last of these calls repeats another sender's request from before the story, it is the
+    /// likely cause. Only it and the last regular call remain, whose result it has met.
+    fn keep_one_duplicate(&self, calls: &mut Vec<&Call>) {
+        let (all, start) = (&self.timeline.calls, self.start());
+        let is_duplicate = |call: &&Call| {
+            all.iter().take_while(|it| it.sent < start).any(|it| {
+                (it.method, it.request_text) == (call.method, call.request_text)
+                    && it.from != call.from
+            })
+        };
+        let Some(duplicate) = calls.last().copied().filter(is_duplicate) else { return };
+        let is_regular = |it: &&Call| it.end == End::Answered && !is_duplicate(it);
+        *calls = calls.iter().copied().rfind(is_regular).into_iter().chain([duplicate]).collect();
     }
 
     /// The last requests that clients with a role have sent since `since`, other than Gets. If some

@@ -119,19 +119,33 @@ fn a_client_without_recorded_operations_shows_its_attempts() {
     assert!(mentions(&story_about(events(1), &[3]), "it sends nothing after this"));
 }
 
-#[test]
-fn a_move_that_is_taken_over_keeps_the_last_request_of_its_first_controller() {
+/// The story of a move with room for one or two of these requests: second, sender, method.
+fn story_of_move(room: u64, requests: &[(u64, u32, &str)]) -> Vec<String> {
     let names = ["server-1-0", "client-0", "client-1"].map(String::from);
     let mut events = synthetic::Run::of(names.to_vec());
     for nth in [1, 2] {
         events.add(0, "test", 0, Cluster::Named { node: events.node(nth), name: "mover".into() });
     }
-    add_rpc(&mut events, 2 * SECOND, (1, 0), ("Delete", "{shard: 1}"), Some("ok"));
-    add_rpc(&mut events, 3 * SECOND, (2, 0), ("Freeze", "{shard: 1}"), Some("gone"));
+    for &(t, from, method) in requests {
+        add_rpc(&mut events, t * SECOND, (from, 0), (method, "{shard: 1}"), Some("ok"));
+    }
     let step = |t| Step::new(t * SECOND, Vec::new(), format!("step {t}"));
-    let (steps, argument) = ([1, 4, 5, 6].map(step).to_vec(), Some("shard: 1".to_owned()));
+    let (steps, argument) = ((1..=5 - room).map(step).collect(), Some("shard: 1".to_owned()));
     let evidence = Evidence { steps, argument, ..Evidence::default() };
-    assert!(mentions(&texts(&explain(events, Run::default(), &evidence)), "Delete {shard: 1}"));
+    texts(&explain(events, Run::default(), &evidence))
+}
+
+#[test]
+fn a_move_that_is_taken_over_keeps_the_last_request_of_its_first_controller() {
+    assert!(mentions(&story_of_move(1, &[(2, 1, "Delete"), (3, 2, "Freeze")]), "Delete"));
+}
+
+#[test]
+fn a_late_duplicate_comes_with_the_last_regular_request() {
+    let earlier = [(0, 1, "Old"), (0, 1, "Install")];
+    let later = [(2, 1, "Freeze"), (3, 1, "Delete"), (4, 2, "Old"), (5, 2, "Install")];
+    let story = story_of_move(2, &[&earlier[..], &later].concat());
+    assert!(mentions(&story, "Delete") && mentions(&story, "Install"), "{story:?}");
 }
 
 #[test]
