@@ -174,6 +174,9 @@ impl Fixture {
         let lacks_it = |i: &usize| self.peers.last_applied(*i) < index;
         let behind = connected().find(lacks_it)?;
         let copies = connected().filter(has_it).count();
+        // A follower that lacks later entries may never have accepted a request with the commit.
+        let latest = self.peers.committed(self.peers.last_applied(leader)).1;
+        let has_latest = |i| latest.is_none_or(|it| has_saved(&self.disk(i), &it.encode()));
         let snapshot = self.disk(leader).read_snapshot();
         let term = |i| self.peers.state(i).map_or(0, |(term, _)| term);
         Some(if let Some(i) = connected().find(|&i| term(i) < term(leader)) {
@@ -203,7 +206,7 @@ impl Fixture {
                 format!("and the leader S{leader} does not apply what a follower has applied"),
                 "does it wake the task that applies (Figure 2, All Servers)?",
             )
-        } else if has_it(&behind) {
+        } else if has_it(&behind) && has_latest(behind) {
             (
                 format!("and S{behind} does not apply an entry that it has saved"),
                 "does it take over the leader's commit index, and wake the task that applies \
