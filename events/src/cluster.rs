@@ -72,6 +72,12 @@ pub enum Fault {
     /// client, or the link from one server to another. `state` describes the fault, and `None` ends
     /// it. It lasts until the next event with the same `name` and `nodes`.
     Condition { name: String, nodes: Vec<String>, state: Option<String> },
+    /// The simulator delays the task of this event for `nanos` nanoseconds of virtual time, before
+    /// it runs the line `at` (`file:line`). Delays of less than 5 ms have no event.
+    Stalls { at: String, nanos: u64 },
+    /// The network has just delivered a reply to the task of this event, and the test drops it
+    /// before the caller gets it.
+    DropsReply,
 }
 
 impl fmt::Display for Fault {
@@ -85,6 +91,10 @@ impl fmt::Display for Fault {
                 let (of, state) = (if nodes.is_empty() { "" } else { " of " }, state.as_deref());
                 write!(f, "{name}{of}{}: {}", nodes.join(" -> "), state.unwrap_or("normal"))
             }
+            Fault::Stalls { at, nanos } => {
+                write!(f, "is stalled for {} ms at {at}", nanos / 1_000_000)
+            }
+            Fault::DropsReply => f.write_str("the test drops the reply"),
         }
     }
 }

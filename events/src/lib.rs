@@ -234,7 +234,8 @@ impl Event {
             Event::Raft(event) => event.level(),
             Event::Rpc(_) | Event::Operation(_) => Level::Debug,
             Event::Cluster(Cluster::Member { .. } | Cluster::Named { .. })
-            | Event::Fault(Fault::Condition { .. }) => Level::Debug,
+            | Event::Fault(Fault::Condition { .. } | Fault::DropsReply) => Level::Debug,
+            Event::Fault(Fault::Stalls { .. }) => Level::Trace,
             Event::Cluster(_) | Event::Fault(_) => Level::Info,
             Event::Mark(_) => Level::Trace,
             Event::Log(log) => log.level,

@@ -13,9 +13,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
-use events::{Event, Operation, Record, Service, Topic, rpc};
+use events::{Event, Fault, Operation, Record, Service, Topic, rpc};
 
-use crate::members::{Kind, Members, is_shown};
+use crate::members::{Kind, Members, is_shown, is_task_of_test};
 
 /// The terminal's codes for a topic.
 fn colour(topic: Topic) -> &'static str {
@@ -23,12 +23,13 @@ fn colour(topic: Topic) -> &'static str {
         Topic::Election => "\x1b[33m",
         Topic::Append => "\x1b[34m",
         Topic::Snapshot => "\x1b[35m",
-        Topic::Rpc | Topic::Mark => "\x1b[2m",
+        Topic::Rpc | Topic::Mark => DIM,
         Topic::Service => "\x1b[36m",
         Topic::Fault => "\x1b[1;31m",
     }
 }
 
+const DIM: &str = "\x1b[2m";
 const PLAIN: &str = "\x1b[0m";
 
 #[derive(Clone, Debug)]
@@ -155,16 +156,22 @@ impl Columns {
             let micros = record.t / 1000;
             let mut time = format!("{:>3}.{:06} ", micros / 1_000_000, micros % 1_000_000);
             let topic = record.event.topic();
-            let (colour, plain) = if layout.colour { (colour(topic), PLAIN) } else { ("", "") };
-            // Faults come from the test, so they are printed across the columns.
-            let Some(column) = column.filter(|_| topic != Topic::Fault) else {
+            let is_stall = matches!(record.event, Event::Fault(Fault::Stalls { .. }));
+            let colour = if is_stall { DIM } else { colour(topic) };
+            let (colour, plain) = if layout.colour { (colour, PLAIN) } else { ("", "") };
+            if is_stall && (column.is_none() || is_task_of_test(&record.task)) {
+                continue;
+            }
+            // Other faults come from the test, so they are printed across the columns.
+            let Some(column) = column.filter(|_| is_stall || topic != Topic::Fault) else {
                 let text = one_line(&record.event.to_string());
                 writeln!(out, "{time}{colour}──── {text}{plain}")?;
                 continue;
             };
             let Some(at) = self.columns.iter().position(|it| *it == column) else { continue };
             let indent = at * wide;
-            for line in wrapped(&one_line(&own_text(&record.event)), wide - 1) {
+            let task = if is_stall { format!("task {} ", record.task) } else { String::new() };
+            for line in wrapped(&one_line(&(task + &own_text(&record.event))), wide - 1) {
                 writeln!(out, "{time}{:indent$}{colour}{line}{plain}", "")?;
                 time = " ".repeat(TIME);
             }
@@ -232,7 +239,22 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{one_line, wrapped};
+    use super::*;
+    use crate::synthetic;
+
+    #[test]
+    fn a_stall_is_printed_in_the_column_of_its_node() {
+        let mut run = synthetic::Run::new(2);
+        (0..2).for_each(|server| run.start(0, server));
+        run.stall(1_000_000, 1, ("ticker", 7), 12);
+        run.stall(1_000_000, 1, ("observer-of-test", 8), 20);
+        let (topics, nodes) = (vec![Topic::Election, Topic::Fault], Vec::new());
+        let layout = Layout { width: 131, colour: false, topics, nodes, from: 0, to: u64::MAX };
+        let (records, mut out) = (|| run.records.iter(), Vec::new());
+        Columns::of(records(), &layout).print(records(), &layout, &mut out).unwrap();
+        let line = format!("  0.001000 {:60}task ticker is stalled for 12 ms at raft.rs:80", "");
+        assert_eq!(String::from_utf8(out).unwrap().lines().last(), Some(&*line));
+    }
 
     #[test]
     fn control_characters_are_escaped() {

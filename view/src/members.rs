@@ -95,3 +95,9 @@ impl Members {
         }
     }
 }
+
+/// Whether a task belongs to the test, although it runs on a server's node. The runner knows such
+/// tasks by the same suffix.
+pub(crate) fn is_task_of_test(task: &str) -> bool {
+    task.ends_with("-of-test")
+}

@@ -20,6 +20,7 @@ use super::failure::FailureKind;
 use super::looks;
 use super::panics::{Panic, drop_payload, take_panic};
 use super::world::{Callback, Next, Waiter, World, with};
+use crate::events::{self, Fault, Parts};
 use crate::line::Line;
 use crate::wait::Wait;
 
@@ -331,8 +332,17 @@ fn maybe_yield<R>(
     result
 }
 
+/// Shorter delays of a task, in nanoseconds, are too frequent to have an event.
+const REPORTED_PAUSE: u64 = 5_000_000;
+
 #[cold]
 fn pause(waiter: Waiter, until: u64, at: Line) {
+    if events::listening(Parts::FAULT) {
+        let nanos = with(|world| world.time_until(until));
+        if nanos >= REPORTED_PAUSE {
+            events::emit(|| Fault::Stalls { at: format!("{}:{}", at.file(), at.line()), nanos });
+        }
+    }
     block(waiter, Wait::Pause, at, Some(until));
 }
 

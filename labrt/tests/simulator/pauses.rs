@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use labrt::events::{self, Event, Fault, Record, Sink};
 use labrt::sim::{self, Config, Pauses};
 
 const OFTEN: Pauses = Pauses { one_in: 4, longest: Duration::from_millis(10) };
@@ -89,4 +90,38 @@ fn a_task_stalls_at_the_planned_point() {
         })
     });
     assert_eq!(waits.result.unwrap(), [0, 0, 2, 0]);
+}
+
+/// The line and the milliseconds of each stall that has an event.
+#[derive(Default)]
+struct Stalled(parking_lot::Mutex<Vec<(String, u64)>>);
+
+impl Sink for Stalled {
+    fn record(&self, record: &Record) {
+        if let Event::Fault(Fault::Stalls { at, nanos }) = &record.event {
+            self.0.lock().push((at.clone(), nanos / 1_000_000));
+        }
+    }
+}
+
+/// The length is that of the run's time, in which a stall on a fast clock is shorter.
+#[test]
+fn a_stall_of_five_milliseconds_has_an_event() {
+    let stalled = Arc::new(Stalled::default());
+    let sink = Arc::clone(&stalled);
+    let line = sim::run(Config::new(1), move || {
+        let _listening = events::listen(sink);
+        let node = labrt::Node::new("fast");
+        node.set_clock_rate(200);
+        let task = node.spawn("task", || {
+            let lock = labrt::Mutex::new(());
+            [8, 10, 60].map(|millis| {
+                sim::stall_task(1, Duration::from_millis(millis));
+                (lock.lock(), line!()).1
+            })[0]
+        });
+        task.join().unwrap()
+    });
+    let at = format!("{}:{}", file!(), line.result.unwrap());
+    assert_eq!(*stalled.0.lock(), [(at.clone(), 5), (at, 30)]);
 }

@@ -191,7 +191,13 @@ impl Line {
         let held = self.take_held(true);
         self.emit_fault(Some("its reply is lost, and its next calls are held back"));
         for (call, answer) in held {
-            self.send(call, Answer::from_fn(move |_| drop(answer)));
+            let lose = Answer::from_fn(move |outcome| {
+                if outcome.is_ok() {
+                    events::emit(|| Fault::DropsReply);
+                }
+                drop(answer);
+            });
+            self.send(call, lose);
         }
     }
 

@@ -177,7 +177,7 @@ impl<'a> Draft<'a> {
                 None => String::new(),
             };
             // A group should answer a repeated request as it has answered the first one.
-            let is_other = |it: &&Call| it.end == End::Answered && it.reply_text != call.reply_text;
+            let is_other = |it: &&Call| it.reply_text >= 0 && it.reply_text != call.reply_text;
             let other = original
                 .filter(|it| it.from == call.from && call.end == End::Answered)
                 .filter(is_other);

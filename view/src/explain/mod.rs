@@ -9,7 +9,7 @@
 //! | none | the last requests, elections and faults | `context.rs` |
 //!
 //! `messages.rs` has the steps about RPCs. `servers.rs` has those about the servers of a group,
-//! together with `elections.rs` and `snapshots.rs`.
+//! together with `elections.rs` and `snapshots.rs`. `stalls.rs` adds the delays of tasks.
 //!
 //! Each source proposes more steps than fit, each with a weight. A step states a fact from the
 //! trace and never a guess; guesses are the hints of the report.
@@ -22,6 +22,7 @@ mod operations;
 mod raft;
 mod servers;
 mod snapshots;
+mod stalls;
 #[cfg(test)]
 mod tests;
 
@@ -355,6 +356,7 @@ impl Draft<'_> {
         if self.steps.is_empty() && !self.has_evidence {
             return None;
         }
+        self.stalled_senders();
         while self.steps.len() >= STEPS {
             let lightest =
                 (0..self.steps.len()).min_by_key(|&at| (self.steps[at].0, self.steps[at].1.t));

@@ -1,5 +1,6 @@
 mod causes;
 mod given;
+mod injected;
 mod latest;
 
 use events::raft::Role::{Candidate, Follower, Leader};

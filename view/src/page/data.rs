@@ -53,6 +53,9 @@ struct Data<'a> {
     /// Lane, time, messages taken from the apply channel: for servers without an applied index.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     taken: Vec<(usize, u64, u64)>,
+    /// Lane, start, end, text.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    stalls: Vec<(usize, u64, u64, usize)>,
     #[serde(skip_serializing_if = "LogRows::is_empty")]
     logs: LogRows,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -139,6 +142,7 @@ pub(super) fn json(run: &Run, mut timeline: Timeline, limit: usize) -> String {
     items.extend(timeline.states.iter().map(|state| (state.t, 45)));
     items.extend(timeline.applied.iter().chain(&timeline.taken).map(|it| (it.1, 20)));
     items.extend(timeline.marks.iter().map(|it| (it.1, 45)));
+    items.extend(timeline.stalls.iter().map(|it| (it.start, 45)));
     items.extend(timeline.lines.iter().map(|it| (it.1, 110)));
     items.extend(ops.iter().map(|op| (op.call, 80)));
     items.extend(entries::costs(&timeline.logs));
@@ -206,6 +210,7 @@ impl Timeline {
         let inside = |t: u64| (from..=to).contains(&t);
         self.calls.retain(|call| inside(call.sent));
         self.lines.retain(|it| inside(it.1));
+        self.stalls.retain(|it| it.start <= to && from <= it.end);
         self.marks.retain(|it| {
             inside(it.1) || matches!(it.2, Mark::Start | Mark::ShutDown | Mark::Crash | Mark::Fault)
         });
@@ -258,6 +263,9 @@ impl Timeline {
         let marks = marks.collect();
         let lines =
             self.lines.iter().map(|it| (maybe(it.0), it.1, it.2, texts.number(it.3))).collect();
+        let stalls = self.stalls.iter();
+        let stalls =
+            stalls.map(|it| (lane(it.lane), it.start, it.end, texts.number(it.text))).collect();
         let ops = ops.iter().map(|op| {
             let returned = op.returned.map_or(-1, |at| at as i64);
             let (request, answer) = (texts.number(op.request), texts.number(op.answer));
@@ -290,6 +298,7 @@ impl Timeline {
             configurations: self.configurations,
             snapshots: self.snapshots.iter().map(|it| (lane(it.0), it.1, it.2)).collect(),
             taken: self.taken.iter().map(|it| (lane(it.0), it.1, it.2)).collect(),
+            stalls,
             logs,
             story: run.story.as_ref(),
             open: opening.lanes.into_iter().map(lane).collect(),

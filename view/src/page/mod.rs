@@ -22,8 +22,12 @@ use crate::timeline::{Timeline, Words};
 
 const PAGE: &str = include_str!("page.html");
 /// Further scripts of the page, and the text in it that they replace.
-const PARTS: &str =
-    concat!(include_str!("axis.js"), include_str!("logs.js"), include_str!("story.js"));
+const PARTS: &str = concat!(
+    include_str!("axis.js"),
+    include_str!("logs.js"),
+    include_str!("stalls.js"),
+    include_str!("story.js")
+);
 const PLACE_OF_PARTS: &str = "/*PARTS*/";
 /// The text in the page that the data replaces.
 const PLACE: &str = "/*DATA*/null";

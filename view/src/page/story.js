@@ -47,7 +47,7 @@ function listStory() {
 
 // Zooms in on a step, with the messages around it.
 function goToStep(step) {
-  for (const key of ["heartbeat", "retry", "routine"]) hide(key, false);
+  for (const key of ["heartbeat", "retry", "stall", "routine"]) hide(key, false);
   around(step.t);
   select(step);
   reveal(step);
@@ -60,7 +60,7 @@ function openStory() {
   const span = end - begin - (wait ? (wait.to - wait.from) * (1 - wait.factor) : 0);
   const [from, to] = [begin - span / 12, end + span / 8];
   view(from, to, wait);
-  for (const key of ["heartbeat", "retry"]) hide(key, true);
+  for (const key of ["heartbeat", "retry", "stall"]) hide(key, true);
   hide("routine", false);
   hide("routine", calls.filter((c) => c.t >= from && c.t <= to && shown(c)).length > CROWD);
   reveal(steps.at(-1)); // there may be more lanes than fit
@@ -68,8 +68,8 @@ function openStory() {
 }
 
 // Steps may be microseconds apart, so a mark gives way if a later one is in its place: upwards,
-// which keeps its time, and to the left once its lane has no more room. A step without a lane is
-// marked on the time axis.
+// which keeps its time, and to the left once its lane has no more room. It also moves up from the
+// symbol of a crash or a start. A step without a lane is marked on the time axis.
 function drawSteps() {
   const placed = [];
   for (const step of [...steps].reverse()) {
@@ -77,6 +77,9 @@ function drawSteps() {
     step.home = [x(step.t), isOnLane ? wire(step.lane) : AXIS / 2];
     const ceiling = isOnLane ? y(step.lane) + BAND + MARK : AXIS;
     let [px, py] = step.home;
+    const isSymbol = (mark) => kindsOf(mark)[0] === "life" && Math.abs(x(mark.t) - px) < 2 * MARK;
+    const hidesSymbol = isOnLane && lanes[step.lane].marks.some(isSymbol);
+    if (hidesSymbol && py - 2 * MARK - 2 >= ceiling) py -= 2 * MARK + 2;
     const covers = ({ at }) => Math.abs(at[1] - py) < 2 * MARK && Math.abs(at[0] - px) < 2 * MARK;
     while (placed.some(covers)) {
       if (py - 2 * MARK - 2 >= ceiling) py -= 2 * MARK + 2;
@@ -102,6 +105,7 @@ function drawSteps() {
   pen.font = "11px ui-monospace, monospace";
   pen.textAlign = "start";
   document.body.dataset.steps = placed.length;
+  document.body.dataset.raised = placed.filter(({ at, home }) => at[1] !== home[1]).length;
   document.body.dataset.displaced = placed.filter(({ at, home }) => at[0] !== home[0]).length;
 }
 

@@ -1,7 +1,10 @@
 //! The faults that are in force at a moment. They have three sources: the annotations of the run
 //! (partitions and crashes), the events of a fault schedule, and conditions that a test has set.
+//! Stalls of single tasks are too short and too frequent to be listed among them.
 
 use std::collections::BTreeMap;
+
+use events::Record;
 
 use super::Timeline;
 use crate::annotation::{Annotation, Kind, NEMESIS_ROW};
@@ -19,7 +22,26 @@ pub(super) struct Condition {
     end: Option<u64>,
 }
 
+/// A time in which the simulator does not let a task run: see `Fault::Stalls`.
+pub(crate) struct Stall {
+    pub(crate) lane: usize,
+    pub(crate) task: u64,
+    pub(crate) start: u64,
+    pub(crate) end: u64,
+    /// The number of a text such as `task ticker is stalled for 12 ms at raft/src/raft.rs:80`.
+    pub(crate) text: usize,
+}
+
 impl Timeline {
+    pub(super) fn add_stall(&mut self, record: &Record, nanos: u64) {
+        // A node that does nothing else needs no lane.
+        let lane = self.find_lane(record.about());
+        let Some(lane) = lane.filter(|_| !members::is_task_of_test(&record.task)) else { return };
+        let text = self.text(&format_args!("task {} {}", record.task, record.event));
+        let (task, start) = (record.number, record.t);
+        self.stalls.push(Stall { lane, task, start, end: start.saturating_add(nanos), text });
+    }
+
     pub(super) fn set_condition(
         &mut self,
         t: u64,

@@ -15,6 +15,7 @@ use std::path::Path;
 use events::{Cluster, Event, Fault, Operation, Record, Service, raft, rpc};
 
 use self::faults::Condition;
+pub(crate) use self::faults::Stall;
 use crate::Run;
 use crate::logs::Changes;
 use crate::members::{Kind, Members, is_shown};
@@ -60,6 +61,8 @@ pub(crate) struct Call {
     pub(crate) handled: Option<u64>,
     pub(crate) ended: Option<u64>,
     pub(crate) end: End,
+    /// The numbers of the task that has sent the request, and of the one that has handled it.
+    pub(crate) sender: u64,
     pub(crate) handler: u64,
     pub(crate) request_text: i64,
     pub(crate) reply_text: i64,
@@ -134,6 +137,7 @@ pub struct Timeline {
     pub(crate) logs: Changes,
     pub(crate) violation: Option<Violation>,
     conditions: Vec<Condition>,
+    pub(crate) stalls: Vec<Stall>,
     /// Time and text.
     pub(crate) findings: Vec<(u64, String)>,
     /// The lanes of servers that emit their whole state.
@@ -365,6 +369,7 @@ impl Timeline {
                 lost: *fate == rpc::Fate::Lost,
                 unreachable: *fate == rpc::Fate::Unreachable,
                 sent: record.t,
+                sender: record.number,
                 request_text: message.map_or(-1, |(text, _)| text as i64),
                 is_empty: message.map(|(_, is_empty)| is_empty),
                 reply_text: -1,
@@ -489,6 +494,14 @@ impl Timeline {
             }
             Fault::Condition { name, nodes, state } => {
                 return self.set_condition(record.t, name, nodes, state.as_deref());
+            }
+            Fault::Stalls { nanos, .. } => return self.add_stall(record, *nanos),
+            Fault::DropsReply => {
+                let call = self.callers.get(&record.number).and_then(|at| self.calls.get_mut(*at));
+                if let Some(call) = call.filter(|call| call.ended == Some(record.t)) {
+                    call.end = End::ReplyLost;
+                }
+                return;
             }
             _ => {}
         }

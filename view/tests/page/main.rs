@@ -331,6 +331,26 @@ fn steps_of_one_moment_keep_their_time_and_a_failed_run_has_not_passed() {
 }
 
 #[test]
+fn a_story_shows_only_its_own_stall_and_leaves_a_crash_visible() {
+    let mut events = with_logs();
+    events.stall(6_000_000, 0, ("sender", 7), 5);
+    events.stall(7_000_000, 1, ("ticker", 8), 5);
+    events.add(12_000_000, "test", 0, Cluster::Crashed { node: events.node(1) });
+    let step = |(t, server)| Step::new(t, vec![events.node(server)], "step".to_owned());
+    let (mut story, mut run) = (Story::default(), Run::default());
+    story.steps = [(6_000_000, 0), (12_000_000, 1)].map(step).to_vec();
+    (run.story, run.focus) = (Some(story), Some(12_000_000));
+    let page = draw(&run, &events.records, LIMIT);
+    let Some((dom, console)) = browse("stalls.html", &page, "") else { return };
+    assert_eq!(console, "");
+    assert_eq!(["stalls", "raised"].map(|name| data(&dom, name)), ["1", "1"]);
+    let (dom, _) = browse("stalls.html", &page, "view=5,13&only=stall&click=stall1").unwrap();
+    assert_eq!(data(&dom, "stalls"), "2");
+    let details = part(&dom, "details");
+    assert!(details.contains("S1's task ticker is stalled for 5 ms at raft.rs:80"), "{details}");
+}
+
+#[test]
 fn a_long_wait_is_compressed_until_the_view_changes() {
     let page = |last: u64| {
         let mut events = with_logs();

@@ -324,6 +324,11 @@ impl World {
         self.clock_here().map_or(deadline, |clock| clock.when(deadline))
     }
 
+    /// The nanoseconds of virtual time until the running code's clock shows `deadline`.
+    pub(super) fn time_until(&self, deadline: u64) -> u64 {
+        self.global(deadline).saturating_sub(self.now)
+    }
+
     // ---- pauses --------------------------------------------------------------------------------
 
     /// Sets the pauses from now on; `None`: the pauses of the configuration.

@@ -1,0 +1,37 @@
+//! Steps about stalled tasks. Code that checks its role under one lock and builds a request under
+//! the next goes wrong only if the server changes in between, so the story must show that gap.
+
+use super::{Draft, Weight};
+use crate::timeline::{Call, Stall};
+
+impl<'a> Draft<'a> {
+    /// Adds the stall that came before a request of the story, if the sender's term or role changed
+    /// during it. Correct code is stalled just as often, so other stalls are left to the page.
+    pub(super) fn stalled_senders(&mut self) {
+        let timeline = self.timeline;
+        let numbers: Vec<u64> = self.steps.iter().filter_map(|(_, step)| step.call).collect();
+        for call in timeline.calls.iter().filter(|call| numbers.contains(&call.number)) {
+            let Some((stall, change)) = self.stall_before(call) else { continue };
+            let (node, text) = (timeline.short(stall.lane), &timeline.texts.texts[stall.text]);
+            let text = format!("{node}'s {text}; meanwhile {node} becomes {change}");
+            self.propose(Weight::Helpful, self.step(stall.start, &[stall.lane], text));
+        }
+    }
+
+    /// A stall of the sending task since its previous request, and what its server became in it.
+    fn stall_before(&self, call: &Call) -> Option<(&'a Stall, String)> {
+        let timeline = self.timeline;
+        let earlier = timeline.calls.iter().take_while(|it| it.number != call.number);
+        let since = earlier.filter(|it| it.sender == call.sender).last().map_or(0, |it| it.sent);
+        let stalls = timeline.stalls.iter().rev();
+        let mut own =
+            stalls.filter(|it| it.task == call.sender && since <= it.start && it.start < call.sent);
+        own.find_map(|stall| {
+            let at = |t| timeline.state_at(stall.lane, t).map(|it| (it.state.term, it.state.role));
+            let (before, (term, role)) = (at(stall.start)?, at(stall.end)?);
+            let is_current = at(call.sent) == Some((term, role));
+            let change = format!("a {} in T{term}", role.word());
+            (before != (term, role) && is_current).then_some((stall, change))
+        })
+    }
+}
