@@ -1,7 +1,7 @@
 //! Steps about stalled tasks. Code that checks its role under one lock and builds a request under
 //! the next goes wrong only if the server changes in between, so the story must show that gap.
 
-use super::{Draft, Weight};
+use super::Draft;
 use crate::timeline::{Call, Stall};
 
 impl<'a> Draft<'a> {
@@ -9,12 +9,16 @@ impl<'a> Draft<'a> {
     /// during it. Correct code is stalled just as often, so other stalls are left to the page.
     pub(super) fn stalled_senders(&mut self) {
         let timeline = self.timeline;
-        let numbers: Vec<u64> = self.steps.iter().filter_map(|(_, step)| step.call).collect();
-        for call in timeline.calls.iter().filter(|call| numbers.contains(&call.number)) {
+        let requests = self.steps.iter().filter_map(|(weight, step)| {
+            let number = step.call?;
+            Some((*weight, timeline.calls.iter().find(|call| call.number == number)?))
+        });
+        for (weight, call) in requests.collect::<Vec<_>>() {
             let Some((stall, change)) = self.stall_before(call) else { continue };
             let (node, text) = (timeline.short(stall.lane), &timeline.texts.texts[stall.text]);
             let text = format!("{node}'s {text}; meanwhile {node} becomes {change}");
-            self.propose(Weight::Helpful, self.step(stall.start, &[stall.lane], text));
+            // With the same weight, the stall is dropped before the request that it explains.
+            self.propose(weight, self.step(stall.start, &[stall.lane], text));
         }
     }
 

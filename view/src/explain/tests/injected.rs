@@ -1,4 +1,4 @@
-//! Steps about faults that the network does not cause: stalled tasks, and replies that a test drops.
+//! Steps about stalled tasks, and about replies that a test drops.
 
 use super::given::texts;
 use super::latest::{MS, add_rpc, assert_has};
@@ -31,7 +31,8 @@ fn a_stall_is_a_step_if_the_sender_of_a_request_has_changed_its_role_in_it() {
     };
     assert_has(
         &story(0, 9110, false),
-        "S0's task sender is stalled for 20 ms at raft.rs:80; meanwhile S0 becomes a follower in T2",
+        "S0's task sender is stalled for 20 ms at raft.rs:80; \
+         meanwhile S0 becomes a follower in T2",
     );
     for steps in [story(5, 9110, false), story(0, 9130, false), story(0, 9110, true)] {
         assert_has(&steps, "S0 sends S1 AppendEntries T2; the reply is ok");
