@@ -77,7 +77,7 @@ impl Columns {
             columns.members.learn(record);
             let column = columns.column(record);
             if layout.shows(record)
-                && record.event.topic() != Topic::Fault
+                && !spans_columns(record)
                 && let Some(column) = column
             {
                 found.insert(column);
@@ -155,23 +155,16 @@ impl Columns {
             }
             let micros = record.t / 1000;
             let mut time = format!("{:>3}.{:06} ", micros / 1_000_000, micros % 1_000_000);
-            let topic = record.event.topic();
-            let is_stall = matches!(record.event, Event::Fault(Fault::Stalls { .. }));
-            let colour = if is_stall { DIM } else { colour(topic) };
+            let colour = if is_stall(record) { DIM } else { colour(record.event.topic()) };
             let (colour, plain) = if layout.colour { (colour, PLAIN) } else { ("", "") };
-            if is_stall && (column.is_none() || is_task_of_test(&record.task)) {
-                continue;
-            }
-            // Other faults come from the test, so they are printed across the columns.
-            let Some(column) = column.filter(|_| is_stall || topic != Topic::Fault) else {
+            let Some(column) = column.filter(|_| !spans_columns(record)) else {
                 let text = one_line(&record.event.to_string());
                 writeln!(out, "{time}{colour}──── {text}{plain}")?;
                 continue;
             };
             let Some(at) = self.columns.iter().position(|it| *it == column) else { continue };
             let indent = at * wide;
-            let task = if is_stall { format!("task {} ", record.task) } else { String::new() };
-            for line in wrapped(&one_line(&(task + &own_text(&record.event))), wide - 1) {
+            for line in wrapped(&one_line(&own_text(record)), wide - 1) {
                 writeln!(out, "{time}{:indent$}{colour}{line}{plain}", "")?;
                 time = " ".repeat(TIME);
             }
@@ -184,17 +177,29 @@ const CLERKS: &str = "clerks";
 
 impl Layout {
     /// Whether to print the event. The role of a node is in the head of its column, so its
-    /// declaration is not printed.
+    /// declaration is not printed. Neither are the stalls of the test's own tasks.
     fn shows(&self, record: &Record) -> bool {
+        let is_of_test = || !is_shown(record.about()) || is_task_of_test(&record.task);
         self.topics.contains(&record.event.topic())
+            && !(is_stall(record) && is_of_test())
             && !record.event.is_declaration()
             && (self.from..=self.to).contains(&record.t)
     }
 }
 
+fn is_stall(record: &Record) -> bool {
+    matches!(record.event, Event::Fault(Fault::Stalls { .. }))
+}
+
+/// Faults come from the test, so they are printed across the columns. A stall concerns one node.
+fn spans_columns(record: &Record) -> bool {
+    record.event.topic() == Topic::Fault && !is_stall(record)
+}
+
 /// The text of the event without the name of the server, which is in the head of the column.
-fn own_text(event: &Event) -> String {
-    match event {
+fn own_text(record: &Record) -> String {
+    match &record.event {
+        event if is_stall(record) => format!("task {} {event}", record.task),
         Event::Raft(raft) => raft.what.to_string(),
         event => event.to_string(),
     }
@@ -239,22 +244,7 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::synthetic;
-
-    #[test]
-    fn a_stall_is_printed_in_the_column_of_its_node() {
-        let mut run = synthetic::Run::new(2);
-        (0..2).for_each(|server| run.start(0, server));
-        run.stall(1_000_000, 1, ("ticker", 7), 12);
-        run.stall(1_000_000, 1, ("observer-of-test", 8), 20);
-        let (topics, nodes) = (vec![Topic::Election, Topic::Fault], Vec::new());
-        let layout = Layout { width: 131, colour: false, topics, nodes, from: 0, to: u64::MAX };
-        let (records, mut out) = (|| run.records.iter(), Vec::new());
-        Columns::of(records(), &layout).print(records(), &layout, &mut out).unwrap();
-        let line = format!("  0.001000 {:60}task ticker is stalled for 12 ms at raft.rs:80", "");
-        assert_eq!(String::from_utf8(out).unwrap().lines().last(), Some(&*line));
-    }
+    use super::{one_line, wrapped};
 
     #[test]
     fn control_characters_are_escaped() {

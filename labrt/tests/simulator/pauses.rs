@@ -104,7 +104,7 @@ impl Sink for Stalled {
     }
 }
 
-/// The length is that of the run's time, in which a stall on a fast clock is shorter.
+/// Events give virtual time. This node's clock runs twice as fast, so its stalls last half as long.
 #[test]
 fn a_stall_of_five_milliseconds_has_an_event() {
     let stalled = Arc::new(Stalled::default());

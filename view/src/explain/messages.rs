@@ -188,8 +188,9 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// If the last of these calls repeats another sender's request from before the story, it is the
-    /// likely cause. Only it and the last regular call remain, whose result it has met.
+    /// If the last of these calls repeats another sender's request from before the story, it is a
+    /// late duplicate and the likely cause. Keeps only that call and the last regular one, which
+    /// shows the state that the duplicate found.
     fn keep_one_duplicate(&self, calls: &mut Vec<&Call>) {
         let (all, start) = (&self.timeline.calls, self.start());
         let is_duplicate = |call: &&Call| {

@@ -186,6 +186,7 @@ impl Runner for Script {
                 };
                 run.add(now, "test", 0, event);
             }
+            "stall" => run.stall(now, server(args)?, (next(args)?, 1), next(args)?.parse()?),
             "get" => {
                 let request = format!("get({})", next(args)?);
                 run.add(now, "test", 0, Operation::Called { clerk: 0, request });

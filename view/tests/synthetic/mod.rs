@@ -79,12 +79,11 @@ impl Run {
     }
 
     /// The task with this name and number is stalled from `t` on, at `raft.rs:80`.
-    #[allow(dead_code, reason = "each test program uses a part of this file")]
-    pub fn stall(&mut self, t: u64, server: u32, (name, task): (&'static str, u64), millis: u64) {
+    pub fn stall(&mut self, t: u64, server: u32, (name, task): (&str, u64), millis: u64) {
         let stalls =
             events::Fault::Stalls { at: "raft.rs:80".to_owned(), nanos: millis * 1_000_000 };
         self.add(t, &self.node(server), task, stalls);
-        self.records.last_mut().expect("it was just added").task = name.into();
+        self.records.last_mut().expect("it was just added").task = name.to_owned().into();
     }
 
     /// An AppendEntries of term 1 with `number` entries, sent at `t`. It is lost if `lost` is set.
