@@ -3,12 +3,11 @@
 
 mod extra;
 mod harness;
+mod library;
 mod lock_2;
 mod lock_misuse;
-mod lock_reentry;
 mod lock_story;
 mod reliable_2;
-mod reports;
 mod unreliable_2;
 
 /// A simulation makes many small, short-lived allocations. This allocator is faster for them than

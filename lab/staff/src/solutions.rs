@@ -2,8 +2,8 @@
 //!
 //! A lab test must accept every correct solution, also one that was written on the stubs of an
 //! earlier release. So these solutions are put into today's handout as the grader would do it: each
-//! editable file or folder that a solution has replaces the handout's. The model solutions are the
-//! exception: they hold only the files that differ from the handout.
+//! editable file or folder that a solution has replaces the handout's. The model solutions and the
+//! variants hold only the files that differ from the handout, so the handout's other files stay.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -79,7 +79,9 @@ impl Solution {
             Plan::new(root, Asked { track: self.track, labs, solved })?;
         let folder = root.join(&self.folder);
         for place in editable.iter().filter(|place| folder.join(place).exists()) {
-            files.retain(|path, _| !path.starts_with(place));
+            if !self.folder.starts_with(VARIANTS) {
+                files.retain(|path, _| !path.starts_with(place));
+            }
             let mut open = vec![folder.join(place)];
             while let Some(source) = open.pop() {
                 if source.is_dir() {

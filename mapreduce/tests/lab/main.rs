@@ -8,11 +8,10 @@ mod application;
 mod crash_1;
 mod extra;
 mod failures;
-mod faults;
 mod folder;
 mod job;
 mod jobs_1;
-mod reports;
+mod library;
 mod story;
 mod stragglers;
 

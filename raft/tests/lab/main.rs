@@ -10,7 +10,6 @@ mod churn_3c;
 mod conflicts_3b;
 mod election_3a;
 mod elections_3a;
-mod emptied_disk;
 mod extra;
 mod failed_disk;
 mod figure8_3c;
@@ -18,19 +17,14 @@ mod harness;
 mod killed_3b;
 mod late_answers_3b;
 mod leadership;
-mod limits;
+mod library;
 mod nemesis;
-mod oracle;
 mod persist_3c;
 mod play;
-mod reports;
-mod returning;
 mod servers;
 mod slow_disk;
 mod snapshot_3d;
 mod snapshots_late_3d;
-mod transfer;
-mod uptime;
 mod votes_3c;
 
 /// A simulation makes many small, short-lived allocations. This allocator is faster for them than

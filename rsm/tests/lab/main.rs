@@ -1,10 +1,10 @@
 //! The course's tests of the replicated state machine (parts 4A and 4C), in the simulation
 //! and on threads.
 
-mod callers_4a;
 mod counter;
 mod extra;
 mod harness;
+mod library;
 mod restart_4a;
 mod snapshot_4c;
 mod submit_4a;

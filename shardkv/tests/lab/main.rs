@@ -7,20 +7,14 @@
 
 mod clerks_5a;
 mod controllers_5c;
-mod cut_off_5a;
 mod extra;
-mod faults_5c;
-mod freed_5b;
 mod harness;
 mod join_leave_5a;
-mod late_requests_5c;
+mod library;
 mod line;
-mod misuse_5a;
-mod operators_5b;
 mod play;
 mod progress_5a;
 mod recovery_5b;
-mod reports;
 mod static_5a;
 mod witness;
 mod writers;

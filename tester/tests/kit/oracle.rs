@@ -1,5 +1,5 @@
 //! The oracle checks availability and the use of resources. It must find each kind of waste, on
-//! servers that do nothing else. (`raft/tests/lab/oracle.rs` applies it to Raft.)
+//! servers that do nothing else. (`raft/tests/lab/library/oracle.rs` applies it to Raft.)
 
 use std::time::Duration;
 

@@ -3,11 +3,10 @@
 mod deposed;
 mod equal_requests_4a;
 mod limits_4c;
-mod patience_4a;
+pub mod patience_4a;
 mod prompt_4a;
-mod reused_indexes_4a;
 mod snapshots_4c;
-mod stalls_4a;
+pub mod stalls_4a;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +23,7 @@ use crate::harness::{Conditions, Fixture, SERVERS};
 const PROGRESS_TIME: Duration = Duration::from_secs(20);
 
 /// Conditions under which a finding of the witness ends the run.
-fn strict(max_raft_state: Option<usize>) -> Conditions {
+pub fn strict(max_raft_state: Option<usize>) -> Conditions {
     Conditions { max_raft_state, strict: true, ..Conditions::default() }
 }
 
@@ -41,7 +40,7 @@ fn within(time: Duration, holds: impl Fn() -> bool) -> bool {
 }
 
 /// Makes increments until each server has executed one that was submitted during this call.
-fn catch_up(f: &Fixture) {
+pub fn catch_up(f: &Fixture) {
     let (value, deadline) = (f.inc(), labrt::now() + PROGRESS_TIME);
     let is_done = || f.counters().iter().all(|&counter| counter >= value);
     // A new leader commits the entries of earlier terms only with one of its own (§5.4.2).
@@ -55,7 +54,7 @@ fn catch_up(f: &Fixture) {
 
 /// Drops all requests that a server sends, or delivers them again. The server still answers the
 /// requests of others.
-fn mute(f: &Fixture, server: usize, cut_requests: bool) {
+pub fn mute(f: &Fixture, server: usize, cut_requests: bool) {
     for to in 0..SERVERS {
         f.group().set_link(server, to, LinkFaults { cut_requests, ..LinkFaults::default() });
     }

@@ -5,8 +5,8 @@ use labrpc::LinkFaults;
 use raft::{ProposeError, Tuning};
 use tester::{ClusterOptions, assert_eq, lab_test};
 
+use super::returning;
 use crate::harness::{ELECTION_TIMEOUT, Fixture, ms, random_command};
-use crate::returning;
 use crate::servers::Cmd;
 
 /// Requests that wait for a hanging disk must not need one task each, because on threads every task

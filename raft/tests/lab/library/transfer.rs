@@ -8,8 +8,8 @@ use labrt::Mutex;
 use raft::{ProposeError, ServerId, TransferError};
 use tester::{assert_eq, lab_test};
 
+use super::returning;
 use crate::harness::{Fixture, ms, random_command};
-use crate::returning;
 
 /// When the call returns, the named server leads, and no acknowledged command is lost. No election
 /// timeout passes in between.

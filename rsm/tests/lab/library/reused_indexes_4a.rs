@@ -8,10 +8,10 @@ use std::time::Duration;
 use labrpc::LinkFaults;
 use tester::{Finding, Findings, TestOptions, lab_test, run_time};
 
-use super::patience_4a::LEAST_LIMIT;
-use super::stalls_4a::{Callers, LONG_STALL, POINTS, lead_again};
-use super::{catch_up, mute, strict};
 use crate::counter::Request;
+use crate::extra::patience_4a::LEAST_LIMIT;
+use crate::extra::stalls_4a::{Callers, LONG_STALL, POINTS, lead_again};
+use crate::extra::{catch_up, mute, strict};
 use crate::harness::{Fixture, SERVERS};
 
 /// A leader loses the entries of its stalled callers, and is elected again. New callers get the

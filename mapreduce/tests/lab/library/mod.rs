@@ -1,0 +1,5 @@
+//! Tests that handouts leave out, because they demand more than the lab's guide does, or test the
+//! reports of other tests.
+
+mod faults;
+mod reports;

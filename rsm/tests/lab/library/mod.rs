@@ -1,0 +1,5 @@
+//! Tests that handouts leave out, because they demand more than the lab's guide does, or test the
+//! reports of other tests.
+
+mod callers_4a;
+mod reused_indexes_4a;
