@@ -20,6 +20,16 @@ use crate::observers::Before;
 use crate::timing::Time;
 use crate::types::{Index, LogPosition, ServerId, Term};
 
+/// What has caused a step, as far as that matters for its effects.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Cause {
+    /// An AppendEntries request that covers the log up to this index.
+    Append(Index),
+    /// A snapshot of the service that is on the disk already, so the step need not write it.
+    WrittenSnapshot,
+    Other,
+}
+
 pub(super) enum Answer {
     /// There is none: the event was not a request, or the server was stopped.
     None,
@@ -94,22 +104,23 @@ impl Shared {
     /// completes the reads itself, after it has released the lock.
     pub(super) fn step_locked(self: &Arc<Shared>, state: &mut State, event: Event) -> StepResult {
         let shown = state.observers.before(&state.node, &event);
-        let asked = match &event {
-            Event::Request(Request::Append(args)) => args.prev.index + args.entries.len(),
-            _ => Index::ZERO,
+        let cause = match &event {
+            Event::Request(Request::Append(args)) => {
+                Cause::Append(args.prev.index + args.entries.len())
+            }
+            _ => Cause::Other,
         };
-        self.take_step(state, shown, asked, |node, now| node.step(now, event, &mut rng))
+        self.take_step(state, shown, cause, |node, now| node.step(now, event, &mut rng))
     }
 
     /// Takes this step of the core, and applies its effects in the one safe order: save, send,
-    /// deliver. `shown` is the state before, for observers. `asked` is the last index that an
-    /// AppendEntries request covers.
+    /// deliver. `shown` is the state before, for observers.
     #[inline(always)] // the effects are large, and most steps have the same caller
     pub(super) fn take_step(
         self: &Arc<Shared>,
         state: &mut State,
         shown: Option<Before>,
-        asked: Index,
+        cause: Cause,
         step: impl FnOnce(&mut Node, Time) -> Effects,
     ) -> StepResult {
         let now = self.time();
@@ -118,11 +129,12 @@ impl Shared {
         if state.follow_members() {
             crate::events::members(&self.home, &state.node);
         }
-        let saved = match self.save(state, &effects) {
+        let saved = match self.save(state, &effects, cause) {
             Ok(saved) => saved,
             Err(error) => return self.disk_failed(state, error),
         };
         let view = self.report(state, shown, saved, &effects);
+        let asked = if let Cause::Append(last) = cause { last } else { Index::ZERO };
         let reply = self.send_or_hold(state, &mut effects, saved, view, asked);
         self.deliver(state, &mut effects);
         let (confirmed, ended) = self.after_step(state, &effects, saved, term, now);
@@ -257,12 +269,12 @@ impl Shared {
     ///
     /// # Errors
     /// [`WriteError`] if a write failed. Nothing that depends on this write may leave the server.
-    fn save(&self, state: &mut State, effects: &Effects) -> Result<bool, WriteError> {
+    fn save(&self, state: &mut State, effects: &Effects, cause: Cause) -> Result<bool, WriteError> {
         let number = effects.save_number;
         if effects.save.is_empty() {
             return Ok(state.saving.has_saved(number));
         }
-        let snapshot = effects.save.snapshot && state.own_snapshots.is_unwritten();
+        let snapshot = effects.save.snapshot && cause != Cause::WrittenSnapshot;
         let save = Save { snapshot, ..effects.save };
         let [snapshot, log] = state.records.writes(&state.node, save);
         if state.saving.is_idle() && self.persister.is_instant() {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Raft;
 use super::methods::ListMembers;
+use super::apply_effects::Cause;
 use super::reads::Ended;
 use super::shared::State;
 use crate::consensus::{ChangeRejected, Event, Member, MemberKind, Members, Node, Servers};
@@ -251,7 +252,7 @@ impl Raft {
     ) -> (Ended, Result<LogPosition, ChangeRejected>) {
         let mut outcome = Err(ChangeRejected::NotLeader);
         let shown = state.observers.before(&state.node, &Event::Tick);
-        let step = self.shared.take_step(state, shown, Index::ZERO, |node, now| {
+        let step = self.shared.take_step(state, shown, Cause::Other, |node, now| {
             let (effects, changed) = node.change_members(now, to);
             outcome = changed;
             effects

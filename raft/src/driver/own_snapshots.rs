@@ -19,9 +19,10 @@ use std::sync::atomic::Ordering;
 
 use log::warn;
 
+use super::apply_effects::Cause;
 use super::persistence;
-use super::shared::{Shared, State};
-use crate::consensus::Event;
+use super::shared::{Shared, State, rng};
+use crate::consensus::{Event, Node};
 use crate::types::{Index, LogPosition, Snapshot};
 
 impl Shared {
@@ -97,11 +98,10 @@ impl Shared {
             let ended = match written {
                 Err(error) => self.disk_failed(&mut state, error).ended,
                 Ok(()) => {
-                    state.own_snapshots.on_disk = true;
                     let event = Event::SnapshotTaken { index, data, checksum };
-                    let ended = self.step_locked(&mut state, event).ended;
-                    state.own_snapshots.on_disk = false;
-                    ended
+                    let shown = state.observers.before(&state.node, &event);
+                    let step = |node: &mut Node, now| node.step(now, event, &mut rng);
+                    self.take_step(&mut state, shown, Cause::WrittenSnapshot, step).ended
                 }
             };
             let released = self.release_snapshot(&mut state);

@@ -139,13 +139,4 @@ pub(super) struct OwnSnapshots {
     pub(super) next: Option<(Index, Arc<Vec<u8>>, u32)>,
     /// Whether the last snapshot was discarded for lack of disk space.
     pub(super) lacks_room: bool,
-    /// Whether the snapshot of the present step is already on the disk.
-    pub(super) on_disk: bool,
-}
-
-impl OwnSnapshots {
-    /// Whether the step must write its snapshot.
-    pub(super) fn is_unwritten(&self) -> bool {
-        !self.on_disk
-    }
 }

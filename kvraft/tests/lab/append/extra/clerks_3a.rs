@@ -7,7 +7,7 @@ use kvapi::append::Clerk as _;
 use labrpc::LinkFaults;
 use tester::{Finding, TestOptions, lab_test, run_time};
 
-use super::stage::{Hints, Stage, Write, short};
+use super::stage::{ANSWER_TIME, Hints, Stage, Write, short};
 use super::tap::Tapped;
 use crate::harness::Servers;
 
@@ -59,6 +59,10 @@ fn a_write_follows_one_that_timed_out_kv3a() {
     lab_test!(|| {
         let mut stage = Stage::new("Test: writes after a deadline (3A)");
         let a = stage.clerk("clerk A");
+        // The hint below fits only a solution that copes with these writes when none times out.
+        stage.write(&a, Write::Put("a"), "key");
+        stage.write(&a, Write::Append("b"), "key");
+        stage.expect("key", "ab", &Write::Append("b").on("key"), Hints::default());
         for (key, lost) in [("key1", "replies"), ("key2", "requests")] {
             stage.next_scenario();
             stage.write(&a, Write::Put("a"), key);
@@ -110,6 +114,41 @@ fn a_call_returns_at_its_deadline_kv3a() {
                 stage.fail(Finding::new("a call returns ErrTimedOut at its deadline", observed));
             }
         }
+        stage.finish();
+    });
+}
+
+/// All servers are down for five minutes of a call. Catches: a clerk that gives up before its
+/// deadline, after a fixed number of attempts or a fixed time.
+#[test]
+fn a_call_outlasts_a_long_outage_kv3a() {
+    const OUTAGE: Duration = Duration::from_secs(300);
+    lab_test!(TestOptions::default().time_limit(2 * OUTAGE), || {
+        tester::require_simulator("let five minutes pass in an instant");
+        let mut stage = Stage::new("Test: a long outage (3A)");
+        let (a, write) = (stage.clerk("clerk A"), Write::Append("b"));
+        stage.write(&a, Write::Put("a"), "key");
+        stage.group.shutdown();
+        let (began, group) = (run_time(), stage.group.clone());
+        stage.tell(began, &[&a.node()], format!("all servers are shut down for {OUTAGE:?}"));
+        tester::spawn(move || {
+            labrt::sleep(OUTAGE);
+            group.start_servers();
+        });
+        let limit = OUTAGE + ANSWER_TIME;
+        let result = write.call(&a, "key", labrt::now() + limit);
+        let (what, took) = (write.on("key"), run_time() - began);
+        if took < OUTAGE {
+            let text = format!("clerk A calls {what}, with a deadline in {limit:?}");
+            stage.tell(began, &[&a.node()], text);
+            let (seconds, requests) = (took.as_secs_f64(), a.sent_since(began).len());
+            let outcome = format!("returns {result:?} after {seconds:.1} s and {requests} requests");
+            stage.tell(run_time(), &[&a.node()], format!("the call {outcome}"));
+            let observed = format!("{what} had {limit:?} while no server was up, and {outcome}");
+            stage.fail(Finding::new("a call retries until its deadline", observed));
+        }
+        stage.answer(&a, &what, began, result);
+        stage.expect("key", "ab", &what, Hints::default());
         stage.finish();
     });
 }
