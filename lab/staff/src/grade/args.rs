@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use handout::Track;
 
-use super::sandbox::Kind;
+use super::scoring::sandbox::Kind;
 
 /// The options that need no `--submission`.
 const WITHOUT_SUBMISSIONS: [&str; 6] =

@@ -9,14 +9,14 @@ use anyhow::{Context as _, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::args::GradeArgs;
-use super::arrival::{self, Listed};
-use super::class::Class;
-use super::gradebook::GradebookTarget;
-use super::penalty;
-use super::report::{Report, Status, write_atomically};
-use super::results::Results;
-use super::roster::Roster;
-use super::term::{Other, Teams, Term};
+use super::lateness::arrival::{self, Listed};
+use super::lateness::penalty;
+use super::lateness::term::{Other, Teams, Term};
+use super::output::gradebook::GradebookTarget;
+use super::output::report::{Report, Status, write_atomically};
+use super::output::results::Results;
+use super::students::class::Class;
+use super::students::roster::Roster;
 
 const SETTINGS: &str = "settings.json";
 

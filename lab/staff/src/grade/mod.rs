@@ -1,12 +1,17 @@
 //! `lab grade`: turns submissions into points, without trusting their code.
 //!
+//! A submission passes through five stages, each in a directory of its own:
+//!
 //! ```text
-//!   whose is it?   inbox, collect ─▶ class ◀─ roster, term      names: how they are compared
-//!   which work?    attempts ─▶ choice ─▶ intake                 history: the commits
-//!   how late?      arrival, calendar ─▶ penalty ◀─ term         derived again for every table
-//!   what points?   tree ─▶ runs ─▶ points                       session, sandbox: one process
-//!   for whom?      report (a student), lists (the class)        results: the folder
+//!   students/   whose is it?         inbox, collect ─▶ class ◀─ roster
+//!   work/       which work counts?   attempts ─▶ choice ─▶ intake
+//!   lateness/   how late is it?      arrival, term ─▶ penalty
+//!   scoring/    what does it earn?   tree ─▶ runs ─▶ points
+//!   output/     who gets what?       report (a student), lists (the class) ─▶ results
 //! ```
+//!
+//! `submission.rs` takes one submission through these stages. `course.rs` loads the term file and
+//! the roster, and `sheet.rs` reads and writes CSV files.
 //!
 //! No defence relies on the one before it. For example, the source is searched for forbidden names,
 //! but the tests still run in a sandbox where a forbidden call achieves nothing. Whenever a step
@@ -14,41 +19,15 @@
 //! docs/STAFF.md is the manual.
 
 mod args;
-mod arrival;
-mod attempts;
-mod by_hand;
-mod calendar;
-mod choice;
-mod class;
-mod collect;
 mod course;
 mod gallery;
-mod gradebook;
-mod gradescope;
-mod history;
-mod inbox;
-mod intake;
-mod lists;
-mod loose;
-mod names;
-mod notes;
-mod penalty;
-mod points;
-mod report;
-mod repository;
-mod results;
-mod roster;
-mod runs;
-mod sandbox;
-mod scope;
-mod session;
+mod lateness;
+mod output;
+mod scoring;
 mod sheet;
-mod stage;
+mod students;
 mod submission;
-mod tables;
-mod term;
-mod tree;
-mod worksheet;
+mod work;
 
 use std::collections::BTreeMap;
 
@@ -59,15 +38,18 @@ use lab::seeds::Key;
 
 pub use args::GradeArgs;
 use course::Course;
-use inbox::Entry;
-use lists::{Lists, NEEDS_A_LOOK};
-use points::Points;
-use report::{Report, Status, printable};
-use results::{Counted, Results};
-use sandbox::Sandbox;
-use stage::Stage;
+use output::lists::{Lists, NEEDS_A_LOOK};
+use output::notes;
+use output::report::{self, Report, Status, printable};
+use output::results::{Counted, Results};
+use scoring::points::Points;
+use scoring::sandbox::Sandbox;
+use scoring::stage::Stage;
+use scoring::tree::Tree;
+use students::collect;
+use students::inbox::{self, Entry};
 use submission::Task;
-use tree::Tree;
+use work::repository;
 
 /// The settings for all submissions, and their results.
 struct Grader {

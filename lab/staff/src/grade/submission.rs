@@ -4,17 +4,19 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 
+use super::Grader;
 use super::args::GradeArgs;
-use super::choice::{Assignment, Candidate};
 use super::course::Course;
-use super::inbox::{Entry, Sent};
-use super::intake::{self, Submission};
-use super::penalty::{self, SENT, Version};
-use super::report::{Report, Status};
-use super::results;
-use super::term::Due;
-use super::tree::Tree;
-use super::{Grader, arrival, attempts};
+use super::lateness::arrival;
+use super::lateness::penalty::{self, SENT, Version};
+use super::lateness::term::Due;
+use super::output::report::{Report, Status};
+use super::output::results;
+use super::scoring::tree::Tree;
+use super::students::inbox::{Entry, Sent};
+use super::work::attempts;
+use super::work::choice::{Assignment, Candidate};
+use super::work::intake::{self, Submission};
 
 /// A submission, and all that its grading depends on.
 pub struct Task<'a> {

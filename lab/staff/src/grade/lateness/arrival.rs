@@ -4,12 +4,13 @@
 //! says how late that is by the platform's own deadline.
 
 use super::calendar::{DAY, Moment};
-use super::course::Course;
-use super::names::{Label, MOODLE, fold, numbered};
-use super::report::Report;
-use super::roster::{Person, Roster};
+use super::penalty;
 use super::term::Due;
-use super::{notes, penalty};
+use crate::grade::course::Course;
+use crate::grade::output::notes;
+use crate::grade::output::report::Report;
+use crate::grade::students::names::{Label, MOODLE, fold, numbered};
+use crate::grade::students::roster::{Person, Roster};
 
 /// What the roster says about a submission.
 #[derive(Default)]

@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 use handout::lies_in;
 use sha2::{Digest as _, Sha256};
 
-use super::calendar::Moment;
 use super::repository::{Change, Commit};
+use crate::grade::lateness::calendar::Moment;
 
 /// A commit that gives the graded files a new content.
 pub struct Step {

@@ -4,9 +4,9 @@
 use anyhow::{Result, anyhow, bail};
 
 use super::choice::{self, Assignment, Chosen};
-use super::inbox::Sent;
 use super::intake;
-use super::term::Due;
+use crate::grade::lateness::term::Due;
+use crate::grade::students::inbox::Sent;
 
 /// Reads the code among the files of a student. Also returns the file that has it.
 ///

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 
-use super::names::fold;
-use super::sheet::{self, Sheet};
+use crate::grade::sheet::{self, Sheet};
+use crate::grade::students::names::fold;
 
 pub const FILE: &str = "by-hand.csv";
 pub const HEADER: &str = "name,add,set,reason\n";

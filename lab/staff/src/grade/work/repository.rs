@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, Result, bail};
 use tempfile::TempDir;
 
-use super::calendar::Moment;
+use crate::grade::lateness::calendar::Moment;
 
 /// How many of the newest commits of a branch are read.
 const MAX_COMMITS: usize = 20_000;

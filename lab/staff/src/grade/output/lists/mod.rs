@@ -13,14 +13,15 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 
 use super::by_hand::{self, Change};
-use super::class::{Class, Member};
-use super::course::Course;
 use super::gradebook::{Evidence, Gradebook, Grades};
 use super::report::{Report, Status, printable, write_atomically};
 use super::results::{Counted, Results};
-use super::roster::Roster;
 use super::tables::Tables;
-use super::{arrival, sheet};
+use crate::grade::course::Course;
+use crate::grade::lateness::arrival;
+use crate::grade::sheet;
+use crate::grade::students::class::{Class, Member};
+use crate::grade::students::roster::Roster;
 
 const GRADEBOOK: &str = "gradebook.csv";
 const TERM: &str = "term.csv";

@@ -8,7 +8,7 @@
 //!
 //! 1. A tag with the name of the assignment decides.
 //! 2. Otherwise the newest state at the deadline and at the end of each late day are the versions.
-//!    The best result after its penalty counts (penalty.rs). So a student gets at least the points
+//!    The best result after its penalty counts (`penalty`). So a student gets at least the points
 //!    of an archive that she could have sent on any of these days.
 //! 3. A version counts as sent when the graded files first had its content, on any branch.
 //!
@@ -22,13 +22,13 @@ use std::path::Path;
 use anyhow::Result;
 use handout::Plan;
 
-use super::calendar::Moment;
 use super::history::{Files, History, Step};
 use super::intake::{self, Submission};
-use super::names::fold;
-use super::notes;
 use super::repository::Repository;
-use super::term::Due;
+use crate::grade::lateness::calendar::Moment;
+use crate::grade::lateness::term::Due;
+use crate::grade::output::notes;
+use crate::grade::students::names::fold;
 
 /// The maximum number of versions of a repository that compete. Each may cost a build and a run of
 /// all tests.

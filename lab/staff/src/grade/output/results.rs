@@ -1,7 +1,7 @@
 //! The results folder. A grading never replaces another one.
 //!
 //! ```text
-//!   class.csv …          the lists of the class (lists.rs)
+//!   class.csv …          the lists of the class (lists/)
 //!   NAME/index.html …    the grading that counts: the newest complete one, or else the newest
 //!   NAME/runs/1/ …       every grading, in order, with the files that were graded
 //!   NAME/runs/1/versions/1/ …    the same for each version of a repository, if several compete
@@ -22,13 +22,13 @@ use anyhow::{Context as _, Result};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::arrival::Listed;
-use super::calendar::Moment;
 use super::notes::CHANGED_BY_TERM;
-use super::penalty::{self, Version};
-use super::points::Scored;
 use super::report::{Report, Standing, Status};
-use super::term::Due;
+use crate::grade::lateness::arrival::Listed;
+use crate::grade::lateness::calendar::Moment;
+use crate::grade::lateness::penalty::{self, Version};
+use crate::grade::lateness::term::Due;
+use crate::grade::scoring::points::Scored;
 
 /// The files of a grading. The report is copied last, so its presence shows that a copy is
 /// complete.
@@ -399,9 +399,9 @@ fn copy_tree(from: &Path, to: &Path) -> std::io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::course::Course;
     use super::super::lists::Lists;
     use super::*;
+    use crate::grade::course::Course;
 
     fn write_lists(results: &mut Results) {
         let (course, table) = (&Course::default(), results.folder.join("class.csv"));
@@ -489,7 +489,7 @@ Not graded to the end, so grade them again: torn
     fn results_of_earlier_releases_are_kept() {
         let out = temporary("earlier");
         fs::create_dir_all(out.join("ada/output")).unwrap();
-        let old = include_str!("../../tests/command/report-80358a1.json");
+        let old = include_str!("../../../tests/command/report-80358a1.json");
         fs::write(out.join("ada/report.json"), old).unwrap();
         fs::write(out.join("ada/output/x.txt"), "printed").unwrap();
         let mut results = Results::open(&out).unwrap();

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 
-use super::intake::digest;
 use super::report::write_atomically;
 use super::results::Results;
-use super::sheet::Sheet;
+use crate::grade::sheet::Sheet;
+use crate::grade::work::intake::digest;
 
 const WRITTEN: &str = ".written.json";
 /// Marks the file name of an edited table that was saved.

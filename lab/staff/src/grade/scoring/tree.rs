@@ -10,9 +10,9 @@ use handout::{Asked, Plan};
 use lab::binaries::{Built, Selection, Test, cargo, mark_versions};
 use lab::parts::{self, Part};
 
-use super::intake::Submission;
 use super::points::Points;
 use super::scope::Scope;
+use crate::grade::work::intake::Submission;
 
 /// Limits on the CPU seconds and the address space of each compiler process, because a submission
 /// can make the compiler work without end.

@@ -8,8 +8,8 @@ use std::path::Path;
 use anyhow::{Context as _, Result, bail};
 
 use super::names::{self, Label, fold, safe};
-use super::sheet::{self, Row, Sheet};
 use super::worksheet::Worksheet;
+use crate::grade::sheet::{self, Row, Sheet};
 
 /// The meaning of a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -130,7 +130,7 @@ impl Roster {
         roster.with_context(|| format!("the roster {}", path.display()))
     }
 
-    pub(super) fn parse(text: &str) -> Result<Roster> {
+    pub fn parse(text: &str) -> Result<Roster> {
         let sheet = Sheet::parse(text, |cell| column(cell).is_some())?;
         // A worksheet may be in a language in which none of the column names is known.
         let foreign = || {

@@ -10,10 +10,10 @@ use lab::parts::PARTS;
 use lab::rules::{Finding, Rule};
 use serde::{Deserialize, Serialize};
 
-use super::intake;
-use super::names::fold;
 use super::sandbox::Limits;
 use super::session::Graded;
+use crate::grade::students::names::fold;
+use crate::grade::work::intake;
 
 /// The file.
 #[derive(Debug, Deserialize)]

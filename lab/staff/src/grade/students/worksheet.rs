@@ -11,7 +11,7 @@
 //! if marking is anonymous. A participant's number is valid for one assignment only.
 
 use super::names::{fold, is_number};
-use super::sheet::{self, Sheet};
+use crate::grade::sheet::{self, Sheet};
 
 /// The positions of a worksheet's columns; `None` for those that were not found.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use time::{Date, Month, OffsetDateTime, Weekday};
 use toml::value::{Datetime, Offset};
 
-use super::names::fold;
+use crate::grade::students::names::fold;
 
 /// The months in English, German, French, Spanish, Italian, Portuguese and Dutch, without accents.
 const MONTHS: [&str; 12] = [

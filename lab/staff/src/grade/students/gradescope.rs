@@ -7,9 +7,9 @@ use anyhow::Result;
 use serde_json::Value;
 use yaml_rust2::{Yaml, YamlLoader};
 
-use super::calendar::Moment;
 use super::names::safe;
 use super::roster::Roster;
+use crate::grade::lateness::calendar::Moment;
 
 /// The file next to the folders of an export, which describes all of them.
 pub const EXPORT: &str = "submission_metadata.yml";

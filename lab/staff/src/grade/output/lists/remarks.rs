@@ -5,12 +5,12 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use super::{GRADEBOOK, Lists, Row, names};
-use crate::grade::by_hand::{self, Change};
-use crate::grade::class::Class;
-use crate::grade::penalty;
-use crate::grade::report::Status;
-use crate::grade::results::{Counted, Results};
-use crate::grade::roster::Roster;
+use crate::grade::lateness::penalty;
+use crate::grade::output::by_hand::{self, Change};
+use crate::grade::output::report::Status;
+use crate::grade::output::results::{Counted, Results};
+use crate::grade::students::class::Class;
+use crate::grade::students::roster::Roster;
 
 impl Lists<'_> {
     /// Names that do not match, students without a submission, and settings that contradict.

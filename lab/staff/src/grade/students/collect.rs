@@ -14,7 +14,7 @@ use anyhow::{Context as _, Result, bail};
 use super::inbox::Sent;
 use super::names::Label;
 use super::roster::Roster;
-use super::session;
+use crate::grade::scoring::session;
 
 /// The time that one clone may take.
 const CLONE_TIMEOUT: Duration = Duration::from_secs(300);

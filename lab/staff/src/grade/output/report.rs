@@ -12,11 +12,11 @@ use labrt::events::Format;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::calendar::Moment;
-use super::names::MOODLE;
 use super::notes;
-use super::penalty::{self, Version};
-use super::points::Scored;
+use crate::grade::lateness::calendar::Moment;
+use crate::grade::lateness::penalty::{self, Version};
+use crate::grade::scoring::points::Scored;
+use crate::grade::students::names::MOODLE;
 
 /// The style of a student's page.
 const STYLE: &str = "
@@ -490,8 +490,8 @@ pub fn write_atomically(path: &Path, text: &str) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::session::{Graded, RunSpec};
     use super::*;
+    use crate::grade::scoring::session::{Graded, RunSpec};
 
     const SECRET: u64 = 9_573_572_580_411_467_792;
 

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use super::arrival::Listed;
 use super::calendar::{DAY, HOUR, Moment, clocks_may_go_back};
-use super::names::Label;
-use super::notes::{BEST_VERSION, count, with_advice};
-use super::report::{Report, Status};
 use super::term::Due;
+use crate::grade::output::notes::{BEST_VERSION, count, with_advice};
+use crate::grade::output::report::{Report, Status};
+use crate::grade::students::names::Label;
 
 /// What precedes the time of a submission at the end of [`Report::state`].
 pub const SENT: &str = ", sent ";

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 
-use super::calendar::Moment;
 use super::class::Class;
 use super::gradescope::{self, EXPORT};
 use super::names::{self, Label, MOODLE, safe};
 use super::roster::Roster;
+use crate::grade::lateness::calendar::Moment;
 
 /// A file or folder that a student has sent.
 #[derive(Clone, Debug, Default)]

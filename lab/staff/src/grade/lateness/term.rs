@@ -7,12 +7,12 @@ use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 use toml::value::Datetime;
 
-use super::by_hand::{self, Change};
 use super::calendar::{DAY, Moment, zone_of};
-use super::class::{Class, Matches};
-use super::notes::count;
-use super::report::Report;
-use super::results;
+use crate::grade::output::by_hand::{self, Change};
+use crate::grade::output::notes::count;
+use crate::grade::output::report::Report;
+use crate::grade::output::results;
+use crate::grade::students::class::{Class, Matches};
 
 /// The members of each team. They have one submission, and a line each in `class.csv`.
 pub type Teams = BTreeMap<String, Vec<String>>;

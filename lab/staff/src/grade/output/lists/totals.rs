@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::{Lists, Row, decimal, names, resolve, with_changes};
-use crate::grade::class::{Class, Member};
-use crate::grade::report::{Report, Status};
-use crate::grade::results::Results;
-use crate::grade::term::Other;
+use crate::grade::lateness::term::Other;
+use crate::grade::output::report::{Report, Status};
+use crate::grade::output::results::Results;
+use crate::grade::students::class::{Class, Member};
 
 impl Lists<'_> {
     /// The rows of `term.csv`, and the total of each of `rows`. An assignment without a grade adds

@@ -12,12 +12,12 @@ use anyhow::{Context as _, Result, bail};
 use lab::binaries::Test;
 use labrt::Mutex;
 
-use super::Grader;
 use super::points::Scored;
-use super::report::{Report, Status};
 use super::sandbox::Limits;
 use super::session::{self, Graded, RunSpec};
 use super::stage::Stage;
+use crate::grade::Grader;
+use crate::grade::output::report::{Report, Status};
 
 /// How many runs a worker takes from the queue at a time.
 const RUNS_PER_BATCH: usize = 25;
@@ -41,12 +41,7 @@ impl Grader {
     }
 
     /// Runs the tests that give points. The report is written after each of them.
-    pub(super) fn run_tests(
-        &self,
-        tests: &[Test],
-        report: &mut Report,
-        folder: &Path,
-    ) -> Result<Stage> {
+    pub fn run_tests(&self, tests: &[Test], report: &mut Report, folder: &Path) -> Result<Stage> {
         let stage = Stage::new(tests)?;
         let item_of = |test: &Test| self.points.item_of(test);
         let mut graded = stage.tests.clone();
@@ -80,7 +75,7 @@ impl Grader {
     }
 
     /// Each item must have a test, or nobody could get its points.
-    pub(super) fn check_items(&self, tests: &[Test]) -> Result<()> {
+    pub fn check_items(&self, tests: &[Test]) -> Result<()> {
         for (at, item) in self.points.item.iter().enumerate() {
             if !tests.iter().any(|test| self.points.item_of(test) == Some(at)) {
                 bail!("the grade file's item {:?} selects no test", item.tests);
@@ -140,12 +135,7 @@ impl Grader {
 
     /// Replays the first failing run of each test to draw its timeline for the student. A run with
     /// a public seed is preferred, and a secret seed is removed from the page.
-    pub(super) fn draw_timelines(
-        &self,
-        stage: &Stage,
-        report: &mut Report,
-        folder: &Path,
-    ) -> Result<()> {
+    pub fn draw_timelines(&self, stage: &Stage, report: &mut Report, folder: &Path) -> Result<()> {
         for scored in &report.tests {
             let failed = || scored.runs.iter().filter(|run| !run.is_pass());
             let run = failed().find(|run| run.wanted.public).or_else(|| failed().next());

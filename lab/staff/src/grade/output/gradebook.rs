@@ -8,10 +8,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::names::fold;
-use super::roster::{Column, Roster};
-use super::sheet;
-use super::worksheet::Worksheet;
+use crate::grade::sheet;
+use crate::grade::students::names::fold;
+use crate::grade::students::roster::{Column, Roster};
+use crate::grade::students::worksheet::Worksheet;
 
 /// Canvas skips a column whose name contains `Final Points`. Under another name, it would offer to
 /// make the total an assignment.

@@ -1,0 +1,10 @@
+//! What does it earn? Builds a submission, runs its tests in a sandbox, and turns the runs into
+//! points.
+
+pub mod points;
+pub mod runs;
+pub mod sandbox;
+pub mod scope;
+pub mod session;
+pub mod stage;
+pub mod tree;

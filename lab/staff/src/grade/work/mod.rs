@@ -1,0 +1,8 @@
+//! Which work is graded? Chooses among a student's uploads and commits, and reads their files.
+
+pub mod attempts;
+pub mod choice;
+pub mod history;
+pub mod intake;
+pub mod loose;
+pub mod repository;
