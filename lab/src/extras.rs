@@ -12,16 +12,16 @@ use crate::{programs, service};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
+    /// Grade submissions: build each on a clean tree and run the tests under secret seeds
+    Grade(programs::Options),
+    /// Write a copy of the labs without the solutions, for learners
+    Handout(programs::Options),
     /// Plant the bugs of the gallery, one at a time, and print which ones the lab tests catch
     Gallery(programs::Options),
     /// Check that tests still reach the cases for which they exist (lab/marks.txt)
     CheckMarks(programs::Options),
     /// Measure the cost of a simulated RPC in each part: CPU time, instructions, allocations
     Bench(programs::Options),
-    /// Write a copy of the labs without the solutions, for learners
-    Handout(programs::Options),
-    /// Grade submissions: build each on a clean tree and run the tests under secret seeds
-    Grade(programs::Options),
     /// Create a replicated service with tests: in services/NAME, or in NAME outside this workspace
     NewService {
         /// Lower-case letters, digits and _

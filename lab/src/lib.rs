@@ -63,8 +63,10 @@ struct Cli {
     command: Command,
 }
 
+// `--help` lists the commands in this order. Clap cannot put headings between them.
 #[derive(Subcommand)]
 enum Command {
+    // Working on a lab.
     /// Run each test once, or under several seeds
     Test(test::Asked),
     /// Run tests, and run them again whenever a source file has changed
@@ -75,10 +77,26 @@ enum Command {
     },
     /// Show which files of this handout are graded, and any forbidden names in them
     Check,
+
+    // Examining one run.
+    /// Repeat one run, and save its log, its trace and a timeline in target/lab
+    Replay(replay::Replay),
+    /// Print the last run, or any other one, with one column for each node
+    Log(show::LogArgs),
+    /// Draw the Raft logs at one moment of a run, as text or as an SVG figure
+    Figure(figure::Figure),
+    /// Open a page on which you crash and partition a cluster, and watch it react
+    Play {
+        #[command(flatten)]
+        which: Which,
+        /// The port of the page. It is reachable only from this machine
+        #[arg(long, default_value = "7400")]
+        port: u16,
+    },
+
+    // Searching many runs for failures.
     /// Run tests under many seeds in parallel, and group the failures by cause
     Sweep(sweep::Sweep),
-    /// Run the known failures again, then new seeds until the time is up
-    Hunt(hunt::Hunt),
     /// Combine the reports of several sweeps
     Merge {
         /// Reports written by `sweep --json`, or one folder written by `sweep --folder`
@@ -88,20 +106,8 @@ enum Command {
         #[arg(long)]
         json: Option<PathBuf>,
     },
-    /// Repeat one run, and save its log, its trace and a timeline in target/lab
-    Replay(replay::Replay),
-    /// Open a page on which you crash and partition a cluster, and watch it react
-    Play {
-        #[command(flatten)]
-        which: Which,
-        /// The port of the page. It is reachable only from this machine
-        #[arg(long, default_value = "7400")]
-        port: u16,
-    },
-    /// Print the last run, or any other one, with one column for each node
-    Log(show::LogArgs),
-    /// Draw the Raft logs at one moment of a run, as text or as an SVG figure
-    Figure(figure::Figure),
+    /// Run the known failures again, then new seeds until the time is up
+    Hunt(hunt::Hunt),
     /// Check that runs repeat: each test twice under each seed, and once more in another process
     Determinism {
         #[command(flatten)]
@@ -112,10 +118,12 @@ enum Command {
     },
     /// Visit every run of a small Raft group, with all orders of messages, timeouts and crashes
     Explore(programs::Options),
-    #[command(flatten)]
-    Extra(extras::Command),
+
+    // Grading, and everything else.
     /// Print the seeds under which a test was graded, once their key is published
     Seeds(seeds::SeedsArgs),
+    #[command(flatten)]
+    Extra(extras::Command),
 }
 
 /// The tests to run, and how to build them.

@@ -24,6 +24,11 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Grade submissions: build each on a clean tree and run the tests under secret seeds
+    #[cfg(unix)]
+    Grade(Box<grade::GradeArgs>),
+    /// Write a copy of the labs without the solutions, for learners
+    Handout(handouts::HandoutArgs),
     /// Plant the bugs of the gallery, one at a time, and print which ones the lab tests catch
     Gallery(gallery::Gallery),
     /// Plant one bug and check that the tests find it: the first step of `lab hunt`
@@ -43,11 +48,6 @@ enum Command {
     },
     /// Measure the cost of a simulated RPC in each part: CPU time, instructions, allocations
     Bench(bench::BenchArgs),
-    /// Write a copy of the labs without the solutions, for learners
-    Handout(handouts::HandoutArgs),
-    /// Grade submissions: build each on a clean tree and run the tests under secret seeds
-    #[cfg(unix)]
-    Grade(Box<grade::GradeArgs>),
 }
 
 fn main() -> ExitCode {
