@@ -189,6 +189,9 @@ pub fn names(root: &Path, text: &str) -> Result<Vec<String>> {
     select(&all.collect::<Vec<String>>(), text)
 }
 
+/// Accepts the same ranges as `lab::parts::parse`, but cannot share its code: depending on `lab`
+/// would make a learner's first command build the simulator, and `lab` cannot depend on this crate,
+/// which handouts leave out.
 fn select(all: &[String], text: &str) -> Result<Vec<String>> {
     let mut wanted = vec![false; all.len()];
     for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
