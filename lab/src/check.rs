@@ -29,7 +29,7 @@ pub fn check(root: &Path) -> Result<bool> {
         }
     }
     match rejected {
-        0 => println!("PASS: the grader takes these files"),
+        0 => println!("PASS: the grader accepts these files"),
         1 => println!("FAIL: the grader rejects 1 line"),
         _ => println!("FAIL: the grader rejects {rejected} lines"),
     }
@@ -53,8 +53,8 @@ pub fn objections(root: &Path, findings: &[Finding]) -> Vec<String> {
         count => Some(format!("the grader rejects {count} of the lines above")),
     };
     let others = others.first().map(|first| match others.len() {
-        1 => format!("the grader leaves out your changes of {first}"),
-        count => format!("the grader leaves out your changes of {first} and {} more", count - 1),
+        1 => format!("the grader ignores your changes to {first}"),
+        count => format!("the grader ignores your changes to {first} and {} more", count - 1),
     });
     names.into_iter().chain(others).collect()
 }
@@ -117,7 +117,7 @@ mod tests {
         assert_eq!(
             objections,
             "the grader rejects 1 of the lines above\n\
-             the grader leaves out your changes of raft/src/lib.rs and 1 more"
+             the grader ignores your changes to raft/src/lib.rs and 1 more"
         );
         assert!(!check(&root).unwrap());
         fs::remove_dir_all(&root).unwrap();

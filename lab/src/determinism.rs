@@ -104,8 +104,9 @@ impl Listener for Check {
             Some(expected) if expected == hash => self.compared += 1,
             Some(expected) => {
                 let what = format!(
-                    "took one path twice in one process and another in the next (trace {expected}, \
-                     then {hash}): something of the process gets into the run"
+                    "repeats within one process but differs in another (trace {expected}, then \
+                     {hash}): the run depends on its process, for example on hasher keys or \
+                     addresses"
                 );
                 self.complain(test, seed, &what);
             }

@@ -72,7 +72,7 @@ impl Canary {
         let arguments = ["canary", "--jobs", &jobs.to_string()].map(Into::into);
         // An interrupt reaches both programs.
         if self.canary && !matches!(programs::start("staff", arguments)?, Some(0) | None) {
-            bail!("--canary no leaves this step out");
+            bail!("the check with a planted bug failed; skip it with --canary no");
         }
         Ok(())
     }

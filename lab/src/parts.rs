@@ -51,7 +51,7 @@ pub fn parse(option: &str, text: &str) -> Result<Vec<&'static Part>> {
         match PARTS.iter().position(fits).zip(PARTS.iter().rposition(fits)) {
             Some(found) => Ok(found),
             None => bail!(
-                "{}: there is no part {name}: take one of {}, a range or a list",
+                "{}: there is no part {name}: choose one of {}, a range or a list",
                 typed(option, text),
                 names()
             ),
@@ -72,7 +72,7 @@ pub fn parse(option: &str, text: &str) -> Result<Vec<&'static Part>> {
     }
     let parts: Vec<&Part> = PARTS.iter().zip(wanted).filter(|it| it.1).map(|it| it.0).collect();
     if parts.is_empty() {
-        bail!("which tests? Give {}", typed(option, &names()));
+        bail!("no tests were selected: use {}", typed(option, &names()));
     }
     Ok(parts)
 }

@@ -57,7 +57,7 @@ pub fn play(asked: Play) -> Result<()> {
     })?;
     let address = listener.local_addr()?;
     let table = Table { test: (asked.build)()?, worker: None, asked };
-    println!("Open http://{address}/ (Ctrl-C ends it)");
+    println!("Open http://{address}/ (press Ctrl-C to stop)");
     if std::io::stdout().is_terminal() {
         let program = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
         let mut browser = Command::new(program);
@@ -86,7 +86,9 @@ pub fn find(build: &Build, name: Option<&str>) -> Result<Test> {
         return the_one(&tests(name)?, name).cloned();
     }
     let usual = USUAL.iter().find_map(|filter| tests(filter).ok()?.into_iter().next());
-    usual.with_context(|| format!("which test? Give {}", typed("test", "name")))
+    usual.with_context(|| {
+        format!("found no test that follows a schedule: select one with {}", typed("test", "name"))
+    })
 }
 
 /// The test behind the page.
@@ -99,7 +101,7 @@ struct Table {
 impl Table {
     fn named(&self, schedule: &str) -> Result<Value> {
         let mut schedule: Value = serde_json::from_str(schedule)?;
-        let fields = schedule.as_object_mut().context("a schedule is an object")?;
+        let fields = schedule.as_object_mut().context("a schedule must be a JSON object")?;
         let package = Some(&self.test.package).filter(|package| *package != "-");
         fields.insert("package".to_owned(), json!(package.map_or("", String::as_str)));
         fields.insert("test".to_owned(), json!(self.test.name()));
@@ -120,7 +122,7 @@ impl Table {
             }
             self.worker = None;
         }
-        bail!("the run has ended its process: see the terminal")
+        bail!("the test process exited during the run: see the terminal")
     }
 
     /// Writes the schedule to a new file. Returns the command that repeats it.

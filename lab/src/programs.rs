@@ -38,8 +38,8 @@ pub fn start(program: &str, options: impl IntoIterator<Item = OsString>) -> Resu
         Command::new(beside)
     } else {
         bail!(
-            "this command is the program `{program}`. A checkout of the labs builds it; elsewhere, \
-             install it beside `lab`: cargo install {program}"
+            "this command needs the program `{program}`. Run it in a checkout of the labs, or \
+             install the program next to `lab`: cargo install {program}"
         );
     };
     Ok(command.args(options).status().with_context(|| format!("cannot start {program}"))?.code())

@@ -38,7 +38,7 @@ pub fn replay(asked: &Replay) -> Result<bool> {
     if status.code().is_none() {
         log_line_by_line(&test, seed, status)?;
     } else if !ended {
-        println!("the run ended its process: {}", describe_end(status, &[]).0);
+        println!("the test process exited during the run: {}", describe_end(status, &[]).0);
     }
     Ok(status.success() && ended)
 }
@@ -69,7 +69,7 @@ fn prepare(asked: &Replay, seed: Option<u64>) -> Result<(Test, Option<u64>, Vari
         }
         None => {
             let Some(name) = asked.which.test.clone() else {
-                bail!("which test? Give {}", typed("test", "name"))
+                bail!("no test was selected: use {}", typed("test", "name"))
             };
             let selection = match asked.which.lab.as_str() {
                 "" => Ok(match parts::of_test(&name) {
@@ -120,7 +120,7 @@ pub(crate) fn the_one<'a>(tests: &'a [Test], name: &str) -> Result<&'a Test> {
         [test] => Ok(test),
         _ => {
             let names: Vec<&str> = tests.iter().map(|test| test.path.as_str()).collect();
-            bail!("{} can be one of {}", typed("test", name), names.join(", "))
+            bail!("{} matches several tests: {}", typed("test", name), names.join(", "))
         }
     }
 }
@@ -146,7 +146,7 @@ fn run(test: &Test, variables: &[(&str, String)]) -> Result<(ExitStatus, bool)> 
 /// Handles a run that ends its process, so that no files are written. The run is repeated, and each
 /// log line is written at once.
 fn log_line_by_line(test: &Test, seed: Option<u64>, status: ExitStatus) -> Result<()> {
-    println!("the run ended its process: {}", describe_end(status, &[]).0);
+    println!("the test process exited during the run: {}", describe_end(status, &[]).0);
     let run = seed.map_or_else(|| "fixed".to_owned(), |seed| seed.to_string());
     let folder = runner::folder_of(test.name(), &run);
     let path = folder.join("log.txt");

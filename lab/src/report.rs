@@ -131,7 +131,7 @@ impl Report {
                 report.format
             );
         }
-        report.check().with_context(|| format!("{name} does not add up"))?;
+        report.check().with_context(|| format!("{name} is inconsistent"))?;
         Ok(report)
     }
 
@@ -141,7 +141,7 @@ impl Report {
         for test in &self.tests {
             let name = &test.test;
             if !names.insert((&test.package, name)) {
-                bail!("{name} is in it twice");
+                bail!("{name} is listed twice");
             }
             let mut seeds = 0_u64;
             let mut before = None;
@@ -205,7 +205,7 @@ impl Report {
         for (name, report) in all {
             let differs = |what: &str, mine: &str, theirs: &str| {
                 format!(
-                    "{first_name} and {name} do not go together: {what} {mine} and {what} {theirs}"
+                    "{first_name} and {name} cannot be merged: {what} {mine} and {what} {theirs}"
                 )
             };
             let code = |code: &Option<String>| code.clone().unwrap_or_else(|| "unknown".to_owned());
@@ -226,7 +226,7 @@ impl Report {
                 }
             }
             sum.add(report.clone());
-            sum.check().with_context(|| format!("the sum with {name} does not add up"))?;
+            sum.check().with_context(|| format!("the sum with {name} is inconsistent"))?;
             names.push((name, report));
         }
         Ok(sum)
@@ -325,8 +325,8 @@ impl Report {
         let (all, reached) = (self.marks.len(), self.marks.len() - never.len());
         let _ = writeln!(
             text,
-            "{reached} of {all} marks reached{}",
-            if never.is_empty() { "" } else { "; never:" }
+            "{reached} of {all} coverage points reached{}",
+            if never.is_empty() { "" } else { "; never reached:" }
         );
         for name in never.iter().take(SHOWN_MARKS) {
             let _ = writeln!(text, "    {name}");

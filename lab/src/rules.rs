@@ -59,12 +59,12 @@ impl Rule {
         match self {
             Rule::Unsafe => "can change the memory of the tests",
             Rule::BuildScript => "runs while the code is built",
-            Rule::Include => "takes the content of other files",
-            Rule::Path => "takes a module from another folder",
+            Rule::Include => "includes other files",
+            Rule::Path => "loads a module from another directory",
             Rule::Processes => "starts processes",
             Rule::Environment => "reads more of the environment than env::var(\"NAME\")",
             Rule::Files => "reads or writes files: use labrt::Persister",
-            Rule::Network => "uses the real network: servers talk by labrpc",
+            Rule::Network => "uses the real network: use labrpc",
             Rule::Threads => "escapes the simulation: use labrt::spawn",
             Rule::Statics => "is shared by all servers and all runs: use a field or a const",
             Rule::Hooks => "changes how failures are reported",
@@ -72,11 +72,13 @@ impl Rule {
             Rule::Unreadable => "cannot be read as Rust",
             Rule::Clocks => "reads the real clock: use labrt::now",
             Rule::Randomness => "differs from run to run: use labrt::random_range",
-            Rule::HashOrder => "has another order in each run: use BTreeMap and BTreeSet",
-            Rule::Locks => "blocks the simulation: use the one of labrt",
+            Rule::HashOrder => {
+                "iterates in a different order in each run: use BTreeMap and BTreeSet"
+            }
+            Rule::Locks => "blocks the simulation: use labrt's equivalent",
             Rule::Exit => "ends the test, which then fails: use panic!",
             Rule::Once => "is set once for all servers and runs: use it for settings only",
-            Rule::Async => "is never executed: write functions, whose calls wait",
+            Rule::Async => "is never executed: write ordinary blocking functions",
         }
     }
 

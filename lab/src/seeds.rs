@@ -19,7 +19,10 @@ impl Key {
     /// Reads the key that `--secret @FILE` names. Surrounding white space is ignored.
     pub fn read(text: &str) -> Result<Key> {
         let Some(path) = text.strip_prefix('@') else {
-            bail!("--secret: give the name of a file, as @FILE: other users can see command lines");
+            bail!(
+                "--secret: pass the key in a file, as @FILE, because other users can see command \
+                 lines"
+            );
         };
         let key = std::fs::read(Path::new(path)).with_context(|| format!("cannot read {path}"))?;
         let key = key.trim_ascii().to_vec();

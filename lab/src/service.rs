@@ -66,7 +66,7 @@ fn in_own_workspace(name: &str, from: Option<&str>, is_timed: bool) -> Result<()
 fn create(folder: &Path, name: &str, root: &Path, template: &[(PathBuf, String)]) -> Result<()> {
     let type_name = camel_case(name);
     if !name.is_empty() && folder.exists() {
-        bail!("{} is there already", folder.strip_prefix(root).unwrap_or(folder).display());
+        bail!("{} already exists", folder.strip_prefix(root).unwrap_or(folder).display());
     }
     if let Err(problem) = check(root, name, &type_name, template) {
         bail!("{}: {problem}", typed(if under_make() { "name" } else { "" }, name));
@@ -112,12 +112,14 @@ fn check(
 ) -> Result<(), String> {
     let is_word = name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
     if !is_word || !name.starts_with(|c: char| c.is_ascii_lowercase()) || name.len() > 40 {
-        return Err("a name has small letters, digits and _, begins with a letter, and has at \
-                    most 40 characters"
-            .to_owned());
+        return Err(
+            "a name must consist of lower-case letters, digits and _, begin with a letter, \
+             and have at most 40 characters"
+                .to_owned(),
+        );
     }
     if RESERVED.split(' ').any(|word| word == name) {
-        return Err("is a name that Rust or cargo keep for themselves".to_owned());
+        return Err("is reserved by Rust or cargo".to_owned());
     }
     if parts::parse("", name).is_ok() {
         return Err("is a part of the labs".to_owned());
@@ -128,7 +130,7 @@ fn check(
     if used.any(|entry| entry.contains(&format!("\nname = \"{name}\"\n")))
         || binaries::crates().is_ok_and(|crates| crates.iter().any(|other| other == name))
     {
-        return Err("there is a crate of this name already".to_owned());
+        return Err("a crate of this name already exists".to_owned());
     }
     let is_used = |text: &String| {
         // A name at the end of a path, such as `daemon::App`, cannot collide.
@@ -136,7 +138,7 @@ fn check(
         text.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == type_name)
     };
     if template.iter().any(|(_, text)| is_used(text)) {
-        return Err(format!("a service has another {type_name} already: take another name"));
+        return Err(format!("the template already uses {type_name}: choose another name"));
     }
     Ok(())
 }

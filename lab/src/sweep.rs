@@ -115,7 +115,7 @@ pub fn sweep_parts(asked: &Sweep, folder: &Path) -> Result<End> {
         (Some(parts), None) => parts,
         (None, Some(part)) => part.of,
         (Some(parts), Some(part)) if parts == part.of => parts,
-        (Some(_), Some(_)) => bail!("the two numbers of parts differ"),
+        (Some(_), Some(_)) => bail!("--part and --parts disagree about the number of parts"),
         (None, None) => bail!("the number of parts is required, such as {}", typed("parts", "64")),
     };
     let build = asked.build()?;
@@ -261,7 +261,7 @@ impl Listener for Tally {
     fn not_a_lab_test(&mut self, test: &Test) {
         if self.silent.insert(test.path.clone()) {
             self.progress
-                .print(&format!("{} is not a lab test: seeds mean nothing to it", test.path));
+                .print(&format!("{} is not a lab test, so it does not use seeds", test.path));
         }
     }
 

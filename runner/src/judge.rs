@@ -95,8 +95,9 @@ fn with_input(
     let problem =
         |error: &dyn std::fmt::Display| format!("LAB_SCHEDULE={}: {error}", path.display());
     let text = std::fs::read_to_string(path).map_err(|error| problem(&error))?;
-    let head: InputHead = serde_json::from_str(&text)
-        .map_err(|error| problem(&format!("not the input of a run: {error}")))?;
+    let head: InputHead = serde_json::from_str(&text).map_err(|error| {
+        problem(&format!("not a valid schedule or other input of a run: {error}"))
+    })?;
     if head.test != test.name() && !head.test.is_empty() {
         return Ok(options.clone());
     }

@@ -107,7 +107,10 @@ impl Cuts {
             }
         }
         if !problems.is_empty() {
-            bail!("lab/handout/data/*.cuts does not fit the sources:\n{}", problems.join("\n"));
+            bail!(
+                "lab/handout/data/*.cuts no longer matches the sources:\n{}",
+                problems.join("\n")
+            );
         }
         Ok(Cuts(cuts))
     }
@@ -123,10 +126,7 @@ impl Cuts {
         let marked = marked(text)?;
         let regions = match (file.starts_with("lab/handout/data/"), marked.first()) {
             (false, Some(Region { lines, .. })) => {
-                bail!(
-                    "line {}: regions of sources belong into lab/handout/data/*.cuts",
-                    lines.start + 1
-                )
+                bail!("line {}: regions must be listed in lab/handout/data/*.cuts", lines.start + 1)
             }
             (false, None) => self.0.get(file).map(Vec::as_slice).unwrap_or_default(),
             (true, _) => &marked,
@@ -212,7 +212,7 @@ fn find(source: &str, edit: &Edit) -> Result<(Range<usize>, String)> {
     if !edit.after.is_empty() {
         let mut found = (0..lines.len()).filter(|at| lines[*at].contains(&edit.after));
         let (Some(anchor), None) = (found.next(), found.next()) else {
-            bail!("not exactly one line contains `{}`", edit.after);
+            bail!("`{}` must occur in exactly one line", edit.after);
         };
         first = anchor + 1;
     }
@@ -322,7 +322,7 @@ fn b() {
         assert_eq!(error("- vote();"), "these lines begin at line 3 and at line 8: add `after: …`");
         assert_eq!(error("- if x {\n-     elect();\n- }"), "after line 2, there is no `elect();`");
         assert_eq!(error("- elect();"), "there is no line `elect();`");
-        assert_eq!(error("after: {\n- vote();"), "not exactly one line contains `{`");
+        assert_eq!(error("after: {\n- vote();"), "`{` must occur in exactly one line");
     }
 
     const MARKED: &str = "\
@@ -367,7 +367,7 @@ fn elect() {
         let twice = "// handout 3A: task\n// else\n// else\n// end\n";
         assert_eq!(error(file, twice), "line 3: a second `else`");
         let source = error("a.rs", "x\n// handout 3A: task\n// end\n");
-        assert!(source.starts_with("line 2: regions of sources"), "{source}");
+        assert!(source.starts_with("line 2: regions must be listed"), "{source}");
         let unknown = "// handout 9: task\n// end\n";
         assert!(none.apply(file, unknown, |_| bail!("unknown")).is_err());
     }

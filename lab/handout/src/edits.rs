@@ -60,7 +60,9 @@ pub fn parse(text: &str, words: &[&str]) -> Result<Vec<Entry>> {
             (next, is_open) = (Edit::default(), false);
             continue;
         }
-        let entry = entries.last_mut().with_context(|| format!("{}: before any entry", place()))?;
+        let entry = entries
+            .last_mut()
+            .with_context(|| format!("{}: this line comes before the first entry", place()))?;
         if let Some(code) = line.strip_prefix(['-', '+']) {
             let is_old = line.starts_with('-');
             if is_old && (!is_open || entry.edits.last().is_some_and(|edit| !edit.new.is_empty())) {

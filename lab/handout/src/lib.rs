@@ -60,7 +60,7 @@ pub struct Wanted {
 /// Writes a handout as a repository with one commit.
 pub fn make(wanted: &Wanted) -> Result<()> {
     let Some(out) = wanted.out.as_ref().or(wanted.update.as_ref()) else {
-        bail!("where to? Give --out")
+        bail!("--out is required: name the directory to write the handout to")
     };
     let root = root()?;
     let labs = names(&root, &wanted.labs)?;
@@ -83,7 +83,8 @@ pub fn make(wanted: &Wanted) -> Result<()> {
         commit(out)?;
     } else {
         println!(
-            "git is not installed, so the handout is a plain folder, and --update cannot correct it."
+            "git is not installed, so the handout is not a repository, and --update will not work \
+             on it."
         );
     }
     if root.join("vendor").is_dir() {
@@ -112,7 +113,8 @@ fn check_solved(solved: &[String], all: &[String]) -> Result<()> {
     }
     if is_solved("kv3a") && !is_solved("4b") {
         bail!(
-            "part kv3a can only be solved together with part 4b, which its clerk would give away"
+            "part kv3a can only be solved together with part 4b, because its clerk would reveal \
+             the solution of 4b"
         );
     }
     if is_solved("5a") && !is_solved("5c") {
@@ -126,7 +128,9 @@ pub fn root() -> Result<PathBuf> {
     let here = std::env::current_dir()?;
     let root =
         here.ancestors().find(|folder| folder.join("lab/handout/data/handout.toml").is_file());
-    root.map(Path::to_path_buf).context("there is no lab/handout/data/handout.toml here or above")
+    root.map(Path::to_path_buf).context(
+        "cannot find lab/handout/data/handout.toml: run this command in a checkout of the labs",
+    )
 }
 
 /// Removes from `Cargo.lock` what only this repository needs. Otherwise cargo does so at the first

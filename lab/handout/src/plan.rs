@@ -202,7 +202,7 @@ fn select(all: &[String], text: &str) -> Result<Vec<String>> {
         let (from, to) = item.split_once('-').unwrap_or((item, item));
         let from = all.iter().position(|name| fits(name, from));
         let (Some(from), Some(to)) = (from, all.iter().rposition(|name| fits(name, to))) else {
-            bail!("{item}: there is no such part: take some of {}", all.join(" "));
+            bail!("{item}: there is no such part: choose from {}", all.join(" "));
         };
         if from > to {
             bail!("{item} is an empty range");
@@ -216,7 +216,7 @@ fn select(all: &[String], text: &str) -> Result<Vec<String>> {
         .map(|(name, _)| name.clone())
         .collect();
     if names.is_empty() {
-        bail!("which parts? Take some of {}", all.join(" "));
+        bail!("no part was selected: choose from {}", all.join(" "));
     }
     Ok(names)
 }
@@ -302,8 +302,8 @@ mod tests {
         assert_eq!(of("3b-4a, 2").unwrap(), "2 3b 4a");
         assert_eq!(of("3").unwrap(), "3a 3b");
         assert_eq!(of("2-3").unwrap(), "2 3a 3b");
-        assert_eq!(of("9").unwrap_err(), "9: there is no such part: take some of 2 3a 3b 4a 4b");
+        assert_eq!(of("9").unwrap_err(), "9: there is no such part: choose from 2 3a 3b 4a 4b");
         assert_eq!(of("4-3a").unwrap_err(), "4-3a is an empty range");
-        assert_eq!(of("").unwrap_err(), "which parts? Take some of 2 3a 3b 4a 4b");
+        assert_eq!(of("").unwrap_err(), "no part was selected: choose from 2 3a 3b 4a 4b");
     }
 }

@@ -74,7 +74,7 @@ pub fn plant<'a>(
         roots.extend(root);
     }
     if !problems.is_empty() {
-        bail!("these bugs no longer fit the sources:\n\n{}", problems.join("\n"));
+        bail!("these bugs no longer match the sources:\n\n{}", problems.join("\n"));
     }
     files.extend(planted);
     for root in roots {
@@ -91,7 +91,11 @@ pub fn locate(text: &str, edit: &Edit) -> Result<Range<usize>> {
         [] => "nothing".to_owned(),
         found => found.len().to_string(),
     };
-    Err(anyhow!("{} has {count} of this text:\n{}", edit.file, edit.old))
+    Err(anyhow!(
+        "{} must contain this text once, but contains it {count} times:\n{}",
+        edit.file,
+        edit.old
+    ))
 }
 
 /// The positions in `text` that the edit may replace. There should be exactly one.

@@ -24,7 +24,10 @@ pub(crate) fn update(root: &Path, asked: Asked, folder: &Path) -> Result<()> {
     let base = git(folder, &[&last[..], &[&by_us]].concat())?;
     let base = base.trim();
     if base.is_empty() {
-        bail!("{}: has no commit of `cargo handout`", folder.display());
+        bail!(
+            "{} cannot be updated: none of its commits was made by `cargo handout`",
+            folder.display()
+        );
     }
     let before = |name: &str| git(folder, &["show", &format!("{base}:{name}")]);
     // Earlier releases handed out every lab, and learners may have worked on any of them.
@@ -39,8 +42,8 @@ pub(crate) fn update(root: &Path, asked: Asked, folder: &Path) -> Result<()> {
     let parts = parts.filter(|name| !adds_classic || lab_of(name) != CLASSIC_LAB);
     if lost || !parts.eq(parts_of(&before("README.md")?)) {
         bail!(
-            "{}: has other parts. Give the same --track, --labs and --solved as when it was handed \
-             out",
+            "{} was handed out with other parts: use the same --track, --labs and --solved as you \
+             did then",
             folder.display()
         );
     }
@@ -60,11 +63,11 @@ pub(crate) fn update(root: &Path, asked: Asked, folder: &Path) -> Result<()> {
     let merge = ["merge", "--quiet", "--no-edit", "--ff", "--no-verify-signatures", &new];
     git(folder, &[&author[..], &merge].concat())?;
     println!(
-        "{}: is corrected. Learners who have cloned it take it by git pull --no-rebase.",
+        "{}: is updated. Learners who have cloned it can run git pull --no-rebase.",
         folder.display()
     );
-    println!("For the others: git diff {base:.12} {new:.12} >correction.patch");
-    println!("and in their folders: git apply correction.patch");
+    println!("For other learners, run: git diff {base:.12} {new:.12} >correction.patch");
+    println!("and have them run: git apply correction.patch");
     Ok(())
 }
 

@@ -69,7 +69,7 @@ fn count(tests: &[Test], file: &Path) -> Result<()> {
     command.arg("--exact").args(tests.iter().map(|test| &test.path));
     command.status().with_context(|| format!("cannot start {}", binary.display()))?;
     if !file.exists() {
-        bail!("{} has counted no branches", binary.display());
+        bail!("{} wrote no profiling data", binary.display());
     }
     Ok(())
 }
@@ -83,7 +83,8 @@ fn merge(llvm_profdata: &Path, counted: &[PathBuf], folder: &Path) -> Result<Pat
     let output = output.with_context(|| format!("cannot start {}", llvm_profdata.display()))?;
     if !output.status.success() {
         bail!(
-            "{} cannot read the counts: it must be that of the compiler's LLVM (`rustc -vV`)\n{}",
+            "{} cannot read the profiling data: its LLVM version must match the compiler's \
+             (`rustc -vV`)\n{}",
             llvm_profdata.display(),
             String::from_utf8_lossy(&output.stderr).trim()
         );

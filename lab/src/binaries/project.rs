@@ -44,7 +44,9 @@ pub fn workspace() -> Result<PathBuf> {
         bail!("{}", String::from_utf8_lossy(&project.stderr).trim());
     }
     let path = PathBuf::from(String::from_utf8_lossy(&project.stdout).trim());
-    path.parent().map(Path::to_path_buf).context("there is no workspace here")
+    path.parent()
+        .map(Path::to_path_buf)
+        .context("the current directory is not in a cargo workspace")
 }
 
 /// Adds `+mark` to the version of the packages in a copy of the workspace.

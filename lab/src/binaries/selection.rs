@@ -168,7 +168,7 @@ impl Selection {
         if tests.is_empty() {
             let names: Vec<&str> = others.iter().map(Test::name).collect();
             bail!(
-                "{}: no test has a name with this text; {}",
+                "{}: no test name contains this text; {}",
                 typed("test", filter),
                 similar(filter, &names)
             );

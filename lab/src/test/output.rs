@@ -227,7 +227,8 @@ impl<'a> Output<'a> {
             }
             let end = &self.end;
             sums.problems.push(format!(
-                "{name}: the process ended ({end}) before {expected} tests had: {}",
+                "{name}: the process exited ({end}) before all of its tests had finished \
+                 ({expected} selected): {}",
                 if names.is_empty() { "unknown".to_owned() } else { names.join(", ") }
             ));
         } else if !self.success && failed == 0 {

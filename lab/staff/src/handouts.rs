@@ -212,7 +212,9 @@ fn check_tests(plan: &Plan, name: &str) -> Result<Vec<String>> {
     let (passing, mut failing): (Vec<Test>, Vec<Test>) =
         tests(&tested)?.into_iter().partition(is_listed);
     if passing.len() < listed.len() {
-        problems.push(format!("lab/handout/data/handout.toml: {name} has not all of {listed:?}"));
+        problems.push(format!(
+            "lab/handout/data/handout.toml: part {name} lacks some of the tests {listed:?}"
+        ));
     }
     problems.extend(run(&passing, 1)?);
     let rules = rule_tests(plan)?;
@@ -404,7 +406,7 @@ fn names_todo(tests: &[Test], part: &Part) -> Result<Vec<String>> {
             let text = String::from_utf8_lossy(&text);
             let wrong = match (run.status.success(), text.contains(&name)) {
                 (true, _) => "passes without a solution",
-                (false, false) => "fails without naming what is to be done",
+                (false, false) => "fails, but its report does not name the todo!",
                 _ => "",
             };
             if !wrong.is_empty() {

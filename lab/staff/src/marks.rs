@@ -50,7 +50,9 @@ fn parse(text: &str) -> Result<Vec<Aim>> {
             let (package, test) = (package.into(), test.into());
             Some(Aim { package, test, mark: mark.into(), times, ..Aim::default() })
         });
-        aims.push(aim.with_context(|| format!("line {}: no `package test: mark`", number + 1))?);
+        aims.push(
+            aim.with_context(|| format!("line {}: expected `package test: mark`", number + 1))?,
+        );
     }
     Ok(aims)
 }
@@ -78,7 +80,7 @@ pub fn check(seeds: u64, jobs: usize) -> Result<bool> {
     let mut all_well = true;
     for Aim { test, mark, times, runs, hits, first, failed, .. } in &reached.aims {
         if !reached.known.contains(mark) {
-            bail!("{}: there is no mark {mark:?}", path.display());
+            bail!("{}: there is no coverage point {mark:?}", path.display());
         }
         let problem = match () {
             () if *failed > 0 => "  FAILS",

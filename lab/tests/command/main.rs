@@ -132,7 +132,7 @@ fn a_sweep_without_failures_is_a_success_and_its_parts_merge() {
     let output = lab(&["merge", one, two]);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output));
     assert!(text(&output).contains("PASS: 2 of 2 runs passed"), "{}", text(&output));
-    let marks = "1 of 2 marks reached; never:\n    misbehaving: nothing at all\n";
+    let marks = "1 of 2 coverage points reached; never reached:\n    misbehaving: nothing at all\n";
     assert!(text(&output).contains(marks), "{}", text(&output));
     parts.iter().for_each(|path| std::fs::remove_file(path).unwrap());
 }
@@ -149,7 +149,7 @@ fn determinism_is_checked_within_a_process_and_across() {
     assert!(text(&within).contains(expected), "{}", text(&within));
     let across = on_misbehaving("determinism", "takes_the_process_number", &["--seeds", "1"]);
     assert_eq!(across.status.code(), Some(1), "{}", text(&across));
-    assert!(text(&across).contains("one path twice in one process and another in the next"));
+    assert!(text(&across).contains("repeats within one process but differs in another"));
 }
 
 #[test]
@@ -174,7 +174,11 @@ fn a_replay_repeats_one_run() {
     assert!(text(&output).contains("NOT REPEATABLE"), "{}", text(&output));
     let output = on_misbehaving("replay", "misbehaving::", &[]);
     assert_eq!(output.status.code(), Some(2), "{}", text(&output));
-    assert!(text(&output).contains("can be one of misbehaving::aborts"), "{}", text(&output));
+    assert!(
+        text(&output).contains("matches several tests: misbehaving::aborts"),
+        "{}",
+        text(&output)
+    );
     // A schedule file names the test and the seed, and overrides all other settings.
     let schedule = temporary("schedule.json");
     let json = r#"{"package":"lab","test":"panics","seed":SEED,"servers":3,"clients":1,"operations":1,"duration_ms":1,"faults":[]}"#;
@@ -196,7 +200,7 @@ fn a_replay_of_a_run_that_ends_its_process_has_a_log() {
     let seed = bad_seeds()[0].to_string();
     let output = on_misbehaving("replay", "misbehaving::aborts", &["--seed", &seed]);
     assert_eq!(output.status.code(), Some(1), "{}", text(&output));
-    assert!(text(&output).contains("the run ended its process: aborted (signal 6)"));
+    assert!(text(&output).contains("the test process exited during the run: aborted (signal 6)"));
     let said = text(&output);
     let log = said.lines().find_map(|line| line.strip_prefix("  log: ")).unwrap();
     assert!(log.ends_with(&format!("lab/aborts-{seed}/log.txt")), "{log}");

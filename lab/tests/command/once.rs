@@ -67,12 +67,16 @@ fn a_process_that_ends_early_is_no_pass() {
     // The name selects this test alone, and not `is_plain_and_exits_with_0`.
     let (output, text) = test("exits_with_0", &[]);
     assert_eq!(output.status.code(), Some(1), "{text}");
-    assert!(text.contains("before 1 tests had: exits_with_0"), "{text}");
+    assert!(
+        text.contains("before all of its tests had finished (1 selected): exits_with_0"),
+        "{text}"
+    );
     assert!(text.contains("FAIL: 0 tests passed, 1 failed"), "{text}");
     // The only sign that a plain test has begun is the output of the test runner.
     let (output, text) = test("misbehaving::is_plain_and_exits_with_0", &[]);
     assert_eq!(output.status.code(), Some(1), "{text}");
-    let expected = "(exit code 0) before 1 tests had: misbehaving::is_plain_and_exits_with_0";
+    let expected = "(exit code 0) before all of its tests had finished (1 selected): \
+                    misbehaving::is_plain_and_exits_with_0";
     assert!(text.contains(expected), "{text}");
     // It has not passed either if it prints the text that the test runner prints after a success.
     let (output, text) = test("misbehaving::forges_a_result", &[]);
@@ -84,12 +88,12 @@ fn a_process_that_ends_early_is_no_pass() {
 fn a_filter_without_a_test_names_similar_ones() {
     let (output, text) = test("overflow_its_stack", &[]);
     assert_eq!(output.status.code(), Some(2), "{text}");
-    let expected = "TEST=overflow_its_stack: no test has a name with this text; \
+    let expected = "TEST=overflow_its_stack: no test name contains this text; \
                     similar: overflows_its_stack";
     assert!(text.starts_with(expected), "{text}");
     let (output, text) = test("$(exit 0) '\"", &[]);
     assert_eq!(output.status.code(), Some(2), "{text}");
-    assert!(text.contains("no test has a name with this text; there are "), "{text}");
+    assert!(text.contains("no test name contains this text; there are "), "{text}");
 }
 
 /// On threads, under many seeds.

@@ -98,18 +98,18 @@ fn names_that_a_service_cannot_have() {
         text(&output).trim_end().to_owned()
     };
     for name in ["", "Votes", "my-votes", "2nd", "a/b", "../x", "_x"] {
-        let expected = format!("NAME={name}: a name has small letters, digits and _");
+        let expected = format!("NAME={name}: a name must consist of lower-case letters");
         assert!(problem(name).starts_with(&expected), "{}", problem(name));
     }
-    let reserved = "is a name that Rust or cargo keep for themselves";
+    let reserved = "is reserved by Rust or cargo";
     assert_eq!(problem("match"), format!("NAME=match: {reserved}"));
     assert_eq!(problem("kv3a"), "NAME=kv3a: is a part of the labs");
-    let taken = "there is a crate of this name already";
+    let taken = "a crate of this name already exists";
     assert_eq!(problem("raft"), format!("NAME=raft: {taken}"));
     assert_eq!(problem("serde"), format!("NAME=serde: {taken}"));
-    let other = "a service has another Request already: take another name";
+    let other = "the template already uses Request: choose another name";
     assert_eq!(problem("request"), format!("NAME=request: {other}"));
-    assert_eq!(problem("tally"), "services/tally is there already");
+    assert_eq!(problem("tally"), "services/tally already exists");
     // A folder in which a file is missing.
     fs::create_dir(copy.folder.join("services/votes")).unwrap();
     assert!(problem("votes").contains("services/votes/Cargo.toml"), "{}", problem("votes"));

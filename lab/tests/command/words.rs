@@ -41,11 +41,11 @@ fn parts_that_do_not_exist() {
     let unknown = error(true, &["sweep", "--lab", "9"], &[]);
     assert_eq!(
         unknown,
-        format!("LAB=9: there is no part 9: take one of {parts}, a range or a list")
+        format!("LAB=9: there is no part 9: choose one of {parts}, a range or a list")
     );
     let empty = error(false, &["sweep", "--lab", "4c-3a"], &[]);
     assert_eq!(empty, "--lab 4c-3a: 4c-3a is an empty range");
-    assert_eq!(error(false, &["sweep"], &[]), format!("which tests? Give --lab {parts}"));
+    assert_eq!(error(false, &["sweep"], &[]), format!("no tests were selected: use --lab {parts}"));
     let merge = error(true, &["merge", "/nonexistent.json"], &[]);
     assert!(merge.starts_with("cannot read /nonexistent.json"), "{merge}");
 }

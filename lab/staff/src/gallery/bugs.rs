@@ -73,7 +73,7 @@ pub fn read(folder: &Path) -> Result<Vec<Bug>> {
             [folder, &path].map(|path| path.file_stem().unwrap_or_default().display().to_string());
         for bug in parse(&text).with_context(|| path.display().to_string())? {
             if bugs.iter().any(|other| other.id == bug.id) {
-                bail!("{}: {} is there twice", path.display(), bug.id);
+                bail!("{}: {} is defined twice", path.display(), bug.id);
             }
             bugs.push(Bug { file: name.join("/"), ..bug });
         }
@@ -118,7 +118,10 @@ fn bug(entry: Entry) -> Result<Bug> {
         && (bug.kind == Kind::Switch || !bug.tests.is_empty() && !bug.believed.is_empty())
         && (bug.kind != Kind::Bug || !bug.caught_by.is_empty() && !bug.breaks.is_empty());
     if !complete {
-        bail!("{} lacks a part: see the head of lab/staff/src/gallery/bugs.rs", bug.id);
+        bail!(
+            "{} lacks an edit or a required property: see the top of lab/staff/src/gallery/bugs.rs",
+            bug.id
+        );
     }
     Ok(bug)
 }

@@ -135,7 +135,10 @@ pub fn canary(jobs: u64) -> Result<()> {
     for number in chosen {
         match hunt(&bugs[number], &[number], &tests, &asked, interrupts)? {
             Some(row) if row.caught.is_none() => {
-                bail!("the planted bug {CANARY} is not found, so others would not be either")
+                bail!(
+                    "the planted bug {CANARY} was not caught, so the tests would miss other bugs \
+                     too"
+                )
             }
             Some(row) => println!("planted and found: {}", row.line()),
             None => {}

@@ -145,9 +145,10 @@ pub fn score(rows: &[Row]) -> String {
     let Count { bugs, caught, at_once, named, hinted, harmless, blamed } = count;
     let percent = |part: usize, whole: usize| 100 * part / whole.max(1);
     format!(
-        "{caught} of {bugs} bugs are caught ({} %), {at_once} of them at once ({} %). The first \
-         line of the report names the rule or the cause for {named} of {caught} ({} %), and a hint \
-         for {hinted} more. {blamed} of {harmless} harmless variants are blamed.",
+        "{caught} of {bugs} bugs are caught ({} %), {at_once} of them under the first seed \
+         ({} %). The first line of the report names the rule or the cause for {named} of {caught} \
+         ({} %), and a hint for {hinted} more. {blamed} of {harmless} harmless variants are \
+         rejected.",
         percent(caught, bugs),
         percent(at_once, bugs),
         percent(named, caught),
@@ -184,7 +185,9 @@ pub fn worse(rows: &[Row], before: &str) -> Vec<String> {
         known.any(|(name, result)| name == id && result.starts_with("seed"))
     };
     let problem = |row: &Row| match (row.bug.kind, &row.caught) {
-        (Kind::Harmless, Some(_)) => Some(format!("{} is harmless, and blamed", row.bug.id)),
+        (Kind::Harmless, Some(_)) => {
+            Some(format!("{} is harmless, but the tests reject it", row.bug.id))
+        }
         (Kind::Bug, None) if was_caught(&row.bug.id) => {
             Some(format!("{} was caught before, and is missed now", row.bug.id))
         }

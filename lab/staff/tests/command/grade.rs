@@ -130,7 +130,7 @@ fn forbidden_names_reject_a_submission() {
         let report = read(&folder.join("out").join(name).join("report.json"));
         // The handout has no checksums, so it may be one of an earlier release.
         let ignored =
-            "raft/tests/lab/main.rs: not as in the present handout, whose own files are graded";
+            "raft/tests/lab/main.rs: changes are ignored; the current handout's version is used";
         assert_eq!(report["ignored"][0], ignored, "{name}");
         assert_eq!(report["costs"], if name == "clock" { 3.0 } else { 0.0 }, "{name}");
     }

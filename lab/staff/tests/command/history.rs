@@ -123,7 +123,7 @@ fn the_right_commit_is_graded_and_every_choice_is_noted() {
         "a",
         3,
         20,
-        "taken for a handout",
+        "looks like an unchanged handout",
     );
     expect(new("uncommitted").work(14, "a").write(SERVER, "b"), "a", 0, 0, "not committed");
     expect(new("never-committed").write(SERVER, "a"), "a", 0, 0, "no date");

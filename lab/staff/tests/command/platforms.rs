@@ -52,7 +52,7 @@ fn a_gradebook_of_canvas_comes_back_with_points_and_a_total() {
     assert!(notes.contains("not obrienseán_LATE_11_500") && notes.contains("marks it as late"));
     assert_eq!(course.outcome("eadams"), outcome("mine", 0, 0));
     assert_eq!(course.read("out/eadams/submission/kvsrv/src/server/table.rs"), "table");
-    assert!(course.notes("eadams").contains("clerk.rs is taken for kvsrv/src/clerk.rs"));
+    assert!(course.notes("eadams").contains("clerk.rs is assumed to be kvsrv/src/clerk.rs"));
     for remark in
         ["evan under `extensions`", "adamseve_77 is not in the roster", "found for: kim\n"]
     {

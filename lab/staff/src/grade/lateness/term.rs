@@ -260,7 +260,7 @@ impl Resolved<'_> {
                 *days = (*days).max(**value);
                 late_notes.extend(matches.is_guess.then(|| {
                     let days = count(**value, "late day");
-                    format!("In {title}, {earlier} is taken for you, with {days}.")
+                    format!("In {title}, {earlier} is assumed to be you, with {days}.")
                 }));
             }
             here.into_iter().for_each(|(member, days)| *used.entry(member).or_default() += days);

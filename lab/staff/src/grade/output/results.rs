@@ -470,7 +470,7 @@ s3 (grading 2): rejected
   The student should correct these lines, check with `cargo lab check`, and send it again.
   Until then, an earlier grading counts: 3.00 of 0.00 points
 
-Not graded to the end, so grade them again: torn
+Grading did not finish for these, so grade them again: torn
 ";
         assert_eq!(open, expected);
         // A complete grading replaces the unfinished one.

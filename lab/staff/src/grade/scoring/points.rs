@@ -155,7 +155,10 @@ impl Points {
                 bail!("{tests}: points must not be negative");
             }
             if (*rule == Scoring::Steps) == steps.is_empty() {
-                bail!("{tests}: rule = \"steps\" and steps = [[share, points], …] need each other");
+                bail!(
+                    "{tests}: rule = \"steps\" and steps = [[share, points], …] must be used \
+                     together"
+                );
             }
             if steps.iter().any(|(share, worth)| !is_share(*share) || !is_share(*worth)) {
                 bail!("{tests}: shares in steps must be from 0 to 1");
@@ -370,7 +373,9 @@ mod tests {
         let item = "[[item]]\ntests = \"3a\"\npoints = 4\n";
         assert!(problem(&format!("{head}public = 0\nsecret = 0\n{item}")).contains("one run"));
         assert!(problem(&format!("{head}unrepeatable = 2\n{item}")).contains("from 0 to 1"));
-        assert!(problem(&format!("{head}{item}rule = \"steps\"\n")).contains("need each other"));
+        assert!(
+            problem(&format!("{head}{item}rule = \"steps\"\n")).contains("must be used together")
+        );
         assert!(problem(&format!("{head}{item}rulez = 1\n")).contains("rulez"));
         let priced = format!("{head}{item}[price]\nclocks = 2\n");
         assert_eq!(Points::parse(&priced).unwrap().price[&Rule::Clocks], 2.0);

@@ -77,7 +77,7 @@ impl Upload {
                 if let [at] = common[..] {
                     name.clone_from(&roster.people[at].key);
                     notes.extend((found[0].is_empty() && found[1].is_empty()).then(|| {
-                        format!("{first} is taken for {name} in the roster, by the name alone.")
+                        format!("{first} is assumed to be {name} in the roster, by the name alone.")
                     }));
                 }
             }

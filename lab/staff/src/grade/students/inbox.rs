@@ -130,7 +130,7 @@ pub fn sort(all: Vec<Sent>, teams: &Class, graded: &Class) -> BTreeMap<String, E
             members = others.map(|it| it.name.clone()).collect();
             note = is_guess.then(|| {
                 format!(
-                    "{student} is taken for {} of the team {name} in the term file.",
+                    "{student} is assumed to be {} of the team {name} in the term file.",
                     member.name
                 )
             });

@@ -292,8 +292,8 @@ impl Chooser<'_> {
             && self.read(&first.id).is_ok_and(|first| !self.is_unchanged(&first))
         {
             self.notes.push(format!(
-                "The first commit, {:.12}, is in time, and is taken for a handout. If it has work \
-                 on this assignment, ask the staff to grade it.",
+                "The first commit, {:.12}, is on time, but looks like an unchanged handout. If it \
+                 has work on this assignment, ask the staff to grade it.",
                 first.id
             ));
         }

@@ -202,7 +202,7 @@ fn take(mut entries: Entries, mut guesses: Vec<String>, handout: &Plan) -> Resul
         let text = |entry: &Entry| decode(&entry.read(MAX_FILE_BYTES).ok()?);
         let sources = sources.map(|(name, entry)| (name.clone(), text(entry).unwrap_or_default()));
         for Place { from, to, is_guess } in loose::places(&sources.collect(), handout) {
-            guesses.extend(is_guess.then(|| format!("{from} is taken for {to}.")));
+            guesses.extend(is_guess.then(|| format!("{from} is assumed to be {to}.")));
             let entry = entries.remove(&from).expect("it was found there");
             entries.insert(to, entry);
         }
@@ -274,7 +274,7 @@ fn select(entries: &Entries, handout: &Plan) -> Result<Submission> {
         }
         submission
             .ignored
-            .push(format!("{names}: not as in the present handout, whose own files are graded"));
+            .push(format!("{names}: changes are ignored; the current handout's version is used"));
     }
     submission.findings.extend(rules::search(&submission.files));
     Ok(submission)
@@ -787,7 +787,7 @@ mod tests {
             "raft/src/raft/passwd.rs: is a link",
             "raft/src/raft/notes.txt: is not a Rust source",
             "raft/src/util.rs: is not one of the files that are graded",
-            "Makefile: not as in the present handout, whose own files are graded",
+            "Makefile: changes are ignored; the current handout's version is used",
         ];
         let mut ignored = submission.ignored.clone();
         ignored.sort_by_key(|line| expected.iter().position(|it| it == line));

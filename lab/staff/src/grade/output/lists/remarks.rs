@@ -57,7 +57,7 @@ impl Lists<'_> {
             match matches.one() {
                 None => remarks.push(format!("{place}: {name} {}: not used.", matches.problem())),
                 Some(member) if matches.is_guess => {
-                    remarks.push(format!("{place}: {name} is taken for {}.", member.name));
+                    remarks.push(format!("{place}: {name} is assumed to be {}.", member.name));
                 }
                 Some(_) => {}
             }
@@ -140,7 +140,8 @@ pub(super) fn review_list(results: &Results) -> (String, usize) {
         results.counted.iter().filter(|(_, it)| it.report.status == Status::Unfinished);
     let unfinished = names(unfinished.map(|(name, _)| name));
     if !unfinished.is_empty() {
-        let _ = writeln!(text, "Not graded to the end, so grade them again: {unfinished}");
+        let _ =
+            writeln!(text, "Grading did not finish for these, so grade them again: {unfinished}");
     }
     (text, count)
 }
