@@ -8,9 +8,9 @@ use std::io;
 use runner::{Cause, Failed, Specificity, some_of};
 
 /// The lines of the detailed report, without its first one and the files.
-const DETAILS: usize = 8;
+const MAX_DETAIL_LINES: usize = 8;
 /// The causes that are shown besides the detailed one.
-const OTHERS: usize = 5;
+const MAX_OTHER_CAUSES: usize = 5;
 /// The length of a line about another cause.
 const WIDTH: usize = 300;
 /// A cause is common if it is shared by this many times as many tests as the most specific one.
@@ -98,7 +98,7 @@ fn describe(failures: &[Failure]) -> String {
     let mut text = String::new();
     let groups = by_cause(failures);
     // Writing to a string cannot fail.
-    for (number, group) in groups.iter().take(1 + OTHERS).enumerate() {
+    for (number, group) in groups.iter().take(1 + MAX_OTHER_CAUSES).enumerate() {
         let Failed { report, files, seeds, story, .. } = &group[0].1;
         let first = report.first().map_or("", String::as_str);
         if number > 0 {
@@ -106,10 +106,10 @@ fn describe(failures: &[Failure]) -> String {
             let _ = writeln!(text, "{line}{}", if line.len() < first.len() { "…" } else { "" });
         } else {
             let _ = writeln!(text, "{first}");
-            for line in report.iter().skip(1).take(DETAILS) {
+            for line in report.iter().skip(1).take(MAX_DETAIL_LINES) {
                 let _ = writeln!(text, "  {line}");
             }
-            let hidden = report.len().saturating_sub(1 + DETAILS);
+            let hidden = report.len().saturating_sub(1 + MAX_DETAIL_LINES);
             if hidden > 0 {
                 let _ = writeln!(text, "  and {hidden} more lines, which the page shows");
             }
@@ -133,7 +133,7 @@ fn describe(failures: &[Failure]) -> String {
             let _ = writeln!(text, "  the same in {count} more {tests}: {names}{more}");
         }
     }
-    let hidden = groups.len().saturating_sub(1 + OTHERS);
+    let hidden = groups.len().saturating_sub(1 + MAX_OTHER_CAUSES);
     if hidden > 0 {
         let _ = writeln!(text, "and {hidden} more causes");
     }
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_failures_are_one() {
+    fn equal_failures_are_grouped() {
         let failures = [
             failure("rare", "x.rs:1", &[7]),
             failure("first", "y.rs:2", &[1, 4]),

@@ -26,14 +26,14 @@ pub fn modified(path: &Path) -> Option<SystemTime> {
 }
 
 /// The start time of a command that runs tests. Older logs belong to earlier commands.
-pub struct Begun(Option<SystemTime>);
+pub struct CommandStart(Option<SystemTime>);
 
-impl Begun {
-    pub fn now() -> Begun {
+impl CommandStart {
+    pub fn now() -> CommandStart {
         let path = path();
         let _ = path.parent().map(fs::create_dir_all);
         let _ = File::create(&path); // a folder that cannot be written fails elsewhere
-        Begun(modified(&path))
+        CommandStart(modified(&path))
     }
 
     /// Remembers a run of the command. Without this file, `lab log` asks for a test.

@@ -25,7 +25,7 @@ pub fn run<C: Parser>(execute: impl FnOnce(C) -> Result<ExitCode>) -> ExitCode {
     let cli = match C::try_parse() {
         Ok(cli) => cli,
         Err(error) => {
-            match misused(&error) {
+            match invalid_value_message(&error) {
                 Some(text) => eprintln!("{text}"),
                 None => error.exit(),
             }
@@ -34,7 +34,7 @@ pub fn run<C: Parser>(execute: impl FnOnce(C) -> Result<ExitCode>) -> ExitCode {
     };
     match execute(cli) {
         Ok(code) => code,
-        Err(error) if is_unread(&error) => ExitCode::from(BROKEN_PIPE),
+        Err(error) if is_broken_pipe(&error) => ExitCode::from(BROKEN_PIPE),
         Err(error) => {
             eprintln!("{error:#}");
             ExitCode::from(2)
@@ -42,13 +42,13 @@ pub fn run<C: Parser>(execute: impl FnOnce(C) -> Result<ExitCode>) -> ExitCode {
     }
 }
 
-fn is_unread(error: &anyhow::Error) -> bool {
+fn is_broken_pipe(error: &anyhow::Error) -> bool {
     let error = error.downcast_ref::<std::io::Error>();
     error.is_some_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe)
 }
 
 /// A one-line message for an option with an invalid value.
-fn misused(error: &clap::Error) -> Option<String> {
+fn invalid_value_message(error: &clap::Error) -> Option<String> {
     if error.kind() != ErrorKind::ValueValidation {
         return None;
     }

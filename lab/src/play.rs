@@ -25,19 +25,19 @@ use serde_json::{Value, json};
 
 use crate::binaries::{Build, Selection, Test};
 use crate::options::typed;
-use crate::replay::the_one;
+use crate::replay::only_match;
 use crate::worker::report_key;
 use request::{Request, refusal};
 
 /// Requests at a time. Browsers open some connections that they never use.
-const REQUESTS: usize = 32;
+const MAX_REQUESTS: usize = 32;
 
 /// A client that is silent for this time is dropped.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The texts by which the test is chosen if the user names none: the first that occurs in a name.
 /// The others are the names of tests that follow a schedule.
-const USUAL: [&str; 3] = ["play::", "nemesis", "under_faults"];
+const DEFAULT_TESTS: [&str; 3] = ["play::", "nemesis", "under_faults"];
 
 /// Where the page gets its runs from.
 pub struct Play {
@@ -56,7 +56,7 @@ pub fn play(asked: Play) -> Result<()> {
         format!("cannot serve the page at {port}; choose another port")
     })?;
     let address = listener.local_addr()?;
-    let table = Table { test: (asked.build)()?, worker: None, asked };
+    let playground = Playground { test: (asked.build)()?, worker: None, asked };
     println!("Open http://{address}/ (press Ctrl-C to stop)");
     if std::io::stdout().is_terminal() {
         let program = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
@@ -64,12 +64,12 @@ pub fn play(asked: Play) -> Result<()> {
         browser.arg(format!("http://{address}/")).stdout(Stdio::null()).stderr(Stdio::null());
         let _ = browser.spawn(); // without it, the user opens the page
     }
-    let table = Arc::new(Mutex::new(table));
+    let playground = Arc::new(Mutex::new(playground));
     for stream in listener.incoming() {
-        let (Ok(stream), table) = (stream, Arc::clone(&table)) else { continue };
-        if Arc::strong_count(&table) <= REQUESTS + 1 {
+        let (Ok(stream), playground) = (stream, Arc::clone(&playground)) else { continue };
+        if Arc::strong_count(&playground) <= MAX_REQUESTS + 1 {
             // The browser may close the connection at any time.
-            labrt::spawn_named("request", move || _ = serve(&stream, address, &table));
+            labrt::spawn_named("request", move || _ = serve(&stream, address, &playground));
         }
     }
     Ok(())
@@ -83,22 +83,22 @@ pub fn find(build: &Build, name: Option<&str>) -> Result<Test> {
     built.binaries.retain(|it| packages.is_empty() || packages.contains(&it.package));
     let tests = |filter: &str| Selection::Workspace.tests(&built.binaries, Some(filter), true);
     if let Some(name) = name {
-        return the_one(&tests(name)?, name).cloned();
+        return only_match(&tests(name)?, name).cloned();
     }
-    let usual = USUAL.iter().find_map(|filter| tests(filter).ok()?.into_iter().next());
+    let usual = DEFAULT_TESTS.iter().find_map(|filter| tests(filter).ok()?.into_iter().next());
     usual.with_context(|| {
         format!("found no test that follows a schedule: select one with {}", typed("test", "name"))
     })
 }
 
 /// The test behind the page.
-struct Table {
+struct Playground {
     asked: Play,
     test: Test,
     worker: Option<Worker>,
 }
 
-impl Table {
+impl Playground {
     fn named(&self, schedule: &str) -> Result<Value> {
         let mut schedule: Value = serde_json::from_str(schedule)?;
         let fields = schedule.as_object_mut().context("a schedule must be a JSON object")?;
@@ -201,13 +201,17 @@ impl Drop for Worker {
     }
 }
 
-fn serve(mut stream: &TcpStream, address: SocketAddr, table: &Mutex<Table>) -> Result<()> {
+fn serve(
+    mut stream: &TcpStream,
+    address: SocketAddr,
+    playground: &Mutex<Playground>,
+) -> Result<()> {
     stream.set_read_timeout(Some(READ_TIMEOUT))?;
     stream.set_nodelay(true)?; // otherwise the end of a page waits for 40 ms
     let request = Request::read(stream)?;
     let (status, kind, body) = match refusal(&request, address) {
         Some(why) => ("403 Forbidden", "text/plain", why.to_owned()),
-        None => respond(&request, table),
+        None => respond(&request, playground),
     };
     let head = format!(
         "HTTP/1.1 {status}\r\nContent-Type: {kind}; charset=utf-8\r\nContent-Length: {}\r\n\
@@ -220,20 +224,23 @@ fn serve(mut stream: &TcpStream, address: SocketAddr, table: &Mutex<Table>) -> R
 }
 
 /// Status, type and body of the response.
-fn respond(request: &Request, table: &Mutex<Table>) -> (&'static str, &'static str, String) {
-    let mut table = table.lock();
+fn respond(
+    request: &Request,
+    playground: &Mutex<Playground>,
+) -> (&'static str, &'static str, String) {
+    let mut playground = playground.lock();
     let answer = match request.what.as_str() {
         "GET /" => {
-            return match table.page() {
+            return match playground.page() {
                 Ok(page) => ("200 OK", "text/html", page),
                 Err(error) => ("500 Failed", "text/plain", format!("{error:#}")),
             };
         }
-        "POST /run" => table.run(&request.body),
-        "POST /save" => table.save(&request.body),
-        "POST /build" => (table.asked.build)().and_then(|test| {
-            (table.test, table.worker) = (test, None);
-            table.run(&request.body)
+        "POST /run" => playground.run(&request.body),
+        "POST /save" => playground.save(&request.body),
+        "POST /build" => (playground.asked.build)().and_then(|test| {
+            (playground.test, playground.worker) = (test, None);
+            playground.run(&request.body)
         }),
         _ => return ("404 Not Found", "text/plain", "there is no such page".to_owned()),
     };

@@ -89,7 +89,7 @@ fn prepare(asked: &Replay, seed: Option<u64>) -> Result<(Test, Option<u64>, Vari
     let test = match asked.schedule.is_some() && !asked.which.lab.is_empty() {
         // The test of a scene belongs to no part, so the part only says what to build.
         true => crate::play::find(&build, Some(&name))?,
-        false => the_one(&build.tests(Some(&name))?, &name)?.clone(),
+        false => only_match(&build.tests(Some(&name))?, &name)?.clone(),
     };
     variables.extend(seed.map(|seed| ("LAB_SEED", seed.to_string())));
     variables.extend(asked.expect.clone().map(|hash| ("LAB_EXPECT", hash)));
@@ -115,7 +115,7 @@ fn selection_of(schedule: &InputHead) -> Selection {
 }
 
 /// The only test that `name` selects.
-pub(crate) fn the_one<'a>(tests: &'a [Test], name: &str) -> Result<&'a Test> {
+pub(crate) fn only_match<'a>(tests: &'a [Test], name: &str) -> Result<&'a Test> {
     match tests {
         [test] => Ok(test),
         _ => {

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_read_from_a_file_and_not_short() {
+    fn a_key_must_come_from_a_file_and_be_long_enough() {
         let path = std::env::temp_dir().join(format!("lab-key-{}", std::process::id()));
         let read = |key: &str| {
             std::fs::write(&path, key).unwrap();

@@ -19,7 +19,7 @@ use crate::binaries::{
     share_runs_folder,
 };
 use crate::failures::{self, Failure};
-use crate::last_run::{Begun, LastRun};
+use crate::last_run::{CommandStart, LastRun};
 use crate::options::{backend, number};
 use crate::parts::PARTS;
 use crate::{check, check_seeds, command, rules};
@@ -156,7 +156,7 @@ pub fn test(asked: &Asked) -> Result<bool> {
     let is_whole = asked.filter.is_none() && !matches!(selection, Selection::Parts(_));
     let settings = Settings::from_env()?;
     settings.check_outputs()?;
-    let begun = Begun::now();
+    let begun = CommandStart::now();
     let findings = rules::of_tree(Path::new("."));
     findings.iter().for_each(|finding| println!("{finding}"));
     let mut built = selection.build(asked.profile(&settings), false)?;
@@ -251,7 +251,7 @@ fn next_step(asked: &Asked, passed: bool, first: Option<&Failure>) -> Option<Str
         return None;
     }
     Some(match asked.seeds {
-        Some(ENOUGH..) => {
+        Some(ENOUGH_SEEDS..) => {
             let next = PARTS.get(at + 1).filter(|next| next.name.len() < 3)?;
             format!("next: part {} (docs/LABS.md)", next.name.to_uppercase())
         }
@@ -271,7 +271,7 @@ fn next_step(asked: &Asked, passed: bool, first: Option<&Failure>) -> Option<Str
 const SHRINK: Duration = Duration::from_secs(3);
 
 /// A part counts as finished once it has passed under this many seeds.
-const ENOUGH: u64 = 100;
+const ENOUGH_SEEDS: u64 = 100;
 
 /// The packages that test the test framework, by making runs fail.
 const FAIL_ON_PURPOSE: [&str; 5] = ["compat", "lab", "raftcheck", "runner", "tester"];

@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_without_an_end_is_cut() {
+    fn an_endless_line_is_truncated() {
         let long = std::io::repeat(b'x').take(3 * LONGEST_LINE);
         let lines: Vec<String> = lossy_lines(long.chain(&b"\nnext\nlast"[..])).collect();
         assert_eq!(lines[0].len() as u64, LONGEST_LINE);

@@ -22,7 +22,7 @@ pub(crate) struct Group {
     /// For each server that has restarted: the latest term that had a leader at that time.
     restarts: BTreeMap<usize, u64>,
     /// Like `restarts`, for each server that has started with an empty disk.
-    emptied: BTreeMap<usize, u64>,
+    blank_starts: BTreeMap<usize, u64>,
     /// The term and index up to which each server has acknowledged the log of a leader.
     matches: BTreeMap<usize, (u64, u64)>,
     /// The facts about each index after `forgotten`.
@@ -113,12 +113,12 @@ impl Group {
     /// has lost its disk.
     pub(crate) fn starts_blank(&mut self, me: usize) {
         self.terms.insert(me, 0);
-        self.emptied.insert(me, self.leaders.keys().next_back().copied().unwrap_or(0));
+        self.blank_starts.insert(me, self.leaders.keys().next_back().copied().unwrap_or(0));
     }
 
     /// Whether server `peer` has started with an empty disk since `term` had its leader.
-    pub(crate) fn was_emptied_in(&self, peer: usize, term: u64) -> bool {
-        self.emptied.get(&peer).is_some_and(|since| *since >= term)
+    pub(crate) fn lost_disk_in(&self, peer: usize, term: u64) -> bool {
+        self.blank_starts.get(&peer).is_some_and(|since| *since >= term)
     }
 
     /// Checks the term in which server `me` starts or restarts.

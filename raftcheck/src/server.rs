@@ -549,7 +549,7 @@ impl Observed {
             }
             // A match index of 0 is allowed: the leader has noticed that the disk of the other
             // server was emptied. It may notice that only with the answer to a snapshot.
-            if matched < before && matched > 0 && !group.was_emptied_in(peer, term) {
+            if matched < before && matched > 0 && !group.lost_disk_in(peer, term) {
                 let detail = format!(
                     "its match index for S{peer} fell from {before} to {matched} in T{term}"
                 );

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_in_few_characters() {
+    fn operations_have_short_descriptions() {
         let put = op(
             r#"{"client":1,"op":"put","key":"k","value":"v","version":3,"err":"ErrMaybe","call":1,"return":2}"#,
         );

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_trace_keeps_its_end_and_what_the_nodes_are() {
+    fn a_long_trace_keeps_its_end_and_its_declarations() {
         let member = Member::Server { group: 0, server: 1 };
         let mut events = vec![record(0, Cluster::Member { node: "server-0-1".to_owned(), member })];
         events.extend((1..10).map(|t| record(t, log(&t.to_string()))));

@@ -317,7 +317,7 @@ fn b() {
     }
 
     #[test]
-    fn lines_that_do_not_fit_once_are_errors() {
+    fn lines_must_match_exactly_once() {
         let error = |list| replaced(list).unwrap_err();
         assert_eq!(error("- vote();"), "these lines begin at line 3 and at line 8: add `after: …`");
         assert_eq!(error("- if x {\n-     elect();\n- }"), "after line 2, there is no `elect();`");

@@ -17,7 +17,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 
 /// The crates that learners use without working on them. Their tests are not shipped.
-const EQUIPMENT: [&str; 8] =
+const SUPPORT_CRATES: [&str; 8] =
     ["lab/", "labgob/", "labrpc/", "labrt/", "raftcheck/", "runner/", "tester/", "view/"];
 
 /// What the repository has and a handout lacks.
@@ -73,7 +73,7 @@ impl Dropped {
         let lines: Vec<&str> = text.split_inclusive('\n').collect();
         let unwanted = if let Some(module) = module_of(path) {
             let mut unwanted = self.module_lines(module, &lines);
-            if EQUIPMENT.iter().any(|folder| path.starts_with(folder)) {
+            if SUPPORT_CRATES.iter().any(|folder| path.starts_with(folder)) {
                 unwanted.extend(test_modules(&lines));
             }
             unwanted
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_module_takes_its_comment_and_its_exports_along() {
+    fn a_dropped_module_loses_its_comment_and_its_exports() {
         let source = "\
 //! The crate.
 
@@ -235,7 +235,7 @@ pub(crate) use timed::tick;
     }
 
     #[test]
-    fn only_the_equipment_loses_its_unit_tests() {
+    fn only_support_crates_lose_their_unit_tests() {
         let source = "#[cfg(test)]\n#[path = \"a.rs\"]\nmod a;\n\nfn f() {\n}\n\n\
                       #[cfg(test)]\nmod tests {\n    fn g() {\n    }\n}\n";
         assert_eq!(dropped().remove_from("view/src/lib.rs", source), "fn f() {\n}\n");

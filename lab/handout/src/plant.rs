@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn places_may_lie_in_each_other_and_not_overlap() {
+    fn edits_may_nest_but_not_overlap() {
         let text = "f(a, b); g";
         let place = |at, switch| Place { at, new: "x", switch, id: "bug" };
         let both = switched(text, 0..text.len(), &[place(0..8, 1), place(2..3, 2)]).unwrap();

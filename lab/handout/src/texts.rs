@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_of_make_become_those_of_lab() {
+    fn make_commands_become_lab_commands() {
         assert_eq!(
             without_make("They make it: `make test-4b test-4c`.\n$ make explore CRASHES=1\n"),
             "They make it: `cargo lab test 4b,4c`.\n$ cargo lab explore --crashes 1\n"

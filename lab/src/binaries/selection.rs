@@ -226,13 +226,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tests_of_one_seed_are_known_by_their_names() {
+    fn fixed_seed_tests_are_recognised_by_name() {
         assert_eq!(original_of("figure8_seed_487_3c").as_deref(), Some("figure8_3c"));
         assert_eq!(original_of("every_seed_is_handed_out_once").or(original_of("speed_4c")), None);
     }
 
     #[test]
-    fn a_repetition_is_removed_only_beside_its_original() {
+    fn a_repetition_is_removed_only_if_its_original_is_selected() {
         let test = |(binary, path): (&str, &str)| Test {
             package: String::new(),
             part: String::new(),

@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use anyhow::{Result, ensure};
 
 /// The largest request, in bytes. A schedule has some kilobytes.
-const LARGEST: u64 = 1 << 20;
+const MAX_BYTES: u64 = 1 << 20;
 
 /// The largest number of headers in a request.
-const HEADERS: usize = 100;
+const MAX_HEADERS: usize = 100;
 
 pub(super) struct Request {
     /// Method and path.
@@ -21,9 +21,9 @@ pub(super) struct Request {
 
 impl Request {
     pub(super) fn read(stream: impl Read) -> Result<Request> {
-        let (mut stream, mut input, mut buffer) = (stream.take(LARGEST), Vec::new(), [0; 4096]);
+        let (mut stream, mut input, mut buffer) = (stream.take(MAX_BYTES), Vec::new(), [0; 4096]);
         loop {
-            let mut headers = [httparse::EMPTY_HEADER; HEADERS];
+            let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
             let mut head = httparse::Request::new(&mut headers);
             if let httparse::Status::Complete(end) = head.parse(&input)? {
                 return Request::with_body(&head, input[end..].chain(stream));

@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manifest_says_what_the_workspace_said() {
+    fn a_manifest_spells_out_the_workspace_settings() {
         let template = "[package]\nname = \"x\"\nedition.workspace = true\n\
                         license.workspace = true\n\n[lints]\nworkspace = true\n\n\
                         [dependencies]\nrsm.workspace = true\nporcupine.workspace = true\n\
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn cargo_knows_where_lab_came_from() {
+    fn the_origin_is_read_from_cargo_install_list() {
         let list = "kvd v0.1.0 (file:///other#1):\n    kvd\n\
                     lab v0.1.0 (https://example.org/labs?branch=main#0123abcd):\n    lab\n";
         assert_eq!(installed_from(list), Some("https://example.org/labs"));

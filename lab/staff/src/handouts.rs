@@ -5,7 +5,7 @@
 //! - links in documents lead to files of the handout;
 //! - each `todo!` is in a file that learners may write;
 //! - it builds without a warning;
-//! - each test of the part fails [soon](SOON), and its report names the part's `todo!`; those
+//! - each test of the part fails [soon](MAX_TIME_TO_FAIL), and its report names the part's `todo!`; those
 //!   that `handout.toml` lists as needing nothing of the part pass;
 //! - the tests before it in the same crates pass.
 //!
@@ -31,10 +31,10 @@ use crate::solutions;
 
 /// The time in which a test must find what is not implemented, when built with [`PROFILE`]. A
 /// learner's build is optimised, and several times as fast.
-const SOON: Duration = Duration::from_secs(3);
+const MAX_TIME_TO_FAIL: Duration = Duration::from_secs(3);
 
 /// Lines of a solution with fewer characters than this reveal nothing, and do not count as leaks.
-const TELLING: usize = 30;
+const MIN_LEAK_LENGTH: usize = 30;
 
 /// How many problems of one kind are shown if several parts are checked. The rest are only counted.
 const SHOWN: usize = 20;
@@ -170,7 +170,7 @@ fn check_texts(root: &Path, tracks: &[Track]) -> Result<Vec<String>> {
     let mut found = Vec::new();
     for track in tracks.iter().copied() {
         let plan = unsolved(root, track)?;
-        let problems = [leaks(&plan), dead_links(&plan), out_of_reach(&plan)].concat();
+        let problems = [leaks(&plan), dead_links(&plan), uneditable_stubs(&plan)].concat();
         found.extend(problems.iter().map(|text| format!("{}: {text}", track.name())));
     }
     Ok(found)
@@ -285,7 +285,7 @@ fn leaks(plan: &Plan) -> Vec<String> {
         let is_comment = line.starts_with("//");
         let line = bare(line);
         let is_common = is_common(line) || plan.common.iter().any(|common| common == line);
-        if line.chars().count() < TELLING || is_common || *with_file && is_comment {
+        if line.chars().count() < MIN_LEAK_LENGTH || is_common || *with_file && is_comment {
             continue;
         }
         // The few lines that Raft's skeleton shares with its solution are listed as common.
@@ -302,7 +302,7 @@ fn leaks(plan: &Plan) -> Vec<String> {
 }
 
 /// Files with a `todo!` that learners may not write.
-fn out_of_reach(plan: &Plan) -> Vec<String> {
+fn uneditable_stubs(plan: &Plan) -> Vec<String> {
     let is_wrong = |(path, file): &(&PathBuf, &File)| {
         file.text().contains("todo!(") && !plan.is_editable(path)
     };
@@ -414,11 +414,11 @@ fn names_todo(tests: &[Test], part: &Part) -> Result<Vec<String>> {
                 problems.push(format!("{} {wrong}: {}", test.path, last.join(" | ")));
                 break;
             }
-            if best <= SOON {
+            if best <= MAX_TIME_TO_FAIL {
                 break;
             }
         }
-        if best > SOON {
+        if best > MAX_TIME_TO_FAIL {
             problems.push(format!("{} takes {:.1} s to fail", test.path, best.as_secs_f64()));
         }
     }

@@ -15,7 +15,7 @@ const ONE_IN: u64 = 5;
 
 /// A test, the mark for which it exists, and its runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-struct Aim {
+struct Target {
     package: String,
     test: String,
     mark: String,
@@ -28,7 +28,7 @@ struct Aim {
     failed: u64,
 }
 
-impl Aim {
+impl Target {
     fn is_of(&self, test: &Test) -> bool {
         test.package == self.package && test.name() == self.test
     }
@@ -36,25 +36,26 @@ impl Aim {
 
 /// Reads lines of the form `package test: mark`, or `package test 100: mark` if a run must reach
 /// the mark a hundred times. Lines with `#` are comments.
-fn parse(text: &str) -> Result<Vec<Aim>> {
-    let mut aims = Vec::new();
+fn parse(text: &str) -> Result<Vec<Target>> {
+    let mut targets = Vec::new();
     for (number, line) in text.lines().enumerate() {
         let line = line.trim();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let aim = line.split_once(": ").and_then(|(who, mark)| {
+        let target = line.split_once(": ").and_then(|(who, mark)| {
             let (package, test) = who.split_once(' ')?;
             let (test, times) = test.trim().split_once(' ').unwrap_or((test.trim(), "1"));
             let times = times.trim().parse().ok().filter(|times| *times > 0)?;
             let (package, test) = (package.into(), test.into());
-            Some(Aim { package, test, mark: mark.into(), times, ..Aim::default() })
+            Some(Target { package, test, mark: mark.into(), times, ..Target::default() })
         });
-        aims.push(
-            aim.with_context(|| format!("line {}: expected `package test: mark`", number + 1))?,
+        targets.push(
+            target
+                .with_context(|| format!("line {}: expected `package test: mark`", number + 1))?,
         );
     }
-    Ok(aims)
+    Ok(targets)
 }
 
 /// Runs the tests of `lab/marks.txt` under `seeds` seeds, starting at 1, and prints how many runs
@@ -62,23 +63,24 @@ fn parse(text: &str) -> Result<Vec<Aim>> {
 pub fn check(seeds: u64, jobs: usize) -> Result<bool> {
     let path = workspace()?.join("lab/marks.txt");
     let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-    let aims = parse(&text).with_context(|| path.display().to_string())?;
-    let packages: BTreeSet<String> = aims.iter().map(|aim| aim.package.clone()).collect();
+    let targets = parse(&text).with_context(|| path.display().to_string())?;
+    let packages: BTreeSet<String> = targets.iter().map(|target| target.package.clone()).collect();
     let selection = Selection::Packages(packages.into_iter().collect());
     let built = selection.build(lab::binaries::OPTIMISED, true)?;
     let mut tests = selection.tests(&built.binaries, None, true)?;
-    if let Some(aim) = aims.iter().find(|aim| !tests.iter().any(|test| aim.is_of(test))) {
-        bail!("{}: {} has no test {}", path.display(), aim.package, aim.test);
+    if let Some(target) = targets.iter().find(|target| !tests.iter().any(|test| target.is_of(test)))
+    {
+        bail!("{}: {} has no test {}", path.display(), target.package, target.test);
     }
-    tests.retain(|test| aims.iter().any(|aim| aim.is_of(test)));
+    tests.retain(|test| targets.iter().any(|target| target.is_of(test)));
     let (seeds, patience) = ((1, seeds + 1), Duration::from_secs(120));
     let plan = Plan { tests: &tests, seeds, jobs, patience, ..Plan::default() };
-    let mut reached = Reached { aims, known: BTreeSet::new() };
+    let mut reached = Reached { targets, known: BTreeSet::new() };
     if drive(&plan, &Interrupts::catch()?, &mut reached)? != End::Complete {
         bail!("interrupted");
     }
     let mut all_well = true;
-    for Aim { test, mark, times, runs, hits, first, failed, .. } in &reached.aims {
+    for Target { test, mark, times, runs, hits, first, failed, .. } in &reached.targets {
         if !reached.known.contains(mark) {
             bail!("{}: there is no coverage point {mark:?}", path.display());
         }
@@ -96,19 +98,20 @@ pub fn check(seeds: u64, jobs: usize) -> Result<bool> {
 }
 
 struct Reached {
-    aims: Vec<Aim>,
+    targets: Vec<Target>,
     known: BTreeSet<String>,
 }
 
 impl Listener for Reached {
     fn run(&mut self, test: &Test, seed: u64, outcome: Outcome) {
-        for aim in self.aims.iter_mut().filter(|aim| aim.is_of(test)) {
-            aim.runs += 1;
+        for target in self.targets.iter_mut().filter(|target| target.is_of(test)) {
+            target.runs += 1;
             let (run, passed) = (&outcome.run, outcome.run.verdict == "pass");
-            let hit = passed && run.marks.get(&aim.mark).is_some_and(|count| *count >= aim.times);
-            aim.failed += u64::from(!passed);
-            aim.hits += u64::from(hit);
-            aim.first |= hit && seed == 1;
+            let hit =
+                passed && run.marks.get(&target.mark).is_some_and(|count| *count >= target.times);
+            target.failed += u64::from(!passed);
+            target.hits += u64::from(hit);
+            target.first |= hit && seed == 1;
         }
     }
 
@@ -123,12 +126,13 @@ mod tests {
 
     #[test]
     fn a_line_names_a_test_and_its_mark() {
-        let aims = parse("# comment\n\nraft snapshots_3d: raft: a mark: of two parts\n").unwrap();
+        let targets =
+            parse("# comment\n\nraft snapshots_3d: raft: a mark: of two parts\n").unwrap();
         let (package, test) = ("raft".to_owned(), "snapshots_3d".to_owned());
         let mark = "raft: a mark: of two parts".into();
-        assert_eq!(aims, [Aim { package, test, mark, times: 1, ..Aim::default() }]);
-        let aims = parse("kvraft busy_4c 100: a mark").unwrap();
-        assert_eq!((aims[0].test.as_str(), aims[0].times), ("busy_4c", 100));
+        assert_eq!(targets, [Target { package, test, mark, times: 1, ..Target::default() }]);
+        let targets = parse("kvraft busy_4c 100: a mark").unwrap();
+        assert_eq!((targets[0].test.as_str(), targets[0].times), ("busy_4c", 100));
         assert!(parse("kvraft busy_4c often: a mark").is_err());
         assert!(format!("{:#}", parse("\nraft x\n").unwrap_err()).contains("line 2"));
     }

@@ -77,7 +77,7 @@ fn failures(report: &serde_json::Value, test: &str) -> (Vec<u64>, Vec<String>) {
 
 /// If a run ends its process, only this run fails. All other seeds are still run.
 #[test]
-fn a_sweep_goes_on_after_runs_that_end_their_process() {
+fn a_sweep_continues_after_a_worker_crashes() {
     let json = temporary("sweep.json");
     let output = on_misbehaving(
         "sweep",
@@ -196,7 +196,7 @@ fn a_replay_repeats_one_run() {
 /// A run that ends its process cannot write anything at its end, so its log is written line by
 /// line.
 #[test]
-fn a_replay_of_a_run_that_ends_its_process_has_a_log() {
+fn a_replay_that_crashes_still_has_a_log() {
     let seed = bad_seeds()[0].to_string();
     let output = on_misbehaving("replay", "misbehaving::aborts", &["--seed", &seed]);
     assert_eq!(output.status.code(), Some(1), "{}", text(&output));

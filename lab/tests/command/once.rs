@@ -22,7 +22,7 @@ fn a_pass() {
 }
 
 #[test]
-fn a_failure_ends_with_the_way_to_repeat_it() {
+fn a_failure_ends_with_the_command_that_repeats_it() {
     let seed = super::bad_seeds()[0].to_string();
     let (output, text) = test("misbehaving::panics", &["--seed", &seed]);
     assert_eq!(output.status.code(), Some(1), "{text}");
@@ -35,7 +35,7 @@ fn a_failure_ends_with_the_way_to_repeat_it() {
 
 /// `lab test | head -1`.
 #[test]
-fn a_reader_may_leave() {
+fn a_closed_pipe_is_not_reported_as_an_error() {
     let this = std::env::current_exe().unwrap();
     for test in ["misbehaving::panics", "misbehaving::counts_its_runs"] {
         let binary = this.to_str().unwrap();
@@ -63,7 +63,7 @@ fn equal_failures_are_printed_once() {
 
 /// If the tested code ends its process, the test has not passed, whatever the exit code.
 #[test]
-fn a_process_that_ends_early_is_no_pass() {
+fn a_process_that_exits_early_fails() {
     // The name selects this test alone, and not `is_plain_and_exits_with_0`.
     let (output, text) = test("exits_with_0", &[]);
     assert_eq!(output.status.code(), Some(1), "{text}");

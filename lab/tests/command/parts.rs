@@ -51,7 +51,7 @@ fn ends(output: &Output, code: i32, words: &str) {
 
 /// Any scheduler may start a part again. Finished parts are not run twice.
 #[test]
-fn a_sweep_goes_on_with_the_parts_that_are_missing() {
+fn a_sweep_resumes_with_the_missing_parts() {
     let folder = Folder::new("parts");
     ends(&folder.sweep(good(), &["--part", "2/2"]), 0, "part 2 of 2");
     assert!(!folder.part(1).exists());
@@ -64,7 +64,7 @@ fn a_sweep_goes_on_with_the_parts_that_are_missing() {
 }
 
 #[test]
-fn a_part_of_other_code_is_run_again() {
+fn a_part_is_run_again_after_the_code_changes() {
     let folder = Folder::new("other-code");
     ends(&folder.sweep(good(), &[]), 0, "part 2 of 2");
     let mut report: serde_json::Value =
@@ -76,7 +76,7 @@ fn a_part_of_other_code_is_run_again() {
 }
 
 #[test]
-fn a_folder_keeps_the_sweep_that_it_has() {
+fn another_sweep_cannot_overwrite_a_directory() {
     let folder = Folder::new("another");
     ends(&folder.sweep(good(), &[]), 0, "part 2 of 2");
     let before = fs::read(folder.part(1)).unwrap();

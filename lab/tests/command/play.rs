@@ -222,7 +222,7 @@ fn everything_works_with_the_keyboard() {
 
 /// Each fault at 2.5 s, and an operation, with 3 and 5 servers: all events before are equal.
 #[test]
-fn a_change_leaves_the_past_as_it_is() {
+fn a_new_fault_does_not_change_earlier_events() {
     let Some((_server, mut page)) = open() else { return };
     let changes = r#"(async () => {
         const who = { server: 1 }, early = [], kinds = [
@@ -299,7 +299,7 @@ fn a_saved_run_can_be_replayed() {
 /// not end a run.
 #[test]
 #[ignore = "endurance"]
-fn the_server_survives_its_runs() {
+fn the_server_survives_runs_that_crash_or_hang() {
     let this = std::env::current_exe().unwrap();
     let schedule = |seed: u64| json!({ "seed": seed });
     let (bad, good) = (super::bad_seeds()[0], (1..).find(|it| !super::bad_seeds().contains(it)));

@@ -131,7 +131,7 @@ fn succeeds(command: &mut Command) -> String {
 /// The steps of a reader: a new service, a new request, the tests, three servers.
 #[test]
 #[ignore = "endurance"]
-fn the_page_leads_to_three_servers() {
+fn the_guide_leads_to_three_running_servers() {
     let copy = Copy::new("page");
     let created = copy.new_service("stock");
     assert!(created.status.success(), "{}", text(&created));

@@ -46,7 +46,7 @@ fn a_quick_test_needs_few_processes() {
 }
 
 #[test]
-fn tests_keep_abreast_and_what_is_put_back_comes_first() {
+fn tests_advance_evenly_and_returned_seeds_come_first() {
     let mut chunks = Chunks::new(2, (1, 101));
     let first = chunks.take().unwrap();
     let second = chunks.take().unwrap();
@@ -60,7 +60,7 @@ fn tests_keep_abreast_and_what_is_put_back_comes_first() {
 }
 
 #[test]
-fn shares_are_a_partition() {
+fn seed_slices_cover_each_seed_once() {
     for (first, count, of) in [(1, 1000, 8), (5, 7, 3), (1, 3, 8), (0, u64::MAX, 7)] {
         let mut next = first;
         for number in 1..=of {
@@ -83,7 +83,7 @@ fn parsing() {
 
 #[cfg(unix)]
 #[test]
-fn the_end_of_a_process() {
+fn a_process_exit_is_described() {
     use std::os::unix::process::ExitStatusExt as _;
     let end = |raw, lines: &[&str]| {
         let lines: Vec<String> = lines.iter().map(|line| (*line).to_owned()).collect();

@@ -16,7 +16,7 @@ fn error(make: bool, arguments: &[&str], variables: &[(&str, &str)]) -> String {
 }
 
 #[test]
-fn values_without_a_meaning() {
+fn invalid_values_are_rejected() {
     let range = |least| format!("must be a whole number from {least} to 18446744073709551615");
     let made = |arguments: &[&str]| error(true, arguments, &[]);
     assert_eq!(made(&["test", "3a", "--seed", "abc"]), format!("SEED=abc: {}", range(0)));
@@ -111,7 +111,7 @@ fn outputs_that_cannot_be_written() {
 
 /// After a failed build, the error of the compiler is the end of the output.
 #[test]
-fn a_build_error_is_no_pass() {
+fn a_build_error_fails_the_command() {
     let build = error(true, &["test", "3a"], &[]);
     assert_eq!(build, "the tests could not be built");
 }

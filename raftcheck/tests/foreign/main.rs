@@ -126,7 +126,7 @@ fn report(name: &str, shows: Shows, flaw: Flaw, expected: &str) -> (String, Judg
 }
 
 #[test]
-fn a_sound_raft_breaks_nothing() {
+fn a_correct_raft_violates_no_invariant() {
     for shows in [Shows::State, Shows::Votes, Shows::Nothing] {
         for seed in 1..=10 {
             let judgement = judge("foreign_sound", seed, body(shows, Flaw::None));

@@ -16,7 +16,7 @@ fn fails(first: bool) {
 }
 
 #[test]
-fn the_words_of_a_failure_are_not_its_cause() {
+fn the_cause_does_not_depend_on_the_message() {
     for backend in [Backend::Sim, Backend::Threads] {
         let one = cause(backend, 1, || fails(true)).expect("it fails");
         let other = cause(backend, 2, || fails(true)).expect("it fails");

@@ -138,7 +138,7 @@ fn reports_are_as_recorded() {
 
 /// Looks add findings to the report. If they change the run, the files are those of a run without.
 #[test]
-fn the_second_run_takes_looks_unless_they_change_it() {
+fn the_second_run_polls_unless_polling_changes_it() {
     let report = |name: &str, draws: bool| {
         let (test, settings) = (TestId::new(name, "runner"), settings(&[]).expect("no variables"));
         let judged = runner::judge(&test, &TestOptions::default(), &settings, move || {

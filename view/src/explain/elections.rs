@@ -10,9 +10,9 @@ use super::{Draft, SECOND, Weight};
 use crate::timeline::{Call, End, State};
 
 /// No election timeout in the labs is as long as this. In nanoseconds.
-const OVERDUE: u64 = 2 * SECOND;
+const ABOVE_ANY_TIMEOUT: u64 = 2 * SECOND;
 /// No election timeout in the labs is as short as this.
-const SOON: u64 = SECOND / 10;
+const BELOW_ANY_TIMEOUT: u64 = SECOND / 10;
 
 impl<'a> Draft<'a> {
     /// The election of a leader, if the failure names it or if too few servers had replied.
@@ -38,7 +38,7 @@ impl<'a> Draft<'a> {
         let weight = if is_named { Essential } else { Helpful };
         let Some(heard) = self.timeline.last_received(lane, t, "") else { return };
         let resets = heard.call.to == lane as i64 && self.should_reset_timer(heard.call, lane);
-        if resets && heard.t + SOON > t && t + SECOND > self.end {
+        if resets && heard.t + BELOW_ANY_TIMEOUT > t && t + SECOND > self.end {
             self.last_message(weight, lane, t, "");
             let text = format!("starts an election {} ms later", (t - heard.t) / 1_000_000);
             self.add(weight, t, lane, &text);
@@ -132,8 +132,9 @@ impl<'a> Draft<'a> {
         let mut unasked = Vec::new();
         for &to in servers.iter().filter(|&&to| to != lane) {
             // The last request to a server may belong to an earlier election.
-            let is_same =
-                |it: &&&Call| it.request_text == last.request_text || it.sent + SOON > last.sent;
+            let is_same = |it: &&&Call| {
+                it.request_text == last.request_text || it.sent + BELOW_ANY_TIMEOUT > last.sent
+            };
             let Some(call) = requests.get(&to).filter(is_same) else {
                 unasked.push(self.timeline.short(to));
                 continue;
@@ -145,7 +146,7 @@ impl<'a> Draft<'a> {
         let (request, got) = (self.timeline.request_of(last), got.collect::<Vec<_>>().join("; "));
         let mut text = format!("sends {request}, and gets {got}");
         // The other requests of an election that has just begun may still follow.
-        if !unasked.is_empty() && last.sent + SOON / 10 < t {
+        if !unasked.is_empty() && last.sent + BELOW_ANY_TIMEOUT / 10 < t {
             text += &format!("; it has not asked {}", unasked.join(", "));
         }
         self.add(weight, last.sent, lane, &text);
@@ -162,7 +163,7 @@ impl<'a> Draft<'a> {
             return;
         }
         let heard = timeline.last_received(now.lane, changed.t, "");
-        if heard.is_some_and(|it| it.t + SOON / 10 > changed.t) {
+        if heard.is_some_and(|it| it.t + BELOW_ANY_TIMEOUT / 10 > changed.t) {
             self.last_message(Essential, now.lane, changed.t, "");
         }
         self.add(Essential, changed.t, now.lane, &stepping_down(before, changed));
@@ -197,7 +198,7 @@ impl<'a> Draft<'a> {
         let heard = arrivals.filter_map(|call| call.arrived).filter(|t| *t <= self.end).max();
         let since = heard.unwrap_or(0).max(began.t).max(self.last_start(now.lane));
         let waited = self.end.saturating_sub(since);
-        if waited < OVERDUE {
+        if waited < ABOVE_ANY_TIMEOUT {
             return false;
         }
         let waited = duration(waited);

@@ -233,7 +233,7 @@ impl<'a> Draft<'a> {
 
     /// The last request of each client with a role that a step is about. Gets count only if the
     /// client has sent nothing else, and then the last two different ones do.
-    pub(super) fn ends_of_roles(&mut self) {
+    pub(super) fn last_requests_of_roles(&mut self) {
         let (timeline, calls) = (self.timeline, self.calls_of_roles(self.start()));
         let named = self.steps.iter().filter_map(|(_, it)| timeline.find_lane(it.nodes.first()?));
         for lane in named.collect::<BTreeSet<_>>() {

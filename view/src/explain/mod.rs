@@ -222,7 +222,7 @@ impl Timeline {
                 None => {
                     draft.changes_by_roles(Weight::Helpful, draft.start(), &lanes);
                     if is_finding {
-                        draft.ends_of_roles();
+                        draft.last_requests_of_roles();
                     }
                     if !lanes.is_empty() {
                         draft.requests_of_client(&lanes, draft.start().saturating_sub(INSTANT));

@@ -13,7 +13,7 @@ const STUCK: u64 = 2 * SECOND;
 /// A story points out this many consecutive calls to one server.
 const MANY_CALLS: usize = 10;
 /// A history moves its time stamps by up to this many nanoseconds, so that no two are equal.
-const NUDGE: u64 = 100;
+const MAX_TIME_SHIFT: u64 = 100;
 
 impl<'a> Draft<'a> {
     /// The marked operations, and what had happened to the server that gave the last answer.
@@ -116,8 +116,10 @@ impl<'a> Draft<'a> {
     }
 
     fn calls_of(&self, op: &OpRow) -> impl DoubleEndedIterator<Item = &'a Call> + use<'a> {
-        let (lane, span) =
-            (op.lane as i64, op.call.saturating_sub(NUDGE)..op.returned.unwrap_or(u64::MAX));
+        let (lane, span) = (
+            op.lane as i64,
+            op.call.saturating_sub(MAX_TIME_SHIFT)..op.returned.unwrap_or(u64::MAX),
+        );
         self.timeline
             .calls
             .iter()
@@ -143,7 +145,7 @@ impl<'a> Draft<'a> {
         for step in steps {
             let lane = step.nodes.first().and_then(|node| timeline.find_lane(node));
             let is_called =
-                |op: &&OpRow| Some(op.lane) == lane && op.call.abs_diff(step.t) <= NUDGE;
+                |op: &&OpRow| Some(op.lane) == lane && op.call.abs_diff(step.t) <= MAX_TIME_SHIFT;
             if let Some(op) = timeline.ops.iter().rfind(is_called).filter(|op| op.write) {
                 let attempts: Vec<&Call> =
                     self.calls_of(op).filter(|it| timeline.is_change(it)).collect();

@@ -63,7 +63,7 @@ pub struct Gallery {
 const BLACK_BOX: &str = "black-box";
 
 /// The switch under which our Raft does not stop when it finds its own state broken.
-const CALM: &str = "no-asserts";
+const NO_ASSERTS: &str = "no-asserts";
 
 /// Runs the tests on each bug and prints the results. Returns true if the tests rejected no
 /// harmless variant and missed no bug that lab/staff/gallery/score.tsv lists as caught.
@@ -152,7 +152,8 @@ fn play(bug: &str, port: u16) -> Result<()> {
     let Planted { bugs, chosen, tests } = planted(&workspace()?, |it| it.id == bug)?;
     let test = tests.into_iter().find(|test| test.path.starts_with("play::"));
     let test = test.with_context(|| format!("{bug}: `lab play` has no test for it"))?;
-    let active = bugs.iter().enumerate().filter(|(at, bug)| chosen.contains(at) || bug.id == CALM);
+    let active =
+        bugs.iter().enumerate().filter(|(at, bug)| chosen.contains(at) || bug.id == NO_ASSERTS);
     let active: Vec<String> = active.map(|(at, _)| at.to_string()).collect();
     let variables = vec![(VARIABLE, active.join(","))];
     play::play(play::Play { build: Box::new(move || Ok(test.clone())), variables, port })
@@ -340,7 +341,7 @@ impl Timed {
     /// CPU time of a quick test.
     const QUICK_S: f64 = 0.1;
     /// The longest run in seconds. Longer ones would leave no time for others.
-    const MOST_S: f64 = 1.0;
+    const MAX_RUN_S: f64 = 1.0;
 
     /// Runs each test once without a bug, and those of our Raft also with the rules of the paper:
     /// the course's Raft has only those rules. `None` if the user has interrupted.
@@ -366,7 +367,7 @@ impl Timed {
             for (test, (cpu_s, failure)) in runs.0 {
                 match failure {
                     None if of_paper => _ = timed.of_paper.insert(test.path),
-                    None if cpu_s <= Timed::MOST_S => timed.all.push((cpu_s, test)),
+                    None if cpu_s <= Timed::MAX_RUN_S => timed.all.push((cpu_s, test)),
                     Some((_, what)) if !of_paper => {
                         timed.broken.push(format!("{} fails without any bug: {what}", test.name()));
                     }

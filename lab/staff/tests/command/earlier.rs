@@ -12,7 +12,7 @@ fn points(course: &Course) -> Vec<String> {
 }
 
 #[test]
-fn the_results_of_release_0_1_6_open_whole() {
+fn the_results_of_release_0_1_6_are_read_completely() {
     let course = Course::new();
     let data = handout::root().unwrap().join("compat/22f33b1/data");
     let mut copy = Command::new("cp");

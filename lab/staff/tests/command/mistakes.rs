@@ -24,7 +24,7 @@ fn refusal(course: &Course, words: &str) -> String {
 const GRADE: &str = "--points @/grade.toml --out @/out --read-only --submission @/in/*";
 
 #[test]
-fn a_forgotten_term_file_forgives_nothing() {
+fn omitting_the_term_file_keeps_the_penalties() {
     let course = with_ada();
     course.grade("--term @/term.toml");
     assert!(course.grade("").contains("as before: --term"));
@@ -116,7 +116,7 @@ fn a_table_replaces_no_other_file() {
 }
 
 #[test]
-fn several_graders_at_once_write_the_lists_of_one() {
+fn concurrent_graders_write_the_same_tables_as_one() {
     let course = Course::new();
     for number in 0..40 {
         let source = if number % 7 == 0 { "static mut X: u8 = 0;" } else { "fn f() {}" };

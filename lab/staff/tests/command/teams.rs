@@ -37,7 +37,7 @@ fn a_team_has_the_late_days_that_all_its_members_have() {
 }
 
 #[test]
-fn teams_do_not_reach_back_into_individual_results() {
+fn teams_do_not_apply_to_earlier_individual_results() {
     let course = Course::new();
     for name in ["ada", "bob"] {
         course.write(&format!("in/{name}/{SERVER}"), name);

@@ -153,7 +153,7 @@ fn merging_states_only_makes_the_search_smaller() {
 }
 
 #[test]
-fn a_full_search_is_no_proof() {
+fn a_search_that_hits_the_state_limit_is_incomplete() {
     let limits = Limits { states: 100, ..CRASH };
     let outcome = search(Paper::group(3, Bug::None), limits);
     assert!(matches!(outcome, Outcome::Incomplete { .. }), "{outcome:?}");

@@ -37,7 +37,7 @@ fn a_commit_index_that_goes_back_shows_what_this_life_has_applied() {
 }
 
 #[test]
-fn growing_snapshots_are_told_only_for_a_check_of_their_size() {
+fn growing_snapshots_are_shown_only_for_a_check_of_their_size() {
     let story = |topic: Option<Topic>| {
         let mut events = synthetic::Run::new(1);
         events.log(SECOND, 0, (Leader, 1), 0, &[], 0);

@@ -67,7 +67,7 @@ fn the_last_step_is_the_observation_at_the_server_that_it_names_last() {
 }
 
 #[test]
-fn the_votes_of_a_leader_are_told_if_too_few_have_replied() {
+fn the_votes_of_a_leader_are_shown_if_too_few_have_replied() {
     let story = |third_reply| {
         let mut events = synthetic::Run::new(4);
         for (to, reply) in [(1, Some("yes")), (2, third_reply), (3, None)] {
@@ -119,7 +119,7 @@ fn a_follower_that_hears_only_a_deposed_leader_has_missed_its_timeout() {
 }
 
 #[test]
-fn a_candidate_that_never_tries_again_and_a_silent_leader_are_told() {
+fn a_candidate_that_never_tries_again_and_a_silent_leader_are_shown() {
     let mut events = synthetic::Run::new(2);
     events.log(SECOND, 0, (Leader, 1), 0, &[], 0);
     add_rpc(&mut events, 2 * SECOND, (0, 1), ("AppendEntries", "{}"), None);
@@ -155,7 +155,7 @@ fn a_named_server_shows_what_its_log_has_lost() {
 }
 
 #[test]
-fn a_snapshot_that_does_not_shorten_the_log_is_told() {
+fn a_snapshot_that_does_not_shorten_the_log_is_shown() {
     let story = |saves: &[u64]| {
         let mut events = synthetic::Run::new(2);
         events.log(SECOND, 0, (Leader, 1), 2, &[1], 3);
@@ -174,7 +174,7 @@ fn a_snapshot_that_does_not_shorten_the_log_is_told() {
 }
 
 #[test]
-fn without_operations_the_requests_of_the_client_are_told() {
+fn without_operations_the_requests_of_the_client_are_shown() {
     let mut events = with_client();
     events.log(SECOND, 0, (Leader, 1), 0, &[], 0);
     events.log(SECOND, 1, (Follower, 1), 0, &[], 0);
@@ -236,7 +236,7 @@ fn a_link_that_fails_in_both_directions_is_one_fault() {
 }
 
 #[test]
-fn an_election_right_after_a_vote_is_told_unless_the_candidate_had_an_older_log() {
+fn an_election_right_after_a_vote_is_shown_unless_the_candidate_had_an_older_log() {
     let story = |log: &[u64]| {
         let mut events = synthetic::Run::new(2);
         events.log(9000 * MS, 0, (Follower, 1), 0, &[1], 0);
@@ -326,7 +326,7 @@ fn a_flood_of_retries_is_counted() {
 
 /// The trace of a Raft that is watched from outside shows its log only now and then.
 #[test]
-fn a_log_that_is_seen_late_accuses_nobody() {
+fn a_log_that_is_seen_late_is_not_reported_as_a_mistake() {
     let mut events = with_client();
     events.log(SECOND, 0, (Leader, 1), 0, &[1], 0);
     events.log(SECOND, 2, (Follower, 1), 0, &[], 0);
