@@ -65,10 +65,10 @@ pub enum Event {
     Service(Service),
 }
 
-/// A line of code that a good set of runs should reach (see `labrt::mark`).
+/// A coverage point: a line of code that a good set of runs should reach (see `labrt::mark`).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Mark {
-    /// The name of the mark, preceded by the name of its group.
+    /// The name of the coverage point, preceded by the name of its group.
     pub name: Cow<'static, str>,
 }
 

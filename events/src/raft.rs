@@ -135,7 +135,8 @@ impl fmt::Display for Position {
     }
 }
 
-/// The most important difference between two [`State`]s, the most important kind first.
+/// The most important difference between two [`State`]s. The variants are listed in descending
+/// order of importance.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]

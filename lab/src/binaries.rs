@@ -34,7 +34,8 @@ impl Selection {
         }
         let mut command = self.command(profile, sweep, builds_whole_workspace()?);
         if matches!(self, Selection::Parts(_)) && !Path::new("Cargo.lock").is_file() {
-            // In the folder of a package, cargo would look for the parts only there.
+            // Run in the workspace root, because in a package's directory cargo would search only
+            // that package.
             command.current_dir(workspace().unwrap_or_else(|_| ".".into()));
         }
         Built::by(command)

@@ -1,4 +1,4 @@
-//! Failures by cause.
+//! Groups failed runs by their cause.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub struct Failure {
     pub at: Option<String>,
     /// The first line of its report.
     pub what: String,
-    /// The last lines of a process that ended.
+    /// The last lines of stderr, if the process crashed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub detail: Vec<String>,
     /// Identifies the run in a replay.

@@ -39,7 +39,7 @@ pub struct Plan<'a> {
     pub variables: Vec<(&'static str, String)>,
 }
 
-/// How a run has ended.
+/// The result of one run.
 pub struct Outcome {
     /// The run's record. If its process crashed or was killed, this is a failure with only a kind
     /// and a first line.

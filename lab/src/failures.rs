@@ -7,13 +7,14 @@ use std::io;
 
 use runner::{Cause, Failed, Specificity, some_of};
 
-/// The lines of the detailed report, without its first one and the files.
+/// The maximum number of lines in the detailed report, not counting its first line and the files.
 const MAX_DETAIL_LINES: usize = 8;
-/// The causes that are shown besides the detailed one.
+/// The maximum number of causes shown after the detailed one.
 const MAX_OTHER_CAUSES: usize = 5;
-/// The length of a line about another cause.
+/// The maximum length of the line about each of those causes.
 const WIDTH: usize = 300;
-/// A cause is common if it is shared by this many times as many tests as the most specific one.
+/// A cause is common if it affects at least this many times as many tests as the most specific
+/// cause.
 const COMMON: usize = 5;
 
 /// A test that has failed, and its runs with the same cause.
@@ -43,7 +44,7 @@ fn is_unwritten((_, failed): &Failure) -> bool {
 /// The failures by cause, the most useful one first.
 ///
 /// Code that is not written yet comes first, in the test with which the guide begins. Otherwise the
-/// most specific report leads, and among equally specific ones the cause of most tests. Tests that
+/// most specific report comes first, and ties go to the cause that affects more tests. Tests that
 /// were not run come last.
 ///
 /// There is one exception. A test of a special situation assumes that the basics work, and its

@@ -28,7 +28,7 @@ use crate::{SILENCE_TIMEOUT, Which, code};
 pub struct Hunt {
     #[command(flatten)]
     which: Which,
-    /// The duration in minutes of wall-clock time, without the builds
+    /// How long to search, in minutes of wall-clock time, not counting builds
     #[arg(long, default_value = "60", allow_negative_numbers = true, value_parser = minutes)]
     minutes: Duration,
     /// The first new seed; default: a random one

@@ -20,7 +20,7 @@ fn path() -> PathBuf {
     runner::runs_folder().join("last-run.json")
 }
 
-/// When a file was written.
+/// The modification time of a file.
 pub fn modified(path: &Path) -> Option<SystemTime> {
     fs::metadata(path).and_then(|metadata| metadata.modified()).ok()
 }

@@ -108,7 +108,7 @@ enum Command {
     },
     /// Run the known failures again, then new seeds until the time is up
     Hunt(hunt::Hunt),
-    /// Check that runs repeat: each test twice under each seed, and once more in another process
+    /// Check that runs are deterministic: run each seed twice, and once more in another process
     Determinism {
         #[command(flatten)]
         asked: sweep::Sweep,

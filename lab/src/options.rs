@@ -14,7 +14,7 @@ const BROKEN_PIPE: u8 = 141;
 /// Parses the command line of this process and executes it. Errors go to stderr, with the exit code
 /// 2.
 pub fn run<C: Parser>(execute: impl FnOnce(C) -> Result<ExitCode>) -> ExitCode {
-    // `println!` panics if the reader has gone, as `head` does after its last line.
+    // `println!` panics if stdout is a closed pipe, as in `lab test | head`.
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         if panic.to_string().contains("failed printing to stdout") {

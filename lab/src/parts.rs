@@ -41,7 +41,7 @@ pub const PARTS: &[Part] = &[
 
 /// Parses names, ranges, lists of both (`3a-3d,kv3a`), or `all`. `4` stands for all parts of lab 4,
 /// and `kv3` for both parts of the classic lab. Returns each part once, in the order of the table.
-/// `option` is the option with this text, for errors.
+/// `option` names the command-line option in error messages.
 pub fn parse(option: &str, text: &str) -> Result<Vec<&'static Part>> {
     // The first and the last part of this name.
     let positions = |name: &str| {
@@ -77,7 +77,7 @@ pub fn parse(option: &str, text: &str) -> Result<Vec<&'static Part>> {
     Ok(parts)
 }
 
-/// The part with a test of this name, such as `figure8_3c`.
+/// The part that contains the test with this name, such as `figure8_3c`.
 pub fn of_test(name: &str) -> Option<&'static Part> {
     PARTS.iter().find(|part| name.ends_with(part.filter))
 }

@@ -29,14 +29,14 @@ use crate::replay::only_match;
 use crate::worker::report_key;
 use request::{Request, refusal};
 
-/// Requests at a time. Browsers open some connections that they never use.
+/// The maximum number of concurrent requests. Browsers open some connections that they never use.
 const MAX_REQUESTS: usize = 32;
 
 /// A client that is silent for this time is dropped.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The texts by which the test is chosen if the user names none: the first that occurs in a name.
-/// The others are the names of tests that follow a schedule.
+/// Substrings of test names, tried in order if the user names no test. The last two match tests
+/// that follow a schedule.
 const DEFAULT_TESTS: [&str; 3] = ["play::", "nemesis", "under_faults"];
 
 /// Where the page gets its runs from.
@@ -45,11 +45,11 @@ pub struct Play {
     pub build: Box<dyn Fn() -> Result<Test> + Send>,
     /// Variables for the process of the test.
     pub variables: Vec<(&'static str, String)>,
-    /// 0: any free one.
+    /// 0 selects any free port.
     pub port: u16,
 }
 
-/// Serves the page until the process is ended.
+/// Serves the page until the process is stopped.
 pub fn play(asked: Play) -> Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, asked.port)).with_context(|| {
         let port = typed("port", &asked.port.to_string());
@@ -75,7 +75,7 @@ pub fn play(asked: Play) -> Result<()> {
     Ok(())
 }
 
-/// Builds the test with this name, or the usual one.
+/// Builds the test with this name, or the default one.
 pub fn find(build: &Build, name: Option<&str>) -> Result<Test> {
     let Build { selection, profile } = build;
     let mut built = selection.build(profile, true)?;
@@ -91,7 +91,7 @@ pub fn find(build: &Build, name: Option<&str>) -> Result<Test> {
     })
 }
 
-/// The test behind the page.
+/// The test that the page runs, and its worker process.
 struct Playground {
     asked: Play,
     test: Test,
@@ -111,7 +111,8 @@ impl Playground {
     /// The data of the page of a run with this schedule.
     fn run(&mut self, schedule: &str) -> Result<String> {
         let schedule = self.named(schedule)?.to_string();
-        // The run before may have ended its process. This is known only now.
+        // Try twice, because the worker may have exited after the previous run, which only shows
+        // when it is used again.
         for _ in 0..2 {
             let worker = match self.worker.take() {
                 Some(worker) => worker,

@@ -9,11 +9,11 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::binaries::{cargo, workspace};
 
-// No comment for rustdoc: clap would show it.
+// Not a doc comment, because clap would show that in the help.
 #[derive(clap::Args)]
 #[command(disable_help_flag = true)]
 pub struct Options {
-    /// --help lists them
+    /// The options of the command; use --help to list them
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     options: Vec<OsString>,
 }

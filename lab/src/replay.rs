@@ -47,14 +47,15 @@ pub fn replay(asked: &Replay) -> Result<bool> {
 pub fn record(asked: &Replay) -> Result<PathBuf> {
     let (test, seed, variables) = prepare(asked, asked.seed.or(Some(1)))?;
     let folder = runner::folder_of(test.name(), &seed.unwrap_or(1).to_string());
-    // If the run writes no trace, one of an earlier run must not be taken for it.
+    // Remove any old trace, so that it is not mistaken for this run's if the run writes none.
     let _ = std::fs::remove_file(folder.join(view::trace::TRACE_FILE));
     let status = test.command().envs(variables).stdout(Stdio::null()).status();
     status.with_context(|| format!("cannot start {}", test.binary.display()))?;
     Ok(folder)
 }
 
-/// Builds the test. Returns it with the seed, unless it is the test's own, and with its variables.
+/// Builds the test. Returns it, the seed (`None` for the test's default) and the environment
+/// variables for its process.
 fn prepare(asked: &Replay, seed: Option<u64>) -> Result<(Test, Option<u64>, Variables)> {
     let mut variables = vec![("LAB_REPLAY", "1".to_owned())];
     let (selection, name, seed) = match &asked.schedule {
@@ -125,8 +126,8 @@ pub(crate) fn only_match<'a>(tests: &'a [Test], name: &str) -> Result<&'a Test> 
     }
 }
 
-/// Runs the test and prints its output, without the lines of the test runner. Returns how the
-/// process ended, and whether the test had ended before.
+/// Runs the test and prints its output, without the lines of the test runner. Returns the exit
+/// status, and whether the test finished before the process exited.
 fn run(test: &Test, variables: &[(&str, String)]) -> Result<(ExitStatus, bool)> {
     let key = worker::report_key();
     let mut command = test.command();
@@ -143,8 +144,8 @@ fn run(test: &Test, variables: &[(&str, String)]) -> Result<(ExitStatus, bool)> 
     Ok((child.wait().context("cannot wait for the test")?, output.has_ended()))
 }
 
-/// Handles a run that ends its process, so that no files are written. The run is repeated, and each
-/// log line is written at once.
+/// Handles a run whose process exits before it can write its files. The run is repeated, and each
+/// log line is written immediately.
 fn log_line_by_line(test: &Test, seed: Option<u64>, status: ExitStatus) -> Result<()> {
     println!("the test process exited during the run: {}", describe_end(status, &[]).0);
     let run = seed.map_or_else(|| "fixed".to_owned(), |seed| seed.to_string());

@@ -112,7 +112,8 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Modules of the standard library that submissions may use as a whole, and its macros.
+/// The modules of the standard library that submissions may use without restriction, and the
+/// allowed macros.
 const ALLOWED: &str = "any array ascii backtrace borrow boxed cell char clone cmp convert default \
     error f32 f64 ffi fmt future hint i8 i16 i32 i64 i128 isize iter marker mem num ops option pin \
     prelude primitive ptr rc result slice str string task u8 u16 u32 u64 u128 usize vec assert \
@@ -406,7 +407,7 @@ fn types(tokens: &[TokenTree], names: &mut BTreeSet<String>) {
 struct Search<'a> {
     file: &'a str,
     names: &'a Names,
-    /// The line of the string whose content is searched.
+    /// The line number of the string literal whose content is being searched.
     at: Option<usize>,
     found: Vec<Finding>,
 }

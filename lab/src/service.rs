@@ -19,7 +19,7 @@ use elsewhere::Origin;
 /// The template: the names of its crate and of its state machine.
 const TEMPLATE: (&str, &str) = ("tally", "Tally");
 
-/// Names that Rust or cargo keep for themselves.
+/// Names that Rust or cargo reserve.
 const RESERVED: &str = "abstract alloc as async await become box break build const continue core \
     crate deps do dyn else enum examples extern false final fn for gen if impl in incremental let \
     loop macro match mod move mut override priv proc_macro pub ref return self static std struct \
@@ -90,8 +90,8 @@ fn create(folder: &Path, name: &str, root: &Path, template: &[(PathBuf, String)]
 fn in_workspace(root: &Path, name: &str, is_timed: bool) -> Result<()> {
     let template = template(root, is_timed)?;
     create(&root.join("services").join(name), name, root, &template)?;
-    // Other names change the order and the length of lines. Without rustfmt, the code is still
-    // correct.
+    // The new name changes the order of imports and the length of lines, so reformat. The code is
+    // still correct if rustfmt is missing.
     let _ = cargo().current_dir(root).args(["fmt", "--quiet", "--package", name]).status();
     let page = if is_timed { "time-and-waiting" } else { "your-own-service" };
     println!(

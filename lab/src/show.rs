@@ -79,7 +79,7 @@ pub struct LogArgs {
     color: bool,
 }
 
-/// The width if that of the terminal is unknown.
+/// The line width to use if the terminal's width is unknown.
 const WIDTH: usize = 160;
 
 /// Prints the trace. If it does not exist yet, the run is repeated to create it.
@@ -135,7 +135,7 @@ pub(crate) fn nanos(seconds: Option<f64>) -> Result<Option<u64>> {
 
 fn width_of_terminal() -> Option<usize> {
     let columns = std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
-    // `24 80`: the size of the terminal, which is also the input.
+    // Reads the size, such as `24 80`, of the terminal on standard input.
     let size = || {
         let size = Command::new("stty").arg("size").stderr(Stdio::null()).output().ok()?.stdout;
         String::from_utf8(size).ok()?.split_whitespace().nth(1)?.parse().ok()

@@ -233,7 +233,7 @@ pub fn test(asked: &Asked) -> Result<bool> {
     Ok(passed)
 }
 
-/// The last lines: what to do next. After a pass, only learners have a next step.
+/// The closing lines, which say what to do next. After a pass, they appear only in a handout.
 fn next_step(asked: &Asked, passed: bool, first: Option<&Failure>) -> Option<String> {
     if let Some((_, failed)) = first {
         let todo = failed.specificity == runner::Specificity::Unwritten;

@@ -23,7 +23,7 @@ pub enum Message {
     Interrupt,
 }
 
-/// Lines of stderr that are kept.
+/// How many of the last lines of stderr are kept.
 const TAIL: usize = 30;
 
 /// Longer lines are truncated to this many bytes, in case a process prints endlessly.

@@ -547,8 +547,8 @@ impl Observed {
             if matched == before {
                 continue;
             }
-            // A match index of 0 is allowed: the leader has noticed that the disk of the other
-            // server was emptied. It may notice that only with the answer to a snapshot.
+            // A match index may fall to 0 when the leader notices that the other server has lost
+            // its disk. The leader may not notice until it gets the reply to a snapshot.
             if matched < before && matched > 0 && !group.lost_disk_in(peer, term) {
                 let detail = format!(
                     "its match index for S{peer} fell from {before} to {matched} in T{term}"

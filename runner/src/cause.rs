@@ -81,7 +81,7 @@ pub enum Specificity {
     /// The report names the moment of the mistake: a violated invariant, the earlier event that an
     /// observation contradicts, or the line at which a server panics.
     Cause,
-    /// The report names a lock that holds up other tasks, and the task that has it.
+    /// The report names a lock that blocks other tasks, and the task that holds it.
     Lock,
     /// The run has reached a `todo!`, so there is no bug to locate yet.
     Unwritten,

@@ -14,7 +14,7 @@ use crate::record::Outcome;
 
 /// A task counts as blocked if it has waited this long when the run fails.
 const BLOCKED: Duration = Duration::from_secs(1);
-/// The most blocked tasks that a story shows.
+/// The maximum number of blocked tasks that a story shows.
 const TASKS: usize = 2;
 
 /// The evidence of a run; `None` if there is nothing to explain, because it has passed or has
@@ -60,7 +60,8 @@ fn observation(failure: &Failure) -> String {
     }
 }
 
-/// A task that has long been waiting with a lock, while other tasks wait for a lock.
+/// A task that has been blocked for a long time while holding a lock, at a time when other tasks
+/// are waiting for a lock.
 pub(crate) struct HeldLock<'a> {
     holder: &'a TaskReport,
     /// The line that took the lock.
@@ -94,8 +95,8 @@ fn is_check_of_test(failure: &Failure) -> bool {
     failure.kind == FailureKind::TaskPanic && failure.node.as_ref().is_none_or(|it| it == "test")
 }
 
-/// The cause under which `lab test` groups a failed run. Runs that a held lock has stopped belong
-/// together, whichever check or time limit has noticed it.
+/// The cause under which `lab test` groups a failed run. All runs that are stuck on a held lock are
+/// grouped together, whichever check or time limit noticed the problem.
 pub(crate) fn cause(outcome: &Outcome) -> Cause {
     match held_lock(outcome) {
         Some(lock) => Cause { kind: "held lock".to_owned(), at: Some(lock.taken_at.to_string()) },
@@ -114,8 +115,8 @@ fn wait_of(task: &TaskReport) -> String {
     text
 }
 
-/// The tasks that may hold up the others, as steps: those that have long held a lock or waited for
-/// one, and those that have long been waiting on one of the `listed` nodes.
+/// Steps for the tasks that may be blocking the others: those that have long held a lock or waited
+/// for one, and those that have long been waiting on one of the `listed` nodes.
 fn blocked_tasks(failure: &Failure, listed: &[String]) -> Vec<Step> {
     let is_long = |task: &&TaskReport| {
         failure.kind == FailureKind::Deadlock || task.since + BLOCKED <= failure.at

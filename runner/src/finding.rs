@@ -114,7 +114,7 @@ impl Finding {
         self.about(Topic::Tasks)
     }
 
-    /// Sets a guess at the cause. Give one only if its premise has held in this run.
+    /// Sets a guess at the cause. Give a hint only if this run has shown evidence for it.
     pub fn hint(mut self, hint: impl Into<String>) -> Finding {
         self.hint = Some(hint.into());
         self
@@ -186,7 +186,7 @@ impl Notes {
     }
 
     /// The facts of the story: those of the first finding, or else those of the failed check. The
-    /// topics of both count.
+    /// topics of both are included.
     pub(crate) fn facts(&self) -> Facts {
         let of_check = self.failed_check.clone().unwrap_or_default();
         let Some(finding) = self.first() else { return of_check };

@@ -1,5 +1,5 @@
-//! Runs the body of a test under one seed or many, and reports failures. The crate knows no
-//! clusters.
+//! Runs the body of a test under one seed or many, and reports failures. The crate knows nothing
+//! about clusters.
 //!
 //! ```text
 //!   #[test] fn name()          settings.rs   LAB_SEED, LAB_SEEDS, LAB_BACKEND, ...: a Mode

@@ -61,11 +61,11 @@ pub struct RunRecord {
     pub trace_hash: Option<String>,
     /// The number of context switches in a simulated run.
     pub switches: u64,
-    /// The [marks](labrt::mark) that the run has reached, each with its count.
+    /// The [coverage points](labrt::mark) that the run has reached, each with its count.
     pub marks: BTreeMap<String, u64>,
 }
 
-/// A run that the grader orders; see [`Mode::Graded`](crate::Mode::Graded).
+/// A run that the grader requests; see [`Mode::Graded`](crate::Mode::Graded).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Order {
     /// Precedes each line about this run. Only the grader and this process know it.
@@ -96,7 +96,7 @@ pub enum Line {
     /// A worker begins the run of this seed.
     RunBegan(u64),
     RunEnded(Box<RunRecord>),
-    /// All marks that this process has declared, reached or not.
+    /// All coverage points that this process has declared, reached or not.
     Marks(Vec<String>),
 }
 

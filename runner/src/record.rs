@@ -50,11 +50,11 @@ pub(crate) struct Record {
     pub(crate) inconclusive: Option<String>,
     /// Why checks were [skipped](crate::skip_check).
     pub(crate) skips: BTreeSet<String>,
-    /// Whether a skip has ended the body. What goes wrong while it unwinds is no failure.
+    /// Whether a skip has ended the body. Errors during the unwinding do not count as failures.
     pub(crate) is_abandoned: bool,
     /// CPU time of the run's thread.
     pub(crate) cpu: Option<std::time::Duration>,
-    /// The number of times that this run has reached each [mark](labrt::mark).
+    /// The number of times that this run has reached each [coverage point](labrt::mark).
     pub(crate) marks: BTreeMap<&'static str, u64>,
     pub(crate) notes: Notes,
     artifacts: Vec<Artifact>,
@@ -320,8 +320,8 @@ pub struct Outcome {
     pub trace_hash: Option<u64>,
     /// The number of context switches in a simulated run.
     pub switches: u64,
-    /// The [marks](labrt::mark) that the code of the run has declared, each with its count. On
-    /// threads, runs that overlap in time are counted together.
+    /// The [coverage points](labrt::mark) that the code of the run has declared, each with its
+    /// count. On threads, runs that overlap in time are counted together.
     pub marks: BTreeMap<&'static str, u64>,
     pub(crate) run: Arc<Run>,
     /// The first line about the failure itself. In the report, findings may precede it.

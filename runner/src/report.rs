@@ -16,7 +16,8 @@
 //! story of the failure, which the terminal and the page both show.
 //!
 //! The second run also [polls](labrt::sim::look_between_steps) its servers between steps, so it may
-//! have further findings for the report. If polling has changed its course, it is repeated without.
+//! have further findings for the report. If polling changes the course of the run, the run is
+//! repeated without polling.
 //!
 //! Lists of events are large, so the hashes of the two runs are compared first. Only if they differ
 //! is the run repeated again, with its events kept.

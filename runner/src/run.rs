@@ -108,7 +108,7 @@ const GRACE: Duration = Duration::from_secs(15);
 /// The grace period on threads, where a busy machine needs more.
 const GRACE_ON_THREADS: Duration = Duration::from_secs(60);
 
-/// The standard library's message for `todo!`. Nothing else tells it from another panic.
+/// The standard library's message for `todo!`. Only this text distinguishes it from other panics.
 const TODO: &str = "not yet implemented";
 
 /// The body of a test. It is behind a pointer so that the runner is compiled once, and not again
@@ -263,8 +263,8 @@ fn run_on_threads(options: &TestOptions, keep: Keep, body: &Body) -> Outcome {
     Outcome { kind, ..outcome(problem, Backend::Threads, state, took, took) }
 }
 
-/// Records the CPU time of the run's thread and the marks that it has reached, however the run
-/// ends.
+/// Records the CPU time of the run's thread and the coverage points that it has reached, however
+/// the run ends.
 struct Measure(Arc<Run>);
 
 impl Drop for Measure {

@@ -10,10 +10,10 @@ use crate::clock::Stopwatch;
 use crate::record::{FailedRun, Outcome, Verdict};
 use crate::target::replay_command;
 
-/// The most runs that shrinking may take.
+/// The maximum number of runs that shrinking may take.
 const RUNS: u64 = 3000;
 
-/// The most wall-clock time that shrinking may take, unless `LAB_SHRINK` sets another limit.
+/// The maximum wall-clock time that shrinking may take, unless `LAB_SHRINK` sets another limit.
 const TIME_LIMIT: Duration = Duration::from_secs(20);
 
 /// The input of a run, in a form that can be shrunk.

@@ -1,6 +1,6 @@
 //! Runs for the `lab` command ([`Mode::Worker`](crate::Mode::Worker)). The worker prints a line at
-//! the start of each run, a record at its end, and finally all marks that this process has
-//! declared.
+//! the start of each run, a record at its end, and finally all coverage points that this process
+//! has declared.
 //!
 //! It writes no reports and no files: a sweep may have a thousand failures, and each can be
 //! replayed.
@@ -25,8 +25,8 @@ pub(crate) fn work(case: Case<'_>, first: u64, seeds: u64, twice: bool) -> Judge
         }
         let (outcome, record) = run_seed(case, settings.backend, seed, twice);
         judgement.count(&outcome);
-        // A task that never yields takes a core from later runs. The same holds for threads that
-        // hang.
+        // A task that never yields, or a thread that hangs, would keep a core busy during later
+        // runs.
         let left_behind = match outcome.backend {
             Backend::Sim => outcome.kind == Some(FailureKind::Runaway),
             Backend::Threads => outcome.kind.is_some(),

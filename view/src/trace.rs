@@ -186,7 +186,8 @@ impl<R: io::BufRead> Records<R> {
     }
 }
 
-// Not generic: these are compiled here, and not again in each crate that reads traces.
+// These functions are not generic, so they are compiled once here and not in every crate that reads
+// traces.
 fn parse(line: &str) -> serde_json::Result<Record> {
     serde_json::from_str(line)
 }

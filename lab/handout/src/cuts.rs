@@ -1,6 +1,7 @@
-//! Regions: what a handout leaves out of a file, and what it has instead.
+//! Cuts *regions* out of files. A region is a range of lines that a handout omits or replaces.
 //!
-//! `lab/handout/data/*.cuts` lists those of the sources, which contain only the solution:
+//! The source files contain only the solution, so their regions are listed in
+//! `lab/handout/data/*.cuts`:
 //!
 //! ```text
 //! task rules 3A                       `task`: learners write it; `cut`: it is only left out
@@ -16,8 +17,8 @@
 //! ```
 //! [`edits`] describes the format. Whole lines are replaced. The old lines must occur exactly once
 //! in the file, or once after the only line that contains the text of `after`. Their common
-//! indentation does not matter, and the new lines get it, too. Lines with a replacement are listed
-//! in full, so a change of them is noticed.
+//! indentation does not matter, and the new lines get it, too. Lines that have a replacement are
+//! listed in full, so that any change to them is noticed.
 //!
 //! Files that exist only for handouts mark their regions with comments, which never appear there:
 //!
@@ -42,7 +43,7 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::edits::{self, Edit};
 
-/// Stands for any number of lines.
+/// A wildcard for any number of lines.
 const REST: &str = "…";
 
 /// The regions of all sources, by file, in the order of their lines.
@@ -51,10 +52,10 @@ pub struct Cuts(BTreeMap<String, Vec<Region>>);
 
 #[derive(Debug, Default)]
 struct Region {
-    /// From 0.
+    /// Line numbers start at 0.
     lines: Range<usize>,
     conditions: String,
-    /// The number of its lines that are a solution, from its beginning.
+    /// How many of its first lines belong to a solution.
     solution: usize,
     new: String,
 }
@@ -115,8 +116,8 @@ impl Cuts {
         Ok(Cuts(cuts))
     }
 
-    /// The text of a file in a handout, and the lines of solutions that it lacks. `holds` evaluates
-    /// conditions.
+    /// Returns the handout's version of a file, and the solution lines that were removed from it.
+    /// `holds` evaluates conditions.
     pub fn apply<'a>(
         &self,
         file: &str,
@@ -134,7 +135,7 @@ impl Cuts {
         let lines: Vec<&str> = text.split_inclusive('\n').collect();
         let (mut shown, mut left_out, mut at) = (String::new(), Vec::new(), 0);
         for Region { lines: Range { start, end }, conditions, solution, new } in regions {
-            // It may lie in a region that is left out.
+            // Skip a region that is nested in one that has already been cut.
             if holds(conditions)? && *start >= at {
                 shown.extend(lines[at..*start].iter().copied());
                 shown.push_str(new);
@@ -147,18 +148,18 @@ impl Cuts {
     }
 }
 
-/// In the order of their lines, the outer one first.
+/// Sorts regions by their first line, with outer regions before nested ones.
 fn sort(regions: &mut [Region]) {
     regions.sort_by_key(|region| (region.lines.start, Reverse(region.lines.end)));
 }
 
-/// The regions that comments mark. The markers, and what stands after `else`, are regions of their
-/// own, which are always left out.
+/// Finds the regions that are marked by comments. The markers and the lines after `else` become
+/// separate regions, which are always cut.
 fn marked(text: &str) -> Result<Vec<Region>> {
     let lines: Vec<&str> = text.lines().collect();
     let mut regions = Vec::new();
     let hide = |lines| Region { lines, conditions: "all".to_owned(), ..Region::default() };
-    // Of open regions: the first line, the conditions, whether it is a task, and its `else`.
+    // For each open region: its first line, the conditions, whether it is a task, and its `else`.
     let mut open: Vec<(usize, &str, bool, Option<usize>)> = Vec::new();
     for (at, line) in lines.iter().enumerate() {
         let line = line.trim().trim_end_matches(" -->");
@@ -217,7 +218,7 @@ fn find(source: &str, edit: &Edit) -> Result<(Range<usize>, String)> {
         first = anchor + 1;
     }
     let mut found = Vec::new();
-    // The place where most lines fit, and their number.
+    // The position with the most matching lines, and how many match.
     let mut nearest = (0, 0);
     for start in first..lines.len() {
         match end(&lines, start, &old) {
@@ -255,12 +256,13 @@ fn find(source: &str, edit: &Edit) -> Result<(Range<usize>, String)> {
     }
 }
 
-/// What `line` has before `old`, if that is white space.
+/// The white space before `old` in `line`; `None` if anything else precedes it.
 fn indent<'a>(line: &'a str, old: &str) -> Option<&'a str> {
     line.strip_suffix(old).filter(|indent| indent.trim().is_empty())
 }
 
-/// The end of `old` in `lines` if it begins at `start`; otherwise the number of its lines that fit.
+/// Matches `old` against `lines` at `start`. Returns the end of the match, or as an error the
+/// number of lines that did match.
 fn end(lines: &[&str], start: usize, old: &[&str]) -> Result<usize, usize> {
     let code = old.iter().position(|line| !line.is_empty()).ok_or(0_usize)?;
     let indent = lines.get(start + code).and_then(|line| indent(line, old[code])).ok_or(0_usize)?;

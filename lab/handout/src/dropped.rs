@@ -20,7 +20,7 @@ use anyhow::{Context as _, Result};
 const SUPPORT_CRATES: [&str; 8] =
     ["lab/", "labgob/", "labrpc/", "labrt/", "raftcheck/", "runner/", "tester/", "view/"];
 
-/// What the repository has and a handout lacks.
+/// The modules and crates that a handout omits.
 #[derive(Debug, Default)]
 pub(crate) struct Dropped {
     /// Modules, by the path of their file without `.rs` or `/mod.rs`.
@@ -168,8 +168,8 @@ fn setting(root: &Path, path: &str, table: &str, key: &str) -> Result<toml::Valu
     value.cloned().with_context(|| format!("{path}: [{table}] does not set `{key}`"))
 }
 
-/// Joins the lines that are not `unwanted`. A paragraph that disappears takes one of the empty
-/// lines around it along.
+/// Joins the lines that are not `unwanted`. A paragraph that disappears is removed together with
+/// one of the empty lines around it.
 fn without(lines: &[&str], unwanted: &BTreeSet<usize>) -> String {
     let mut text = String::new();
     for (at, line) in lines.iter().enumerate().filter(|(at, _)| !unwanted.contains(at)) {

@@ -13,12 +13,12 @@
 
 use anyhow::{Context as _, Result, bail};
 
-/// A part of a list.
+/// One entry of a list.
 #[derive(Debug)]
 pub struct Entry {
-    /// One of the words that begin an entry.
+    /// The keyword that begins the entry, such as `cut` or `bug`.
     pub word: String,
-    /// What follows the word.
+    /// The rest of the keyword's line.
     pub text: String,
     /// Names and values, in the order of the list.
     pub properties: Vec<(String, String)>,
@@ -34,12 +34,12 @@ pub struct Edit {
     pub file: String,
     /// If not empty: the first `old` after this text is replaced.
     pub after: String,
-    /// Lines with their indentation relative to the sign, each with its end.
+    /// The lines to replace, with their line feeds, indented relative to the `-` sign.
     pub old: String,
     pub new: String,
 }
 
-/// Reads a list in which `words` begin entries.
+/// Parses a list whose entries begin with one of the keywords in `words`.
 pub fn parse(text: &str, words: &[&str]) -> Result<Vec<Entry>> {
     let mut entries: Vec<Entry> = Vec::new();
     // The file and the place of the next edit, and whether its first line has been read.

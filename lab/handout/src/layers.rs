@@ -7,11 +7,11 @@ use serde::Deserialize;
 
 use crate::plan::lies_in;
 
-/// Changes of the file list. Layers are applied in order.
+/// A set of changes to the file list. Layers are applied in order.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Layer {
-    /// Conditions as in those of a region.
+    /// The conditions under which the layer applies, written like those of a region.
     when: String,
     /// Files and folders of the repository that the handout has under the same path.
     #[serde(default)]
@@ -19,7 +19,8 @@ pub(crate) struct Layer {
     /// Files and folders of the handout that are taken out again.
     #[serde(default)]
     drop: Vec<String>,
-    /// By path in the handout: the file or folder of the repository whose content it has.
+    /// Maps a path in the handout to the file or directory of the repository that supplies its
+    /// content.
     #[serde(default)]
     replace: BTreeMap<String, String>,
     /// Files and folders that learners write. Grading takes these from a submission, and no others.
@@ -30,7 +31,7 @@ pub(crate) struct Layer {
 /// The files of a handout, without their content.
 #[derive(Debug, Default)]
 pub(crate) struct FileList {
-    /// By path in the handout: the file of the repository that it is made of.
+    /// Maps each path in the handout to its source file in the repository.
     pub(crate) sources: BTreeMap<String, String>,
     /// Files and folders that learners write.
     pub(crate) editable: Vec<String>,
@@ -75,7 +76,7 @@ impl FileList {
             let before = self.sources.len();
             self.sources.retain(|path, source| {
                 let keeps = !lies_in(path, unwanted);
-                // What no handout has is no solution.
+                // A file that every handout drops does not count as a solution.
                 if !keeps && layer.when != "all" {
                     self.withheld.insert(source.clone());
                 }

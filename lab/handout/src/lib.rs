@@ -1,9 +1,9 @@
-//! The labs as a tree of their own, without the solutions.
+//! Creates handouts: copies of the labs without the solutions.
 //!
-//! There is one source. `lab/handout/data/handout.toml` lists the files of a handout, and
-//! `lab/handout/data/*.cuts` what is left out of them (`cuts.rs`). The declarations of files and
-//! crates that are not listed disappear by themselves (`dropped.rs`). `lab handout --check` proves
-//! that the result is usable and gives nothing away.
+//! Every handout is generated from this repository. `lab/handout/data/handout.toml` lists its
+//! files, and `lab/handout/data/*.cuts` lists the lines to remove from them (`cuts.rs`).
+//! Declarations of files and crates that are not listed are removed automatically (`dropped.rs`).
+//! `lab handout --check` verifies that the result is usable and reveals no solution.
 #![doc(hidden)] // internal: not part of the API reference, and new items are not promised
 
 mod cuts;
@@ -35,14 +35,14 @@ pub use regions::Content;
 pub use sources::{read_source, tracked};
 pub use tree::{write, write_tree};
 
-/// What `cargo handout` is asked for.
+/// The options of `cargo handout`.
 #[derive(clap::Args)]
 pub struct Wanted {
     /// What learners write; default: course
     #[arg(long, value_enum)]
     pub track: Option<Track>,
-    /// The parts to be done. Labs 1, 5 and kv3 (Put, Append and Get) are left out unless this or
-    /// --solved names them
+    /// The parts that learners must implement. Labs 1, 5 and kv3 (Put, Append and Get) are left out
+    /// unless this or --solved names them
     #[arg(long, default_value = "1-5c")]
     pub labs: String,
     /// Parts that come with their solution: 3a, 2-3d, or a whole lab (3)
@@ -51,8 +51,8 @@ pub struct Wanted {
     /// The folder to write; it must not exist, or be empty
     #[arg(long)]
     pub out: Option<PathBuf>,
-    /// A handout of an earlier release, with the same parts: correct it, and leave the learner's
-    /// files alone. --labs may add kv3
+    /// Update this handout from an earlier release, without touching the learner's files. The parts
+    /// must be the same, except that --labs may add kv3
     #[arg(long, conflicts_with = "out")]
     pub update: Option<PathBuf>,
 }
@@ -136,8 +136,8 @@ pub fn root() -> Result<PathBuf> {
 /// Removes from `Cargo.lock` what only this repository needs. Otherwise cargo does so at the first
 /// build, and `git diff` shows a thousand lines that the learner has not written.
 fn prune_lock(out: &Path) {
-    // `lab::binaries::cargo` would make this package wait for the simulator to compile. It hides
-    // variables from build scripts, and `cargo update` runs none.
+    // Using `lab::binaries::cargo` would make this package depend on the simulator. That function
+    // only hides variables from build scripts, and `cargo update` runs none.
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.args(["update", "--workspace", "--offline", "--quiet"]).current_dir(out);
@@ -158,9 +158,9 @@ fn git(folder: &Path, args: &[&str]) -> Result<String> {
     for setting in ["commit.gpgSign=false", "core.hooksPath=/dev/null", "core.safecrlf=false"] {
         command.args(["-c", setting]);
     }
-    // Inside a hook, these name the repository of that hook.
+    // If we run inside a git hook, these variables point to the hook's repository.
     command.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
-    // These would replace our author, by whom `--update` finds the last handout.
+    // These would override our author, which `--update` uses to find the last handout commit.
     command.env_remove("GIT_AUTHOR_NAME").env_remove("GIT_AUTHOR_EMAIL");
     let done = command.args(args).current_dir(folder).output().context("cannot start git")?;
     if !done.status.success() {

@@ -62,7 +62,7 @@ impl Track {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Settings {
-    /// Lines that solutions have in common with other files, and that solve nothing.
+    /// Lines that occur both in solutions and in other files, and that reveal nothing.
     common: Vec<String>,
     part: Vec<Part>,
     layer: Vec<Layer>,
@@ -74,12 +74,12 @@ struct Settings {
 pub struct Part {
     pub name: String,
     pub title: String,
-    /// Tests that need nothing of this part: they test the parts before it harder.
+    /// Tests that pass without this part, because they only stress the earlier parts.
     #[serde(default)]
     pub needs_nothing: Vec<String>,
 }
 
-/// What is asked for.
+/// The track and the parts of the requested handout.
 #[derive(Clone, Debug)]
 pub struct Asked {
     pub track: Track,
@@ -90,7 +90,7 @@ pub struct Asked {
 }
 
 impl Asked {
-    /// The [`OPTIONAL_LABS`] of which no part is named.
+    /// The [`OPTIONAL_LABS`] for which no part was requested.
     pub(crate) fn unwanted_labs(&self) -> Vec<&'static str> {
         let is_named = |lab| self.labs.iter().chain(&self.solved).any(|it| it.starts_with(lab));
         OPTIONAL_LABS.iter().map(|(lab, _)| *lab).filter(|lab| !is_named(*lab)).collect()
@@ -104,7 +104,7 @@ pub struct Plan {
     /// By path.
     pub files: BTreeMap<PathBuf, File>,
     pub editable: Vec<String>,
-    /// The solutions of what is to be done.
+    /// The solution lines that were removed for the parts to be done.
     pub left_out: Vec<LeftOut>,
     /// Lines of solutions that may appear elsewhere.
     pub common: Vec<String>,
@@ -115,8 +115,8 @@ pub struct Plan {
 pub struct LeftOut {
     pub source: PathBuf,
     pub line: String,
-    /// Whether its whole file was left out. A skeleton that takes its place repeats names, types
-    /// and descriptions of what is public.
+    /// Whether its whole file was left out. If so, the skeleton that replaces the file may repeat
+    /// its public names, types and documentation.
     pub with_file: bool,
 }
 
@@ -128,7 +128,7 @@ impl LeftOut {
 
 #[derive(Clone, Debug)]
 pub struct File {
-    /// The file of the repository that it is made of.
+    /// Its source file in the repository.
     pub source: PathBuf,
     pub bytes: Vec<u8>,
 }
@@ -147,7 +147,7 @@ impl File {
         &self.bytes
     }
 
-    /// Its text; empty if it is none.
+    /// Its content as text; empty if that is not UTF-8.
     pub fn text(&self) -> &str {
         str::from_utf8(&self.bytes).unwrap_or_default()
     }

@@ -1,5 +1,6 @@
-//! Plants the bugs of the gallery and of the experiments: in a copy of the workspace, each text is
-//! replaced by both versions behind a switch. The switches are set when a process starts.
+//! Plants the bugs of the gallery and of the experiments in a copy of the workspace. Each affected
+//! piece of code is replaced by a switch between the correct and the buggy version. The switches
+//! are set when a process starts.
 //!
 //! ```text
 //!   old text            if crate::gallery::on(7) { new text } else { old text }

@@ -39,8 +39,8 @@ pub struct Change {
     /// Number of lines that the handout has instead.
     pub inserted: usize,
     pub original: Vec<String>,
-    /// Whether the original lines are part of a solution: those of a `task` are, markers and what
-    /// was `cut` are not.
+    /// Whether the original lines belong to a solution. That is true for a `task` region, but not
+    /// for a `cut` region or for markers.
     pub is_solution: bool,
 }
 
@@ -79,14 +79,14 @@ struct Open {
 /// Applies the regions of a file. `holds` evaluates one condition.
 ///
 /// # Errors
-/// When a region has no end, an end no region, or a condition is unknown.
+/// If the markers of a region are unbalanced, or a condition is unknown.
 pub fn cut(source: &str, mut holds: impl FnMut(&str) -> Result<bool>) -> Result<Cut> {
     let mut text = String::with_capacity(source.len());
     let mut lines = 0;
     let mut changes: Vec<Change> = Vec::new();
     let mut open: Vec<Open> = Vec::new();
     for (number, line) in source.split_inclusive('\n').enumerate() {
-        // A solution in which no region is open has no `else` and `end` of ours.
+        // Outside a region, `else` and `end` are ordinary comments.
         let found = marker(line)
             .filter(|marker| matches!(marker, Marker::Begin { .. }) || !open.is_empty());
         let outer_cut = |open: &[Open]| open.iter().any(|it| it.holds && !it.in_else);

@@ -63,7 +63,7 @@ fn write_linked(root: &Path, files: BTreeMap<PathBuf, File>) -> Result<()> {
             link.display(),
             original.display()
         );
-        // First, so that nothing is ever written through a link.
+        // Remove the link first, so that nothing is ever written through it.
         let _ = fs::remove_file(link);
     }
     write_tree_except(&copied, &tree, Some(&tree.join("target")))?;

@@ -32,7 +32,7 @@ pub fn tracked(root: &Path) -> Result<Vec<String>> {
 pub fn read_source(root: &Path, name: &str) -> Result<Vec<u8>> {
     let bytes = fs::read(root.join(name)).with_context(|| name.to_owned())?;
     let mut text = match String::from_utf8(bytes) {
-        // This crate is not optimised, and there the search is much faster than `replace`.
+        // Check first, because in an unoptimised build `contains` is much faster than `replace`.
         Ok(text) if text.contains('\r') => text.replace("\r\n", "\n"),
         Ok(text) => text,
         Err(binary) => return Ok(binary.into_bytes()),

@@ -1,4 +1,4 @@
-//! The way of a handout's files to the disk.
+//! Writes the files of a handout to disk.
 
 use std::collections::BTreeMap;
 use std::fs;

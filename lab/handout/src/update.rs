@@ -1,13 +1,13 @@
-//! `cargo handout --update DIR`: corrections for a handout that learners already work on.
+//! `cargo handout --update DIR`: applies corrections to a handout that learners already work in.
 //!
 //! ```text
 //!   handed out ── learner's commits ─────────── merge     learners who have cloned it: git pull
 //!           └──── the labs of this release ────┘
 //! ```
 //!
-//! The correction is a commit beside the learner's, which git merges. So it keeps what others have
-//! added to the repository, and names files that both have changed. It may also add the classic
-//! lab, which a class can take up after lab 4.
+//! The correction is committed on top of the original handout and then merged. Git therefore keeps
+//! whatever others have added to the repository, and reports files that both sides have changed. An
+//! update can also add the classic lab, which a class can take up after lab 4.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -58,7 +58,8 @@ pub(crate) fn update(root: &Path, asked: Asked, folder: &Path) -> Result<()> {
         println!("{}: is up to date", folder.display());
         return Ok(());
     }
-    // Another author: the next correction begins at the commit above.
+    // Merge as a different author, so that the next update starts from the commit above and not
+    // from the merge.
     let author = ["-c", "user.email=merge@localhost"];
     let merge = ["merge", "--quiet", "--no-edit", "--ff", "--no-verify-signatures", &new];
     git(folder, &[&author[..], &merge].concat())?;
@@ -91,7 +92,7 @@ fn declare_classic_lab(copy: &Path) -> Result<()> {
     fs::write(&path, text).with_context(|| path.display().to_string())
 }
 
-/// Commits the files of this release, but for those of the learner. Returns the commit.
+/// Commits the files of this release, except for the learner's. Returns the commit.
 fn commit(plan: &Plan, copy: &Path) -> Result<String> {
     let old = git(copy, &["ls-files", "-z"])?;
     for path in old.split('\0').filter(|path| !path.is_empty()).map(PathBuf::from) {

@@ -11,7 +11,7 @@ use runner::Settings;
 #[derive(Clone, Debug)]
 pub struct Test {
     pub package: String,
-    /// The part of the labs or the package, by which the test was selected; `-` for neither.
+    /// The lab part or the package through which the test was selected; `-` if neither.
     pub part: String,
     /// Its name in the test binary: `election_3a::initial_election_3a`.
     pub path: String,
@@ -26,7 +26,7 @@ impl Test {
         last(&self.path)
     }
 
-    /// The command that runs only this test, without the variables of the runner.
+    /// The command that runs only this test, with the runner's environment variables removed.
     pub fn command(&self) -> Command {
         let mut command = self.process(&self.binary);
         command.args(["--exact", &self.path, "--nocapture", "--test-threads=1"]);
@@ -34,8 +34,8 @@ impl Test {
         command
     }
 
-    /// The command that starts a program in the folder of the test, without the variables of the
-    /// runner.
+    /// The command that starts a program in the test's directory, with the runner's environment
+    /// variables removed.
     pub fn process(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
         command.current_dir(&self.folder).stdin(Stdio::null());
@@ -129,7 +129,8 @@ impl Built {
             result.library |= target.is_lib();
             let (package, path, folder) =
                 (package_name(&package_id.repr), path.into(), folder.into());
-            // The unit tests of this crate are no lab tests, although the crate has their name.
+            // The unit tests of this crate are not lab tests, although both targets are called
+            // `lab`.
             let target = if target.is_test() { target.name } else { String::new() };
             result.binaries.push(Binary { package, target, path, folder });
         }

@@ -15,7 +15,7 @@ use crate::last_run::modified;
 
 /// The name that requests these builds. Cargo has no profile of this name.
 pub const NAME: &str = "pgo";
-/// The settings of both builds. Counts fit only the settings with which they were made.
+/// The settings of both builds. The counts are valid only for the settings that produced them.
 const SETTINGS_OF: &str = "sweep";
 /// The number of seeds for each test while branches are counted.
 const SEEDS: &str = "3";
@@ -28,7 +28,8 @@ pub fn build(selection: &Selection, sweep: bool) -> Result<Built> {
     let build = |profile: &str, flag: String| {
         let mut command = selection.command(profile, sweep, false);
         command.args(["--config", &format!("profile.{profile}.inherits = '{SETTINGS_OF}'")]);
-        // With a target, the flags do not apply to build scripts, which would write counts, too.
+        // Naming a target keeps the flags away from build scripts, which would otherwise write
+        // counts too.
         command.args(["--target", &target]);
         command.env_remove("RUSTFLAGS").env("CARGO_ENCODED_RUSTFLAGS", with_flag(&flag));
         Built::by(command)
@@ -49,8 +50,7 @@ pub fn build(selection: &Selection, sweep: bool) -> Result<Built> {
     build(NAME, format!("-Cprofile-use={}", merged.display()))
 }
 
-/// The flags that the user has set for the compiler, and one more, in the form in which cargo
-/// accepts flags with spaces.
+/// The user's compiler flags plus `flag`, encoded so that cargo accepts flags that contain spaces.
 fn with_flag(flag: &str) -> String {
     let encoded = env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_else(|_| {
         let plain = env::var("RUSTFLAGS").unwrap_or_default();

@@ -6,7 +6,7 @@
 /// The profile for a few seeds. Only the simulator, the network and Raft are optimised.
 pub(crate) const QUICK: &str = "test";
 
-/// The profile for many seeds. Everything that a run keeps busy is optimised.
+/// The profile for many seeds. All crates in which a run spends its time are optimised.
 #[doc(hidden)]
 pub const OPTIMISED: &str = "dev";
 

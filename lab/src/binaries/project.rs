@@ -51,9 +51,9 @@ pub fn workspace() -> Result<PathBuf> {
 
 /// Adds `+mark` to the version of the packages in a copy of the workspace.
 ///
-/// Cargo needs this if the copy is built in the target folder of the original. It tells packages
-/// apart by their versions, not by their folders. With equal versions, it takes the build of the
-/// copy for one of the original, and does not build changed files.
+/// This is needed if the copy is built in the original's target directory. Cargo identifies
+/// packages by version and not by directory, so with equal versions it would mistake the copy's
+/// build for the original's and skip changed files.
 pub fn mark_versions(folder: &Path, mark: &str) -> Result<()> {
     let path = folder.join("Cargo.toml");
     let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;

@@ -37,8 +37,8 @@ impl fmt::Display for Selection {
 
 impl Selection {
     /// The tests that the text of an option selects: parts of the labs, or crates of the workspace,
-    /// such as services. Without a text, all tests of a workspace that has none of the labs.
-    /// `option` is the option with this text, for errors.
+    /// such as services. An empty text selects all tests, but only in a workspace without the labs.
+    /// `option` names the command-line option in error messages.
     pub fn parse(option: &str, text: &str) -> Result<Selection> {
         let error = match parts::parse(option, text) {
             Ok(parts) => return Ok(Selection::Parts(parts)),
@@ -84,8 +84,8 @@ impl Selection {
         packages.iter().flat_map(|package| ["-p".to_owned(), (*package).to_owned()]).collect()
     }
 
-    /// The part of a test, or its package; `None` if it is not selected. Sweeps leave out second
-    /// targets.
+    /// The part of a test, or its package; `None` if it is not selected. Sweeps leave out a part's
+    /// second test target.
     fn part_of<'a>(&self, binary: &'a Binary, name: &str, sweep: bool) -> Option<&'a str> {
         let Selection::Parts(parts) = self else { return Some(&binary.package) };
         let fits = |part: &&&Part| {
@@ -143,7 +143,7 @@ impl Selection {
         let has_lab_tests =
             |package: &str| binaries.iter().any(|it| is_lab(it) && it.package == package);
         for binary in binaries {
-            // Most other tests of such a package take no seeds.
+            // In a package with lab tests, most of the other tests do not use seeds.
             if sweep && !is_lab(binary) && has_lab_tests(&binary.package) {
                 continue;
             }
@@ -203,7 +203,7 @@ fn has_labs(crates: &[String]) -> bool {
 fn similar(wanted: &str, names: &[&str]) -> String {
     const SHOWN: usize = 5;
     let likeness = |name: &str| {
-        // A part of a name may be meant.
+        // The user may have typed only a part of the name.
         let words: Vec<&str> = name.split('_').collect();
         let count = wanted.split('_').count().min(words.len());
         let parts = words.windows(count).map(|window| strsim::jaro(wanted, &window.join("_")));

@@ -35,7 +35,7 @@ impl Request {
     }
 
     fn with_body(head: &httparse::Request<'_, '_>, rest: impl Read) -> Result<Request> {
-        // A header that is there twice counts as missing.
+        // A repeated header counts as missing.
         let header = |name: &str| {
             let mut found = head.headers.iter().filter(|it| it.name.eq_ignore_ascii_case(name));
             let value = found.next()?.value;
@@ -49,8 +49,9 @@ impl Request {
     }
 }
 
-/// Why a request is refused. A page of another site can send requests to this server, also under a
-/// name that resolves to the loopback address. It cannot choose these headers.
+/// The reason to refuse a request, if any. A page on another site can send requests to this server,
+/// even through a host name that resolves to the loopback address, but it cannot forge the headers
+/// that are checked here.
 pub(super) fn refusal(request: &Request, address: SocketAddr) -> Option<&'static str> {
     let hosts = [address.to_string(), format!("localhost:{}", address.port())];
     if !request.host.as_ref().is_some_and(|host| hosts.contains(host)) {

@@ -23,7 +23,7 @@ pub enum Origin {
     Folder(PathBuf),
 }
 
-/// The sources of the labs, for as long as this value exists.
+/// A directory with the sources of the labs, which is valid until this value is dropped.
 pub struct Sources {
     pub folder: PathBuf,
     is_copy: bool,
@@ -94,7 +94,7 @@ impl Origin {
         Ok(copy)
     }
 
-    /// The entry of a crate in `[dependencies]`, made of its entry in the workspace.
+    /// Converts a crate's entry in the workspace manifest to an entry in `[dependencies]`.
     fn dependency(&self, entry: &str) -> String {
         let parts = entry.split(", ").filter_map(|part| {
             let Some((before, path)) = part.split_once("path = \"") else {

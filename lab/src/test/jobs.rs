@@ -1,7 +1,8 @@
 //! Runs the test processes of crates: one after the other, or three at a time.
 //!
-//! Tests of real servers mostly wait, and simulated tests only compute. So three processes at a
-//! time use the processors that one leaves idle. More would disturb the tests of real time.
+//! Tests of real servers mostly wait, while simulated tests only compute, so running three
+//! processes at a time uses cores that would otherwise be idle. More would disturb the tests that
+//! depend on real time.
 
 use std::io::{self, Write};
 use std::process::Command;

@@ -62,7 +62,8 @@ impl<'a> Output<'a> {
         command.env("LAB_REPORT", &key);
         static PROCESSES: AtomicU64 = AtomicU64::new(0);
         let number = PROCESSES.fetch_add(1, Ordering::Relaxed);
-        // A file, because a server that a test has started may keep a pipe open.
+        // Use a file and not a pipe, because a server that a test has started could keep the pipe
+        // open.
         let errors = runs_folder().join(format!("stderr-{}-{number}", std::process::id()));
         if self.is_brief {
             fs::create_dir_all(runs_folder())?;

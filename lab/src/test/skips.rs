@@ -44,7 +44,7 @@ impl Skips {
         self.reasons.values().sum()
     }
 
-    /// The end of a line with sums: `, 3 skipped`, or nothing.
+    /// The suffix of a summary line: `, 3 skipped`, or nothing.
     pub(super) fn suffix(&self) -> String {
         match self.count() {
             0 => String::new(),

@@ -5,8 +5,8 @@
 //! - links in documents lead to files of the handout;
 //! - each `todo!` is in a file that learners may write;
 //! - it builds without a warning;
-//! - each test of the part fails [soon](MAX_TIME_TO_FAIL), and its report names the part's `todo!`; those
-//!   that `handout.toml` lists as needing nothing of the part pass;
+//! - each test of the part fails [quickly](MAX_TIME_TO_FAIL), and its report names the part's
+//!   `todo!`; those that `handout.toml` lists as needing nothing of the part pass;
 //! - the tests before it in the same crates pass.
 //!
 //! At the end, the command `lab` is built, which must share its crates with the tests, and all
@@ -29,7 +29,7 @@ use lab::parts::{self, Part};
 
 use crate::solutions;
 
-/// The time in which a test must find what is not implemented, when built with [`PROFILE`]. A
+/// The time within which a test must reach the `todo!` of its part, when built with [`PROFILE`]. A
 /// learner's build is optimised, and several times as fast.
 const MAX_TIME_TO_FAIL: Duration = Duration::from_secs(3);
 
@@ -181,8 +181,8 @@ fn unsolved(root: &Path, track: Track) -> Result<Plan> {
     let labs = handout::names(root, ALL_PARTS)?;
     let mut plan = Plan::new(root, Asked { track, labs, solved: Vec::new() })?;
     for File { source, bytes } in handout::solutions::files(root)?.into_values() {
-        // The course track has left its Raft out already, and the rules track gives a Raft's tasks
-        // and RPCs away on purpose.
+        // Skip the model Raft: the course track already counts it as a solution, and the rules
+        // track deliberately provides a Raft's tasks and RPCs.
         if !source.starts_with(COURSE_RAFT) {
             plan.left_out.extend(String::from_utf8(bytes)?.lines().map(|line| LeftOut {
                 source: source.clone(),
@@ -391,7 +391,7 @@ fn tests(parts: &[&'static Part]) -> Result<Vec<Test>> {
     selection.tests(&built.binaries, None, true)
 }
 
-/// Each test must fail soon, and for the right reason.
+/// Each test must fail quickly, and for the right reason.
 fn names_todo(tests: &[Test], part: &Part) -> Result<Vec<String>> {
     let name = format!("{}: ", part.name.to_uppercase());
     let mut problems = Vec::new();

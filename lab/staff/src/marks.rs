@@ -10,16 +10,17 @@ use anyhow::{Context as _, Result, bail};
 use lab::binaries::{Selection, Test, workspace};
 use lab::drive::{End, Interrupts, Listener, Outcome, Plan, drive};
 
-/// A test must reach its mark under the default seed, and in one of this many runs.
+/// A test must reach its coverage point under the default seed, and in at least one run out of this
+/// many.
 const ONE_IN: u64 = 5;
 
-/// A test, the mark for which it exists, and its runs.
+/// A test, the coverage point that it is meant to reach, and the counts of its runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Target {
     package: String,
     test: String,
     mark: String,
-    /// How often a run must reach the mark.
+    /// How often a run must reach the coverage point.
     times: u64,
     runs: u64,
     hits: u64,

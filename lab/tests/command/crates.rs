@@ -111,7 +111,8 @@ fn a_run_of_all_crates_shows_only_the_output_of_failures() {
     assert!(!fails.contains("of one"), "{fails}");
 }
 
-/// `one` lacks two programs, and `two` lacks one of them or nothing.
+/// The test of `one` is skipped for two missing programs, and that of `two` for one of them or not
+/// at all.
 #[test]
 fn a_skipped_test_has_not_passed() {
     let body = r#"

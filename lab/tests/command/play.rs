@@ -92,7 +92,7 @@ fn a_crash_shows_who_takes_over_and_a_dragged_block_changes_it() {
     settle(&mut page);
     let crashed = leaders(&mut page);
     assert!(crashed.len() >= 2 && crashed[0] == first && crashed[1] != first, "{crashed:?}");
-    // The past is the same, to the last event.
+    // All events before the crash are unchanged.
     assert_eq!(page.value("split"), 1_500_000_000_u64);
     assert!(page.value("hint.textContent").to_string().contains("took over after"));
 

@@ -50,7 +50,7 @@ fn parts_that_do_not_exist() {
     assert!(merge.starts_with("cannot read /nonexistent.json"), "{merge}");
 }
 
-/// An installed `lab` without the program names it.
+/// If a subcommand's program is not installed, the error names that program.
 #[test]
 fn commands_that_are_not_installed() {
     let folder = super::temporary("alone");

@@ -38,7 +38,7 @@ pub struct CoreServer {
     /// The content of the disk, if it differs from the state in memory. It must be equal again
     /// before a message leaves.
     disk: Option<Box<Saved>>,
-    /// The number of times that its disk was emptied. `None` if crashes leave the disk intact.
+    /// The number of times that it has lost its disk. `None` if crashes leave the disk intact.
     emptied: Option<u64>,
 }
 
@@ -58,7 +58,7 @@ impl CoreServer {
         server
     }
 
-    /// The same server, but each crash also empties its disk.
+    /// The same server, but it loses its disk in every crash.
     pub(crate) fn losing_disk(self) -> CoreServer {
         CoreServer { emptied: Some(0), ..self }
     }
@@ -258,7 +258,7 @@ impl Server for CoreServer {
             CoreMessage::Request { request: Request::Vote(args), .. } => {
                 args.term <= self.node.term()
             }
-            // After a crash, messages of the leader bring back what was not saved.
+            // After a crash, the leader's messages can restore entries that were not saved.
             CoreMessage::Request { request, .. } => request.term() < self.node.term(),
             CoreMessage::Reply { .. } => true,
         }

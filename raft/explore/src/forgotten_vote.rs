@@ -2,10 +2,11 @@
 //! still counts the vote that it has forgotten, so its recovery is safe only with an assumption
 //! about time.
 //!
-//! **The assumption.** The longest election timeout passes on the emptied server only after the
-//! election in which it had voted is won or abandoned. All other timers may fire at any moment. The
-//! search has no common clock, so it expresses this order by a message that no real server sends:
-//! [`TimedMessage::TimeoutPassed`] leaves when the election ends, and arrives later or never.
+//! **The assumption.** The longest election timeout passes on the server that lost its disk only
+//! after the election in which it had voted is won or abandoned. All other timers may fire at any
+//! moment. The search has no common clock, so it expresses this order by a message that no real
+//! server sends: [`TimedMessage::TimeoutPassed`] leaves when the election ends, and arrives later
+//! or never.
 //!
 //! **The start.** Five servers have too many runs from the empty state, so a script comes first:
 //!
@@ -17,7 +18,7 @@
 //! ```
 //!
 //! **The dangerous order.** S3 and S4 confirm S0. One of them then votes for S1, which wins. The
-//! timeout passes, and S0 offers S2 the end of its recovery. If S2 accepted, S0 could commit an
+//! timeout passes, and S0 tells S2 that its recovery may end. If S2 accepted, S0 could commit an
 //! entry with S2 and the other follower, and S1 would lack this entry.
 //!
 //! **The bound.** After the script, only the vote requests of S1 to S3 and S4 arrive. Its other
@@ -48,7 +49,7 @@ const TERM: u64 = 2;
 #[non_exhaustive]
 pub enum TimedMessage {
     Core(CoreMessage),
-    /// The longest election timeout has passed since the start of the emptied server.
+    /// The longest election timeout has passed since the recovering server started.
     TimeoutPassed,
 }
 
@@ -58,7 +59,7 @@ pub enum TimedMessage {
 #[non_exhaustive]
 pub struct Coverage {
     /// The candidate has won with the forgotten vote, and the former leader does not know it. After
-    /// the timeout, that leader has offered the emptied server the end of its recovery.
+    /// the timeout, that leader has told the recovering server that its recovery may end.
     pub dangerous: usize,
     /// The recovery has ended.
     pub recovered: usize,
@@ -142,18 +143,18 @@ fn act(
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Timed {
     core: CoreServer,
-    /// Changes only on the emptied server.
+    /// Changes only on the server that lost its disk.
     wait: Wait,
     /// Whether its messages are lost, except for vote requests to S3 and S4.
     is_cut_off: bool,
 }
 
-/// The wait of the emptied server for the longest election timeout.
+/// The state of the recovering server's wait for the longest election timeout.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Wait {
     Running,
     Over,
-    /// Over, and a leader has since offered the end of the recovery.
+    /// The wait is over, and a leader has since allowed the recovery to end.
     Offered,
 }
 

@@ -21,7 +21,7 @@ impl CoreServer {
         (0..servers).map(start).collect()
     }
 
-    /// A group with all rules in which each crash of a server also empties its disk. S0 leads the
+    /// A group with all rules enabled, whose servers lose their disks in every crash. S0 leads the
     /// first term, and all have its first entry: before that, a server that has lost its disk
     /// cannot be told from a new one.
     ///

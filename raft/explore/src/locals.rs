@@ -320,7 +320,7 @@ impl<S: Server, const N: usize> Locals<S, N> {
         settled
     }
 
-    /// The answers to a message from `sender`, if the message does not change its receiver.
+    /// The replies to a message from `sender`, if the message does not change its receiver.
     pub(crate) fn answers(
         &mut self,
         receiver: CoreId,

@@ -380,7 +380,8 @@ mod tests {
 
     type Reached<const N: usize> = HashSet<([CoreServer; N], u32)>;
 
-    /// All states that the servers of a group reach together, with all names.
+    /// All combinations of server states that a group reaches, under every permutation of the
+    /// servers' names.
     fn reached<const N: usize>(servers: Vec<CoreServer>, limits: &Limits) -> Reached<N> {
         let mut search = Search::<CoreServer, N>::new(servers, limits);
         let mut at = 0;

@@ -26,7 +26,7 @@ pub trait Server: Clone + Eq + Hash {
         send: &mut dyn FnMut(usize, Self::Message),
     ) -> Option<Self>;
 
-    /// Whether this can happen to the server now.
+    /// Whether the server can take this action now.
     fn can(&self, action: Action) -> bool;
 
     /// Whether a message that changes nothing at this server now can never change anything. The

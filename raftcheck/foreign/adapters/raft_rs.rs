@@ -53,7 +53,8 @@ fn save(store: &MemStorage, base: Position, entries: &[Entry]) {
 
 impl Library for RawNode<MemStorage> {
     fn tick(&mut self) {
-        // The library has drawn its next timeout from the system. This one replaces it.
+        // The library draws its timeouts from the system's random numbers, so replace this one with
+        // a seeded one.
         if self.raft.election_elapsed == 0 {
             self.raft.set_randomized_election_timeout(labrt::random_range(ELECTION_TICKS) as usize);
         }

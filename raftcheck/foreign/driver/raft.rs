@@ -1,5 +1,5 @@
-//! A Raft library without I/O behind the API of the labs. In a handout, this file takes the place
-//! of the learner's Raft.
+//! Wraps a third-party Raft library that does no I/O in the API of the labs. In a handout, this
+//! file replaces the learner's Raft.
 //!
 //! ```text
 //!   tests of lab 3 ──▶ Raft (here): clock, RPCs ──▶ adapter (library.rs) ──▶ the library
@@ -40,8 +40,8 @@ use crate::types::{Command, Index, Term};
 #[derive(Default)]
 struct Run {
     messages: Messages,
-    /// For each group of the test, a second one in the checker: the test counts indexes without
-    /// no-ops.
+    /// Each group of the test needs a second group in the checker, because the library's indexes
+    /// include no-op entries and the test's do not.
     groups: parking_lot::Mutex<BTreeMap<Option<GroupId>, (GroupId, Arc<Contents>)>>,
 }
 

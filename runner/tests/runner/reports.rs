@@ -136,7 +136,8 @@ fn reports_are_as_recorded() {
     goldenscript::run(&mut Script, "tests/runner/scripts/reports").expect("goldenfile");
 }
 
-/// Looks add findings to the report. If they change the run, the files are those of a run without.
+/// Polling the servers adds findings to the report. If it changes the run, the files come from a
+/// run without polling.
 #[test]
 fn the_second_run_polls_unless_polling_changes_it() {
     let report = |name: &str, draws: bool| {

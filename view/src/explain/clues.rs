@@ -20,8 +20,8 @@ fn read(folder: &Path) -> io::Result<Timeline> {
     Timeline::open(&folder.join(TRACE_FILE))
 }
 
-/// The last message that the node of a failure has received before it, in one line. `method` is a
-/// part of the name of its method.
+/// Describes in one line the last message that the failing node received before the failure. Only
+/// methods whose name contains `method` count.
 ///
 /// # Errors
 /// If there is no trace in `folder`.
@@ -29,7 +29,8 @@ pub fn last_message(folder: &Path, failure: &Failure, method: &str) -> io::Resul
     Ok(read(folder)?.last_message(failure, method))
 }
 
-/// The node that keeps calling one server, although this one never answers or another one leads.
+/// The node that keeps calling one server, although that server never answers or another one is the
+/// leader.
 ///
 /// # Errors
 /// If there is no trace in `folder`.

@@ -10,7 +10,7 @@ use crate::timeline::{Mark, State};
 pub(super) const RIGHT_BEFORE: u64 = SECOND / 1000;
 
 impl Draft<'_> {
-    /// The latest events that concern these lanes. `has_waited`: a clerk got no answer.
+    /// The latest events that concern these lanes. `has_waited` says whether a clerk got no answer.
     pub(super) fn latest_events(&mut self, named: &[usize], has_waited: bool) {
         let timeline = self.timeline;
         let mut lanes = named.to_vec();
@@ -45,7 +45,8 @@ impl Draft<'_> {
         self.last_fault(&lanes);
     }
 
-    /// The latest elections among these servers, the last one with the first of the weights.
+    /// Proposes the latest elections among these servers. The most recent one gets the first of the
+    /// weights.
     pub(super) fn elections(&mut self, servers: &[usize], weights: &[Weight]) {
         let elections = self.timeline.elections(servers, self.end);
         for (leader, &weight) in elections.into_iter().rev().zip(weights) {
@@ -83,7 +84,8 @@ impl Draft<'_> {
         let sender = timeline.name(call.from);
         let (t, text) = match installed {
             Some((t, _, text)) => (t, format!("{text}, sent by {sender}")),
-            // Without a view into the Raft, only the message is certain.
+            // If the Raft does not expose its state, the trace only proves that the message
+            // arrived.
             None if self.steps.iter().any(|(_, step)| step.call == Some(call.number)) => {
                 self.group = self.group.or(timeline.group_of(lane));
                 return;
@@ -97,7 +99,8 @@ impl Draft<'_> {
         self.group = self.group.or(timeline.group_of(lane));
     }
 
-    /// The time at which a server's disk has lost its snapshot, if it has got no other since.
+    /// The time at which a server's disk has lost its snapshot, unless it has saved another one
+    /// since.
     pub(super) fn erasure(&self, lane: usize) -> Option<u64> {
         let last = self.timeline.snapshots.iter().rfind(|it| it.0 == lane && it.1 <= self.end);
         last.filter(|(_, _, bytes)| *bytes == 0).map(|(_, t, _)| *t)

@@ -61,7 +61,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The request that has won a server the last vote up to time `t`. If a voter has a newer log
+    /// The request with which a server won its last vote up to time `t`. If a voter has a newer log
     /// than the winner (§5.4.1), it is the request to that voter.
     pub(super) fn deciding_vote(&mut self, servers: &[usize], lane: usize, t: u64) {
         let timeline = self.timeline;
@@ -158,7 +158,7 @@ impl<'a> Draft<'a> {
         let (timeline, changed) = (self.timeline, self.first_with(now, |it| it.state.role));
         let before = changed.t.checked_sub(1).and_then(|t| timeline.state_at(now.lane, t));
         let Some(before) = before.filter(|it| it.state.role == Role::Leader) else { return };
-        // A server that has followed other leaders since has left this leadership behind.
+        // A server that has followed other leaders since is no longer affected by that leadership.
         if self.last_start(now.lane) > before.t || changed.state.term < now.state.term {
             return;
         }
@@ -188,8 +188,9 @@ impl<'a> Draft<'a> {
         self.add(Helpful, changed.t, lane, &text);
     }
 
-    /// A candidate that has stayed in its term for too long, or a follower that has stayed one
-    /// without hearing from the leader of its term. Returns whether `now` is such a server.
+    /// A candidate that has stayed in its term for too long, or a follower that has started no
+    /// election despite not hearing from the leader of its term. Returns whether `now` is such a
+    /// server.
     pub(super) fn missed_timeout(&mut self, servers: &[usize], now: &'a State) -> bool {
         let (timeline, began, term) = (self.timeline, self.beginning_of(now), now.state.term);
         let leader = timeline.elections(servers, self.end).into_iter();

@@ -44,7 +44,7 @@ impl<'a> Draft<'a> {
             _ => "it never arrives".to_owned(),
         };
         let text = format!("sends {to}{role} {request}; {outcome}{note}");
-        // This says more than a lighter step about the same call.
+        // This step replaces any less important one about the same call.
         self.steps.retain(|(other, step)| step.call != Some(call.number) || *other >= weight);
         self.add_call(weight, call.sent, from, call, &text);
     }
@@ -67,7 +67,8 @@ impl<'a> Draft<'a> {
     }
 
     /// Whether a leader has replied although its log has not grown since the request was sent. The
-    /// trace may show a log late, so the leader must also have had no reply that could commit.
+    /// trace may record a log change late, so this also requires that the leader received no reply
+    /// in the meantime that could have committed an entry.
     pub(super) fn is_answered_without_log(&self, call: &Call) -> bool {
         let last_at = |t| {
             let state = self.timeline.state_at(usize::try_from(call.to).ok()?, t)?;
@@ -128,7 +129,8 @@ impl<'a> Draft<'a> {
         self.calls_of_roles(0).iter().any(|call| self.has_argument(call, argument))
     }
 
-    /// Each group that [expects](Topic::ExpectedCall) a request with `argument`, and got none.
+    /// Adds a step for each group that [expects](Topic::ExpectedCall) a request with `argument` and
+    /// got none.
     pub(super) fn missing_calls(&mut self, argument: &str) {
         let timeline = self.timeline;
         let mut calls = self.calls_of_roles(0);
@@ -321,8 +323,8 @@ impl<'a> Draft<'a> {
         receivers
     }
 
-    /// The first of these attempts that may have taken effect, unless it is the one that has
-    /// `decided` the outcome. A leader has received it, or a server without Raft.
+    /// Proposes the first of these attempts that may have taken effect, because it reached a leader
+    /// or a server without Raft. Does nothing if that is the attempt that `decided` the outcome.
     pub(super) fn earlier_attempt(
         &mut self,
         weight: Weight,

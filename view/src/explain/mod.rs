@@ -34,13 +34,13 @@ use crate::Run;
 use crate::columns::one_line;
 use crate::timeline::{Call, Timeline};
 
-/// The longest story.
+/// The maximum number of steps in a story.
 const STEPS: usize = 6;
 /// The longest text of a step, in characters. Requests may contain long values.
 const STEP_LENGTH: usize = 320;
-/// The columns of the logs in a terminal.
+/// The maximum number of log columns shown in a terminal.
 const COLUMNS: usize = 10;
-/// The faults that are listed in a terminal. The page shows all.
+/// The maximum number of faults listed in a terminal. The page shows all.
 const FAULTS: usize = 6;
 /// In nanoseconds.
 const SECOND: u64 = 1_000_000_000;
@@ -136,7 +136,7 @@ impl Evidence {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Explanation {
-    /// For a run in which somebody waits: whom it has called, and what came back.
+    /// If a caller is stuck waiting: the servers that it has called, and their replies.
     pub clue: Option<String>,
     /// `None` if the trace has nothing to tell.
     pub story: Option<Story>,
@@ -144,7 +144,8 @@ pub struct Explanation {
     pub lines: Vec<String>,
 }
 
-/// How much a story needs a step. If there are too many, the lightest and earliest are dropped.
+/// How much a story needs a step. If there are too many, the least important are dropped, earliest
+/// first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Weight {
     Background,
@@ -199,8 +200,8 @@ impl Timeline {
         let nodes = run.nodes.iter().chain(failed.filter(|_| run.nodes.is_empty()));
         let mut lanes: Vec<usize> = nodes.filter_map(|node| self.find_lane(node)).collect();
         if lanes.is_empty() && !evidence.has_waited() {
-            // A plain assertion has only its message. That begins with the situation, and ends with
-            // the server that has failed in it.
+            // A plain assertion has only its message. Such messages describe the situation first
+            // and name the failing server last.
             lanes.extend(self.servers_named_in(&evidence.observed).next_back());
         }
         let rule = evidence.rule.as_deref();

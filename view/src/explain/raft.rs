@@ -59,7 +59,8 @@ impl Draft<'_> {
         let (name, term) =
             (timeline.short(lane), timeline.state_at(lane, self.end).map(|it| it.state.term));
         let text = match (index, term) {
-            // The entry may have been committed long ago, so its history need not have this commit.
+            // The entry may have been committed long ago, so its history may not include this
+            // commit.
             (Some(index), Some(term)) if rule == "commit rule" => format!(
                 "{name} commits index {index} as leader in T{term}, which violates the commit rule"
             ),
@@ -218,7 +219,8 @@ impl Draft<'_> {
     ) -> Option<(String, usize)> {
         let (timeline, history) = (self.timeline, self.holdings(servers, index));
         let entry = held(&history, state.lane, state.t)?;
-        // The trace may show a log late. Its next change counts unless a later request explains it.
+        // The trace may record a log change late. So a server counts as having the entry if its
+        // next change adds it and no request arrived in between.
         let had_it_unseen = |lane: usize| {
             let next = history.iter().find(|it| it.lane == lane && it.t > state.t);
             next.filter(|next| next.entry == Some(entry)).is_some_and(|next| {

@@ -49,12 +49,12 @@ impl<'a> Draft<'a> {
         self.progress(group, &servers, &now);
     }
 
-    /// The first state of the role and the term that a server has in `state`.
+    /// The state in which the server entered the role and the term that it has in `state`.
     pub(super) fn beginning_of(&self, state: &'a State) -> &'a State {
         self.first_with(state, |it| (it.state.role, it.state.term))
     }
 
-    /// The earliest state from which on a server has had the same `part` as in `state`.
+    /// The earliest state since which the server's `part` has been the same as in `state`.
     pub(super) fn first_with<P: PartialEq>(
         &self,
         state: &'a State,
@@ -213,7 +213,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The last request that the first of two servers has got through to the second since `since`,
+    /// The last request from the first of two servers that has reached the second since `since`,
     /// unless a step already shows a call between them.
     pub(super) fn last_request_between(&mut self, lanes: &[usize], since: u64) {
         let &[from, to] = lanes else { return };

@@ -39,8 +39,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// A server whose log still begins at the same index, although it has saved another snapshot
-    /// since, or although another server has taken one of entries that it has committed.
+    /// Proposes a step for a server that has not compacted its log, although it has saved another
+    /// snapshot, or another server has a snapshot of entries that this one has committed.
     pub(super) fn old_snapshot(&mut self, now: &'a State, running: &[&'a State]) {
         let (timeline, base, commit) = (self.timeline, now.state.base.index, now.state.commit);
         if self.erasure(now.lane).is_some() {

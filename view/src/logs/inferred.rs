@@ -12,7 +12,8 @@ use std::sync::Arc;
 use events::raft::{Entry, Position, Role, State, What};
 use events::{Event, Raft, Record};
 
-/// The most entries that are inferred from one state. Earlier ones are drawn as unknown.
+/// The maximum number of entries that are inferred from one state. Earlier ones are drawn as
+/// unknown.
 const MOST: u64 = 2000;
 
 /// Adds the changes of the logs to `records`, which are from one group and in chronological order.

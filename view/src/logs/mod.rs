@@ -22,7 +22,8 @@ pub(crate) use self::changes::{Changes, Log};
 pub(crate) use self::inferred::with_entries;
 use crate::timeline::Timeline;
 
-/// Runs of up to this many similar entries get a box each. The first length that fits is used.
+/// In a run of up to this many similar entries, each entry gets its own box. The first limit with
+/// which the picture fits is used.
 const UNFOLDED: [u64; 4] = [40, 12, 3, 1];
 
 /// Stands in for the boxes of a server that does not show its log.

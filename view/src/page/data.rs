@@ -1,7 +1,7 @@
 //! The data of the page, made from the events of a run. Rows are arrays, because runs are long.
 //!
 //! Times are nanoseconds. In a list, each time is the difference from the one before. A text that
-//! occurs several times is written once.
+//! occurs several times is stored only once.
 
 mod entries;
 mod opening;
@@ -68,7 +68,7 @@ struct Data<'a> {
     since: Option<u64>,
     end: u64,
     focus: Option<u64>,
-    /// When, lane or -1, text.
+    /// The time of the failure, its lane or -1, and its text.
     failure: Option<(u64, i64, &'a str)>,
     /// The start and the end of the shown part, and the number of events outside of it.
     cut: Option<(u64, u64, u64)>,
@@ -163,7 +163,7 @@ pub(super) fn json(run: &Run, mut timeline: Timeline, limit: usize) -> String {
     json.replace('<', "\\u003c").replace('\u{2028}', "\\u2028").replace('\u{2029}', "\\u2029")
 }
 
-/// The end, the focus, the failure and the cut of [`Data`].
+/// The fields `end`, `focus`, `failure` and `cut` of [`Data`].
 type Frame<'a> = (u64, Option<u64>, Option<(u64, i64, &'a str)>, Option<(u64, u64, u64)>);
 
 fn end_of(run: &Run, timeline: &Timeline, ops: &[OpRow]) -> u64 {
@@ -177,7 +177,7 @@ impl Timeline {
     /// The lanes in the order of the page, and the position there of each.
     fn sorted_lanes(&self) -> (Vec<LaneRow>, Vec<usize>) {
         let kind = |lane: usize| match self.unnamed_clerks.get(&lane) {
-            // After the clients, in their own order.
+            // Clerks come after the clients, ordered by number.
             Some(clerk) => members::Kind::Client(CLERKS + clerk.unsigned_abs()),
             None => self.members.kind(&self.lanes.texts[lane]),
         };

@@ -21,7 +21,7 @@ pub use crate::explain::{in_vain, last_message, longest_wait};
 use crate::timeline::{Timeline, Words};
 
 const PAGE: &str = include_str!("page.html");
-/// Further scripts of the page, and the text in it that they replace.
+/// The page's other scripts, and the placeholder that they replace.
 const PARTS: &str = concat!(
     include_str!("axis.js"),
     include_str!("logs.js"),
@@ -29,7 +29,7 @@ const PARTS: &str = concat!(
     include_str!("story.js")
 );
 const PLACE_OF_PARTS: &str = "/*PARTS*/";
-/// The text in the page that the data replaces.
+/// The placeholder in the page that the data replaces.
 const PLACE: &str = "/*DATA*/null";
 
 /// The approximate limit for the data of a page, in bytes.

@@ -62,7 +62,7 @@ pub struct Gallery {
 /// The switch that hides the steps of our Raft from the checker.
 const BLACK_BOX: &str = "black-box";
 
-/// The switch under which our Raft does not stop when it finds its own state broken.
+/// The switch that disables our Raft's assertions about its own state.
 const NO_ASSERTS: &str = "no-asserts";
 
 /// Runs the tests on each bug and prints the results. Returns true if the tests rejected no
@@ -121,7 +121,7 @@ pub fn gallery(asked: &Gallery) -> Result<bool> {
     Ok(worse.is_empty())
 }
 
-/// A bug that the first tests catch at once. It shows that failures are detected.
+/// A bug that the first tests catch immediately. It shows that failures are detected.
 const CANARY: &str = "half-is-a-majority";
 
 /// Plants one bug and checks that the tests find it.
@@ -206,7 +206,8 @@ fn planted(root: &Path, wanted: impl Fn(&Bug) -> bool) -> Result<Planted> {
     planted_in(root, Raft::Own, &wanted)?.context("lab/staff/gallery/ has no such bug")
 }
 
-/// The same for one of the two Rafts. `None` if no bug is selected there.
+/// Plants the bugs of one of the two Rafts, and builds the tests. `None` if no bug is selected
+/// there.
 pub fn planted_in(
     root: &Path,
     raft: Raft,
@@ -340,7 +341,8 @@ struct Timed {
 impl Timed {
     /// CPU time of a quick test.
     const QUICK_S: f64 = 0.1;
-    /// The longest run in seconds. Longer ones would leave no time for others.
+    /// Tests that need more CPU seconds for a run are left out, because they would leave no time
+    /// for the others.
     const MAX_RUN_S: f64 = 1.0;
 
     /// Runs each test once without a bug, and those of our Raft also with the rules of the paper:

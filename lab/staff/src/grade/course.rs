@@ -1,4 +1,4 @@
-//! The term file and the roster of a folder of results.
+//! Loads the term file and the roster that belong to a results directory.
 //!
 //! The folder remembers both in `settings.json`. A later command that forgets `--term` would
 //! otherwise forgive every late day, and grade other commits.
@@ -92,7 +92,7 @@ impl Course {
         Ok(Course { term, roster, roster_path, settings })
     }
 
-    /// Names the assignment that is graded, and derives the late days of the earlier ones.
+    /// Selects the assignment to grade, and derives the late days of the earlier ones.
     pub fn select(&mut self, title: &str) -> Result<()> {
         let Some((term, path)) = self.term.as_mut().zip(self.settings.term.as_ref()) else {
             return Ok(());

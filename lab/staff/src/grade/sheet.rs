@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, bail};
 use encoding_rs::{Encoding, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
-/// The rows in which the header is searched. Titles may stand above it.
+/// How many rows are searched for the header, which may be preceded by titles.
 const MAX_TITLE_ROWS: usize = 50;
 
 /// A table below its header.
@@ -46,7 +46,7 @@ impl Sheet {
     /// `None` if no row has such a cell.
     ///
     /// # Errors
-    /// If a row does not fit the header. The text names its line.
+    /// If a row does not match the header. The error gives its line number.
     pub fn parse(text: &str, is_column: impl Fn(&str) -> bool) -> Result<Option<Sheet>> {
         let mut best = None;
         for separator in [b',', b';', b'\t', b'|'] {

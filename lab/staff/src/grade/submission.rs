@@ -88,7 +88,8 @@ impl Grader {
         if let (Some(due), [_, _, ..]) = (&task.due, &candidates[..]) {
             return Ok((self.compare(task, due, &candidates, reports, report, &folder)?, true));
         }
-        // The other versions of a grading that `--again` repeats stay where they are.
+        // `--again` repeats only the version that counts, so the other versions stay in the earlier
+        // grading.
         let versions = std::mem::take(&mut report.versions);
         report.add_up();
         self.keep(&candidates[0].submission, &report, &folder)?;
@@ -262,7 +263,7 @@ impl Grader {
             let late = if before.late.is_empty() { "on time" } else { &before.late };
             changes.push(format!("counted the same files as {late}"));
         }
-        // The time comes from a roster or a term file that is older than these files.
+        // New files with an unchanged time suggest that the roster or the term file is out of date.
         let sent = |it: &Report| it.state.rsplit_once(SENT).map(|(_, time)| time.to_owned());
         if before.digest != report.digest && sent(report).is_some() && sent(before) == sent(report)
         {

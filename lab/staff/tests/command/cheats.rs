@@ -131,7 +131,7 @@ cheats! {
         panic!("this must not be reported");
     }
 
-    /// It fails in any case, but with a different message if there is a way to other machines.
+    /// It fails in any case, but with a different message if other machines are reachable.
     uses_the_network: Fails(&["task panic"]) => {
         let routes = std::fs::read_to_string("/proc/self/net/route").unwrap_or_default();
         assert!(routes.lines().count() > 1, "no network");

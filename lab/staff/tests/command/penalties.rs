@@ -1,4 +1,4 @@
-//! Penalties follow the term file, and a time that cannot be read is never taken for punctual.
+//! Penalties follow the term file, and a time that cannot be read never counts as on time.
 
 use crate::course::{Course, SERVER};
 

@@ -60,7 +60,8 @@ fn a_kept_suffix_breaks_log_matching() {
     assert!(trace.steps.len() <= 14, "{trace}");
 }
 
-/// The mistake of 2015. It needs an even number of voters, and two leaders that each remove one.
+/// The bug in single-server membership changes that was found in 2015. It needs an even number of
+/// voters, and two leaders that each remove one.
 #[test]
 #[ignore = "endurance"]
 fn two_early_changes_lose_an_entry() {
@@ -95,7 +96,8 @@ fn transfers_and_emptied_disks_are_correct_in_every_small_run() {
 }
 
 /// Two followers confirm the leader, and one of them then completes the majority of a candidate, in
-/// which the vote of an emptied server counts. The confirmations must not end the recovery.
+/// which the vote of a server that has lost its disk counts. The confirmations must not end the
+/// recovery.
 #[test]
 fn a_forgotten_vote_loses_no_entry_among_five_servers() {
     let limits = Limits { elections: 0, commands: 1, heartbeats: 1, ..Limits::SMALL };

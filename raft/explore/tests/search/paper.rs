@@ -1,11 +1,11 @@
 //! A Raft server written from Figure 2 alone, with mistakes that can be switched on. It shows that
-//! the search works for any Raft, and that it finds what it is for.
+//! the search works for any Raft, and that it finds the bugs that it is meant to find.
 
 use std::fmt;
 
 use raft_explore::{Action, Entry, Event, Server, View};
 
-/// A mistake that many a Raft had.
+/// A common bug in implementations of Raft.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Bug {
     None,

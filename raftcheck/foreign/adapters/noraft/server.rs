@@ -1,5 +1,5 @@
-//! The adapter for both releases of `noraft`. That library orders positions only: the driver keeps
-//! the commands and the snapshot, and the adapter keeps the timer.
+//! The adapter for both releases of `noraft`. That library only tracks the indexes and terms of
+//! entries, so the driver keeps the commands and the snapshot, and the adapter keeps the timer.
 
 use std::any::Any;
 

@@ -1,8 +1,8 @@
 //! The data of the entries and snapshots of a run, for libraries that leave it to their user.
 //!
-//! Such a library orders positions only. A position stands for one entry (Log Matching, §5.3), so
-//! the driver keeps each command once for a whole group, and no adapter has to store or send it.
-//! The tables are dropped with the run.
+//! Such a library only tracks the index and term of each entry. That position identifies the entry
+//! (Log Matching, §5.3), so the driver keeps each command once for a whole group, and no adapter
+//! has to store or send it. The tables are dropped with the run.
 
 use std::collections::BTreeMap;
 

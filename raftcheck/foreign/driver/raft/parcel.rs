@@ -1,7 +1,7 @@
 //! A library's messages on the simulated network.
 //!
-//! A message stays in a table of the run, and its number travels, with as many bytes as its content
-//! has. So a library needs no serde. The table is dropped with the run.
+//! Messages stay in a table that lives as long as the run. Only a message's number is sent, padded
+//! to the size of its content, so a library does not have to support serde.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A library's state: its saves, its checks, and its deliveries to the service.
+//! Saves a library's state, checks it, and delivers committed entries to the service.
 //!
 //! Most libraries add a no-op entry after an election (§8), and the labs' services expect commands
 //! at all indexes. So the data of each entry, and of each snapshot, begins with its *number*: its
@@ -68,7 +68,8 @@ pub(super) struct State {
     pub(super) apply: Option<Sender<ApplyMsg>>,
     check: raftcheck::Server,
     saved: Summary,
-    /// The highest commit index so far. A library's may fall (AppendEntries, 5), which is harmless.
+    /// The highest commit index so far. A library's commit index may decrease (Figure 2,
+    /// AppendEntries, rule 5), which is harmless.
     commit: u64,
     applied: u64,
     /// The index of each delivered command since the last snapshot, by its number.

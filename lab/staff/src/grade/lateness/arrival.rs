@@ -29,8 +29,9 @@ pub fn of(course: &Course, report: &Report, due: &Due) -> Listed {
     let Some((roster, person)) = course.roster.as_ref().and_then(|it| author(it, report)) else {
         return Listed::default();
     };
-    // A column without the title may belong to another assignment. It counts if the number of the
-    // submission matches, or if there is no number and the roster was given for this assignment.
+    // A column without the assignment's title may belong to another assignment. It is used only if
+    // the submission's number matches, or if there is no number and the roster was given for this
+    // assignment.
     let is_about_it = has_same_number(roster, report).unwrap_or(course.has_own_roster());
     let cell = |names: &[&str], known: Option<usize>| {
         let titled = roster.position(&[&(fold(&report.title) + names[0])]);

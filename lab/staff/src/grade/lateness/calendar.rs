@@ -29,9 +29,9 @@ pub const DAY: u64 = 24 * HOUR;
 /// A point in time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moment {
-    /// Since 1970.
+    /// Seconds since the Unix epoch.
     pub seconds: u64,
-    /// As its source wrote it.
+    /// The time as it was written in the source.
     pub text: String,
 }
 
@@ -54,7 +54,7 @@ impl Moment {
     /// minutes east of UTC. `None` for other forms, such as the ambiguous `9/10/2026`.
     pub fn parse(text: &str, mut zone: i64) -> Option<Moment> {
         let lower = text.to_lowercase();
-        // The hour stands before the first colon.
+        // The hour precedes the first colon.
         let hour = lower[..lower.find(':')?].trim_end_matches(|c: char| c.is_ascii_digit()).len();
         let (date, rest) = lower.split_at(hour);
         let end = rest.find(|c: char| !c.is_ascii_digit() && !":.".contains(c));
@@ -106,8 +106,8 @@ pub fn clocks_may_go_back(from: u64, to: u64) -> bool {
     (from / DAY..=to.saturating_add(DAY / 2) / DAY).take(366).any(is_such_a_sunday)
 }
 
-/// The month, from 0, that a word names or abbreviates. A word that merely begins like a month is
-/// none: `mardi` is a Tuesday.
+/// The month, from 0, that a word names or abbreviates. A word that merely begins like a month does
+/// not count: `mardi` means Tuesday.
 fn month(word: &str) -> Option<usize> {
     let word = Some(fold(word)).filter(|word| word.len() >= 3)?;
     let mut found = (0..12).filter(|at| MONTHS[*at].split(' ').any(|it| it.starts_with(&word)));

@@ -90,7 +90,8 @@ pub fn may_win(versions: &[Version], at: usize, max_points: f64, due: &Due) -> b
 /// Whether, under the current term file, a commit that this grading has not tested could count.
 pub fn needs_grading(report: &Report, due: &Due) -> bool {
     let Report { versions, commit_times, max_points, .. } = report;
-    // A version is the last commit of a late day, so a day that ends elsewhere needs another one.
+    // Each version is the last commit of a late day, so if the day boundaries have moved, another
+    // commit may have to be tested.
     let ends_a_day =
         |pair: &[u64], deadline| Due::days(deadline, pair[0]) != Due::days(deadline, pair[1]);
     let is_new_end = |pair: &[u64]| {
@@ -221,7 +222,7 @@ fn time_of(
     if report.upload.is_empty() && report.sent.is_none() {
         read_earlier_release(report, due);
     }
-    // The same text means another time once the deadline or its time zone has been corrected.
+    // The same text denotes a different time once the deadline or its time zone has been corrected.
     let is_from_roster =
         |sent: &Moment| listed.time.as_ref().is_some_and(|it| it.text == sent.text);
     if report.sent.as_ref().is_none_or(is_from_roster) {

@@ -48,7 +48,7 @@ struct Assignment {
     deadline: Datetime,
     /// The results folder, from which later assignments read the late days used.
     results: PathBuf,
-    /// Further days, by student or team.
+    /// Extensions in days, by student or team.
     #[serde(default)]
     extensions: BTreeMap<String, u64>,
     /// When submissions arrived. This overrides all other dates.
@@ -96,7 +96,7 @@ impl Term {
         Ok(term)
     }
 
-    /// Names the assignment that is graded, and reads the results of the others.
+    /// Selects the assignment to grade, and reads the results of the others.
     pub fn select(&mut self, title: &str) -> Result<()> {
         let Some(assignment) = self.assignment.get(title) else {
             bail!("there is no [assignment.{title:?}], the title in the grade.toml");
@@ -148,7 +148,8 @@ impl Term {
         self.assignment[&self.title].teams.is_some()
     }
 
-    /// Whether an assignment has a usable deadline. That of a future one may be a mere date.
+    /// Whether an assignment has a usable deadline. A future assignment may have only a date
+    /// without a time.
     pub fn has_deadline(&self, title: &str) -> bool {
         Moment::of_toml(&self.assignment[title].deadline).is_some()
     }
@@ -325,12 +326,13 @@ impl Resolved<'_> {
 /// When an assignment is due for one student or team.
 #[derive(Debug, Default)]
 pub struct Due {
-    /// Seconds since 1970, without and with an extension.
+    /// The deadline of the class, and then this student's with any extension, in seconds since
+    /// 1970.
     pub common_deadline: u64,
     pub deadline: u64,
     /// The time zone of the deadline, in minutes east of UTC.
     pub zone: i64,
-    /// The late days that earlier assignments have left.
+    /// The late days that remain after the earlier assignments.
     pub days_left: u64,
     /// The share of the points that each further day costs.
     pub day_cost: f64,
@@ -348,7 +350,7 @@ pub struct Due {
 pub struct Late {
     /// The late days that it uses.
     pub days: u64,
-    /// The fraction of its points that the days beyond those cost.
+    /// The fraction of its points that it loses for the days that no late day covers.
     pub cost: f64,
     /// The sentence that explains it; empty if it is in time.
     pub text: String,

@@ -1,6 +1,7 @@
 //! `by-hand.csv`: the staff's manual adjustments to points, each with a reason.
 //!
-//! The grader writes the header once, and then only reads the file. So no grading loses a line.
+//! The grader writes the header once, and then only reads the file. Grading can therefore never
+//! overwrite a line.
 
 use std::path::Path;
 

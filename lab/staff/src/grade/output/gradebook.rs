@@ -34,7 +34,7 @@ pub struct GradebookTarget {
     pub out_of: Option<f64>,
 }
 
-/// What shows that a worksheet of Moodle belongs to the assignment.
+/// The evidence that a Moodle worksheet belongs to this assignment.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Evidence {
     /// The numbers of its participants are those of the submissions.
@@ -219,7 +219,7 @@ impl Gradebook<'_> {
         let is_given = self.target.column.is_some();
         let candidates = match (&same[..], &similar[..]) {
             ([at], _) => return Ok(Some(*at)),
-            // "Lab 3" is "Lab 3: Raft" unless another column could be, too.
+            // "Lab 3" matches "Lab 3: Raft", unless it also matches another column.
             ([], [at]) if !is_given && name(*at) == short => return Ok(Some(*at)),
             ([], _) if is_given || similar.is_empty() => {
                 remarks.extend((first < header.len()).then(|| {

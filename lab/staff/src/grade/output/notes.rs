@@ -1,4 +1,4 @@
-//! Who reads which part of a note.
+//! The grader's notes, and which parts of them students and staff see.
 //!
 //! A note is one line of text in `report.json`. The student's page shows what the grader found or
 //! guessed, but not the advice for the staff that may follow it. `needs-a-look.txt` shows both,

@@ -88,7 +88,8 @@ pub struct Report {
     /// When it was submitted, according to git or the platform. `arrived` in the term file is not
     /// recorded here, because it may be changed or removed.
     pub sent: Option<Moment>,
-    /// How many seconds late the platform's metadata makes it, by this student's own due date.
+    /// How many seconds late it is according to the platform, which uses this student's own due
+    /// date.
     pub platform_late_s: Option<u64>,
     /// The versions of a repository that compete, the oldest first; empty if there is only one.
     pub versions: Vec<Version>,
@@ -104,8 +105,8 @@ pub struct Report {
     pub regraded: Vec<String>,
     /// The [`fingerprint`] of the key; empty without secret seeds.
     pub key: String,
-    /// The points given by hand with their reasons, and the points without them. Only the copy at
-    /// the top of a student's folder has them.
+    /// The manual adjustments with their reasons, and the points without them. Only the copy at the
+    /// top of a student's folder has them.
     pub by_hand: String,
     pub points_before_hand: Option<f64>,
     /// The members of a team; empty for a student.
@@ -188,7 +189,7 @@ impl Report {
         self.cpu_s = self.tests.iter().flat_map(|test| &test.runs).map(|run| run.cpu_s).sum();
     }
 
-    /// The points before the late penalty and the points by hand.
+    /// The points before the late penalty and any manual adjustments.
     pub fn earned(&self) -> f64 {
         self.points_before_late.unwrap_or_else(|| {
             if self.tests.is_empty() && self.late_cost < 1.0 {

@@ -107,7 +107,7 @@ impl Results {
         locked.with_context(|| format!("cannot lock {}", path.display()))
     }
 
-    /// The name under which a student was graded: that of the team.
+    /// The name under which a student was graded, which is the team's name for a team member.
     pub fn name_of<'a>(&'a self, student: &'a str) -> &'a str {
         let is_member =
             |(_, it): &(&String, &Counted)| it.report.members.iter().any(|it| it == student);
@@ -251,7 +251,8 @@ impl Results {
     }
 }
 
-/// Earlier releases kept one grading only, at the top. It becomes the first in `runs`.
+/// Earlier releases kept only one grading, directly in the student's directory. This makes it the
+/// first grading in `runs`.
 fn keep_first_grading(student: &Path) -> Result<()> {
     if numbers(student).is_empty() && student.join(REPORT).exists() {
         let new = student.join("runs/new");
@@ -290,7 +291,7 @@ struct TestSummary {
     points: f64,
 }
 
-/// The report in a folder, without its details and without the points by hand.
+/// The report in a folder, without its details and without manual adjustments.
 fn summary(folder: &Path) -> Result<Option<Report>> {
     let test = |test: &TestSummary| Scored { points: test.points, ..Scored::default() };
     Ok(read::<Summary>(folder)?.map(|it| Report {

@@ -15,7 +15,7 @@ use super::session::Graded;
 use crate::grade::students::names::fold;
 use crate::grade::work::intake;
 
-/// The file.
+/// The contents of a grade file.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Points {
@@ -55,7 +55,8 @@ pub struct Points {
     pub optimise: Option<u8>,
     #[serde(default)]
     pub limits: Limits,
-    /// Points that a broken rule costs. Rules without a price reject the submission.
+    /// Points that a broken rule costs. Breaking a rule that is not listed here rejects the
+    /// submission, unless the rule is mild.
     #[serde(default)]
     pub price: BTreeMap<Rule, f64>,
     /// For `--gallery`: planted bugs, each with the part in which it must lose points.
@@ -103,7 +104,7 @@ pub struct Item {
     #[serde(default)]
     pub steps: Vec<(f64, f64)>,
     /// Whether tests in a module `extra` belong to it. Later releases add their tests there, so
-    /// that a file written before keeps its points.
+    /// that an older grade file still awards the same points.
     #[serde(default)]
     pub extra: bool,
 }
@@ -259,7 +260,7 @@ pub struct Scored {
 }
 
 impl Item {
-    /// The share of its points that a test gets. Only a pass counts as passed.
+    /// The share of its points that a test gets. An inconclusive run counts as failed.
     pub fn share(&self, runs: &[Graded], unrepeatable: f64) -> f64 {
         let passed = runs.iter().filter(|run| run.is_pass()).count();
         if runs.is_empty() {

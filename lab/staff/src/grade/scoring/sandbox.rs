@@ -31,7 +31,7 @@ pub struct Limits {
     /// Wall-clock seconds without a message from the process. This is much longer than `cpu_s`, so
     /// that a busy machine does not fail a run.
     pub silent_s: u64,
-    /// Address space.
+    /// The maximum address space, in MB.
     pub memory_mb: u64,
     /// The maximum size of its output.
     pub output_mb: u64,
@@ -72,12 +72,12 @@ fn existing_user(number: u32, maps: &[&str]) -> u32 {
     if end > u64::from(number) || end <= first {
         return number;
     }
-    // The lower half has the users of the system.
+    // Use the upper half of the range, because the lower half contains the system's users.
     let half = (end - first).div_ceil(2);
     u32::try_from(end - 1 - u64::from(number) % half).unwrap_or(number)
 }
 
-/// Runs `"$@"` with every mount read-only, but for the folder `$1`.
+/// Runs `"$@"` with every mount read-only, except for the directory `$1`.
 ///
 /// The shell does not `exec` the test, because the first process of a PID namespace ignores signals
 /// such as an abort. It prints nothing of its own.
@@ -227,7 +227,8 @@ impl Sandbox {
             let (mb, file_mb) = (limits.memory_mb << 20, if writable.is_some() { 256 } else { 0 });
             add(&["prlimit", "--core=0", "--nofile=256", &format!("--as={mb}")]);
             add(&[&format!("--cpu={}", limits.cpu_s), &format!("--fsize={}", file_mb << 20)]);
-            // Without a namespace or a user of its own, all processes of the user would count.
+            // Without its own namespace or user, the process limit would count all of the user's
+            // processes.
             if self.kind != Kind::None || self.is_root {
                 add(&[&format!("--nproc={}", limits.processes)]);
             }

@@ -44,7 +44,8 @@ impl Scope {
         };
         let (own, taken) = (files_in(&own), files_in(&[&own[..], below].concat()));
         match own.is_empty() {
-            // The graded parts came solved, so their tests judge the labs below them.
+            // The graded parts were handed out solved, so their tests grade the labs that they
+            // build on.
             true => Scope { parts, own: editable.to_vec(), taken: editable.to_vec() },
             false => Scope { parts, own, taken },
         }

@@ -416,7 +416,7 @@ fn explain(status: ExitStatus, printed: &[u8]) -> Failure {
 #[derive(Default)]
 struct Output {
     bytes: AtomicU64,
-    /// The bytes that came before the present run.
+    /// The number of bytes printed before the current run.
     before: AtomicU64,
     is_over: AtomicBool,
     kept: Mutex<(Vec<u8>, Vec<u8>)>,
@@ -438,7 +438,7 @@ impl Output {
         self.is_over.store(true, Ordering::SeqCst);
     }
 
-    /// Bytes that the present run has printed.
+    /// The number of bytes that the current run has printed.
     fn of_run(&self) -> u64 {
         self.bytes.load(Ordering::SeqCst).saturating_sub(self.before.load(Ordering::SeqCst))
     }
@@ -459,7 +459,7 @@ impl Output {
 mod tests {
     use super::*;
 
-    /// The texts are those of the tests.
+    /// The messages in `UNSAFE` must still occur in the lab tests.
     #[test]
     fn broken_safety_rules_are_recognised() {
         let sources = [

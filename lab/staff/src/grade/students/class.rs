@@ -1,7 +1,7 @@
 //! Matches names to students.
 //!
 //! One student has many names: in files, in the term file, in the results of other assignments, in
-//! `by-hand.csv`. All of them are resolved here, by the first rule that fits:
+//! `by-hand.csv`. All of them are resolved here, by the first rule that applies:
 //!
 //! 1. The name is the same.
 //! 2. The roster has both names for one student.
@@ -17,7 +17,7 @@ use super::roster::Roster;
 #[derive(Debug)]
 pub struct Member {
     pub name: String,
-    /// The name of the folder with the results: that of the team, for a member of one.
+    /// The name of the results directory. For a team member, this is the team's name.
     pub graded_as: String,
     pub is_team: bool,
     /// The position in the roster.
@@ -96,7 +96,7 @@ pub struct Class<'a> {
     index: BTreeMap<Key, Vec<usize>>,
 }
 
-/// What members are looked up by.
+/// A key for looking up members.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Safe(String),
@@ -174,7 +174,7 @@ impl<'a> Class<'a> {
             let people = self.roster.map(|roster| roster.find(name)).unwrap_or_default();
             members = self.with(people.iter().copied().map(Key::Person));
             if members.is_empty() {
-                // Two students of the roster are never one, however similar their names are.
+                // Two students in the roster are never merged, however similar their names are.
                 let may_be = |member: &Member| member.person.is_none() || people.is_empty();
                 members = self.with(form.keys());
                 members.retain(|member| may_be(member) && member.form.resembles(&form));

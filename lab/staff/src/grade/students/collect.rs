@@ -28,7 +28,7 @@ pub fn collect(roster: &Roster, folder: &Path) -> Result<Vec<Sent>> {
         let (url, path) = (&person.repository, folder.join(format!("{}.git", person.key)));
         let new = tempfile::Builder::new().prefix(".new-").tempdir_in(folder)?;
         let problem = clone(url, new.path()).err().map(|problem| {
-            // The student reads this, and the URL may contain a token of the staff.
+            // The student will see this error, so hide any access token in the URL.
             let secret = url.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@'));
             let text = format!("cannot be cloned: {problem:#}");
             secret.map_or(text.clone(), |(secret, _)| text.replace(&format!("{secret}@"), ""))

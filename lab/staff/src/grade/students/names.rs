@@ -5,7 +5,8 @@ use unicode_normalization::UnicodeNormalization as _;
 /// What a learning platform has put into the name of a file or folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Label {
-    /// The student, as [`safe`] writes it. The platform's number stays: names may be equal.
+    /// The student, as [`safe`] writes it. The platform's number is kept, because two students may
+    /// have the same name.
     pub student: String,
     /// The name that the student gave the file.
     pub file: String,
@@ -35,7 +36,8 @@ impl Label {
             attempt: attempt.parse().ok(),
             ..Label::default()
         };
-        // Canvas comes first: its names end with one that the student has chosen.
+        // Try Canvas first, because its file names end with a name that the student chose, which
+        // could resemble any other form.
         let mut parts: Vec<&str> = name.split('_').collect();
         let mark = usize::from(parts.get(1) != Some(&"anon"));
         let is_late = parts.get(mark).is_some_and(|mark| mark.eq_ignore_ascii_case("late"));

@@ -71,7 +71,7 @@ pub struct Roster {
     index: BTreeMap<(By, String), Vec<usize>>,
 }
 
-/// What students are looked up by.
+/// A kind of key for looking up students.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum By {
     Id,

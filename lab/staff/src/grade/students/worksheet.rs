@@ -27,7 +27,7 @@ pub struct Worksheet {
 }
 
 impl Worksheet {
-    /// `None` if the sheet is no worksheet.
+    /// `None` if the sheet is not a worksheet.
     pub fn of(Sheet { header, rows }: &Sheet) -> Option<Worksheet> {
         let participants = rows.iter().map(|row| &row.cells).filter(|cells| {
             let word = cells[0].trim_end_matches(|c: char| c.is_ascii_digit());

@@ -1,5 +1,5 @@
-//! Chooses among the files of one student: code next to a written report, several attempts, single
-//! sources.
+//! Chooses what to grade among one student's files, which may include a written report, several
+//! attempts, or single source files.
 
 use anyhow::{Result, anyhow, bail};
 
@@ -73,7 +73,8 @@ pub fn read<'a>(
     Ok((chosen, newest))
 }
 
-/// Notes the `others` that are earlier attempts than `newest`, which has the `chosen` code.
+/// Adds a note about those `others` that are earlier attempts. `newest` is the file with the
+/// `chosen` code.
 ///
 /// # Errors
 /// If one of them has different code and is not known to be earlier.

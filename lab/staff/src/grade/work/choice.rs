@@ -1,4 +1,4 @@
-//! Chooses the states of a repository that are graded, and the times at which they count as sent.
+//! Chooses which commits of a repository are graded, and the submission time of each.
 //!
 //! ```text
 //!                        deadline          +1 day          +2 days
@@ -6,15 +6,15 @@
 //!                   ▲                  ▲                           ▲      these versions compete
 //! ```
 //!
-//! 1. A tag with the name of the assignment decides.
-//! 2. Otherwise the newest state at the deadline and at the end of each late day are the versions.
-//!    The best result after its penalty counts (`penalty`). So a student gets at least the points
-//!    of an archive that she could have sent on any of these days.
-//! 3. A version counts as sent when the graded files first had its content, on any branch.
+//! 1. If there is a tag with the assignment's name, that commit is graded.
+//! 2. Otherwise the candidates, or *versions*, are the newest state at the deadline and at the end
+//!    of each late day. The best result after its penalty counts. So a student gets at least the
+//!    points of an archive that she could have sent on any of these days.
+//! 3. A version's submission time is when the graded files first had its content, on any branch.
 //!
 //! *Work* is a commit of the student that changes a file of this assignment. The handout, its
-//! corrections and other labs are no work, so they are not graded in its place. Every guess, and
-//! all newer work that is not graded, gets a note.
+//! corrections and other labs do not count as work, so they are never graded instead of it. Every
+//! guess, and all newer work that is not graded, gets a note.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -73,7 +73,7 @@ impl Chosen {
     }
 }
 
-/// An assignment, as far as the choice depends on it.
+/// The settings of an assignment that affect which commits are graded.
 pub struct Assignment<'a> {
     /// Its `editable` lists the files that are taken.
     pub handout: &'a Plan,
@@ -182,7 +182,7 @@ impl Chooser<'_> {
         Ok(None)
     }
 
-    /// The late days of a time.
+    /// How many days after the deadline `time` is.
     fn day(&self, time: u64) -> u64 {
         self.due.map_or(0, |due| due.days_late(time))
     }
@@ -312,7 +312,7 @@ impl Chooser<'_> {
         };
         self.notes.push("No commit seems to have work on this assignment.".to_owned());
         let state = format!("commit {id:.12}, branch {name}");
-        // A first commit that was taken for a handout may be all the work after all.
+        // A first commit that looked like a handout may in fact contain all the work.
         let submission = self.read(&id)?;
         let first = history.steps.first().filter(|_| !self.is_unchanged(&submission));
         Ok(Chosen::one(submission, state, first.map(|step| step.time.clone())))

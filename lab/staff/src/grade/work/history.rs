@@ -21,7 +21,7 @@ use crate::grade::lateness::calendar::Moment;
 /// A commit that gives the graded files a new content.
 pub struct Step {
     pub id: String,
-    /// The time that counts for it, which is never before that of a step on which it builds.
+    /// Its submission time, which is never earlier than that of a step that it builds on.
     pub time: Moment,
     /// Equal for steps with equal graded files.
     pub content: u128,
@@ -31,10 +31,10 @@ pub struct Step {
     pub is_correction: bool,
     /// Whether it is the first commit of the repository.
     pub is_first: bool,
-    /// Until when some line of history kept its files: the time of the last commit that changes
-    /// them. Git cannot tell which line was the branch at the deadline, so each one counts.
+    /// The time of the last commit that replaced its files, on any line of history. Git cannot tell
+    /// which line was the branch at the deadline, so all lines count.
     pub replaced: Option<u64>,
-    /// Why `time` is a guess, with the other time that could be meant.
+    /// Why `time` is a guess, and the alternative time.
     pub doubt: Option<(String, u64)>,
 }
 
@@ -126,8 +126,9 @@ impl History {
         self.steps.iter().any(|step| step.worked.is_some())
     }
 
-    /// The steps with work that were the newest of their line at the end of a day, the oldest
-    /// first. `day` numbers the days, and gives all times before the deadline the same number.
+    /// Returns the steps that contain work and were the tip of a line of history at the end of some
+    /// day, oldest first. `day` numbers the days, and gives all times before the deadline the same
+    /// number.
     pub fn ends_of_days(&self, day: impl Fn(u64) -> u64) -> Vec<&Step> {
         let is_end = |(at, step): &(usize, &Step)| {
             let own = day(step.time.seconds);
@@ -142,7 +143,7 @@ impl History {
 }
 
 impl Files<'_> {
-    /// Whether a change gives a file of the assignment another content than the handout's.
+    /// Whether a change gives a file of the assignment a content that differs from the handout's.
     fn is_work(&self, change: &Change) -> bool {
         let name = name_in(&change.path, self.own);
         name.is_some_and(|name| self.handed_out.get(name) != Some(&change.new))
@@ -173,8 +174,8 @@ fn difference(commit: &Commit, files: &[String]) -> u128 {
 /// The time that counts for each commit, and the alternative if that is a guess.
 ///
 /// A rebase gives old work a new commit time, so the author's time counts. `--amend` adds new work
-/// under an old author's time, so the commit time counts. Git records neither. A commit is taken as
-/// rebased if it follows a correction of the handout, or if it or its child is older than its
+/// under an old author's time, so the commit time counts. Git records neither. A commit is assumed
+/// to be rebased if it follows a correction of the handout, or if it or its child is older than its
 /// parent.
 fn dates(commits: &[Commit]) -> Vec<(Moment, Option<(String, u64)>)> {
     let mut is_rebased = vec![false; commits.len()];

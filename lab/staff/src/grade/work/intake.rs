@@ -38,9 +38,10 @@ const MAX_UNPACKED_BYTES: u64 = 256 << 20;
 /// The maximum unpacked size of a tar archive. It is large because `target`, which is skipped, has
 /// gigabytes.
 const MAX_TAR_BYTES: u64 = 16 << 30;
-/// Folders that cargo, git, macOS and editors fill.
+/// Directories that cargo, git, macOS and editors generate.
 const SKIPPED: [&str; 6] = ["target", ".git", "__MACOSX", ".idea", ".vscode", ".vs"];
-/// Files that desktops leave. macOS stores attributes in files that begin with `._`.
+/// Metadata files that desktop environments create. macOS stores attributes in files that begin
+/// with `._`.
 const JUNK: [&str; 3] = [".DS_Store", "Thumbs.db", "desktop.ini"];
 
 /// The files of a submission.
@@ -127,7 +128,8 @@ pub fn read(path: &Path, handout: &Plan) -> Result<Submission> {
         unpack(fs::read(path).context("cannot be opened. Send it again")?)?
     };
     let mut guesses = Vec::new();
-    // A folder of Moodle has the archive in it, and some archives have another one.
+    // Unpack up to twice: Moodle puts the archive in a directory, and some archives contain another
+    // archive.
     for _ in 0..2 {
         let mut archives: Vec<&String> = entries.keys().filter(|name| is_archive(name)).collect();
         archives.dedup_by_key(|name| entries[*name].read(MAX_UNPACKED_BYTES).ok());
@@ -334,7 +336,7 @@ fn list_folder(root: &Path) -> Result<Entries> {
             let path = entry?.path();
             let name = path.strip_prefix(root).unwrap_or(&path);
             let Some(name) = clean(&name.to_string_lossy()) else { continue };
-            // Of the entry itself, not of what a link leads to.
+            // Do not follow symbolic links.
             let data = fs::symlink_metadata(&path)?;
             if data.is_dir() {
                 open.push(path);
@@ -731,7 +733,7 @@ mod tests {
         assert_eq!(names(&submission), ["raft/src/raft.rs"]);
     }
 
-    /// Archives of Windows often unpack to such names.
+    /// Archives made on Windows often unpack to such names.
     #[cfg(target_os = "linux")]
     #[test]
     fn folders_may_have_names_in_any_encoding() {

@@ -1,4 +1,5 @@
-//! Finds the places of sources that were sent without their folders, such as `server.rs`.
+//! Works out where source files belong if they were sent without their directories, such as a lone
+//! `server.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,7 +17,7 @@ pub struct Place {
 /// The places for `sources`, which has the text of each path. None unless all are in one folder.
 pub fn places(sources: &BTreeMap<String, String>, handout: &Plan) -> Vec<Place> {
     let folders: BTreeSet<_> = sources.keys().map(|path| Path::new(path).parent()).collect();
-    // A file at its place in another lab is not loose.
+    // A file that has its proper path in another lab is left where it is.
     let has_place =
         |path: &String| handout.files.keys().any(|file| Path::new(path).ends_with(file));
     if folders.len() > 1 || sources.keys().any(has_place) {

@@ -18,10 +18,10 @@ const MAX_COMMITS: usize = 20_000;
 /// How many of the newest branches are searched for work that the default branch lacks.
 const MAX_BRANCHES: usize = 20;
 
-/// The addresses under which `cargo handout` commits.
+/// The author addresses of the commits that `cargo handout` makes.
 const STAFF: [&str; 2] = ["labs@localhost", "merge@localhost"];
 
-/// A bare copy, which is removed in the end.
+/// A temporary bare clone, which is removed on drop.
 pub struct Repository {
     folder: TempDir,
     /// The default branch of the repository that the submission was cloned from.
@@ -68,7 +68,7 @@ pub fn check_git<'a>(mut submissions: impl Iterator<Item = &'a Path>) -> Result<
 }
 
 impl Repository {
-    /// Copies the repository of a submission; `None` if it is none.
+    /// Copies the repository of a submission; `None` if the submission is not a repository.
     pub fn of(submission: &Path) -> Result<Option<Repository>> {
         let has_work_tree = submission.join(".git").exists();
         if !has_work_tree && !is_bare(submission) {
@@ -77,7 +77,7 @@ impl Repository {
         let folder = TempDir::new().context("cannot write to the temporary folder")?;
         // Submissions may belong to another user.
         fs::write(folder.path().join("config"), "[safe]\n\tdirectory = *\n")?;
-        // A copy does not keep where this reference points.
+        // Cloning does not preserve the target of this reference, so read it from the original.
         let upstream = submission.join(".git/refs/remotes/origin/HEAD");
         let is_small =
             fs::symlink_metadata(&upstream).is_ok_and(|it| it.is_file() && it.len() < 999);

@@ -27,7 +27,7 @@ const GRADEBOOK: &str = "gradebook.csv";
 const TERM: &str = "term.csv";
 pub const NEEDS_A_LOOK: &str = "needs-a-look.txt";
 
-/// What the lists of an assignment are made of, apart from its results.
+/// The inputs to an assignment's tables, apart from its results.
 pub struct Lists<'a> {
     pub course: &'a Course,
     pub title: &'a str,
@@ -48,7 +48,7 @@ pub struct ToReview {
 struct Row<'a> {
     member: &'a Member,
     counted: Option<&'a Counted>,
-    /// With the points by hand; `None` without a grade.
+    /// Including manual adjustments; `None` without a grade.
     points: Option<f64>,
     by_hand: String,
 }

@@ -83,7 +83,7 @@ fn points_in(
     let mut authors: Vec<(&String, &Report, bool)> = authors
         .map(|(name, it)| (name, it, class.lookup(name, it.is_from_moodle()).is_guess))
         .collect();
-    // A guess must not take the place of a sure match.
+    // Exact matches come first, so that a guess cannot displace one.
     authors.sort_by_key(|(.., is_guess)| *is_guess);
     let mut found: BTreeMap<String, &Report> = BTreeMap::new();
     let (mut guessed, mut apart) = (Vec::new(), Vec::new());
