@@ -12,7 +12,7 @@ use hmac_sha256::HMAC;
 /// The minimum length of a key. A shorter one could be found by brute force.
 const KEY_BYTES: usize = 16;
 
-/// The key of a term's seeds.
+/// The secret key from which a course derives its grading seeds.
 pub struct Key(Vec<u8>);
 
 impl Key {

@@ -1,7 +1,7 @@
 //! `lab check-marks`: checks that tests still reach the cases for which they exist.
 //!
-//! `lab/marks.txt` names, for each of these tests, a coverage point (a [mark](labrt::mark)) in that
-//! case. A test that passes without reaching it proves nothing.
+//! For each such test, `lab/marks.txt` names a coverage point (a [mark](labrt::mark)) in the code
+//! that handles that case. A test that passes without reaching it proves nothing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -78,7 +78,7 @@ impl Draft<'_> {
         self.last_message(if is_cause { Essential } else { Helpful }, lane, self.end, "");
     }
 
-    /// The last snapshot of a server, if it has taken it itself since the story began, and if it
+    /// Proposes a server's last snapshot, if the server took it itself after the story began and it
     /// covers `index` or ends just before it.
     fn own_snapshot(&mut self, lane: usize, index: u64) {
         let (timeline, since) = (self.timeline, self.start());

@@ -67,8 +67,8 @@ impl Timeline {
         Opening { lanes, since }
     }
 
-    /// The nodes of the steps and the other servers of their group. Of several groups, only the
-    /// leaders are added, and the controllers that were active, so that all lanes fit on a screen.
+    /// The nodes of the steps and the other servers of their group. If there are several groups,
+    /// only their leaders and the active controllers are added, so that all lanes fit on a screen.
     fn opening_of(&self, story: &Story) -> Opening {
         let nodes = story.steps.iter().flat_map(|step| &step.nodes);
         let mut lanes: BTreeSet<usize> = nodes.filter_map(|node| self.find_lane(node)).collect();

@@ -168,8 +168,8 @@ impl Points {
         Ok(points)
     }
 
-    /// The number of the item that a test belongs to: the first that names its part, or a part of
-    /// its path. A test in a module `extra` needs its whole name, or [`Item::extra`].
+    /// The number of the first item that names the test's lab part or a substring of its path. A
+    /// test in a module `extra` matches only by its full name, or if [`Item::extra`] is set.
     pub fn item_of(&self, test: &Test) -> Option<usize> {
         let is_part = |name: &str| PARTS.iter().any(|part| part.name == name);
         let is_extra = test.path.split("::").any(|module| module == "extra");

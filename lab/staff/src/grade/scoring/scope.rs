@@ -34,7 +34,7 @@ impl Scope {
         if own.contains(&"kvsrv") {
             own.push("kvapi");
         }
-        // Raft uses nothing of lab 2.
+        // Raft does not depend on lab 2.
         let top = STACK.iter().rposition(|folder| *folder != "raft" && own.contains(folder));
         let is_on_raft = top.is_some_and(|top| STACK[..top].contains(&"raft"));
         let below = if is_on_raft { &STACK[..top.unwrap_or(0)] } else { &[] };
