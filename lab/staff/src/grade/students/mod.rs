@@ -1,5 +1,5 @@
-//! Whose submission is it? Reads the roster and the names that learning platforms give to files, and
-//! matches each file to a student or a team.
+//! Whose submission is it? Reads the roster and the names that learning platforms give to files,
+//! and matches each file to a student or a team.
 
 pub mod class;
 pub mod collect;
