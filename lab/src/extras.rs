@@ -12,16 +12,16 @@ use crate::{programs, service};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
+    /// Grade submissions: build each on a clean tree and run the tests under secret seeds
+    Grade(programs::Options),
+    /// Write a copy of the labs without the solutions, for learners
+    Handout(programs::Options),
     /// Plant the bugs of the gallery, one at a time, and print which ones the lab tests catch
     Gallery(programs::Options),
     /// Check that tests still reach the cases for which they exist (lab/marks.txt)
     CheckMarks(programs::Options),
     /// Measure the cost of a simulated RPC in each part: CPU time, instructions, allocations
     Bench(programs::Options),
-    /// Write a copy of the labs without the solutions, for learners
-    Handout(programs::Options),
-    /// Grade submissions: build each on a clean tree and run the tests under secret seeds
-    Grade(programs::Options),
     /// Create a replicated service with tests: in services/NAME, or in NAME outside this workspace
     NewService {
         /// Lower-case letters, digits and _
@@ -72,7 +72,7 @@ impl Canary {
         let arguments = ["canary", "--jobs", &jobs.to_string()].map(Into::into);
         // An interrupt reaches both programs.
         if self.canary && !matches!(programs::start("staff", arguments)?, Some(0) | None) {
-            bail!("--canary no leaves this step out");
+            bail!("the check with a planted bug failed; skip it with --canary no");
         }
         Ok(())
     }

@@ -7,13 +7,14 @@ use std::io;
 
 use runner::{Cause, Failed, Specificity, some_of};
 
-/// The lines of the detailed report, without its first one and the files.
-const DETAILS: usize = 8;
-/// The causes that are shown besides the detailed one.
-const OTHERS: usize = 5;
-/// The length of a line about another cause.
+/// The maximum number of lines in the detailed report, not counting its first line and the files.
+const MAX_DETAIL_LINES: usize = 8;
+/// The maximum number of causes shown after the detailed one.
+const MAX_OTHER_CAUSES: usize = 5;
+/// The maximum length of the line about each of those causes.
 const WIDTH: usize = 300;
-/// A cause is common if it is shared by this many times as many tests as the most specific one.
+/// A cause is common if it affects at least this many times as many tests as the most specific
+/// cause.
 const COMMON: usize = 5;
 
 /// A test that has failed, and its runs with the same cause.
@@ -43,7 +44,7 @@ fn is_unwritten((_, failed): &Failure) -> bool {
 /// The failures by cause, the most useful one first.
 ///
 /// Code that is not written yet comes first, in the test with which the guide begins. Otherwise the
-/// most specific report leads, and among equally specific ones the cause of most tests. Tests that
+/// most specific report comes first, and ties go to the cause that affects more tests. Tests that
 /// were not run come last.
 ///
 /// There is one exception. A test of a special situation assumes that the basics work, and its
@@ -98,7 +99,7 @@ fn describe(failures: &[Failure]) -> String {
     let mut text = String::new();
     let groups = by_cause(failures);
     // Writing to a string cannot fail.
-    for (number, group) in groups.iter().take(1 + OTHERS).enumerate() {
+    for (number, group) in groups.iter().take(1 + MAX_OTHER_CAUSES).enumerate() {
         let Failed { report, files, seeds, story, .. } = &group[0].1;
         let first = report.first().map_or("", String::as_str);
         if number > 0 {
@@ -106,10 +107,10 @@ fn describe(failures: &[Failure]) -> String {
             let _ = writeln!(text, "{line}{}", if line.len() < first.len() { "…" } else { "" });
         } else {
             let _ = writeln!(text, "{first}");
-            for line in report.iter().skip(1).take(DETAILS) {
+            for line in report.iter().skip(1).take(MAX_DETAIL_LINES) {
                 let _ = writeln!(text, "  {line}");
             }
-            let hidden = report.len().saturating_sub(1 + DETAILS);
+            let hidden = report.len().saturating_sub(1 + MAX_DETAIL_LINES);
             if hidden > 0 {
                 let _ = writeln!(text, "  and {hidden} more lines, which the page shows");
             }
@@ -133,7 +134,7 @@ fn describe(failures: &[Failure]) -> String {
             let _ = writeln!(text, "  the same in {count} more {tests}: {names}{more}");
         }
     }
-    let hidden = groups.len().saturating_sub(1 + OTHERS);
+    let hidden = groups.len().saturating_sub(1 + MAX_OTHER_CAUSES);
     if hidden > 0 {
         let _ = writeln!(text, "and {hidden} more causes");
     }
@@ -204,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_failures_are_one() {
+    fn equal_failures_are_grouped() {
         let failures = [
             failure("rare", "x.rs:1", &[7]),
             failure("first", "y.rs:2", &[1, 4]),

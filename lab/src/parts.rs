@@ -41,7 +41,7 @@ pub const PARTS: &[Part] = &[
 
 /// Parses names, ranges, lists of both (`3a-3d,kv3a`), or `all`. `4` stands for all parts of lab 4,
 /// and `kv3` for both parts of the classic lab. Returns each part once, in the order of the table.
-/// `option` is the option with this text, for errors.
+/// `option` names the command-line option in error messages.
 pub fn parse(option: &str, text: &str) -> Result<Vec<&'static Part>> {
     // The first and the last part of this name.
     let positions = |name: &str| {
@@ -51,7 +51,7 @@ pub fn parse(option: &str, text: &str) -> Result<Vec<&'static Part>> {
         match PARTS.iter().position(fits).zip(PARTS.iter().rposition(fits)) {
             Some(found) => Ok(found),
             None => bail!(
-                "{}: there is no part {name}: take one of {}, a range or a list",
+                "{}: there is no part {name}: choose one of {}, a range or a list",
                 typed(option, text),
                 names()
             ),
@@ -72,12 +72,12 @@ pub fn parse(option: &str, text: &str) -> Result<Vec<&'static Part>> {
     }
     let parts: Vec<&Part> = PARTS.iter().zip(wanted).filter(|it| it.1).map(|it| it.0).collect();
     if parts.is_empty() {
-        bail!("which tests? Give {}", typed(option, &names()));
+        bail!("no tests were selected: use {}", typed(option, &names()));
     }
     Ok(parts)
 }
 
-/// The part with a test of this name, such as `figure8_3c`.
+/// The part that contains the test with this name, such as `figure8_3c`.
 pub fn of_test(name: &str) -> Option<&'static Part> {
     PARTS.iter().find(|part| name.ends_with(part.filter))
 }

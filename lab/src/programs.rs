@@ -9,11 +9,11 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::binaries::{cargo, workspace};
 
-// No comment for rustdoc: clap would show it.
+// Not a doc comment, because clap would show that in the help.
 #[derive(clap::Args)]
 #[command(disable_help_flag = true)]
 pub struct Options {
-    /// --help lists them
+    /// The options of the command; use --help to list them
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     options: Vec<OsString>,
 }
@@ -38,8 +38,8 @@ pub fn start(program: &str, options: impl IntoIterator<Item = OsString>) -> Resu
         Command::new(beside)
     } else {
         bail!(
-            "this command is the program `{program}`. A checkout of the labs builds it; elsewhere, \
-             install it beside `lab`: cargo install {program}"
+            "this command needs the program `{program}`. Run it in a checkout of the labs, or \
+             install the program next to `lab`: cargo install {program}"
         );
     };
     Ok(command.args(options).status().with_context(|| format!("cannot start {program}"))?.code())

@@ -12,14 +12,17 @@ use hmac_sha256::HMAC;
 /// The minimum length of a key. A shorter one could be found by brute force.
 const KEY_BYTES: usize = 16;
 
-/// The key of a term's seeds.
+/// The secret key from which a course derives its grading seeds.
 pub struct Key(Vec<u8>);
 
 impl Key {
     /// Reads the key that `--secret @FILE` names. Surrounding white space is ignored.
     pub fn read(text: &str) -> Result<Key> {
         let Some(path) = text.strip_prefix('@') else {
-            bail!("--secret: give the name of a file, as @FILE: other users can see command lines");
+            bail!(
+                "--secret: pass the key in a file, as @FILE, because other users can see command \
+                 lines"
+            );
         };
         let key = std::fs::read(Path::new(path)).with_context(|| format!("cannot read {path}"))?;
         let key = key.trim_ascii().to_vec();
@@ -83,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_read_from_a_file_and_not_short() {
+    fn a_key_must_come_from_a_file_and_be_long_enough() {
         let path = std::env::temp_dir().join(format!("lab-key-{}", std::process::id()));
         let read = |key: &str| {
             std::fs::write(&path, key).unwrap();

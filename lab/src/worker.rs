@@ -23,7 +23,7 @@ pub enum Message {
     Interrupt,
 }
 
-/// Lines of stderr that are kept.
+/// How many of the last lines of stderr are kept.
 const TAIL: usize = 30;
 
 /// Longer lines are truncated to this many bytes, in case a process prints endlessly.
@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_without_an_end_is_cut() {
+    fn an_endless_line_is_truncated() {
         let long = std::io::repeat(b'x').take(3 * LONGEST_LINE);
         let lines: Vec<String> = lossy_lines(long.chain(&b"\nnext\nlast"[..])).collect();
         assert_eq!(lines[0].len() as u64, LONGEST_LINE);

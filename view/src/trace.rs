@@ -186,7 +186,8 @@ impl<R: io::BufRead> Records<R> {
     }
 }
 
-// Not generic: these are compiled here, and not again in each crate that reads traces.
+// These functions are not generic, so they are compiled once here and not in every crate that reads
+// traces.
 fn parse(line: &str) -> serde_json::Result<Record> {
     serde_json::from_str(line)
 }
@@ -271,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_trace_keeps_its_end_and_what_the_nodes_are() {
+    fn a_long_trace_keeps_its_end_and_its_declarations() {
         let member = Member::Server { group: 0, server: 1 };
         let mut events = vec![record(0, Cluster::Member { node: "server-0-1".to_owned(), member })];
         events.extend((1..10).map(|t| record(t, log(&t.to_string()))));

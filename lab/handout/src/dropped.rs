@@ -17,10 +17,10 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 
 /// The crates that learners use without working on them. Their tests are not shipped.
-const EQUIPMENT: [&str; 8] =
+const SUPPORT_CRATES: [&str; 8] =
     ["lab/", "labgob/", "labrpc/", "labrt/", "raftcheck/", "runner/", "tester/", "view/"];
 
-/// What the repository has and a handout lacks.
+/// The modules and crates that a handout omits.
 #[derive(Debug, Default)]
 pub(crate) struct Dropped {
     /// Modules, by the path of their file without `.rs` or `/mod.rs`.
@@ -73,7 +73,7 @@ impl Dropped {
         let lines: Vec<&str> = text.split_inclusive('\n').collect();
         let unwanted = if let Some(module) = module_of(path) {
             let mut unwanted = self.module_lines(module, &lines);
-            if EQUIPMENT.iter().any(|folder| path.starts_with(folder)) {
+            if SUPPORT_CRATES.iter().any(|folder| path.starts_with(folder)) {
                 unwanted.extend(test_modules(&lines));
             }
             unwanted
@@ -168,8 +168,8 @@ fn setting(root: &Path, path: &str, table: &str, key: &str) -> Result<toml::Valu
     value.cloned().with_context(|| format!("{path}: [{table}] does not set `{key}`"))
 }
 
-/// Joins the lines that are not `unwanted`. A paragraph that disappears takes one of the empty
-/// lines around it along.
+/// Joins the lines that are not `unwanted`. A paragraph that disappears is removed together with
+/// one of the empty lines around it.
 fn without(lines: &[&str], unwanted: &BTreeSet<usize>) -> String {
     let mut text = String::new();
     for (at, line) in lines.iter().enumerate().filter(|(at, _)| !unwanted.contains(at)) {
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_module_takes_its_comment_and_its_exports_along() {
+    fn a_dropped_module_loses_its_comment_and_its_exports() {
         let source = "\
 //! The crate.
 
@@ -235,7 +235,7 @@ pub(crate) use timed::tick;
     }
 
     #[test]
-    fn only_the_equipment_loses_its_unit_tests() {
+    fn only_support_crates_lose_their_unit_tests() {
         let source = "#[cfg(test)]\n#[path = \"a.rs\"]\nmod a;\n\nfn f() {\n}\n\n\
                       #[cfg(test)]\nmod tests {\n    fn g() {\n    }\n}\n";
         assert_eq!(dropped().remove_from("view/src/lib.rs", source), "fn f() {\n}\n");

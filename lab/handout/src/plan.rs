@@ -62,7 +62,7 @@ impl Track {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Settings {
-    /// Lines that solutions have in common with other files, and that solve nothing.
+    /// Lines that occur both in solutions and in other files, and that reveal nothing.
     common: Vec<String>,
     part: Vec<Part>,
     layer: Vec<Layer>,
@@ -74,12 +74,12 @@ struct Settings {
 pub struct Part {
     pub name: String,
     pub title: String,
-    /// Tests that need nothing of this part: they test the parts before it harder.
+    /// Tests that pass without this part, because they only stress the earlier parts.
     #[serde(default)]
     pub needs_nothing: Vec<String>,
 }
 
-/// What is asked for.
+/// The track and the parts of the requested handout.
 #[derive(Clone, Debug)]
 pub struct Asked {
     pub track: Track,
@@ -90,7 +90,7 @@ pub struct Asked {
 }
 
 impl Asked {
-    /// The [`OPTIONAL_LABS`] of which no part is named.
+    /// The [`OPTIONAL_LABS`] for which no part was requested.
     pub(crate) fn unwanted_labs(&self) -> Vec<&'static str> {
         let is_named = |lab| self.labs.iter().chain(&self.solved).any(|it| it.starts_with(lab));
         OPTIONAL_LABS.iter().map(|(lab, _)| *lab).filter(|lab| !is_named(*lab)).collect()
@@ -104,7 +104,7 @@ pub struct Plan {
     /// By path.
     pub files: BTreeMap<PathBuf, File>,
     pub editable: Vec<String>,
-    /// The solutions of what is to be done.
+    /// The solution lines that were removed for the parts to be done.
     pub left_out: Vec<LeftOut>,
     /// Lines of solutions that may appear elsewhere.
     pub common: Vec<String>,
@@ -115,8 +115,8 @@ pub struct Plan {
 pub struct LeftOut {
     pub source: PathBuf,
     pub line: String,
-    /// Whether its whole file was left out. A skeleton that takes its place repeats names, types
-    /// and descriptions of what is public.
+    /// Whether its whole file was left out. If so, the skeleton that replaces the file may repeat
+    /// its public names, types and documentation.
     pub with_file: bool,
 }
 
@@ -128,7 +128,7 @@ impl LeftOut {
 
 #[derive(Clone, Debug)]
 pub struct File {
-    /// The file of the repository that it is made of.
+    /// Its source file in the repository.
     pub source: PathBuf,
     pub bytes: Vec<u8>,
 }
@@ -147,7 +147,7 @@ impl File {
         &self.bytes
     }
 
-    /// Its text; empty if it is none.
+    /// Its content as text; empty if that is not UTF-8.
     pub fn text(&self) -> &str {
         str::from_utf8(&self.bytes).unwrap_or_default()
     }
@@ -189,6 +189,9 @@ pub fn names(root: &Path, text: &str) -> Result<Vec<String>> {
     select(&all.collect::<Vec<String>>(), text)
 }
 
+/// Accepts the same ranges as `lab::parts::parse`, but cannot share its code: depending on `lab`
+/// would make a learner's first command build the simulator, and `lab` cannot depend on this crate,
+/// which handouts leave out.
 fn select(all: &[String], text: &str) -> Result<Vec<String>> {
     let mut wanted = vec![false; all.len()];
     for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
@@ -199,7 +202,7 @@ fn select(all: &[String], text: &str) -> Result<Vec<String>> {
         let (from, to) = item.split_once('-').unwrap_or((item, item));
         let from = all.iter().position(|name| fits(name, from));
         let (Some(from), Some(to)) = (from, all.iter().rposition(|name| fits(name, to))) else {
-            bail!("{item}: there is no such part: take some of {}", all.join(" "));
+            bail!("{item}: there is no such part: choose from {}", all.join(" "));
         };
         if from > to {
             bail!("{item} is an empty range");
@@ -213,7 +216,7 @@ fn select(all: &[String], text: &str) -> Result<Vec<String>> {
         .map(|(name, _)| name.clone())
         .collect();
     if names.is_empty() {
-        bail!("which parts? Take some of {}", all.join(" "));
+        bail!("no part was selected: choose from {}", all.join(" "));
     }
     Ok(names)
 }
@@ -299,8 +302,8 @@ mod tests {
         assert_eq!(of("3b-4a, 2").unwrap(), "2 3b 4a");
         assert_eq!(of("3").unwrap(), "3a 3b");
         assert_eq!(of("2-3").unwrap(), "2 3a 3b");
-        assert_eq!(of("9").unwrap_err(), "9: there is no such part: take some of 2 3a 3b 4a 4b");
+        assert_eq!(of("9").unwrap_err(), "9: there is no such part: choose from 2 3a 3b 4a 4b");
         assert_eq!(of("4-3a").unwrap_err(), "4-3a is an empty range");
-        assert_eq!(of("").unwrap_err(), "which parts? Take some of 2 3a 3b 4a 4b");
+        assert_eq!(of("").unwrap_err(), "no part was selected: choose from 2 3a 3b 4a 4b");
     }
 }

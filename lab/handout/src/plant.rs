@@ -1,5 +1,6 @@
-//! Plants the bugs of the gallery and of the experiments: in a copy of the workspace, each text is
-//! replaced by both versions behind a switch. The switches are set when a process starts.
+//! Plants the bugs of the gallery and of the experiments in a copy of the workspace. Each affected
+//! piece of code is replaced by a switch between the correct and the buggy version. The switches
+//! are set when a process starts.
 //!
 //! ```text
 //!   old text            if crate::gallery::on(7) { new text } else { old text }
@@ -74,7 +75,7 @@ pub fn plant<'a>(
         roots.extend(root);
     }
     if !problems.is_empty() {
-        bail!("these bugs no longer fit the sources:\n\n{}", problems.join("\n"));
+        bail!("these bugs no longer match the sources:\n\n{}", problems.join("\n"));
     }
     files.extend(planted);
     for root in roots {
@@ -91,7 +92,11 @@ pub fn locate(text: &str, edit: &Edit) -> Result<Range<usize>> {
         [] => "nothing".to_owned(),
         found => found.len().to_string(),
     };
-    Err(anyhow!("{} has {count} of this text:\n{}", edit.file, edit.old))
+    Err(anyhow!(
+        "{} must contain this text once, but contains it {count} times:\n{}",
+        edit.file,
+        edit.old
+    ))
 }
 
 /// The positions in `text` that the edit may replace. There should be exactly one.
@@ -160,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn places_may_lie_in_each_other_and_not_overlap() {
+    fn edits_may_nest_but_not_overlap() {
         let text = "f(a, b); g";
         let place = |at, switch| Place { at, new: "x", switch, id: "bug" };
         let both = switched(text, 0..text.len(), &[place(0..8, 1), place(2..3, 2)]).unwrap();

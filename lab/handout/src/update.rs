@@ -1,13 +1,13 @@
-//! `cargo handout --update DIR`: corrections for a handout that learners already work on.
+//! `cargo handout --update DIR`: applies corrections to a handout that learners already work in.
 //!
 //! ```text
 //!   handed out ── learner's commits ─────────── merge     learners who have cloned it: git pull
 //!           └──── the labs of this release ────┘
 //! ```
 //!
-//! The correction is a commit beside the learner's, which git merges. So it keeps what others have
-//! added to the repository, and names files that both have changed. It may also add the classic
-//! lab, which a class can take up after lab 4.
+//! The correction is committed on top of the original handout and then merged. Git therefore keeps
+//! whatever others have added to the repository, and reports files that both sides have changed. An
+//! update can also add the classic lab, which a class can take up after lab 4.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,10 @@ pub(crate) fn update(root: &Path, asked: Asked, folder: &Path) -> Result<()> {
     let base = git(folder, &[&last[..], &[&by_us]].concat())?;
     let base = base.trim();
     if base.is_empty() {
-        bail!("{}: has no commit of `cargo handout`", folder.display());
+        bail!(
+            "{} cannot be updated: none of its commits was made by `cargo handout`",
+            folder.display()
+        );
     }
     let before = |name: &str| git(folder, &["show", &format!("{base}:{name}")]);
     // Earlier releases handed out every lab, and learners may have worked on any of them.
@@ -39,8 +42,8 @@ pub(crate) fn update(root: &Path, asked: Asked, folder: &Path) -> Result<()> {
     let parts = parts.filter(|name| !adds_classic || lab_of(name) != CLASSIC_LAB);
     if lost || !parts.eq(parts_of(&before("README.md")?)) {
         bail!(
-            "{}: has other parts. Give the same --track, --labs and --solved as when it was handed \
-             out",
+            "{} was handed out with other parts: use the same --track, --labs and --solved as you \
+             did then",
             folder.display()
         );
     }
@@ -55,16 +58,17 @@ pub(crate) fn update(root: &Path, asked: Asked, folder: &Path) -> Result<()> {
         println!("{}: is up to date", folder.display());
         return Ok(());
     }
-    // Another author: the next correction begins at the commit above.
+    // Merge as a different author, so that the next update starts from the commit above and not
+    // from the merge.
     let author = ["-c", "user.email=merge@localhost"];
     let merge = ["merge", "--quiet", "--no-edit", "--ff", "--no-verify-signatures", &new];
     git(folder, &[&author[..], &merge].concat())?;
     println!(
-        "{}: is corrected. Learners who have cloned it take it by git pull --no-rebase.",
+        "{}: is updated. Learners who have cloned it can run git pull --no-rebase.",
         folder.display()
     );
-    println!("For the others: git diff {base:.12} {new:.12} >correction.patch");
-    println!("and in their folders: git apply correction.patch");
+    println!("For other learners, run: git diff {base:.12} {new:.12} >correction.patch");
+    println!("and have them run: git apply correction.patch");
     Ok(())
 }
 
@@ -88,7 +92,7 @@ fn declare_classic_lab(copy: &Path) -> Result<()> {
     fs::write(&path, text).with_context(|| path.display().to_string())
 }
 
-/// Commits the files of this release, but for those of the learner. Returns the commit.
+/// Commits the files of this release, except for the learner's. Returns the commit.
 fn commit(plan: &Plan, copy: &Path) -> Result<String> {
     let old = git(copy, &["ls-files", "-z"])?;
     for path in old.split('\0').filter(|path| !path.is_empty()).map(PathBuf::from) {

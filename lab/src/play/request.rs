@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use anyhow::{Result, ensure};
 
 /// The largest request, in bytes. A schedule has some kilobytes.
-const LARGEST: u64 = 1 << 20;
+const MAX_BYTES: u64 = 1 << 20;
 
 /// The largest number of headers in a request.
-const HEADERS: usize = 100;
+const MAX_HEADERS: usize = 100;
 
 pub(super) struct Request {
     /// Method and path.
@@ -21,9 +21,9 @@ pub(super) struct Request {
 
 impl Request {
     pub(super) fn read(stream: impl Read) -> Result<Request> {
-        let (mut stream, mut input, mut buffer) = (stream.take(LARGEST), Vec::new(), [0; 4096]);
+        let (mut stream, mut input, mut buffer) = (stream.take(MAX_BYTES), Vec::new(), [0; 4096]);
         loop {
-            let mut headers = [httparse::EMPTY_HEADER; HEADERS];
+            let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
             let mut head = httparse::Request::new(&mut headers);
             if let httparse::Status::Complete(end) = head.parse(&input)? {
                 return Request::with_body(&head, input[end..].chain(stream));
@@ -35,7 +35,7 @@ impl Request {
     }
 
     fn with_body(head: &httparse::Request<'_, '_>, rest: impl Read) -> Result<Request> {
-        // A header that is there twice counts as missing.
+        // A repeated header counts as missing.
         let header = |name: &str| {
             let mut found = head.headers.iter().filter(|it| it.name.eq_ignore_ascii_case(name));
             let value = found.next()?.value;
@@ -49,8 +49,9 @@ impl Request {
     }
 }
 
-/// Why a request is refused. A page of another site can send requests to this server, also under a
-/// name that resolves to the loopback address. It cannot choose these headers.
+/// The reason to refuse a request, if any. A page on another site can send requests to this server,
+/// even through a host name that resolves to the loopback address, but it cannot forge the headers
+/// that are checked here.
 pub(super) fn refusal(request: &Request, address: SocketAddr) -> Option<&'static str> {
     let hosts = [address.to_string(), format!("localhost:{}", address.port())];
     if !request.host.as_ref().is_some_and(|host| hosts.contains(host)) {

@@ -23,7 +23,7 @@ pub enum Origin {
     Folder(PathBuf),
 }
 
-/// The sources of the labs, for as long as this value exists.
+/// A directory with the sources of the labs, which is valid until this value is dropped.
 pub struct Sources {
     pub folder: PathBuf,
     is_copy: bool,
@@ -94,7 +94,7 @@ impl Origin {
         Ok(copy)
     }
 
-    /// The entry of a crate in `[dependencies]`, made of its entry in the workspace.
+    /// Converts a crate's entry in the workspace manifest to an entry in `[dependencies]`.
     fn dependency(&self, entry: &str) -> String {
         let parts = entry.split(", ").filter_map(|part| {
             let Some((before, path)) = part.split_once("path = \"") else {
@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manifest_says_what_the_workspace_said() {
+    fn a_manifest_spells_out_the_workspace_settings() {
         let template = "[package]\nname = \"x\"\nedition.workspace = true\n\
                         license.workspace = true\n\n[lints]\nworkspace = true\n\n\
                         [dependencies]\nrsm.workspace = true\nporcupine.workspace = true\n\
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn cargo_knows_where_lab_came_from() {
+    fn the_origin_is_read_from_cargo_install_list() {
         let list = "kvd v0.1.0 (file:///other#1):\n    kvd\n\
                     lab v0.1.0 (https://example.org/labs?branch=main#0123abcd):\n    lab\n";
         assert_eq!(installed_from(list), Some("https://example.org/labs"));

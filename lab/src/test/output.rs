@@ -62,7 +62,8 @@ impl<'a> Output<'a> {
         command.env("LAB_REPORT", &key);
         static PROCESSES: AtomicU64 = AtomicU64::new(0);
         let number = PROCESSES.fetch_add(1, Ordering::Relaxed);
-        // A file, because a server that a test has started may keep a pipe open.
+        // Use a file and not a pipe, because a server that a test has started could keep the pipe
+        // open.
         let errors = runs_folder().join(format!("stderr-{}-{number}", std::process::id()));
         if self.is_brief {
             fs::create_dir_all(runs_folder())?;
@@ -227,7 +228,8 @@ impl<'a> Output<'a> {
             }
             let end = &self.end;
             sums.problems.push(format!(
-                "{name}: the process ended ({end}) before {expected} tests had: {}",
+                "{name}: the process exited ({end}) before all of its tests had finished \
+                 ({expected} selected): {}",
                 if names.is_empty() { "unknown".to_owned() } else { names.join(", ") }
             ));
         } else if !self.success && failed == 0 {

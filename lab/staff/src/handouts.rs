@@ -5,8 +5,8 @@
 //! - links in documents lead to files of the handout;
 //! - each `todo!` is in a file that learners may write;
 //! - it builds without a warning;
-//! - each test of the part fails [soon](SOON), and its report names the part's `todo!`; those
-//!   that `handout.toml` lists as needing nothing of the part pass;
+//! - each test of the part fails [quickly](MAX_TIME_TO_FAIL), and its report names the part's
+//!   `todo!`; those that `handout.toml` lists as needing nothing of the part pass;
 //! - the tests before it in the same crates pass.
 //!
 //! At the end, the command `lab` is built, which must share its crates with the tests, and all
@@ -29,12 +29,12 @@ use lab::parts::{self, Part};
 
 use crate::solutions;
 
-/// The time in which a test must find what is not implemented, when built with [`PROFILE`]. A
+/// The time within which a test must reach the `todo!` of its part, when built with [`PROFILE`]. A
 /// learner's build is optimised, and several times as fast.
-const SOON: Duration = Duration::from_secs(3);
+const MAX_TIME_TO_FAIL: Duration = Duration::from_secs(3);
 
 /// Lines of a solution with fewer characters than this reveal nothing, and do not count as leaks.
-const TELLING: usize = 30;
+const MIN_LEAK_LENGTH: usize = 30;
 
 /// How many problems of one kind are shown if several parts are checked. The rest are only counted.
 const SHOWN: usize = 20;
@@ -170,7 +170,7 @@ fn check_texts(root: &Path, tracks: &[Track]) -> Result<Vec<String>> {
     let mut found = Vec::new();
     for track in tracks.iter().copied() {
         let plan = unsolved(root, track)?;
-        let problems = [leaks(&plan), dead_links(&plan), out_of_reach(&plan)].concat();
+        let problems = [leaks(&plan), dead_links(&plan), uneditable_stubs(&plan)].concat();
         found.extend(problems.iter().map(|text| format!("{}: {text}", track.name())));
     }
     Ok(found)
@@ -181,8 +181,8 @@ fn unsolved(root: &Path, track: Track) -> Result<Plan> {
     let labs = handout::names(root, ALL_PARTS)?;
     let mut plan = Plan::new(root, Asked { track, labs, solved: Vec::new() })?;
     for File { source, bytes } in handout::solutions::files(root)?.into_values() {
-        // The course track has left its Raft out already, and the rules track gives a Raft's tasks
-        // and RPCs away on purpose.
+        // Skip the model Raft: the course track already counts it as a solution, and the rules
+        // track deliberately provides a Raft's tasks and RPCs.
         if !source.starts_with(COURSE_RAFT) {
             plan.left_out.extend(String::from_utf8(bytes)?.lines().map(|line| LeftOut {
                 source: source.clone(),
@@ -212,7 +212,9 @@ fn check_tests(plan: &Plan, name: &str) -> Result<Vec<String>> {
     let (passing, mut failing): (Vec<Test>, Vec<Test>) =
         tests(&tested)?.into_iter().partition(is_listed);
     if passing.len() < listed.len() {
-        problems.push(format!("lab/handout/data/handout.toml: {name} has not all of {listed:?}"));
+        problems.push(format!(
+            "lab/handout/data/handout.toml: part {name} lacks some of the tests {listed:?}"
+        ));
     }
     problems.extend(run(&passing, 1)?);
     let rules = rule_tests(plan)?;
@@ -283,7 +285,7 @@ fn leaks(plan: &Plan) -> Vec<String> {
         let is_comment = line.starts_with("//");
         let line = bare(line);
         let is_common = is_common(line) || plan.common.iter().any(|common| common == line);
-        if line.chars().count() < TELLING || is_common || *with_file && is_comment {
+        if line.chars().count() < MIN_LEAK_LENGTH || is_common || *with_file && is_comment {
             continue;
         }
         // The few lines that Raft's skeleton shares with its solution are listed as common.
@@ -300,7 +302,7 @@ fn leaks(plan: &Plan) -> Vec<String> {
 }
 
 /// Files with a `todo!` that learners may not write.
-fn out_of_reach(plan: &Plan) -> Vec<String> {
+fn uneditable_stubs(plan: &Plan) -> Vec<String> {
     let is_wrong = |(path, file): &(&PathBuf, &File)| {
         file.text().contains("todo!(") && !plan.is_editable(path)
     };
@@ -389,7 +391,7 @@ fn tests(parts: &[&'static Part]) -> Result<Vec<Test>> {
     selection.tests(&built.binaries, None, true)
 }
 
-/// Each test must fail soon, and for the right reason.
+/// Each test must fail quickly, and for the right reason.
 fn names_todo(tests: &[Test], part: &Part) -> Result<Vec<String>> {
     let name = format!("{}: ", part.name.to_uppercase());
     let mut problems = Vec::new();
@@ -404,7 +406,7 @@ fn names_todo(tests: &[Test], part: &Part) -> Result<Vec<String>> {
             let text = String::from_utf8_lossy(&text);
             let wrong = match (run.status.success(), text.contains(&name)) {
                 (true, _) => "passes without a solution",
-                (false, false) => "fails without naming what is to be done",
+                (false, false) => "fails, but its report does not name the todo!",
                 _ => "",
             };
             if !wrong.is_empty() {
@@ -412,11 +414,11 @@ fn names_todo(tests: &[Test], part: &Part) -> Result<Vec<String>> {
                 problems.push(format!("{} {wrong}: {}", test.path, last.join(" | ")));
                 break;
             }
-            if best <= SOON {
+            if best <= MAX_TIME_TO_FAIL {
                 break;
             }
         }
-        if best > SOON {
+        if best > MAX_TIME_TO_FAIL {
             problems.push(format!("{} takes {:.1} s to fail", test.path, best.as_secs_f64()));
         }
     }

@@ -22,7 +22,7 @@ fn a_pass() {
 }
 
 #[test]
-fn a_failure_ends_with_the_way_to_repeat_it() {
+fn a_failure_ends_with_the_command_that_repeats_it() {
     let seed = super::bad_seeds()[0].to_string();
     let (output, text) = test("misbehaving::panics", &["--seed", &seed]);
     assert_eq!(output.status.code(), Some(1), "{text}");
@@ -35,7 +35,7 @@ fn a_failure_ends_with_the_way_to_repeat_it() {
 
 /// `lab test | head -1`.
 #[test]
-fn a_reader_may_leave() {
+fn a_closed_pipe_is_not_reported_as_an_error() {
     let this = std::env::current_exe().unwrap();
     for test in ["misbehaving::panics", "misbehaving::counts_its_runs"] {
         let binary = this.to_str().unwrap();
@@ -63,16 +63,20 @@ fn equal_failures_are_printed_once() {
 
 /// If the tested code ends its process, the test has not passed, whatever the exit code.
 #[test]
-fn a_process_that_ends_early_is_no_pass() {
+fn a_process_that_exits_early_fails() {
     // The name selects this test alone, and not `is_plain_and_exits_with_0`.
     let (output, text) = test("exits_with_0", &[]);
     assert_eq!(output.status.code(), Some(1), "{text}");
-    assert!(text.contains("before 1 tests had: exits_with_0"), "{text}");
+    assert!(
+        text.contains("before all of its tests had finished (1 selected): exits_with_0"),
+        "{text}"
+    );
     assert!(text.contains("FAIL: 0 tests passed, 1 failed"), "{text}");
     // The only sign that a plain test has begun is the output of the test runner.
     let (output, text) = test("misbehaving::is_plain_and_exits_with_0", &[]);
     assert_eq!(output.status.code(), Some(1), "{text}");
-    let expected = "(exit code 0) before 1 tests had: misbehaving::is_plain_and_exits_with_0";
+    let expected = "(exit code 0) before all of its tests had finished (1 selected): \
+                    misbehaving::is_plain_and_exits_with_0";
     assert!(text.contains(expected), "{text}");
     // It has not passed either if it prints the text that the test runner prints after a success.
     let (output, text) = test("misbehaving::forges_a_result", &[]);
@@ -84,12 +88,12 @@ fn a_process_that_ends_early_is_no_pass() {
 fn a_filter_without_a_test_names_similar_ones() {
     let (output, text) = test("overflow_its_stack", &[]);
     assert_eq!(output.status.code(), Some(2), "{text}");
-    let expected = "TEST=overflow_its_stack: no test has a name with this text; \
+    let expected = "TEST=overflow_its_stack: no test name contains this text; \
                     similar: overflows_its_stack";
     assert!(text.starts_with(expected), "{text}");
     let (output, text) = test("$(exit 0) '\"", &[]);
     assert_eq!(output.status.code(), Some(2), "{text}");
-    assert!(text.contains("no test has a name with this text; there are "), "{text}");
+    assert!(text.contains("no test name contains this text; there are "), "{text}");
 }
 
 /// On threads, under many seeds.

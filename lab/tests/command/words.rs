@@ -16,7 +16,7 @@ fn error(make: bool, arguments: &[&str], variables: &[(&str, &str)]) -> String {
 }
 
 #[test]
-fn values_without_a_meaning() {
+fn invalid_values_are_rejected() {
     let range = |least| format!("must be a whole number from {least} to 18446744073709551615");
     let made = |arguments: &[&str]| error(true, arguments, &[]);
     assert_eq!(made(&["test", "3a", "--seed", "abc"]), format!("SEED=abc: {}", range(0)));
@@ -41,16 +41,16 @@ fn parts_that_do_not_exist() {
     let unknown = error(true, &["sweep", "--lab", "9"], &[]);
     assert_eq!(
         unknown,
-        format!("LAB=9: there is no part 9: take one of {parts}, a range or a list")
+        format!("LAB=9: there is no part 9: choose one of {parts}, a range or a list")
     );
     let empty = error(false, &["sweep", "--lab", "4c-3a"], &[]);
     assert_eq!(empty, "--lab 4c-3a: 4c-3a is an empty range");
-    assert_eq!(error(false, &["sweep"], &[]), format!("which tests? Give --lab {parts}"));
+    assert_eq!(error(false, &["sweep"], &[]), format!("no tests were selected: use --lab {parts}"));
     let merge = error(true, &["merge", "/nonexistent.json"], &[]);
     assert!(merge.starts_with("cannot read /nonexistent.json"), "{merge}");
 }
 
-/// An installed `lab` without the program names it.
+/// If a subcommand's program is not installed, the error names that program.
 #[test]
 fn commands_that_are_not_installed() {
     let folder = super::temporary("alone");
@@ -111,7 +111,7 @@ fn outputs_that_cannot_be_written() {
 
 /// After a failed build, the error of the compiler is the end of the output.
 #[test]
-fn a_build_error_is_no_pass() {
+fn a_build_error_fails_the_command() {
     let build = error(true, &["test", "3a"], &[]);
     assert_eq!(build, "the tests could not be built");
 }

@@ -59,7 +59,8 @@ impl Draft<'_> {
         let (name, term) =
             (timeline.short(lane), timeline.state_at(lane, self.end).map(|it| it.state.term));
         let text = match (index, term) {
-            // The entry may have been committed long ago, so its history need not have this commit.
+            // The entry may have been committed long ago, so its history may not include this
+            // commit.
             (Some(index), Some(term)) if rule == "commit rule" => format!(
                 "{name} commits index {index} as leader in T{term}, which violates the commit rule"
             ),
@@ -77,7 +78,7 @@ impl Draft<'_> {
         self.last_message(if is_cause { Essential } else { Helpful }, lane, self.end, "");
     }
 
-    /// The last snapshot of a server, if it has taken it itself since the story began, and if it
+    /// Proposes a server's last snapshot, if the server took it itself after the story began and it
     /// covers `index` or ends just before it.
     fn own_snapshot(&mut self, lane: usize, index: u64) {
         let (timeline, since) = (self.timeline, self.start());
@@ -218,7 +219,8 @@ impl Draft<'_> {
     ) -> Option<(String, usize)> {
         let (timeline, history) = (self.timeline, self.holdings(servers, index));
         let entry = held(&history, state.lane, state.t)?;
-        // The trace may show a log late. Its next change counts unless a later request explains it.
+        // The trace may record a log change late. So a server counts as having the entry if its
+        // next change adds it and no request arrived in between.
         let had_it_unseen = |lane: usize| {
             let next = history.iter().find(|it| it.lane == lane && it.t > state.t);
             next.filter(|next| next.entry == Some(entry)).is_some_and(|next| {

@@ -62,8 +62,8 @@ pub struct Gallery {
 /// The switch that hides the steps of our Raft from the checker.
 const BLACK_BOX: &str = "black-box";
 
-/// The switch under which our Raft does not stop when it finds its own state broken.
-const CALM: &str = "no-asserts";
+/// The switch that disables our Raft's assertions about its own state.
+const NO_ASSERTS: &str = "no-asserts";
 
 /// Runs the tests on each bug and prints the results. Returns true if the tests rejected no
 /// harmless variant and missed no bug that lab/staff/gallery/score.tsv lists as caught.
@@ -121,7 +121,7 @@ pub fn gallery(asked: &Gallery) -> Result<bool> {
     Ok(worse.is_empty())
 }
 
-/// A bug that the first tests catch at once. It shows that failures are detected.
+/// A bug that the first tests catch immediately. It shows that failures are detected.
 const CANARY: &str = "half-is-a-majority";
 
 /// Plants one bug and checks that the tests find it.
@@ -135,7 +135,10 @@ pub fn canary(jobs: u64) -> Result<()> {
     for number in chosen {
         match hunt(&bugs[number], &[number], &tests, &asked, interrupts)? {
             Some(row) if row.caught.is_none() => {
-                bail!("the planted bug {CANARY} is not found, so others would not be either")
+                bail!(
+                    "the planted bug {CANARY} was not caught, so the tests would miss other bugs \
+                     too"
+                )
             }
             Some(row) => println!("planted and found: {}", row.line()),
             None => {}
@@ -149,7 +152,8 @@ fn play(bug: &str, port: u16) -> Result<()> {
     let Planted { bugs, chosen, tests } = planted(&workspace()?, |it| it.id == bug)?;
     let test = tests.into_iter().find(|test| test.path.starts_with("play::"));
     let test = test.with_context(|| format!("{bug}: `lab play` has no test for it"))?;
-    let active = bugs.iter().enumerate().filter(|(at, bug)| chosen.contains(at) || bug.id == CALM);
+    let active =
+        bugs.iter().enumerate().filter(|(at, bug)| chosen.contains(at) || bug.id == NO_ASSERTS);
     let active: Vec<String> = active.map(|(at, _)| at.to_string()).collect();
     let variables = vec![(VARIABLE, active.join(","))];
     play::play(play::Play { build: Box::new(move || Ok(test.clone())), variables, port })
@@ -202,7 +206,8 @@ fn planted(root: &Path, wanted: impl Fn(&Bug) -> bool) -> Result<Planted> {
     planted_in(root, Raft::Own, &wanted)?.context("lab/staff/gallery/ has no such bug")
 }
 
-/// The same for one of the two Rafts. `None` if no bug is selected there.
+/// Plants the bugs of one of the two Rafts, and builds the tests. `None` if no bug is selected
+/// there.
 pub fn planted_in(
     root: &Path,
     raft: Raft,
@@ -336,8 +341,9 @@ struct Timed {
 impl Timed {
     /// CPU time of a quick test.
     const QUICK_S: f64 = 0.1;
-    /// The longest run in seconds. Longer ones would leave no time for others.
-    const MOST_S: f64 = 1.0;
+    /// Tests that need more CPU seconds for a run are left out, because they would leave no time
+    /// for the others.
+    const MAX_RUN_S: f64 = 1.0;
 
     /// Runs each test once without a bug, and those of our Raft also with the rules of the paper:
     /// the course's Raft has only those rules. `None` if the user has interrupted.
@@ -363,7 +369,7 @@ impl Timed {
             for (test, (cpu_s, failure)) in runs.0 {
                 match failure {
                     None if of_paper => _ = timed.of_paper.insert(test.path),
-                    None if cpu_s <= Timed::MOST_S => timed.all.push((cpu_s, test)),
+                    None if cpu_s <= Timed::MAX_RUN_S => timed.all.push((cpu_s, test)),
                     Some((_, what)) if !of_paper => {
                         timed.broken.push(format!("{} fails without any bug: {what}", test.name()));
                     }

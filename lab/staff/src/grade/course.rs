@@ -1,4 +1,4 @@
-//! The term file and the roster of a folder of results.
+//! Loads the term file and the roster that belong to a results directory.
 //!
 //! The folder remembers both in `settings.json`. A later command that forgets `--term` would
 //! otherwise forgive every late day, and grade other commits.
@@ -9,14 +9,14 @@ use anyhow::{Context as _, Result, bail};
 use serde::{Deserialize, Serialize};
 
 use super::args::GradeArgs;
-use super::arrival::{self, Listed};
-use super::class::Class;
-use super::gradebook::GradebookTarget;
-use super::penalty;
-use super::report::{Report, Status, write_atomically};
-use super::results::Results;
-use super::roster::Roster;
-use super::term::{Other, Teams, Term};
+use super::lateness::arrival::{self, Listed};
+use super::lateness::penalty;
+use super::lateness::term::{Other, Teams, Term};
+use super::output::gradebook::GradebookTarget;
+use super::output::report::{Report, Status, write_atomically};
+use super::output::results::Results;
+use super::students::class::Class;
+use super::students::roster::Roster;
 
 const SETTINGS: &str = "settings.json";
 
@@ -92,7 +92,7 @@ impl Course {
         Ok(Course { term, roster, roster_path, settings })
     }
 
-    /// Names the assignment that is graded, and derives the late days of the earlier ones.
+    /// Selects the assignment to grade, and derives the late days of the earlier ones.
     pub fn select(&mut self, title: &str) -> Result<()> {
         let Some((term, path)) = self.term.as_mut().zip(self.settings.term.as_ref()) else {
             return Ok(());

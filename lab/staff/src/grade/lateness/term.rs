@@ -1,0 +1,449 @@
+//! The term file: deadlines, late days, extensions and teams, as in `grading/term.toml`.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail};
+use serde::Deserialize;
+use toml::value::Datetime;
+
+use super::calendar::{DAY, Moment, zone_of};
+use crate::grade::output::by_hand::{self, Change};
+use crate::grade::output::notes::count;
+use crate::grade::output::report::Report;
+use crate::grade::output::results;
+use crate::grade::students::class::{Class, Matches};
+
+/// The members of each team. They have one submission, and a line each in `class.csv`.
+pub type Teams = BTreeMap<String, Vec<String>>;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Term {
+    /// Days that each student may be late, over all assignments. They are used in the order of the
+    /// deadlines.
+    #[serde(default)]
+    late_days: u64,
+    /// The fraction of its earned points that a submission loses for each further day: 0 to 1.
+    #[serde(default)]
+    late_cost: f64,
+    /// The roster of the whole term.
+    pub roster: Option<PathBuf>,
+    /// The teams of all assignments that do not name their own.
+    #[serde(default)]
+    teams: Teams,
+    /// By the title in the `grade.toml`.
+    #[serde(default)]
+    assignment: BTreeMap<String, Assignment>,
+    /// The assignment that is graded, and all others in the order of their deadlines.
+    #[serde(skip)]
+    title: String,
+    #[serde(skip)]
+    pub others: Vec<Other>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Assignment {
+    deadline: Datetime,
+    /// The results folder, from which later assignments read the late days used.
+    results: PathBuf,
+    /// Extensions in days, by student or team.
+    #[serde(default)]
+    extensions: BTreeMap<String, u64>,
+    /// When submissions arrived. This overrides all other dates.
+    #[serde(default)]
+    arrived: BTreeMap<String, Datetime>,
+    /// Replaces the teams of the term. Empty for individual work.
+    teams: Option<Teams>,
+}
+
+impl Assignment {
+    fn deadline(&self) -> u64 {
+        Moment::of_toml(&self.deadline).unwrap_or_default().seconds
+    }
+}
+
+/// The results of another assignment.
+#[derive(Clone, Debug)]
+pub struct Other {
+    pub title: String,
+    /// Whether it is due before the assignment that is graded.
+    pub is_earlier: bool,
+    pub results: Vec<Report>,
+    /// The students whose penalties in its own tables no longer agree with the term file.
+    pub outdated: Vec<String>,
+    pub by_hand: Vec<Change>,
+}
+
+impl Term {
+    /// Reads the file. A relative path in it is looked for in the current folder, and then beside
+    /// the file.
+    pub fn read(path: &Path) -> Result<Term> {
+        let name = path.display();
+        let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
+        let mut term: Term = toml::from_str(&text).with_context(|| name.to_string())?;
+        if !(0.0..=1.0).contains(&term.late_cost) {
+            bail!("{name}: late_cost: must be from 0 to 1");
+        }
+        let folders = term.assignment.values_mut().map(|assignment| &mut assignment.results);
+        for named in folders.chain(&mut term.roster) {
+            let beside = path.with_file_name("").join(&named);
+            if !named.exists() && beside.exists() {
+                *named = beside;
+            }
+        }
+        Ok(term)
+    }
+
+    /// Selects the assignment to grade, and reads the results of the others.
+    pub fn select(&mut self, title: &str) -> Result<()> {
+        let Some(assignment) = self.assignment.get(title) else {
+            bail!("there is no [assignment.{title:?}], the title in the grade.toml");
+        };
+        for time in assignment.arrived.values().chain([&assignment.deadline]) {
+            if Moment::of_toml(time).is_none() {
+                bail!("{time}: write date, time and time zone: 2026-10-09T23:59:00-04:00");
+            }
+        }
+        let mut others = Vec::from_iter(self.assignment.iter().filter(|(it, _)| *it != title));
+        others.sort_by_key(|(_, other)| other.deadline());
+        for (other_title, other) in others {
+            let mut results = results::summaries(&other.results)?;
+            // Two assignments may name the same folder, by mistake or as a placeholder.
+            let is_shared = other.results == assignment.results;
+            results.retain(|summary| !is_shared || summary.title == *other_title);
+            self.others.push(Other {
+                title: other_title.clone(),
+                is_earlier: (other.deadline(), &**other_title) < (assignment.deadline(), title),
+                results,
+                outdated: Vec::new(),
+                by_hand: if is_shared { Vec::new() } else { by_hand::read(&other.results)? },
+            });
+        }
+        title.clone_into(&mut self.title);
+        Ok(())
+    }
+
+    /// Where other assignments look for the results of this one.
+    pub fn results(&self) -> &Path {
+        self.results_of(&self.title)
+    }
+
+    pub fn results_of(&self, title: &str) -> &Path {
+        &self.assignment[title].results
+    }
+
+    /// The teams of the assignment that is graded.
+    pub fn teams(&self) -> &Teams {
+        self.teams_of(&self.title)
+    }
+
+    pub fn teams_of(&self, title: &str) -> &Teams {
+        self.assignment[title].teams.as_ref().unwrap_or(&self.teams)
+    }
+
+    /// Whether the assignment that is graded names its own teams, or says that it has none.
+    pub fn has_own_teams(&self) -> bool {
+        self.assignment[&self.title].teams.is_some()
+    }
+
+    /// Whether an assignment has a usable deadline. A future assignment may have only a date
+    /// without a time.
+    pub fn has_deadline(&self, title: &str) -> bool {
+        Moment::of_toml(&self.assignment[title].deadline).is_some()
+    }
+
+    /// Matches the names in the term file and in other results to the students of `class`.
+    pub fn resolve<'a>(&'a self, class: &'a Class) -> Resolved<'a> {
+        let earlier = self.others.iter().filter(|other| other.is_earlier);
+        self.resolve_for(
+            &self.title,
+            earlier.map(|it| (&*it.title, Vec::from_iter(&it.results))),
+            class,
+        )
+    }
+
+    /// Like [`Term::resolve`], for any assignment. `earlier` has the titles and the results of the
+    /// assignments that are due before it.
+    pub fn resolve_for<'a>(
+        &'a self,
+        title: &str,
+        earlier: impl Iterator<Item = (&'a str, Vec<&'a Report>)>,
+        class: &'a Class,
+    ) -> Resolved<'a> {
+        let assignment = &self.assignment[title];
+        let days_used = |(title, results): (&'a str, Vec<&'a Report>)| {
+            let authors = results.into_iter().flat_map(|report| {
+                report.authors().iter().map(move |name| Named {
+                    name,
+                    matches: class.lookup(name, report.is_from_moodle()),
+                    value: &report.late_days,
+                })
+            });
+            (title, by_student(authors))
+        };
+        Resolved {
+            term: self,
+            assignment,
+            extensions: named(class, &assignment.extensions),
+            arrived: named(class, &assignment.arrived),
+            days_used: earlier.map(days_used).collect(),
+        }
+    }
+}
+
+/// A value from the term file or a report, with the students that its name matches.
+struct Named<'a, T> {
+    name: &'a str,
+    matches: Matches<'a>,
+    value: &'a T,
+}
+
+/// Values by the name under which their student is graded. Those whose name matches no student, or
+/// several, are under `None`.
+type Values<'a, T> = BTreeMap<Option<&'a str>, Vec<Named<'a, T>>>;
+
+fn by_student<'a, T>(all: impl Iterator<Item = Named<'a, T>>) -> Values<'a, T> {
+    let mut values = Values::new();
+    for it in all {
+        values.entry(it.matches.one().map(|member| &*member.graded_as)).or_default().push(it);
+    }
+    values
+}
+
+fn named<'a, T>(class: &'a Class, values: &'a BTreeMap<String, T>) -> Values<'a, T> {
+    let named =
+        |(name, value): (&'a String, _)| Named { name, matches: class.lookup(name, false), value };
+    by_student(values.iter().map(named))
+}
+
+/// The values for the student or team that is graded under `name`. A value whose name is only
+/// similar is used if it is the only value for that student.
+fn values_of<'a, T>(all: &'a Values<'a, T>, name: &'a str) -> Vec<&'a Named<'a, T>> {
+    let (guessed, sure): (Vec<_>, Vec<_>) =
+        all.get(&Some(name)).into_iter().flatten().partition(|it| it.matches.is_guess);
+    let member = |it: &Named<T>| it.matches.one().map(|member| member.name.clone());
+    let is_alone = |it: &&Named<T>| {
+        sure.iter().chain(&guessed).filter(|other| member(other) == member(it)).count() == 1
+    };
+    sure.iter().copied().chain(guessed.iter().copied().filter(is_alone)).collect()
+}
+
+/// A term whose names are resolved for a class.
+pub struct Resolved<'a> {
+    term: &'a Term,
+    assignment: &'a Assignment,
+    extensions: Values<'a, u64>,
+    arrived: Values<'a, Datetime>,
+    /// The title of each earlier assignment, and the late days that it has used.
+    days_used: Vec<(&'a str, Values<'a, u64>)>,
+}
+
+impl Resolved<'_> {
+    /// When the assignment is due for the student or team that is graded under `name`.
+    pub fn due(&self, name: &str) -> Due {
+        let assignment = self.assignment;
+        let (mut notes, mut late_notes) = (Vec::new(), Vec::new());
+        // The late days that each member has used; `None` has those of results under a team's name.
+        let mut used: BTreeMap<Option<&str>, u64> = BTreeMap::new();
+        for (title, all) in &self.days_used {
+            let results = values_of(all, name);
+            if results.is_empty() {
+                late_notes.push(format!(
+                    "No result of {title} is clearly yours, so it uses no late days."
+                ));
+            }
+            let mut here: BTreeMap<Option<&str>, u64> = BTreeMap::new();
+            for Named { name: earlier, matches, value } in results {
+                let member = matches.one().filter(|it| !it.is_team).map(|it| it.name.as_str());
+                let days = here.entry(member).or_default();
+                *days = (*days).max(**value);
+                late_notes.extend(matches.is_guess.then(|| {
+                    let days = count(**value, "late day");
+                    format!("In {title}, {earlier} is assumed to be you, with {days}.")
+                }));
+            }
+            here.into_iter().for_each(|(member, days)| *used.entry(member).or_default() += days);
+        }
+        // A team has the days that all its members still have.
+        let by_all = used.remove(&None).unwrap_or(0);
+        let most = used.values().copied().max().unwrap_or(0);
+        let team_note = used.values().any(|days| *days < most).then(|| {
+            let each =
+                used.iter().map(|(name, days)| format!("{} {days}", name.unwrap_or_default()));
+            format!(
+                "The members have used different numbers of late days ({}). The team has only the \
+                 days that all of them have left.",
+                Vec::from_iter(each).join(", ")
+            )
+        });
+        let extension = values_of(&self.extensions, name).into_iter().max_by_key(|it| it.value);
+        let arrived = values_of(&self.arrived, name).into_iter().next();
+        let guesses = [
+            extension.filter(|it| it.matches.is_guess).map(|it| ("extension", it.name)),
+            arrived.filter(|it| it.matches.is_guess).map(|it| ("time of arrival", it.name)),
+        ];
+        for (what, other) in guesses.into_iter().flatten() {
+            notes.push(format!("The term file's {what} for {other} is taken to be yours."));
+        }
+        let extension = extension.map_or(0, |it| it.value.saturating_mul(DAY));
+        Due {
+            common_deadline: assignment.deadline(),
+            deadline: assignment.deadline().saturating_add(extension),
+            zone: zone_of(&assignment.deadline).unwrap_or(0),
+            days_left: self.term.late_days.saturating_sub(by_all + most),
+            day_cost: self.term.late_cost,
+            arrived: arrived.and_then(|it| Moment::of_toml(it.value)),
+            notes,
+            late_notes,
+            team_note,
+        }
+    }
+
+    /// A sentence for each name of this assignment in the term file that has no effect.
+    pub fn unused(&self) -> Vec<String> {
+        fn unused<T>(setting: &str, all: &Values<T>) -> Vec<String> {
+            let sentence = |it: &Named<T>| {
+                let problem = match it.matches.one() {
+                    None => it.matches.problem(),
+                    Some(member) => {
+                        let used = values_of(all, &member.graded_as);
+                        if used.iter().any(|used| used.name == it.name) {
+                            return None;
+                        }
+                        format!("may mean {}, and so may another name", member.name)
+                    }
+                };
+                Some(format!("The term file: {} under `{setting}` {problem}: not used.", it.name))
+            };
+            all.values().flatten().filter_map(sentence).collect()
+        }
+        [unused("extensions", &self.extensions), unused("arrived", &self.arrived)].concat()
+    }
+}
+
+/// When an assignment is due for one student or team.
+#[derive(Debug, Default)]
+pub struct Due {
+    /// The deadline of the class, and then this student's with any extension, in seconds since
+    /// 1970.
+    pub common_deadline: u64,
+    pub deadline: u64,
+    /// The time zone of the deadline, in minutes east of UTC.
+    pub zone: i64,
+    /// The late days that remain after the earlier assignments.
+    pub days_left: u64,
+    /// The share of the points that each further day costs.
+    pub day_cost: f64,
+    /// When the submission arrived, if the term file has the time.
+    pub arrived: Option<Moment>,
+    /// Notes on the names that were guessed for the deadline, and for the remaining late days.
+    pub notes: Vec<String>,
+    pub late_notes: Vec<String>,
+    /// Explains a team's penalty if one of its members has more late days left.
+    pub team_note: Option<String>,
+}
+
+/// How late a submission is.
+#[derive(Debug, Default, PartialEq)]
+pub struct Late {
+    /// The late days that it uses.
+    pub days: u64,
+    /// The fraction of its points that it loses for the days that no late day covers.
+    pub cost: f64,
+    /// The sentence that explains it; empty if it is in time.
+    pub text: String,
+}
+
+impl Due {
+    /// The days from the deadline to `time`, rounded up.
+    pub fn days_late(&self, time: u64) -> u64 {
+        Due::days(self.deadline, time)
+    }
+
+    /// The same for any deadline.
+    pub fn days(deadline: u64, time: u64) -> u64 {
+        time.saturating_sub(deadline).div_ceil(DAY)
+    }
+
+    /// The share of its points that a submission of this time loses: 0 to 1.
+    pub fn cost(&self, time: u64) -> f64 {
+        (self.days_late(time).saturating_sub(self.days_left) as f64 * self.day_cost).min(1.0)
+    }
+
+    /// How late a submission of this time is.
+    pub fn late(&self, time: u64) -> Late {
+        let (days, left, cost) = (self.days_late(time), self.days_left, self.cost(time));
+        let (late, free) = (count(days, "day"), count(left, "late day"));
+        let verb = if left == 1 { "was" } else { "were" };
+        let price = format!("this costs {:.0} % of the points earned", 100.0 * cost);
+        let text = match days.saturating_sub(left) {
+            _ if days == 0 => String::new(),
+            0 => format!("{late} late, within the {free} that {verb} left"),
+            _ if left == 0 => format!("{late} late, with no late days left: {price}"),
+            beyond => {
+                format!("{late} late, {beyond} more than the {free} that {verb} left: {price}")
+            }
+        };
+        Late { days: days.min(left), cost, text }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILE: &str = "
+        late_days = 3
+        late_cost = 0.1
+        [assignment.\"Lab 2\"]
+        deadline = 2026-09-25T23:59:00-04:00
+        results = \"lab2\"
+        [assignment.\"Lab 3\"]
+        deadline = 2026-10-09T23:59:00-04:00
+        results = \"lab3\"
+        extensions = { eve = 2, bob = 1 }
+        arrived = { kim = 2026-10-11T08:00:00-04:00 }
+    ";
+
+    #[test]
+    fn late_days_are_counted_over_the_term() {
+        let folder = tempfile::TempDir::new().unwrap();
+        let path = folder.path().join("term.toml");
+        std::fs::create_dir_all(folder.path().join("lab2/tim")).unwrap();
+        std::fs::write(folder.path().join("lab2/tim/report.json"), "{\"late_days\": 2}").unwrap();
+        let read = |text: &str, title: &str| -> Result<Term> {
+            std::fs::write(&path, text).unwrap();
+            let mut term = Term::read(&path)?;
+            term.select(title).map(|()| term)
+        };
+        let mut class = Class::new(None);
+        ["ada", "tim", "eve", "kim"].iter().for_each(|name| class.add(name, &[], false));
+        class.add("red", &["bob".to_owned(), "al".to_owned()], false);
+        let term = read(FILE, "Lab 3").unwrap();
+        let term = term.resolve(&class);
+        let deadline = term.due("ada").deadline;
+        assert_eq!(deadline, 1_791_604_740);
+        let late = |name: &str, after: u64| {
+            let due = term.due(name);
+            let late = due.late(due.arrived.as_ref().map_or(deadline + after, |it| it.seconds));
+            (late.days, late.cost)
+        };
+        assert_eq!(late("ada", 0), (0, 0.0));
+        assert_eq!(late("ada", 1), (1, 0.0));
+        assert_eq!(late("ada", 3 * DAY), (3, 0.0));
+        assert_eq!(late("ada", 3 * DAY + 1), (3, 0.1));
+        assert_eq!(late("tim", 2 * DAY), (1, 0.1), "two days were used for lab 2");
+        assert_eq!(late("eve", 2 * DAY), (0, 0.0), "an extension");
+        assert_eq!(late("red", DAY), (0, 0.0), "the extension of a member");
+        assert_eq!(late("kim", 0), (2, 0.0), "an archive that has arrived late");
+        assert_eq!(late("ada", 100 * DAY), (3, 1.0));
+        let problem = |text: &str, title: &str| format!("{:#}", read(text, title).unwrap_err());
+        assert!(problem(FILE, "Lab 4").contains("[assignment.\"Lab 4\"]"));
+        assert!(problem(&FILE.replace("09T23:59:00-04:00", "09"), "Lab 3").contains("time zone"));
+        assert!(problem(&FILE.replace("extensions", "extnsions"), "Lab 3").contains("extnsions"));
+        let shared = read(&FILE.replace("lab3", "lab2"), "Lab 3").unwrap();
+        assert_eq!(shared.resolve(&class).due("tim").days_left, 3, "no day counts twice");
+    }
+}

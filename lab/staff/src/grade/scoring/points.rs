@@ -1,0 +1,384 @@
+//! The grade file: what is graded, under how many seeds, and what it is worth.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, bail};
+use handout::Track;
+use lab::binaries::Test;
+use lab::parts::PARTS;
+use lab::rules::{Finding, Rule};
+use serde::{Deserialize, Serialize};
+
+use super::sandbox::Limits;
+use super::session::Graded;
+use crate::grade::students::names::fold;
+use crate::grade::work::intake;
+
+/// The contents of a grade file.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Points {
+    /// The name of the assignment.
+    pub title: String,
+    /// The track and the parts of the handout that students were given.
+    #[serde(default)]
+    pub track: Track,
+    #[serde(default = "all_labs")]
+    pub labs: String,
+    /// Parts that came with their solution.
+    #[serde(default)]
+    pub solved: String,
+    /// The git tag by which students name the commit to grade; see [`Points::tags`].
+    tag: Option<String>,
+    /// Runs of each test under seeds that students know: 1, 2, 3, …
+    #[serde(default = "default_runs")]
+    pub public: u64,
+    /// Runs of each test under seeds derived from the key.
+    #[serde(default = "default_runs")]
+    pub secret: u64,
+    /// How many runs of each test are repeated, to detect nondeterminism.
+    #[serde(default = "default_twice")]
+    pub twice: u64,
+    /// The fraction of its points that a test keeps if a run differs from its repetition: 0 to 1.
+    #[serde(default)]
+    pub unrepeatable: f64,
+    /// The fraction of its points that an item keeps if a run violated safety in this item or an
+    /// earlier one: 0 to 1.
+    #[serde(default = "default_broken_safety")]
+    pub broken_safety: f64,
+    /// The largest fraction of the total that such a submission can get: 0 to 1.
+    #[serde(default = "default_unsafe_most")]
+    pub unsafe_most: f64,
+    /// The optimisation level for the code of a submission: 0 to 3. By default, the level at which
+    /// building and running take least time together.
+    pub optimise: Option<u8>,
+    #[serde(default)]
+    pub limits: Limits,
+    /// Points that a broken rule costs. Breaking a rule that is not listed here rejects the
+    /// submission, unless the rule is mild.
+    #[serde(default)]
+    pub price: BTreeMap<Rule, f64>,
+    /// For `--gallery`: planted bugs, each with the part in which it must lose points.
+    #[serde(default)]
+    pub bugs: BTreeMap<String, String>,
+    pub item: Vec<Item>,
+    /// The file, and its hash.
+    #[serde(skip)]
+    pub text: String,
+    #[serde(skip)]
+    pub digest: String,
+}
+
+fn all_labs() -> String {
+    "2-5c".to_owned()
+}
+
+fn default_runs() -> u64 {
+    20
+}
+
+fn default_twice() -> u64 {
+    1
+}
+
+fn default_broken_safety() -> f64 {
+    0.4
+}
+
+fn default_unsafe_most() -> f64 {
+    1.0
+}
+
+/// Tests that share points equally.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Item {
+    /// A part of the labs, or a substring of the paths of tests.
+    pub tests: String,
+    /// The points for all of them together.
+    pub points: f64,
+    #[serde(default)]
+    pub rule: Scoring,
+    /// For `steps`: the share of runs that must pass, and the share of the points that this gives.
+    #[serde(default)]
+    pub steps: Vec<(f64, f64)>,
+    /// Whether tests in a module `extra` belong to it. Later releases add their tests there, so
+    /// that an older grade file still awards the same points.
+    #[serde(default)]
+    pub extra: bool,
+}
+
+/// How the runs of a test become points.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Scoring {
+    /// Everything if all runs pass, else nothing.
+    All,
+    /// The share of runs that pass.
+    #[default]
+    Rate,
+    /// As [`Item::steps`] say.
+    Steps,
+}
+
+impl Points {
+    pub fn read(path: &Path) -> Result<Points> {
+        let name = path.display();
+        let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
+        Points::parse(&text).with_context(|| name.to_string())
+    }
+
+    fn parse(text: &str) -> Result<Points> {
+        let mut points: Points = toml::from_str(text)?;
+        (points.text, points.digest) = (text.to_owned(), intake::digest([("", text)]));
+        let is_share = |share: f64| (0.0..=1.0).contains(&share);
+        if points.public + points.secret == 0 {
+            bail!("public and secret: at least one run is needed");
+        }
+        for (name, share) in [
+            ("unrepeatable", points.unrepeatable),
+            ("broken_safety", points.broken_safety),
+            ("unsafe_most", points.unsafe_most),
+        ] {
+            if !is_share(share) {
+                bail!("{name}: must be from 0 to 1");
+            }
+        }
+        if points.optimise.is_some_and(|level| level > 3) {
+            bail!("optimise: must be from 0 to 3");
+        }
+        if points.item.is_empty() {
+            bail!("there is no [[item]]");
+        }
+        for Item { tests, points, rule, steps, .. } in &points.item {
+            if !points.is_finite() || *points < 0.0 {
+                bail!("{tests}: points must not be negative");
+            }
+            if (*rule == Scoring::Steps) == steps.is_empty() {
+                bail!(
+                    "{tests}: rule = \"steps\" and steps = [[share, points], …] must be used \
+                     together"
+                );
+            }
+            if steps.iter().any(|(share, worth)| !is_share(*share) || !is_share(*worth)) {
+                bail!("{tests}: shares in steps must be from 0 to 1");
+            }
+        }
+        Ok(points)
+    }
+
+    /// The number of the first item that names the test's lab part or a substring of its path. A
+    /// test in a module `extra` matches only by its full name, or if [`Item::extra`] is set.
+    pub fn item_of(&self, test: &Test) -> Option<usize> {
+        let is_part = |name: &str| PARTS.iter().any(|part| part.name == name);
+        let is_extra = test.path.split("::").any(|module| module == "extra");
+        self.item.iter().position(|Item { tests, extra, .. }| match is_part(tests) {
+            _ if is_extra && !extra => *tests == test.name() || *tests == test.path,
+            true => *tests == test.part,
+            false => test.path.contains(tests),
+        })
+    }
+
+    /// The git tags that name the commit to grade: `tag`, or else the title up to its colon and the
+    /// whole title. Only letters and digits count, so `Lab 3: Raft` gives `lab3` and `lab3raft`.
+    pub fn tags(&self) -> Vec<String> {
+        match &self.tag {
+            Some(tag) => vec![tag.clone()],
+            None => {
+                let short = self.title.split(':').next().unwrap_or_default();
+                let mut tags = vec![fold(short), fold(&self.title)];
+                tags.dedup();
+                tags
+            }
+        }
+    }
+
+    /// The points of all items together.
+    pub fn max_points(&self) -> f64 {
+        self.item.iter().map(|item| item.points).sum()
+    }
+
+    /// Whether a broken rule rejects the submission.
+    pub fn rejects(&self, finding: &Finding) -> bool {
+        !self.price.contains_key(&finding.rule) && !finding.rule.is_mild()
+    }
+
+    /// Gives the tests their points. Returns how a broken safety rule has lowered them.
+    ///
+    /// Later parts build on earlier ones: with two leaders in a term, no log is safe. So a
+    /// violation costs points in the item where it occurred and in all later ones.
+    pub fn weigh(&self, tests: &mut [Scored]) -> String {
+        let breach = |test: &Scored| test.runs.iter().find(|run| run.broke_safety).cloned();
+        let broken = tests.iter().filter_map(|test| Some((test.item, &test.test, breach(test)?)));
+        let first = broken.min_by_key(|(item, ..)| *item);
+        let first = first.map(|(item, test, run)| (item, test.clone(), run));
+        for test in &mut *tests {
+            let is_lowered = first.as_ref().is_some_and(|(item, ..)| test.item >= *item);
+            let kept = if is_lowered { self.broken_safety } else { 1.0 };
+            test.points = test.max_points * test.share * kept;
+        }
+        let Some((item, test, run)) = first else { return String::new() };
+        let sum = |points: fn(&Scored) -> f64| tests.iter().map(points).sum::<f64>();
+        let (all, most) = (sum(|test| test.points), self.unsafe_most * sum(|test| test.max_points));
+        let mut text = format!(
+            "{test} broke a safety rule: {}. So {} and what builds on it keep {:.0} % of their \
+             points",
+            run.shown(),
+            self.item[item].tests,
+            100.0 * self.broken_safety
+        );
+        if all > most {
+            tests.iter_mut().for_each(|test| test.points *= most / all);
+            text += &format!(", and all together {:.0} %", 100.0 * self.unsafe_most);
+        }
+        text
+    }
+
+    /// Points that the findings cost. Each rule costs once.
+    pub fn costs(&self, findings: &[Finding]) -> f64 {
+        let broken = |rule: &Rule| findings.iter().any(|finding| finding.rule == *rule);
+        self.price.iter().filter(|(rule, _)| broken(rule)).map(|(_, price)| price).sum()
+    }
+}
+
+/// A test with its runs and its points.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Scored {
+    pub package: String,
+    pub part: String,
+    pub test: String,
+    pub points: f64,
+    pub max_points: f64,
+    /// The number of its item in the `grade.toml`.
+    pub item: usize,
+    /// The fraction of its points that its runs earn, before safety violations are deducted.
+    pub share: f64,
+    pub passed: usize,
+    pub runs: Vec<Graded>,
+}
+
+impl Item {
+    /// The share of its points that a test gets. An inconclusive run counts as failed.
+    pub fn share(&self, runs: &[Graded], unrepeatable: f64) -> f64 {
+        let passed = runs.iter().filter(|run| run.is_pass()).count();
+        if runs.is_empty() {
+            return 0.0;
+        }
+        let rate = passed as f64 / runs.len() as f64;
+        let share = match self.rule {
+            Scoring::All => f64::from(u8::from(passed == runs.len())),
+            Scoring::Rate => rate,
+            Scoring::Steps => {
+                let reached = self.steps.iter().filter(|(least, _)| rate >= *least);
+                reached.map(|(_, worth)| *worth).fold(0.0, f64::max)
+            }
+        };
+        if runs.iter().any(|run| run.unrepeatable) { share * unrepeatable } else { share }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::session::RunSpec;
+    use super::*;
+
+    fn runs(verdicts: &[&str]) -> Vec<Graded> {
+        let wanted = RunSpec { seed: 1, public: true, twice: false };
+        let run = |verdict: &&str| Graded {
+            wanted,
+            verdict: (*verdict).to_owned(),
+            broke_safety: *verdict == "unsafe",
+            ..Graded::default()
+        };
+        verdicts.iter().map(run).collect()
+    }
+
+    fn item(rule: &str) -> Item {
+        let text = format!("title = \"x\"\n[[item]]\ntests = \"3a\"\npoints = 4\n{rule}");
+        Points::parse(&text).unwrap().item.remove(0)
+    }
+
+    #[test]
+    fn extra_tests_count_only_if_an_item_asks_for_them() {
+        let counts = |item: &str, path: &str| {
+            let points = Points::parse(&format!("title = 'x'\n[[item]]\npoints = 1\n{item}"));
+            let (package, part, path) = ("kvsrv".to_owned(), "2".to_owned(), path.to_owned());
+            let test = Test { package, part, path, binary: "".into(), folder: "".into() };
+            points.unwrap().item_of(&test).is_some()
+        };
+        for path in ["extra::locks::nested_lock_2", "locks::extra::nested_lock_2"] {
+            for tests in ["2", "lock", "lock_2", "extra"] {
+                assert!(!counts(&format!("tests = '{tests}'"), path), "{tests}");
+                assert!(counts(&format!("tests = '{tests}'\nextra = true"), path), "{tests}");
+            }
+            assert!(counts("tests = 'nested_lock_2'", path));
+            assert!(counts(&format!("tests = '{path}'"), path));
+            assert!(!counts("tests = '3a'\nextra = true", path));
+        }
+        assert!(counts("tests = '2'", "extras::extra_put_2"));
+        assert!(counts("tests = '2'\nextra = true", "lock_2::one_lock_2"));
+    }
+
+    #[test]
+    fn only_a_pass_is_a_pass() {
+        let three = runs(&["pass", "pass", "inconclusive", "pass"]);
+        assert_eq!(item("rule = \"all\"").share(&three, 0.0), 0.0);
+        assert_eq!(item("rule = \"rate\"").share(&three, 0.0), 0.75);
+        let steps = item("rule = \"steps\"\nsteps = [[0.5, 0.3], [0.75, 0.6], [1, 1]]");
+        assert_eq!(steps.share(&three, 0.0), 0.6);
+        assert_eq!(steps.share(&runs(&["fail", "fail"]), 0.0), 0.0);
+        assert_eq!(steps.share(&runs(&["pass"]), 0.0), 1.0);
+        assert_eq!(item("").share(&[], 0.0), 0.0);
+    }
+
+    #[test]
+    fn a_test_that_does_not_repeat_keeps_a_part_of_its_points() {
+        let mut all = runs(&["pass", "pass"]);
+        all[0].unrepeatable = true;
+        assert_eq!(item("").share(&all, 0.5), 0.5);
+        assert_eq!(item("").share(&all, 0.0), 0.0);
+    }
+
+    /// A violation may show in only one run of a hundred, yet it is worse than a hundred slow runs.
+    #[test]
+    fn a_broken_safety_rule_lowers_its_part_and_those_after_it() {
+        let item = |name: &str| format!("[[item]]\ntests = \"{name}\"\npoints = 10\n");
+        let text = format!("title = \"x\"\n{}{}{}", item("3a"), item("3b"), item("3c"));
+        let points = Points::parse(&text).unwrap();
+        let test = |item: usize, verdicts: &[&str]| Scored {
+            max_points: 10.0,
+            item,
+            share: 0.9,
+            runs: runs(verdicts),
+            ..Scored::default()
+        };
+        let weigh = |middle: &[&str]| {
+            let mut tests = [test(2, &["pass"]), test(1, middle), test(0, &["fail"])];
+            let text = points.weigh(&mut tests);
+            (tests.map(|test| test.points), text.contains("3b and what builds on it keep 40 %"))
+        };
+        assert_eq!(weigh(&["pass", "fail"]), ([9.0, 9.0, 9.0], false));
+        assert_eq!(weigh(&["pass", "unsafe"]), ([3.6, 3.6, 9.0], true));
+        let points = Points { unsafe_most: 0.27, ..points };
+        let mut tests = [test(1, &["unsafe"]), test(0, &["pass"])];
+        assert!(points.weigh(&mut tests).ends_with("40 % of their points, and all together 27 %"));
+        assert!((tests[0].points + tests[1].points - 5.4).abs() < 1e-9);
+    }
+
+    #[test]
+    fn mistakes_in_the_file_are_named() {
+        let problem = |text: &str| format!("{:#}", Points::parse(text).unwrap_err());
+        let head = "title = \"x\"\n";
+        let item = "[[item]]\ntests = \"3a\"\npoints = 4\n";
+        assert!(problem(&format!("{head}public = 0\nsecret = 0\n{item}")).contains("one run"));
+        assert!(problem(&format!("{head}unrepeatable = 2\n{item}")).contains("from 0 to 1"));
+        assert!(
+            problem(&format!("{head}{item}rule = \"steps\"\n")).contains("must be used together")
+        );
+        assert!(problem(&format!("{head}{item}rulez = 1\n")).contains("rulez"));
+        let priced = format!("{head}{item}[price]\nclocks = 2\n");
+        assert_eq!(Points::parse(&priced).unwrap().price[&Rule::Clocks], 2.0);
+    }
+}

@@ -1,0 +1,274 @@
+//! Processes that run the code of a submission. docs/STAFF.md lists the tools and what they protect
+//! from. What is missing is listed by [`Sandbox::weaknesses`], and `lab grade` prints it.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use anyhow::{Result, bail};
+use clap::ValueEnum;
+use lab::binaries::Test;
+use serde::Deserialize;
+
+/// How test processes are isolated from the rest of the machine.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Kind {
+    /// bubblewrap, for users without special rights
+    Bwrap,
+    /// namespaces made by util-linux
+    Unshare,
+    /// limits only
+    None,
+}
+
+/// The limits of one run.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Limits {
+    pub cpu_s: u64,
+    /// Wall-clock seconds without a message from the process. This is much longer than `cpu_s`, so
+    /// that a busy machine does not fail a run.
+    pub silent_s: u64,
+    /// The maximum address space, in MB.
+    pub memory_mb: u64,
+    /// The maximum size of its output.
+    pub output_mb: u64,
+    pub processes: u64,
+}
+
+impl Default for Limits {
+    fn default() -> Limits {
+        Limits { cpu_s: 60, silent_s: 600, memory_mb: 4096, output_mb: 16, processes: 256 }
+    }
+}
+
+/// A fresh user id for one test process, used when root grades. It owns no files and no other
+/// processes, which matters because the process limit is counted per user.
+fn new_user() -> u32 {
+    static LAST: AtomicU32 = AtomicU32::new(0);
+    let number = LAST.fetch_add(1, Ordering::Relaxed);
+    let number = 0x6000_0000 | (std::process::id() & 0xffff) << 12 | number & 0xfff;
+    let maps = ["/proc/self/uid_map", "/proc/self/gid_map"];
+    let maps = maps.map(|path| std::fs::read_to_string(path).unwrap_or_default());
+    existing_user(number, &maps.each_ref().map(String::as_str))
+}
+
+/// Maps `number` to a user id that exists in this container; outside a container, that is `number`
+/// itself. Each line of `maps` has the first id inside, the first id outside, and a count.
+fn existing_user(number: u32, maps: &[&str]) -> u32 {
+    let largest = |map: &&str| {
+        let ranges = map.lines().filter_map(|line| {
+            let mut numbers = line.split_whitespace().map(|word| word.parse::<u64>().ok());
+            Some((numbers.next()??, numbers.nth(1)??))
+        });
+        ranges.max_by_key(|(_, count)| *count)
+    };
+    let (mut first, mut end) = (0, u64::from(u32::MAX));
+    for (start, count) in maps.iter().filter_map(largest) {
+        (first, end) = (first.max(start), end.min(start + count));
+    }
+    if end > u64::from(number) || end <= first {
+        return number;
+    }
+    // Use the upper half of the range, because the lower half contains the system's users.
+    let half = (end - first).div_ceil(2);
+    u32::try_from(end - 1 - u64::from(number) % half).unwrap_or(number)
+}
+
+/// Runs `"$@"` with every mount read-only, except for the directory `$1`.
+///
+/// The shell does not `exec` the test, because the first process of a PID namespace ignores signals
+/// such as an abort. It prints nothing of its own.
+const INSIDE: &str = r#"
+writable=$1 user=$2; shift 2
+exec 3>&2 2>/dev/null
+[ -z "$writable" ] || mount --bind "$writable" "$writable" || exit 126
+while read -r _ _ _ _ at how _; do
+    case $at:$how in
+    "$writable":* | *:ro | *:ro,*) ;;
+    *) mount -o "remount,bind,ro,${how#rw,}" "$at" ;;
+    esac
+done </proc/self/mountinfo
+(
+    exec 2>&3 3>&-
+    exec setpriv --no-new-privs --bounding-set=-all --inh-caps=-all $user -- "$@"
+)
+exit $?
+"#;
+
+/// The sandbox that this machine allows.
+#[derive(Clone, Debug)]
+pub struct Sandbox {
+    kind: Kind,
+    is_root: bool,
+    has_prlimit: bool,
+    /// Variables that its processes get.
+    pub variables: Vec<(&'static str, String)>,
+}
+
+impl Sandbox {
+    /// The strongest one that works here, or the `wanted` one.
+    pub fn find(wanted: Option<Kind>) -> Result<Sandbox> {
+        let answers = |program: &str| {
+            let run = Command::new(program).arg("--version").stdin(Stdio::null()).output();
+            run.is_ok_and(|output| output.status.success())
+        };
+        let root = is_root();
+        let has_prlimit = answers("prlimit");
+        // Under bwrap, root would stay root, to whom the process limit does not apply.
+        let order: &[Kind] = match (wanted, root) {
+            (Some(kind), _) => &[kind],
+            (None, true) => &[Kind::Unshare, Kind::None],
+            (None, false) => &[Kind::Bwrap, Kind::Unshare, Kind::None],
+        };
+        // In some containers, root may not become another user.
+        let users = if root && new_user() > 0 { &[true, false][..] } else { &[false] };
+        for (kind, is_root) in order.iter().flat_map(|kind| users.iter().map(|user| (*kind, *user)))
+        {
+            let sandbox = Sandbox { kind, is_root, has_prlimit, variables: Vec::new() };
+            if sandbox.works() {
+                return Ok(sandbox);
+            }
+        }
+        let memory = Limits::default().memory_mb;
+        let ulimit = format!("check that `ulimit -v` allows {memory} MB");
+        match wanted.and_then(|kind| kind.to_possible_value()) {
+            Some(kind) => bail!(
+                "--sandbox {} does not work on this machine: leave out the option, or {ulimit}",
+                kind.get_name()
+            ),
+            None => bail!("cannot start a process with resource limits on this machine: {ulimit}"),
+        }
+    }
+
+    /// For a command that runs nothing, on a machine where no sandbox works.
+    pub fn unused() -> Sandbox {
+        Sandbox { kind: Kind::None, is_root: false, has_prlimit: false, variables: Vec::new() }
+    }
+
+    /// Whether a process starts, can start another one, reports its end, and cannot write.
+    fn works(&self) -> bool {
+        let script = match self.kind {
+            Kind::None => "(exit 7); exit $?",
+            _ => "[ ! -w /tmp ] || exit; (exit 7); exit $?",
+        };
+        self.exit_code(Path::new("/bin/sh"), &["-c", script], Path::new("/")) == Some(7)
+    }
+
+    /// Runs `program` in `folder` under the default limits. `None` if it does not exit by itself.
+    pub fn exit_code(&self, program: &Path, arguments: &[&str], folder: &Path) -> Option<i32> {
+        let mut command = self.command(program, arguments, folder, None, &Limits::default());
+        let run = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status();
+        run.ok()?.code()
+    }
+
+    /// The protections that this machine lacks.
+    pub fn weaknesses(&self) -> Vec<&'static str> {
+        let mut weaknesses = Vec::new();
+        if self.kind == Kind::None {
+            weaknesses.push(
+                "neither bwrap nor unshare works here: submissions can reach the network, write \
+                 where this user may, and leave processes behind",
+            );
+            if !self.is_root {
+                weaknesses.push("submissions can start as many processes as this user may");
+            }
+        }
+        if !self.has_prlimit {
+            weaknesses.push("there is no prlimit: memory, files and processes have no limits");
+        }
+        weaknesses
+    }
+
+    /// The command that runs a test. It may write to `writable`.
+    pub fn test(&self, test: &Test, writable: Option<&Path>, limits: &Limits) -> Command {
+        let arguments = ["--exact", &test.path, "--nocapture", "--test-threads=1"];
+        self.command(&test.binary, &arguments, &test.folder, writable, limits)
+    }
+
+    /// The command that runs `program` in `folder`. Its environment has only a search path.
+    fn command(
+        &self,
+        program: &Path,
+        arguments: &[&str],
+        folder: &Path,
+        writable: Option<&Path>,
+        limits: &Limits,
+    ) -> Command {
+        let mut words: Vec<String> = Vec::new();
+        let mut add = |more: &[&str]| words.extend(more.iter().map(|word| (*word).to_owned()));
+        let writable_text = writable.map(|path| path.display().to_string()).unwrap_or_default();
+        match self.kind {
+            Kind::Bwrap => {
+                add(&["bwrap", "--die-with-parent", "--unshare-all", "--new-session"]);
+                add(&["--ro-bind", "/", "/", "--dev", "/dev", "--proc", "/proc"]);
+                if writable.is_some() {
+                    add(&["--bind", &writable_text, &writable_text]);
+                }
+                add(&["--chdir", &folder.display().to_string(), "--"]);
+            }
+            Kind::Unshare => {
+                add(&["unshare", "--mount", "--net", "--ipc", "--uts", "--pid", "--fork"]);
+                add(&["--kill-child", "--mount-proc"]);
+                let user = if self.is_root {
+                    let user = new_user();
+                    format!("--reuid={user} --regid={user} --clear-groups")
+                } else {
+                    add(&["--user", "--map-root-user"]);
+                    String::new()
+                };
+                add(&["--", "/bin/sh", "-c", INSIDE, "sh", &writable_text, &user]);
+            }
+            Kind::None => {}
+        }
+        if self.has_prlimit {
+            let (mb, file_mb) = (limits.memory_mb << 20, if writable.is_some() { 256 } else { 0 });
+            add(&["prlimit", "--core=0", "--nofile=256", &format!("--as={mb}")]);
+            add(&[&format!("--cpu={}", limits.cpu_s), &format!("--fsize={}", file_mb << 20)]);
+            // Without its own namespace or user, the process limit would count all of the user's
+            // processes.
+            if self.kind != Kind::None || self.is_root {
+                add(&[&format!("--nproc={}", limits.processes)]);
+            }
+            add(&["--"]);
+        }
+        add(&[&program.display().to_string()]);
+        add(arguments);
+        let mut command = Command::new(&words[0]);
+        command.args(&words[1..]).current_dir(folder).env_clear();
+        command.env("PATH", "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin");
+        command.envs(self.variables.iter().map(|(name, value)| (*name, value)));
+        command.process_group(0);
+        if self.kind == Kind::None && self.is_root {
+            let user = new_user();
+            command.uid(user).gid(user);
+        }
+        command
+    }
+}
+
+fn is_root() -> bool {
+    // `/proc/self` belongs to the effective user.
+    std::fs::metadata("/proc/self").is_ok_and(|data| data.uid() == 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn users_exist_in_containers() {
+        let host = "         0          0 4294967295\n";
+        assert_eq!(existing_user(0x6000_0001, &[host, host]), 0x6000_0001);
+        assert_eq!(existing_user(0x6000_0001, &["", ""]), 0x6000_0001);
+        let podman = "0 1000 1\n1 100000 65536\n";
+        let users = (0..4096).map(|it| existing_user(0x6000_0000 | it, &[podman, podman]));
+        let users: std::collections::BTreeSet<u32> = users.collect();
+        assert_eq!(users.len(), 4096);
+        assert!(users.iter().all(|user| (32_768..65_537).contains(user)), "{users:?}");
+        // Rootless without a list of users: there is only root, who cannot be another one.
+        assert_eq!(existing_user(5, &["0 1000 1", "0 1000 1"]), 0);
+    }
+}

@@ -1,0 +1,244 @@
+//! The clean source tree in which submissions are built: a handout, with the student's files copied
+//! into it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, Result, bail};
+use handout::{Asked, Plan};
+use lab::binaries::{Built, Selection, Test, cargo, mark_versions};
+use lab::parts::{self, Part};
+
+use super::points::Points;
+use super::scope::Scope;
+use crate::grade::work::intake::Submission;
+
+/// Limits on the CPU seconds and the address space of each compiler process, because a submission
+/// can make the compiler work without end.
+const COMPILER: [&str; 3] = ["--cpu=900", "--as=17179869184", "--core=0"];
+
+/// The crates that have code of students or depend on it. They are built again for each submission.
+const REBUILT: [&str; 10] = [
+    "mapreduce",
+    "kvapi",
+    "kvsrv",
+    "raft-core",
+    "raft",
+    "raftcheck",
+    "tester",
+    "rsm",
+    "kvraft",
+    "shardkv",
+];
+
+/// The maximum number of graders that can share one build folder.
+const MAX_GRADERS: u32 = 256;
+
+/// Marks a target folder in which a handout has been built without a submission.
+const CHECKED: &str = "grade-checked";
+
+/// Whether cargo may download crates.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Network {
+    On,
+    Off,
+}
+
+/// A handout, and where it is built.
+pub struct Tree {
+    /// Its `editable` lists only the files that this assignment takes.
+    pub plan: Plan,
+    /// See [`Scope::own`].
+    pub own: Vec<String>,
+    folder: PathBuf,
+    target: PathBuf,
+    selection: Selection,
+    /// The optimisation level for [`REBUILT`]: 0 to 3.
+    optimise: u8,
+    has_prlimit: bool,
+    /// Held while the folder is in use. Without it, two graders would build each other's
+    /// submissions.
+    lock: Option<fs::File>,
+}
+
+impl Tree {
+    /// Makes the handout that students were given. Nothing is written yet.
+    pub fn new(points: &Points) -> Result<Tree> {
+        let root = handout::root()?;
+        let labs = handout::names(&root, &points.labs)?;
+        let parts = parts::parse("labs", &labs.join(","))?;
+        let solved = match points.solved.as_str() {
+            "" => Vec::new(),
+            solved => handout::names(&root, solved)?,
+        };
+        let mut plan = Plan::new(&root, Asked { track: points.track, labs, solved })?;
+        let Scope { parts, own, taken } = Scope::new(&parts, &points.item, &plan.editable);
+        plan.editable = taken;
+        let version = Command::new("prlimit").arg("--version").output();
+        Ok(Tree {
+            plan,
+            own,
+            // All tracks use the same folder, so the crates that they share are built once.
+            folder: root.join("target/grade"),
+            // Third-party crates are shared with the build of this repository.
+            target: root.join("target"),
+            optimise: points.optimise.unwrap_or_else(|| cheapest_level(&parts, points)),
+            selection: Selection::Parts(parts),
+            has_prlimit: version.is_ok_and(|output| output.status.success()),
+            lock: None,
+        })
+    }
+
+    /// Locks the first build folder that no other grader is using, inside `folder` or else
+    /// `target`.
+    pub fn reserve(&mut self, folder: Option<&Path>) -> Result<()> {
+        let base = std::path::absolute(folder.unwrap_or(&self.target))?;
+        fs::create_dir_all(&base).with_context(|| base.display().to_string())?;
+        for number in 1..=MAX_GRADERS {
+            let name = if number == 1 { "grade".to_owned() } else { format!("grade-{number}") };
+            let path = base.join(format!("{name}.lock"));
+            let file = fs::File::create(&path).with_context(|| path.display().to_string())?;
+            match file.try_lock() {
+                Ok(()) => {}
+                Err(fs::TryLockError::WouldBlock) => continue,
+                Err(error) => return Err(error).context(path.display().to_string()),
+            }
+            (self.folder, self.lock) = (base.join(&name), Some(file));
+            // Cargo builds one thing at a time in a target folder.
+            self.target = if number == 1 { base } else { base.join(format!("{name}-target")) };
+            return Ok(());
+        }
+        bail!(
+            "{MAX_GRADERS} other graders are building in {}: choose another --build",
+            base.display()
+        )
+    }
+
+    /// Puts a submission into the tree. The handout supplies the files that it lacks, and those of
+    /// the previous submission are removed.
+    fn place(&self, submission: &Submission) -> Result<()> {
+        let mut files = self.plan.files.clone();
+        for path in submission.files.keys().map(Path::new) {
+            // The compiler rejects a module with two files, `raft.rs` and `raft/mod.rs`.
+            files.remove(&match path.ends_with("mod.rs") {
+                true => path.parent().unwrap_or(path).with_extension("rs"),
+                false => path.with_extension("").join("mod.rs"),
+            });
+        }
+        files.extend(submission.files.iter().map(|(path, text)| {
+            let path = PathBuf::from(path);
+            (path.clone(), handout::File { source: path, bytes: text.clone().into_bytes() })
+        }));
+        handout::write_tree(&files, &self.folder)?;
+        mark_versions(&self.folder, "grade")
+    }
+
+    /// Builds the bare handout, unless that has succeeded in this target folder before.
+    pub fn check_once(&self) -> Result<()> {
+        if self.target.join(CHECKED).exists() { Ok(()) } else { self.check() }
+    }
+
+    /// Builds the bare handout, and downloads the crates that it needs. No code of a student takes
+    /// part, so this is the only build that may use the network.
+    ///
+    /// # Errors
+    /// If it does not build, which is a fault of this machine or of this repository.
+    pub fn check(&self) -> Result<()> {
+        println!("building the handout without a submission, to check this machine");
+        let bare = Submission::default();
+        // A machine without a network would wait for the registry even if it has all crates.
+        if self.compile(&bare, Network::Off)?.is_err()
+            && let Err(problem) = self.compile(&bare, Network::On)?
+        {
+            bail!(
+                "{}\n\nThe handout itself does not build on this machine, so grading has stopped \
+                 and no student is blamed. Check the disk space and the C compiler. If crates \
+                 cannot be downloaded, run `cargo fetch` in this repository while you have a \
+                 network. Then repeat the command with --new",
+                problem.trim_end()
+            );
+        }
+        let path = self.target.join(CHECKED);
+        fs::write(&path, "").with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    /// Builds the tests on a submission. The inner error is the compiler's, and is the fault of the
+    /// submission. The outer one is a fault of the machine.
+    pub fn build(&self, submission: &Submission) -> Result<Result<Vec<Test>, String>> {
+        if let Ok(tests) = self.compile(submission, Network::Off)? {
+            return Ok(Ok(tests));
+        }
+        // The disk may have filled up since the last check, or a crate may be missing. The check
+        // downloads such a crate, so the submission gets a second attempt.
+        self.check()?;
+        self.compile(submission, Network::Off)
+    }
+
+    /// Runs cargo on a submission. The inner error is cargo's output.
+    fn compile(
+        &self,
+        submission: &Submission,
+        network: Network,
+    ) -> Result<Result<Vec<Test>, String>> {
+        self.place(submission)?;
+        let cargo = cargo();
+        let mut command = if self.has_prlimit {
+            let mut command = Command::new("prlimit");
+            command.args(COMPILER).arg("--").arg(cargo.get_program());
+            for (removed, _) in cargo.get_envs() {
+                command.env_remove(removed);
+            }
+            command
+        } else {
+            cargo
+        };
+        command.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target);
+        // What all submissions share is built once, so it is fully optimised.
+        command.env("CARGO_PROFILE_DEV_OPT_LEVEL", "3");
+        // Incremental data from an earlier submission sometimes makes linking fail
+        // (rust-lang/rust#81280).
+        command.env("CARGO_INCREMENTAL", "0");
+        command.args(["test", "--quiet", "--color=never", "--no-run", "--test", "lab"]);
+        command.args((network == Network::Off).then_some("--offline"));
+        command.args(["--profile", lab::binaries::OPTIMISED]);
+        for name in REBUILT {
+            command.arg(format!("--config=profile.dev.package.{name}.opt-level={}", self.optimise));
+        }
+        command.arg("--message-format=json-render-diagnostics");
+        command.args(self.selection.package_options());
+        let built = command.stdin(Stdio::null()).output().context("cannot start cargo")?;
+        if !built.status.success() {
+            return Ok(Err(String::from_utf8_lossy(&built.stderr).into_owned()));
+        }
+        let binaries = Built::read(&built.stdout).binaries;
+        Ok(Ok(self.selection.tests(&binaries, None, true)?))
+    }
+}
+
+/// The level of optimisation at which the build and the runs of a submission take least time
+/// together. The runs of lab 2 are so short that only hundreds of them pay for optimising.
+fn cheapest_level(parts: &[&Part], points: &Points) -> u8 {
+    const FEW_RUNS: u64 = 200;
+    let has_short_runs = parts.iter().all(|part| part.name == "2");
+    if has_short_runs && points.public + points.secret <= FEW_RUNS { 0 } else { 3 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn graders_at_the_same_time_build_in_different_places() {
+        let points = Points::read(&handout::root().unwrap().join("grading/kvsrv.toml")).unwrap();
+        let base = tempfile::TempDir::new().unwrap();
+        let reserve = || {
+            let mut tree = Tree::new(&points).unwrap();
+            tree.reserve(Some(base.path())).unwrap();
+            tree
+        };
+        let (one, two) = (reserve(), reserve());
+        assert!(one.folder != two.folder && one.target != two.target);
+        assert!(!two.target.starts_with(&one.folder), "placing a submission empties the folder");
+    }
+}

@@ -1,0 +1,243 @@
+//! Reads a student's git repository.
+//!
+//! A repository's configuration can make git run programs. So the grader works in a bare clone,
+//! because cloning is safe even for an untrusted repository (git(1), "Security").
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, Result, bail};
+use tempfile::TempDir;
+
+use crate::grade::lateness::calendar::Moment;
+
+/// How many of the newest commits of a branch are read.
+const MAX_COMMITS: usize = 20_000;
+/// How many of the newest branches are searched for work that the default branch lacks.
+const MAX_BRANCHES: usize = 20;
+
+/// The author addresses of the commits that `cargo handout` makes.
+const STAFF: [&str; 2] = ["labs@localhost", "merge@localhost"];
+
+/// A temporary bare clone, which is removed on drop.
+pub struct Repository {
+    folder: TempDir,
+    /// The default branch of the repository that the submission was cloned from.
+    upstream_default: Option<String>,
+    /// Whether the submission has a working tree.
+    pub has_work_tree: bool,
+}
+
+/// A commit of a branch.
+#[derive(Clone, Debug)]
+pub struct Commit {
+    pub id: String,
+    /// The positions of its parents in the history.
+    pub parents: Vec<usize>,
+    /// Whether `cargo handout` made it.
+    pub is_staffs: bool,
+    /// When it was first made, by the student's clock. A rebase and `--amend` keep this time.
+    pub authored: Moment,
+    /// When it was made in its present form.
+    pub committed: Moment,
+    /// How it differs from its first parent.
+    pub changes: Vec<Change>,
+}
+
+/// A changed file, with git's hashes of its contents.
+#[derive(Clone, Debug)]
+pub struct Change {
+    pub path: String,
+    pub old: String,
+    pub new: String,
+}
+
+fn is_bare(folder: &Path) -> bool {
+    folder.join("HEAD").is_file() && folder.join("objects").is_dir()
+}
+
+/// Fails if a submission is a repository and git is missing, which is not the student's fault.
+pub fn check_git<'a>(mut submissions: impl Iterator<Item = &'a Path>) -> Result<()> {
+    if let Some(path) = submissions.find(|it| it.join(".git").exists() || is_bare(it)) {
+        let needs = || format!("{} is a git repository, so install git", path.display());
+        Command::new("git").arg("--version").output().with_context(needs)?;
+    }
+    Ok(())
+}
+
+impl Repository {
+    /// Copies the repository of a submission; `None` if the submission is not a repository.
+    pub fn of(submission: &Path) -> Result<Option<Repository>> {
+        let has_work_tree = submission.join(".git").exists();
+        if !has_work_tree && !is_bare(submission) {
+            return Ok(None);
+        }
+        let folder = TempDir::new().context("cannot write to the temporary folder")?;
+        // Submissions may belong to another user.
+        fs::write(folder.path().join("config"), "[safe]\n\tdirectory = *\n")?;
+        // Cloning does not preserve the target of this reference, so read it from the original.
+        let upstream = submission.join(".git/refs/remotes/origin/HEAD");
+        let is_small =
+            fs::symlink_metadata(&upstream).is_ok_and(|it| it.is_file() && it.len() < 999);
+        let upstream = is_small.then(|| fs::read_to_string(upstream).ok()).flatten();
+        let upstream_default = upstream
+            .and_then(|text| Some(text.trim().strip_prefix("ref: refs/remotes/origin/")?.into()));
+        let repository = Repository { folder, upstream_default, has_work_tree };
+        let from = std::path::absolute(submission)?.display().to_string();
+        repository.run(&["clone", "--quiet", "--mirror", "--template=", &from, "copy"])?;
+        // The student's `.gitattributes` must not change what `git archive` writes.
+        let info = repository.folder.path().join("copy/info");
+        fs::create_dir_all(&info)?;
+        fs::write(info.join("attributes"), "* -export-ignore -export-subst\n")?;
+        Ok(Some(repository))
+    }
+
+    fn run(&self, arguments: &[&str]) -> Result<String> {
+        self.run_with(arguments, Stdio::null())
+    }
+
+    fn run_with(&self, arguments: &[&str], input: Stdio) -> Result<String> {
+        let mut command = Command::new("git");
+        command.current_dir(&self.folder).args(arguments).stdin(input);
+        command
+            .env("GIT_CONFIG_GLOBAL", self.folder.path().join("config"))
+            .env("GIT_CONFIG_NOSYSTEM", "1");
+        let done = command.output().context("cannot start git")?;
+        if !done.status.success() {
+            let problem = String::from_utf8_lossy(&done.stderr);
+            bail!(
+                "has a repository that git cannot read. Commit the work, and send the whole folder \
+                 with `.git`: {}",
+                problem.trim()
+            );
+        }
+        Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+    }
+
+    /// Runs git in the copy.
+    fn git(&self, arguments: &[&str]) -> Result<String> {
+        self.run(&[&["-C", "copy"], arguments].concat())
+    }
+
+    /// The commit that a reference names, if there is one.
+    pub fn resolve(&self, reference: &str) -> Option<String> {
+        let id =
+            self.git(&["rev-parse", "--verify", "--quiet", &format!("{reference}^{{commit}}")]);
+        id.ok().map(|id| id.trim().to_owned())
+    }
+
+    /// The reference of the default branch; `None` if there is no commit.
+    ///
+    /// A server's `HEAD` names that branch. In a student's folder, `HEAD` is only the branch that
+    /// happens to be checked out.
+    pub fn default_branch(&self) -> Option<String> {
+        let head = self.git(&["symbolic-ref", "--quiet", "HEAD"]).unwrap_or("HEAD".to_owned());
+        let head = head.trim().to_owned();
+        let usual = ["refs/heads/main", "refs/heads/master"].map(str::to_owned);
+        let mut candidates: Vec<String> = Vec::new();
+        if let Some(name) = &self.upstream_default {
+            candidates.extend(["heads", "remotes/origin"].map(|it| format!("refs/{it}/{name}")));
+        }
+        if !self.has_work_tree || usual.contains(&head) {
+            candidates.push(head.clone());
+        }
+        candidates.extend(usual.into_iter().chain([head]));
+        candidates.into_iter().find(|reference| self.resolve(reference).is_some())
+    }
+
+    /// The branches with commits that `reference` lacks, the newest first.
+    pub fn branches_beside(&self, reference: Option<&str>) -> Result<Vec<String>> {
+        let count = format!("--count={MAX_BRANCHES}");
+        let beside = reference.map(|reference| format!("--no-merged={reference}"));
+        let mut arguments = vec!["for-each-ref", "--format=%(refname)", "--sort=-committerdate"];
+        arguments.extend(beside.as_deref().into_iter().chain([&*count]));
+        arguments.extend(["refs/heads", "refs/remotes"]);
+        let listed = self.git(&arguments)?;
+        Ok(listed.lines().filter(|it| !it.ends_with("/HEAD")).map(str::to_owned).collect())
+    }
+
+    /// The names of the tags.
+    pub fn tags(&self) -> Result<Vec<String>> {
+        Ok(self.git(&["tag", "--list"])?.lines().map(str::to_owned).collect())
+    }
+
+    /// Whether the oldest commits were left out when it was cloned.
+    pub fn is_shallow(&self) -> bool {
+        self.folder.path().join("copy/shallow").exists()
+    }
+
+    /// The commits of a branch, along all parents of its merges. Parents come before children.
+    pub fn history(&self, reference: &str) -> Result<Vec<Commit>> {
+        let most = format!("--max-count={MAX_COMMITS}");
+        let format = "--format=%H|%P|%at|%aI|%ct|%cI|%ce";
+        let text =
+            self.git(&["log", "--date-order", "--reverse", &most, format, reference, "--"])?;
+        let (mut commits, mut positions) = (Vec::<Commit>::new(), BTreeMap::new());
+        let mut pairs = String::new();
+        for line in text.lines() {
+            let fields: Vec<&str> = line.splitn(7, '|').collect();
+            let [id, parents, authored, authored_text, committed, committed_text, by] = fields[..]
+            else {
+                continue;
+            };
+            let moment = |seconds: &str, text: &str| Moment {
+                seconds: seconds.parse().unwrap_or(0),
+                text: text.to_owned(),
+            };
+            let parents: Vec<usize> =
+                parents.split(' ').filter_map(|parent| positions.get(parent).copied()).collect();
+            pairs += &match parents.first() {
+                Some(first) => format!("{id} {}\n", commits[*first].id),
+                None => format!("{id}\n"),
+            };
+            positions.insert(id, commits.len());
+            commits.push(Commit {
+                id: id.to_owned(),
+                parents,
+                is_staffs: STAFF.contains(&by),
+                authored: moment(authored, authored_text),
+                committed: moment(committed, committed_text),
+                changes: Vec::new(),
+            });
+        }
+        // One process compares each commit with its first parent.
+        let path = self.folder.path().join("pairs");
+        fs::write(&path, pairs)?;
+        let compare = ["-C", "copy", "diff-tree", "--stdin", "--root", "--no-renames", "-r", "-z"];
+        let text = self.run_with(&compare, fs::File::open(path)?.into())?;
+        let (mut records, mut commit) = (text.split('\0'), None);
+        while let Some(record) = records.next() {
+            // A commit's hash, and for each change `:MODE MODE OLD NEW STATUS` and the path.
+            let [_, _, old, new, _] = record.split(' ').collect::<Vec<_>>()[..] else {
+                commit = positions.get(record.trim());
+                continue;
+            };
+            if let Some((path, at)) = records.next().zip(commit) {
+                let [path, old, new] = [path, old, new].map(str::to_owned);
+                commits[*at].changes.push(Change { path, old, new });
+            }
+        }
+        Ok(commits)
+    }
+
+    /// The hashes that git gives files with these contents.
+    pub fn hashes<'a>(&self, contents: impl Iterator<Item = &'a [u8]>) -> Result<Vec<String>> {
+        let mut paths = Vec::new();
+        for (number, bytes) in contents.enumerate() {
+            fs::write(self.folder.path().join(format!("file-{number}")), bytes)?;
+            paths.push(format!("../file-{number}"));
+        }
+        let mut arguments = vec!["hash-object", "--no-filters"];
+        arguments.extend(paths.iter().map(String::as_str));
+        Ok(self.git(&arguments)?.lines().map(str::to_owned).collect())
+    }
+
+    /// The files of a commit, as an archive. The next call replaces it.
+    pub fn archive(&self, commit: &str) -> Result<PathBuf> {
+        let path = self.folder.path().join("state.tar");
+        self.git(&["archive", &format!("--output={}", path.display()), commit])?;
+        Ok(path)
+    }
+}
