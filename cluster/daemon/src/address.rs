@@ -42,7 +42,7 @@ impl OwnAddress {
     pub(crate) fn new(config: &Config) -> OwnAddress {
         let own = config.members.get(&config.id).map(|own| for_servers(own).to_owned());
         let listens_there = |own: &String| resolve(own, "").is_ok_and(|at| at == config.listen);
-        // Without TLS, listening at such an address has already required --insecure.
+        // Without TLS, the server could listen at a non-loopback address only with --insecure.
         let is_outside = config.listen.iter().any(|address| !address.ip().is_loopback());
         let is_open = config.tls.is_some() || is_outside;
         OwnAddress { id: config.id, present: own.filter(listens_there), is_open }

@@ -32,7 +32,7 @@ pub enum Advice {
     Choose(History, History),
 }
 
-/// The data of one server, for an operator who must choose.
+/// Identifies one of the two histories between which an operator must choose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct History {
@@ -76,8 +76,8 @@ pub(crate) fn list(ids: &[u32]) -> String {
 const RESTORE: &str = "stop all servers, and restore the data directory of a surviving one on all \
                        of them (the command `restore`)";
 
-/// Accompanies [`Advice::Start`] if the cluster is known to have had data. A first start also waits
-/// for missing servers, and must not suggest a restore.
+/// Added to [`Advice::Start`] if the cluster is known to have had data. It is separate because a
+/// new cluster also waits for missing servers, and must not suggest a restore.
 pub(crate) const IF_LOST: &str = "If most servers have lost their data for good, stop all servers, \
                                   and restore the data directory of a surviving one on all of them";
 

@@ -44,7 +44,8 @@ pub struct App<'a, S: Kind> {
     extend: Extend<'a, S>,
     after_restore: Option<fn(&mut S::Service)>,
     version: &'static str,
-    /// Whether `serve` refuses to bootstrap a cluster with a flawed machine, or only warns.
+    /// Whether `serve` refuses to bootstrap a cluster with a machine that fails its checks.
+    /// Otherwise it only warns.
     refuses_flaws: bool,
 }
 
@@ -52,6 +53,8 @@ type Extend<'a, S> = Box<dyn FnOnce(&S) -> Vec<labrpc::Service> + 'a>;
 
 impl<M: Service> App<'_, exactly_once::Server<M>> {
     /// A service that only executes requests. If the machine implements [`Timed`], use
+    /// [`App::timed`] instead. Time would never advance for it here, so `serve` refuses to
+    /// bootstrap a cluster.
     /// [`App::timed`]: it would never see time pass here, so `serve` bootstraps no cluster.
     pub fn plain(machine: M) -> Self {
         App::new(machine, exactly_once::Server::services, None)
@@ -180,7 +183,7 @@ impl<S: Kind> Program for Hosted<'_, S> {
         let bootstraps =
             founding != Founding::Never && config.data.as_deref().is_none_or(identity::is_empty);
         let refuses = bootstraps && self.0.refuses_flaws;
-        // Otherwise rsm logs a flawed type when it starts.
+        // If the server does not refuse, rsm logs any flawed type when it starts.
         if refuses {
             exactly_once::check_types(&self.0.machine).map_err(identity::cannot_start)?;
         }

@@ -1,6 +1,6 @@
 //! Creates the certificates of a cluster.
 //!
-//! A cluster with its own authority needs the same files, except for `ca.key`.
+//! If you use your own certificate authority, provide the same files, except for `ca.key`.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -21,7 +21,7 @@ use crate::members::{Members, for_clients, for_servers};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// How many days longer an authority is valid than the certificates that are created with it.
+/// The number of days by which the authority outlives the certificates that are created with it.
 const AUTHORITY_DAYS: u32 = 9 * 365;
 
 /// The path of the authority's certificate in a directory.

@@ -22,7 +22,7 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause before the servers are asked again.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A change that a user wants.
+/// A membership change that a user has requested.
 #[derive(Clone, Debug)]
 pub enum Wish {
     /// Adds a new server as a learner. Without an id, it gets the next one.
@@ -213,7 +213,8 @@ impl Cluster {
         while labrt::now() < until {
             let (peers, leader) = self.survey();
             if !peers.is_empty() {
-                // The last attempt may be in the log, but not committed. Repeating it confirms it.
+                // The last attempt may be in the log without being committed, so repeat it to
+                // confirm it.
                 let change = match last.take().filter(|_| wish.is_true(&peers)) {
                     Some(last) => last,
                     None => wish.change(&peers)?,

@@ -167,7 +167,8 @@ impl Servers {
     }
 }
 
-/// A clerk has a fixed list of ends. Each leads to the member at its position, if there is one.
+/// A clerk has a fixed list of client ends, so each one is a slot that forwards calls to whichever
+/// member is currently at its position, if any.
 struct Slot {
     servers: Arc<Servers>,
     index: usize,

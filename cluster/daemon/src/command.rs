@@ -73,7 +73,7 @@ struct Call {
     wait: bool,
     #[command(flatten)]
     servers: Servers,
-    /// How long to look for a server that answers, in seconds
+    /// How long to search for a server that answers, in seconds
     #[arg(long, default_value_t = 10)]
     seconds: u64,
 }

@@ -83,7 +83,7 @@ pub struct ServerOptions {
     /// [default: 4096, or fewer if the limit for open files or for threads is too low]
     #[arg(long, value_name = "NUMBER")]
     pub max_clients: Option<usize>,
-    /// Only accepted here. The log starts earlier, with [`logs::Form::chosen`].
+    /// Accepted here but not used: logging starts earlier, with [`logs::Form::chosen`].
     #[arg(skip)]
     #[serde(rename = "log")]
     pub(crate) log_in_file: Option<logs::Form>,

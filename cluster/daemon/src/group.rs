@@ -32,7 +32,7 @@ const MOVE_TIMEOUT: Duration = Duration::from_millis(500);
 /// stopped forwarding requests, and has received the answers to those that it did forward.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// After this time without a leader, the log says why, and what to do.
+/// After this time without a leader, the server logs the likely reason and what to do.
 const LEADERLESS: Duration = Duration::from_secs(10);
 
 /// The members of a cluster, as a server knows them.
@@ -65,7 +65,7 @@ impl fmt::Debug for Group {
 }
 
 impl Group {
-    /// `first`: the number of members at the beginning of the log.
+    /// `first` is the number of members at the beginning of the log.
     pub(crate) fn new(
         config: &Config,
         endpoint: wire::Endpoint,
@@ -112,7 +112,8 @@ impl Group {
     /// Connects to the members in `list`, and returns them with their current addresses.
     fn connect(&self, list: &[Member]) -> Arc<Vec<Peer>> {
         let mut peers = Peer::all(list);
-        // The first members do not come from the log, so their addresses are current.
+        // The initial members come from the options, not from the log, so their addresses are
+        // current.
         if let Some(identity) = self.identity.as_ref().filter(|_| list != self.first) {
             identity.stored.lock().locate(&mut peers);
         }
@@ -264,7 +265,7 @@ impl Group {
                 peers.iter().filter(|peer| peer.is_member()).map(ToString::to_string).collect();
             log::info!(target: "server", "the members are {}", members.join(","));
         }
-        // They will reconnect, and learn from the handshake that they were removed.
+        // The removed servers will reconnect, and learn of their removal from the handshake.
         let endpoint = self.endpoint.clone();
         labrt::later(FAREWELL, move || {
             let former = peers.iter().filter(|peer| !peer.is_member());

@@ -121,7 +121,7 @@ pub trait Running: Send + Sync + 'static {
     /// enough space, by Raft's number, each with a rank; the highest one becomes the leader.
     fn successors(&self) -> BTreeMap<u32, u64>;
 
-    /// Answers `/readyz`: finds out how far the leader is, and calls [`Group::await_ready`].
+    /// Answers `/readyz`: asks how far the leader has got, and calls [`Group::await_ready`].
     fn check_ready(&self, then: Readiness);
 
     /// The page `/metrics`, which should begin with [`Group::metrics`].

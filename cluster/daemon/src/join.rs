@@ -51,7 +51,7 @@ pub fn find_members(
     find_cluster(settings, service, join).map(drop)
 }
 
-/// What else the search for the members has revealed.
+/// What the search has revealed, apart from the members.
 #[derive(Default)]
 pub(crate) struct Found {
     /// The data directory is empty, and a server that belongs to a cluster has answered.
@@ -178,7 +178,8 @@ impl Search<'_> {
         }
     }
 
-    /// The servers at `--join`, or else the `known` ones. The inner error is why none was found.
+    /// The servers at `--join`, or else the `known` ones. The inner error explains why there are
+    /// none.
     fn servers_to_ask(&self, known: Option<&Addresses>) -> anyhow::Result<Attempt> {
         Ok(match self.join {
             Some(join) => join().map_err(|problem| format!(" ({problem:#})")),
@@ -268,7 +269,7 @@ impl Search<'_> {
             }
             None => report.has_changed,
         };
-        // Only a cluster without an id can have servers that do not know `has_changed`.
+        // Older builds never set `has_changed`, but they occur only in a cluster without an id.
         let is_from_log = |report: &Report| report.has_changed || cluster_id.is_none();
         let report = self.ask(&known, Some(cluster_id))?.filter(is_newer).filter(is_from_log);
         let mut newer = report.map_or_else(Vec::new, |report| report.committed);

@@ -14,7 +14,7 @@ use serde_json::json;
 
 pub(crate) use queue::{flush, write};
 
-/// The form of the log.
+/// The format of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Form {

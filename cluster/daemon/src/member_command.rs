@@ -17,7 +17,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// Shows a line to the user of a command.
 pub type Tell<'a> = &'a dyn Fn(&str);
 
-/// What the command `member` shall do.
+/// The subcommands of `member`.
 #[derive(Subcommand)]
 pub enum Command {
     /// Prints the members
@@ -33,7 +33,7 @@ pub enum Command {
     Remove { id: u32 },
     /// Changes the address of a server
     Move {
-        /// 3=host:port
+        /// The server's id and its new address: 3=host:port
         server: String,
     },
     /// Adds a new server in place of another one, which may be dead. Repeat this if it was
@@ -175,7 +175,7 @@ fn replace(
         wait_for(id, &peers, &cluster, tell)?;
     }
     if former.is_member() {
-        // Another command may have replaced it.
+        // A concurrent command may already have replaced the old server.
         change(&cluster, &Wish::Remove(old), tell)
             .with_context(|| format!("server {id} is still a learner: promote or remove it"))?;
     }

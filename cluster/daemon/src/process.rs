@@ -46,7 +46,7 @@ pub struct Process {
 
 impl Process {
     /// The process of this program. Once its server has started, SIGINT and SIGTERM stop it, and a
-    /// panic ends the process.
+    /// panic makes the process exit.
     pub fn this() -> Process {
         Process { is_real: true, ..Process::default() }
     }
@@ -105,7 +105,8 @@ impl Process {
     /// log or reach its peers.
     pub(crate) fn client_limit(&self, wanted: Option<usize>) -> anyhow::Result<usize> {
         let possible = if self.is_real { open_files() / FILES_PER_CLIENT } else { usize::MAX };
-        // Earlier releases accepted this many under any limit.
+        // Always allow the default number, which earlier releases accepted whatever the file limit
+        // was.
         let possible = possible.max(wire::Limits::default().clients);
         let clients = wanted.unwrap_or(CLIENTS.min(possible));
         ensure!(clients > 0, "--max-clients 0 would refuse every client");
@@ -169,8 +170,9 @@ impl fmt::Debug for Process {
 }
 
 /// Prepares this process for running a server: makes new files private to its user, raises the
-/// limit for open files as far as the system allows, and has freed memory returned to the system.
-/// Returns the number of files. Call it first in `main`, because it may execute the program again.
+/// limit for open files as far as the system allows, and makes the allocator return freed memory to
+/// the system. Returns the limit for open files. Call it first in `main`, because it may execute
+/// the program again.
 pub fn prepare_process() -> usize {
     return_freed_memory();
     keep_ignoring_hangups();
@@ -216,7 +218,8 @@ pub fn open_files() -> usize {
 pub fn end_at_panics() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        // The report blocks if nobody reads standard error.
+        // Printing the panic blocks if nobody reads standard error, so exit from another thread
+        // too.
         let _ = std::thread::Builder::new().spawn(|| {
             labrt::sleep(OUTPUT_TIMEOUT);
             std::process::exit(1);

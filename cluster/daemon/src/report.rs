@@ -29,7 +29,7 @@ pub(crate) struct Report {
     pub(crate) committed_at: u64,
     /// The latest members, including a change that may not be committed yet.
     pub(crate) latest: Vec<Peer>,
-    /// The term in which this server leads.
+    /// The term in which this server leads, or `None` if it is not the leader.
     pub(crate) leads: Option<u64>,
     /// Its commit index.
     pub(crate) commit: u64,
@@ -37,9 +37,9 @@ pub(crate) struct Report {
     pub(crate) has_room: bool,
     /// The opposite of `has_room`, except that both are false for an earlier release.
     pub(crate) is_full: bool,
-    /// It is new, or is still recovering from the leader.
+    /// The server is new, or is still recovering from the leader.
     pub(crate) lacks_data: bool,
-    /// The ids of the members to which it has a connection. Earlier releases name none.
+    /// The ids of the members to which it has a connection. Empty from earlier releases.
     pub(crate) connected: Vec<u32>,
 }
 
@@ -58,7 +58,7 @@ pub fn has_room(raft: &Raft, disk: &Persister) -> bool {
     disk.has_room(1) && !raft.lacks_room()
 }
 
-/// `report` returns `None` once the server has stopped.
+/// The RPC service `Cluster`. `report` returns `None` once the server has stopped.
 pub(crate) fn service(
     report: impl Fn() -> Option<Report> + Send + Sync + 'static,
 ) -> labrpc::Service {

@@ -1,4 +1,4 @@
-//! How many clients fit into the number of threads that the system allows this process.
+//! Estimates how many clients this process can serve within the system's limit for threads.
 //!
 //! systemd (`TasksMax`) and container runtimes limit the tasks of a control group, and `ulimit -u`
 //! limits those of a user. Other processes may count towards the same limit, so it can still be

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 struct Sum<const IS_TIMED: bool>(u64, LogTime);
 
 impl<const IS_TIMED: bool> StateMachine for Sum<IS_TIMED> {
-    /// The amount, and padding.
+    /// The amount to add, and padding that makes the log grow.
     type Request = (u64, String);
     type Reply = u64;
 
@@ -325,7 +325,7 @@ fn stray_files_hinder_neither_a_join_nor_a_restore() {
 fn a_ready_server_has_saved_every_acknowledged_write() {
     simulate(PLAIN, |cluster| {
         cluster.start(&[1, 2, 3], "");
-        // A slow disk.
+        // Simulate a slow disk.
         sim::set_stalls(Some(Stalls::new("labrt/src/disk", 3, Duration::from_millis(400))));
         for (round, id) in (0..30).zip([1, 2, 3].into_iter().cycle()) {
             let text = format!("write-{round:02}");
@@ -507,8 +507,8 @@ fn a_timed_machine_bootstraps_no_cluster_without_time() {
     });
 }
 
-/// With `SKIPS`, a sum that cannot be stored while it is 0, because serde then leaves the field out.
-/// Both forms have the same fingerprint.
+/// With `SKIPS`, this sum cannot be stored while it is 0, because serde then leaves the field out.
+/// It has the same fingerprint with and without `SKIPS`.
 #[derive(Default, Serialize, Deserialize)]
 struct Flawed<const SKIPS: bool>(#[serde(skip_serializing_if = "skips::<SKIPS>")] u64, u8);
 

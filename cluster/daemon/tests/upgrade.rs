@@ -175,7 +175,7 @@ fn three_servers_are_upgraded_while_clients_write() {
     clients.push(add_pieces(clerk::<new::Stock>(&servers), || new::Request::Add(1), &is_over));
     let newest = clerk::<new::Stock>(&servers);
     for id in 1..=3 {
-        // Some member does not know the request yet.
+        // The request is rejected while any member runs the old build.
         let rejected = call(&newest, new::Request::Take(0)).unwrap_err().to_string();
         assert!(rejected.contains("older") || rejected.contains("version 0"), "{rejected}");
         stop(&servers, id);
@@ -189,7 +189,7 @@ fn three_servers_are_upgraded_while_clients_write() {
     let added: u64 = clients.into_iter().map(|client| client.join().unwrap()).sum();
     let total = call(&newest, new::Request::Take(0)).unwrap();
     assert_eq!(total, 1000 + added, "pieces");
-    // The new field counts from the same entry on all servers, whichever answers.
+    // All servers began to count the new field at the same entry, so each gives the same answer.
     let counted = call(&newest, new::Request::Additions).unwrap();
     for id in 1..=3 {
         stop(&servers, id);

@@ -4,9 +4,9 @@
 //! before it allocates. Three quarters of the budget are for large shares and one quarter is for
 //! small ones, so clients that do not read their large answers cannot stop small requests.
 //!
-//! A share may grow while the *other* shares of its class are within their part. So the share that
-//! grew last can always grow again, requests never wait for each other in a circle, and each part
-//! is exceeded by at most one share.
+//! A share may grow as long as the *other* shares of its class, large or small, are within that
+//! class's part of the budget. So the share that grew last can always grow again, requests never
+//! deadlock waiting for each other, and each part is exceeded by at most one share.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -61,7 +61,7 @@ impl Share {
     }
 
     /// Enlarges the share to at least `bytes`. Returns `false`, and changes nothing, if the budget
-    /// has no room.
+    /// is exhausted.
     #[must_use]
     pub fn grow_to(&self, bytes: usize) -> bool {
         let before = self.bytes();
@@ -78,8 +78,8 @@ impl Share {
         has_room
     }
 
-    /// Sets the size to that of memory which is already allocated, even if that exceeds the
-    /// budget.
+    /// Sets the size unconditionally, even beyond the budget. Use it for memory that is already
+    /// allocated.
     pub fn set(&self, bytes: usize) {
         if bytes != self.bytes() {
             self.0.budget.part(bytes).used.fetch_add(bytes, Relaxed);
@@ -89,7 +89,8 @@ impl Share {
 }
 
 impl Taken {
-    /// Returns the previous size to the budget, which already counts the new one.
+    /// Records the new size, and returns the previous one to the budget. The caller has already
+    /// charged the new size to it.
     fn replace(&self, bytes: usize) {
         let before = self.bytes.swap(bytes, Relaxed);
         self.budget.part(before).used.fetch_sub(before, Relaxed);

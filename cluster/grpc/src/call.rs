@@ -4,8 +4,8 @@
 //!   a message:   compressed? (1 byte)   length (4 bytes)   protobuf
 //!   an answer:   headers   messages   trailers with the status
 //! ```
-//! The call has a share of the budget from the length of its request until HTTP/2 has sent the last
-//! byte of its answer.
+//! The call holds a share of the memory budget from the moment that its request's length is known
+//! until HTTP/2 has sent the last byte of its answer.
 
 use std::convert::Infallible;
 use std::future::{Ready, poll_fn, ready};
@@ -34,7 +34,8 @@ use crate::{Backend, Request, Response, no_room, request_of, size, unsupported};
 /// The bytes before each message.
 const PREFIX: usize = 5;
 
-/// The memory of a call beside its messages, in bytes: its task, its stream and its headers.
+/// The memory that a call needs apart from its messages, in bytes: its task, its stream and its
+/// headers.
 const CALL_BYTES: usize = 4 << 10;
 
 /// The memory of a backup on its way to the client, in bytes.
@@ -53,7 +54,7 @@ pub(crate) struct Caller<B> {
 pub(crate) struct Progress {
     /// The open calls of all connections.
     calls: Arc<AtomicUsize>,
-    /// The answers that were made, and those of them that were sent or dropped.
+    /// The number of answers that were built, and the number of those that were sent or dropped.
     made: AtomicUsize,
     sent: AtomicUsize,
 }
@@ -63,7 +64,7 @@ impl Progress {
         Progress { calls: Arc::clone(calls), made: 0.into(), sent: 0.into() }
     }
 
-    /// Returns when answers have waited for `timeout`, and none was sent in this time.
+    /// Returns once answers have been waiting for `timeout` without any of them being sent.
     pub(crate) async fn until_stuck(&self, timeout: Duration) {
         loop {
             let (made, sent) = (self.made.load(Relaxed), self.sent.load(Relaxed));
@@ -87,7 +88,7 @@ impl Open {
         Open { progress: Arc::clone(progress), has_answer: false }
     }
 
-    /// From now on, the call waits for its client.
+    /// Records that the answer is built. From now on, the call waits for its client to read it.
     fn answered(mut self) -> Open {
         self.progress.made.fetch_add(1, Relaxed);
         self.has_answer = true;
@@ -102,7 +103,7 @@ impl Drop for Open {
     }
 }
 
-/// An answer that HTTP/2 drops after its last byte.
+/// The bytes of an answer. HTTP/2 drops this value after it has sent the last one.
 struct Unsent {
     bytes: Vec<u8>,
     _counted: (Share, Open),
@@ -206,9 +207,9 @@ impl<B: Backend> Caller<B> {
         tokio::time::timeout(self.limits.timeout, read).await.map_err(late)?
     }
 
-    /// Refuses a watch with the status of the call. The library for Node.js takes every status for
-    /// a lost connection, and tries again for ever. So it first gets a watch that is canceled at
-    /// its creation. Other libraries would take that message for a success.
+    /// Refuses a watch with an error status. The library for Node.js treats every status as a lost
+    /// connection and retries forever, so it is first sent a watch that is canceled at its
+    /// creation. Other libraries do not get that message, because they would take it for a success.
     pub(crate) async fn refuse_watch(
         &self,
         request: http::Request<Incoming>,
@@ -275,7 +276,7 @@ fn message_length(prefix: [u8; PREFIX], max_bytes: usize) -> Result<usize, Statu
     }
 }
 
-/// The prefix, and one message with the fields of both arguments.
+/// Encodes the length prefix, followed by one message that has the fields of both arguments.
 fn framed(message: &impl Message, more: &impl Message) -> Vec<u8> {
     let length = message.encoded_len() + more.encoded_len();
     let mut bytes = Vec::with_capacity(PREFIX + length);

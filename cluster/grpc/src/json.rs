@@ -1,15 +1,15 @@
 //! The messages as JSON, as etcd's gateway reads and writes them.
 //!
-//! Bytes are in base64, which can also be read without padding or in its form for URLs. Numbers
-//! of 64 bits are strings, but can also be read as numbers. A field with its default value is left
-//! out. Names can be read in snake case and in camel case.
+//! Bytes are written in base64, and can also be read without padding or in the URL-safe alphabet.
+//! 64-bit numbers are written as strings, and can also be read as numbers. A field with its default
+//! value is left out. Names can be read in snake case and in camel case.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD as BASE64, STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use serde_json::{Map, Value};
 use tonic::Status;
 
-/// A value that stands for itself in JSON.
+/// A type that is converted to and from a single JSON value.
 pub trait Json: Sized {
     /// # Errors
     /// A text that names the field.
@@ -293,7 +293,7 @@ macro_rules! messages {
     )*};
 }
 
-/// [`messages`] with the same fields.
+/// Declares several [`messages`] that have the same fields.
 macro_rules! alike {
     ([$($message:ident),+] $fields:tt) => {
         $($crate::json::messages! { pub struct $message $fields })+

@@ -47,7 +47,8 @@ const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
-/// Declares the calls of a backend, and calls that are answered with the header of another one.
+/// Declares the calls that a backend executes, and further calls whose response contains only the
+/// header of another call's response.
 macro_rules! calls {
     (
         $($(#[$about:meta])* $call:ident($path:literal, $json:literal):
@@ -159,7 +160,7 @@ fn unsupported(name: &str) -> Status {
     Status::unimplemented(format!("kvd does not support {name}"))
 }
 
-/// The answer to a request for which the [`Budget`] has no room.
+/// The error for a request that exceeds the memory [`Budget`].
 pub fn no_room() -> Status {
     let text = "the memory for requests and answers is used up: nothing happened, try again";
     Status::unavailable(format!("kvd: {text}"))
@@ -205,7 +206,8 @@ pub fn call_json(
     call_json_within(backend, path, body, &unlimited, move |text| then(text.and_then(parse)));
 }
 
-/// [`call_json`] within a share of a budget. The answer is the text of the JSON.
+/// Like [`call_json`], but charges the call's memory to a share of a budget, and returns the answer
+/// as JSON text.
 pub fn call_json_within(
     backend: &impl Backend,
     path: &str,
@@ -250,8 +252,8 @@ pub trait Backend: Send + Sync + 'static {
         false
     }
 
-    /// Passes a backup to `send`, part by part, or an error. Ends when `send` returns `false`: the
-    /// client is gone. Runs on a thread of its own.
+    /// Passes a backup to `send`, part by part, or an error. Returns early if `send` returns
+    /// `false`, which means that the client has disconnected. Runs on a thread of its own.
     fn back_up(&self, send: &mut dyn FnMut(Result<SnapshotResponse, Status>) -> bool);
 
     /// Whether this token authenticates a client without a certificate.

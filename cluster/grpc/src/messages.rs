@@ -1,8 +1,8 @@
 //! The messages of etcd's API, version 3. Names and numbers are those of its `rpc.proto`.
 //!
-//! Unsupported fields are declared, too, so that a server can reject them by name. A name after
-//! `=>` is that of protobuf's JSON, if it differs. An `i32` stands for one of the names in
-//! `json::choices`.
+//! Unsupported fields are declared too, so that a server can name them when it rejects them. Where
+//! a field has a different name in protobuf's JSON, that name follows `=>`. An `i32` is an
+//! enumeration, whose names are in `json::choices`.
 
 use prost::Enumeration;
 
@@ -160,8 +160,8 @@ messages! {
         pub blob: Vec<u8> = (bytes = "vec", tag = 3),
     }
 
-    /// A question for alarms. kvd has none: it rejects a write for which it has no space, and stops
-    /// at damaged data.
+    /// A request for the active alarms. kvd never has any: it rejects a write for which it has no
+    /// space, and exits if its data is damaged.
     pub struct AlarmRequest {
         pub action: i32 = (int32, tag = 1),
         pub member_id: u64 = (uint64, tag = 2) => "memberID",

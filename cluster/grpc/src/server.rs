@@ -1,4 +1,4 @@
-//! Connections: TLS, HTTP/2, and their end.
+//! Accepts connections, serves them with TLS and HTTP/2, and shuts them down.
 
 use std::convert::Infallible;
 use std::future::{Future as _, poll_fn};
@@ -38,9 +38,9 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 pub struct Server<B> {
     backend: Arc<B>,
     runtime: Handle,
-    /// Dropping it ends the thread.
+    /// Dropping this sender stops the server's thread.
     _stop: oneshot::Sender<Infallible>,
-    /// Each open connection has a receiver. A change asks it to end.
+    /// Each open connection has a receiver. Sending a value asks them all to shut down.
     farewell: watch::Sender<()>,
     calls: Arc<AtomicUsize>,
     limits: Limits,
@@ -63,7 +63,7 @@ impl<B: Backend> Server<B> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel::<Infallible>();
-        // Connections end with the runtime.
+        // Dropping the runtime closes all connections.
         let run = move || drop(runtime.block_on(stopped));
         std::thread::Builder::new().name("grpc".to_owned()).spawn(run)?;
         let (backend, farewell) = (Arc::new(backend), watch::Sender::new(()));
@@ -112,8 +112,8 @@ impl<B: Backend> Server<B> {
         self.calls.load(Ordering::Relaxed)
     }
 
-    /// Asks the present clients to send further calls elsewhere (GOAWAY). Each connection ends
-    /// after its open calls.
+    /// Asks the connected clients to send further calls elsewhere (GOAWAY). Each connection is
+    /// closed once its open calls have finished.
     pub fn send_away(&self) {
         self.farewell.send_replace(());
     }

@@ -6,17 +6,19 @@
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use tonic::Status;
 
-/// The most fields of a transaction, with those of the transactions in it. etcd allows 128
-/// comparisons, and 128 operations in each branch.
+/// The maximum number of fields in a transaction, including those of nested transactions. etcd
+/// allows 128 comparisons, and 128 operations in each branch.
 const MAX_FIELDS: usize = 1024;
 
-/// The most values in the JSON of a request. The largest valid transaction has about 4,000.
+/// The maximum number of values in the JSON of a request. The largest valid transaction has about
+/// 4,000.
 const MAX_VALUES: usize = 16 << 10;
 
-/// The most bytes of a request that contains no keys.
+/// The maximum size of a request that contains no keys, in bytes.
 pub(crate) const OTHER_BYTES: usize = 256 << 10;
 
-/// The most bytes of a request with this path of gRPC, unless the server has a lower limit.
+/// The maximum size of a request with this gRPC path, in bytes, unless the server has a lower
+/// limit.
 pub(crate) fn max_bytes(path: &str) -> usize {
     if path.starts_with("/etcdserverpb.KV/") { usize::MAX } else { OTHER_BYTES }
 }
@@ -29,14 +31,15 @@ fn too_many() -> Status {
     Status::invalid_argument("etcdserver: too many operations in txn request")
 }
 
-/// Checks the JSON of a request. Keys and values are in base64, which has none of the counted
-/// signs.
+/// Estimates the number of values in a JSON request from its punctuation, and checks it. Keys and
+/// values cannot distort the count, because they are in base64.
 pub(crate) fn check_json(text: &[u8]) -> Result<(), Status> {
     let values = || text.iter().filter(|sign| matches!(sign, b',' | b'[' | b'{')).count();
     if text.len() > MAX_VALUES && values() > MAX_VALUES { Err(too_many()) } else { Ok(()) }
 }
 
-/// Checks the message of a call with this path. Damage is left to the decoder.
+/// Checks the message of a call with this path. A malformed message is left for the decoder to
+/// reject.
 pub(crate) fn check_protobuf(path: &str, message: &[u8]) -> Result<(), Status> {
     if path != crate::TXN || message.len() <= MAX_FIELDS {
         return Ok(());
@@ -57,7 +60,8 @@ pub(crate) fn check_protobuf(path: &str, message: &[u8]) -> Result<(), Status> {
     Ok(())
 }
 
-/// The tag of each field, with its content if it has a length. Ends at the first damage.
+/// The tag of each field, with its content if it is length-delimited. Stops at the first malformed
+/// field.
 fn fields(mut bytes: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
     std::iter::from_fn(move || {
         let (tag, kind) = decode_key(&mut bytes).ok()?;

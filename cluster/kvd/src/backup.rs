@@ -288,7 +288,7 @@ pub fn fetch_bytes(options: wire::Options) -> anyhow::Result<Vec<u8>> {
 /// Fetches the parts of a backup, and writes them to the given place.
 type WriteParts<'a> = Box<dyn FnOnce(&mut dyn Write) -> anyhow::Result<()> + 'a>;
 
-/// Calls `keep` once a leader has made a backup.
+/// Asks the servers until a leader has made a backup, and then lets `keep` download it.
 fn fetch_with<T>(
     mut options: wire::Options,
     keep: impl FnOnce(WriteParts<'_>) -> anyhow::Result<T>,

@@ -31,13 +31,13 @@ pub struct Settings {
     /// A file with a token. With --tls, clients that send the token need no certificate
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
-    /// In place of --cluster, one or several members of a running cluster that has added this
-    /// server
+    /// Instead of --cluster, one or more members of a running cluster that adds this server
     #[arg(long, value_name = "ADDRESSES")]
     pub join: Option<String>,
 }
 
-/// The content of the TOML file: [`Settings`], to which no field can be added, and newer options.
+/// The content of the TOML file: the fields of [`Settings`], and newer options, which cannot be
+/// added to that public struct.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct File {

@@ -27,9 +27,9 @@ use crate::store::{Bytes, Keys, Op, Store, Txn};
 /// The size in bytes to which the store may grow on a disk that holds its last `snapshot` and has
 /// `free` bytes left. At least 1.
 ///
-/// The next snapshot must fit on the disk together with the last one, and the one after it together
-/// with the next. The second limit does not depend on how far a server is behind. Each leaves an
-/// eighth unused.
+/// There are two limits. The next snapshot must fit on the disk together with the last one, and the
+/// snapshot after that must fit together with the next. The second limit stays the same however far
+/// the server lags behind. Each keeps a margin of an eighth.
 fn room(free: u64, snapshot: u64) -> u64 {
     let lasting = free.saturating_add(snapshot) / 15 * 7;
     (free - free / 8).min(lasting).max(1)
@@ -87,8 +87,9 @@ impl Disks {
         log as u64
     }
 
-    /// Accepts only deletes while a disk lacks space for a snapshot and the log until then. Deleted
-    /// keys still occupy the last snapshot, so a new one is taken once the store has shrunk.
+    /// Measures the disks, and restricts writes to deletes while one lacks space for the next
+    /// snapshot and for the log up to it. Deleted keys still occupy the last snapshot, so a new one
+    /// is taken once the store has shrunk.
     pub(crate) fn poll(&mut self, service: &Service) {
         let Service { router, stats, .. } = service;
         let rsm = router.rsm();
@@ -174,8 +175,8 @@ impl Disks {
         let room = own.min(most);
         let is_reason = |(its, _): &&(u64, u32)| (1..=room.max(bytes)).contains(its);
         Limit {
-            // Until the next poll, the store may grow only half way, because its snapshot grows,
-            // too.
+            // Until the next poll, allow the store only half of the remaining space, because its
+            // snapshot grows too.
             bytes: if room <= bytes { room } else { bytes + (room - bytes) / 2 },
             servers: rooms.iter().filter(is_reason).map(|(_, id)| *id).collect::<BTreeSet<_>>(),
             is_stuck: most <= bytes
@@ -184,8 +185,8 @@ impl Disks {
     }
 }
 
-/// The answers to [`AskRoom`] that leave a margin above a store of `bytes`. Without the margin,
-/// leadership would move in vain between disks of the same size, which fill up together.
+/// The servers whose capacity exceeds a store of `bytes` by a margin. Without the margin,
+/// leadership would move pointlessly between disks of the same size, which fill up together.
 fn with_room(answers: &BTreeMap<usize, u64>, bytes: u64) -> BTreeMap<u32, u64> {
     let enough = answers.iter().filter(|(_, room)| **room > bytes + bytes / 8 + 1);
     enough.map(|(number, room)| (*number as u32, *room)).collect()

@@ -13,9 +13,9 @@ use crate::store::{MAX_STORE_BYTES, Op, Store, Txn};
 /// The latest measurements of the disks.
 #[derive(Debug, Default)]
 pub(crate) struct Space {
-    /// The answer to [`AskRoom`]. 0: not known yet.
+    /// This server's answer to [`AskRoom`], or 0 before the first measurement.
     pub(crate) room: AtomicU64,
-    /// `None`: not known yet.
+    /// `None` before the first measurement.
     pub(crate) limit: Mutex<Option<Limit>>,
 }
 
@@ -43,7 +43,8 @@ pub(crate) struct Limit {
 }
 
 impl Limit {
-    /// Why there is no disk space for a transaction, and what to do. Deleting is usually possible.
+    /// The error message for a transaction that there is no disk space for, or `None` if it may
+    /// proceed. Deletes usually may.
     pub(crate) fn obstacle(&self, txn: &Txn, rsm: &Rsm<Store>) -> Option<String> {
         let adds = |op: &Op| !matches!(op, Op::Delete(_) | Op::Range(_));
         let has_room = || {

@@ -17,10 +17,11 @@ use crate::client::Client;
 /// The options of `kvd local`.
 #[derive(Debug, clap::Args)]
 pub struct Local {
-    /// Folder for the data and the logs. Servers that are started again continue with their data
+    /// Directory for the data and the logs. If it is not empty, the servers continue with their
+    /// data
     #[arg(default_value = "kvd-data")]
     pub dir: PathBuf,
-    /// The port of the first server; the others have the next two
+    /// The port of the first server; the others use the next two
     #[arg(long, default_value_t = 7001)]
     pub port: u16,
 }
@@ -138,7 +139,7 @@ fn leads(address: &str) -> bool {
     status.is_ok_and(|status| status["header"]["member_id"] == status["leader"])
 }
 
-/// The end of a log, or nothing.
+/// The last lines of a log, or an empty string if it cannot be read.
 fn last_lines(log: &Path) -> String {
     let text = fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<&str> = text.lines().rev().take(3).collect();

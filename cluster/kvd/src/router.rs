@@ -7,8 +7,8 @@
 //! No task blocks: a closure answers the caller when the outcome is known. Clients' reads take the
 //! same path through the module `queries`, which also limits the memory of their replies.
 //!
-//! The two servers may run different builds. An older leader gets the transaction in the definition
-//! that it knows, and an older caller likewise gets the reply in its own.
+//! The two servers may run different builds, whose types differ. A transaction is then encoded in
+//! the older leader's version of its type, and a reply in the older caller's version.
 
 mod queries;
 
@@ -329,7 +329,7 @@ impl Router {
         }
     }
 
-    /// Whether there is time left to look for a leader, and this server still runs.
+    /// Whether there is time left to search for a leader, and this server is still running.
     fn may_search(&self, until: Instant) -> bool {
         labrt::now() < until && !self.rsm.raft().state().is_stopped()
     }

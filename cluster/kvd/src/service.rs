@@ -1,4 +1,4 @@
-//! The facts about a server that the client protocols need.
+//! The state of a server that the client protocols need.
 
 use std::net::TcpListener;
 use std::sync::Arc;

@@ -13,10 +13,11 @@ use serde_json::{Value, json};
 
 use crate::{Folder, Process, is_installed};
 
-/// The time within which the page must come to a state, also on a busy machine.
+/// The timeout for the page to reach an expected state, which allows for a busy machine.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The browser's own pages take a third of the time of its start.
+/// Browser features that are disabled, because loading their pages takes a third of the startup
+/// time.
 const UNUSED_PARTS: &str =
     "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess";
 
@@ -190,8 +191,8 @@ impl Browser {
         self.mouse("mouseReleased", (x + by, y), 0);
     }
 
-    /// A point in the element that the expression returns: at this share of its width, in the
-    /// middle of its height.
+    /// A point in the element that the expression returns, at the fraction `share` of its width and
+    /// at half its height.
     pub fn point(&mut self, element: &str, share: f64) -> (f64, f64) {
         let edges = "(b => [b.x, b.y, b.width, b.height])";
         let edges = self.value(&format!("{edges}(({element}).getBoundingClientRect())"));

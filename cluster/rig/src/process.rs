@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// The longest time until a server listens, even on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A process blocks once the test has this many of its lines left to read.
+/// A process blocks once this many lines of its output are waiting for the test to read them.
 const UNREAD_LINES: usize = 1000;
 
 /// A process that is killed when it is dropped.
@@ -38,7 +38,8 @@ impl Process {
         Process { child, lines }
     }
 
-    /// The next line of output that contains `text`. `None` if the output or the time ends first.
+    /// The next line of output that contains `text`. `None` if the output ends or the timeout
+    /// passes first.
     pub fn line_with(&self, text: &str, timeout: Duration) -> Option<String> {
         let began = Instant::now();
         let next = || self.lines.recv_timeout(timeout.checked_sub(began.elapsed())?).ok();

@@ -3,9 +3,9 @@
 //! ```console
 //! cargo run --release -p wal --example heartbeats -- 1024
 //! ```
-//! The number: MiB of the snapshot. Three Raft servers run in this process, on threads and on files
-//! under the system's temporary directory (`TMPDIR`). All three write a snapshot at the same time,
-//! as servers with equal logs do.
+//! The argument is the size of the snapshot in MiB. Three Raft servers run in this process, on
+//! threads and on files under the system's temporary directory (`TMPDIR`). All three write a
+//! snapshot at the same time, as servers with equal logs do.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let follower = ((leader + 1) % 3).to_string();
     let term = servers[leader].0.state().term;
 
-    // Heartbeats, without and with snapshots being written.
+    // Measure the gaps between heartbeats, first while idle and then while snapshots are written.
     let gaps = |during: Duration, until: &dyn Fn() -> bool| {
         let begun = now();
         let (mut last, mut longest) = (now(), Duration::ZERO);
@@ -89,7 +89,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         took.as_secs_f64()
     );
 
-    // Commits, the same way.
+    // Measure the latency of commits while snapshots are written.
     let (index, mut times) = (save(), Vec::new());
     while !is_saved(index) {
         times.push(commit().1);

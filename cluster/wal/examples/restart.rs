@@ -1,17 +1,18 @@
-//! How long a restart takes, and how much memory: entries, and a snapshot.
+//! Measures the time and the memory that a restart needs to read its entries and its snapshot.
 //!
 //! ```console
 //! cargo run --release -p wal --example restart -- 1000000 100 1024
 //! ```
-//! The numbers: entries, bytes of each, MiB of snapshot. Files go to a folder under the system's
-//! temporary directory (`TMPDIR`), which is removed.
+//! The arguments are the number of entries, the size of each in bytes, and the size of the snapshot
+//! in MiB. Files go to a directory under the system's temporary directory (`TMPDIR`), which is
+//! removed.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use labrt::{Persister, StoredSnapshot, Write, now};
 
-/// Resident memory now and at most, in MiB. Linux only.
+/// The current and the peak resident memory, in MiB. Linux only.
 fn memory() -> (u64, u64) {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mib = |name: &str| {
@@ -39,7 +40,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let dir = std::env::temp_dir().join(format!("wal-restart-{}", std::process::id()));
     let open = || wal::open(&dir, wal::Options::default());
 
-    // A second process does the writing in a shell loop if peaks are to be apart; here, phases are.
+    // The first process writes the files, and then starts a second one that reads them.
     if std::env::var_os("WAL_RESTART_READ").is_none() {
         let begun = now();
         let disk = open()?;
@@ -55,7 +56,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
         drop(disk);
         report(&format!("{entries} entries, {mebibytes} MiB written"), begun.elapsed());
-        // A process of its own, so that its memory is that of the restart.
+        // Restart in a separate process, so that its peak memory does not include the writing.
         let program = std::env::current_exe()?;
         let status = std::process::Command::new(program)
             .args(std::env::args().skip(1))

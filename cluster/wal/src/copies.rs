@@ -1,8 +1,8 @@
 //! Reads a copy of a data directory, which may also hold files from an earlier copy.
 //!
-//! `cp` and `rsync` leave the log files at their destination that the server has removed since the
-//! last copy. Such a *leftover* does not lead up to the next file, because it was copied before it
-//! was complete. Usually the newer files do not need it, and it can be ignored.
+//! When `cp` or `rsync` copies onto an earlier copy, it leaves behind the log files that the server
+//! has removed since. Such a *leftover* does not connect to the next file, because it was copied
+//! before it was complete. Usually the newer files do not need it, and it can be ignored.
 //!
 //! However, a server that was restored or has replaced its disk numbers its files from 1 again. The
 //! highest numbers then belong to the *earlier* copy. The log alone cannot tell, so [`leftovers`]
@@ -17,8 +17,8 @@ use crate::inspect::existing;
 use crate::replay::{consecutive, log_name, replay_part};
 use crate::{Loaded, Names, OpenError, load, lock_to_read};
 
-/// The content of a stopped server's data directory, or of a copy of it. The directory is not
-/// changed and may be write-protected. The disk accepts no writes.
+/// Reads a stopped server's data directory, or a copy of it, into a read-only disk. The directory
+/// is not changed and may be write-protected.
 ///
 /// # Errors
 /// As [`open`](crate::open), except for damage in old log files that are no longer needed. Also if

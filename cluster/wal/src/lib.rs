@@ -13,7 +13,7 @@
 //! [`open`] reads everything once. It removes an unfinished last write, and makes this durable
 //! before anything is added. For any other damage it returns an error with file and byte, and
 //! leaves the directory unchanged. After a failed call nothing more is written, and the server must
-//! stop. With [`Options::waits_for_room`], a full disk is no failure.
+//! stop. With [`Options::waits_for_room`], a full disk pauses writes instead of failing them.
 //!
 //! The directory is opened once, so a volume that is later mounted at its path is never touched. A
 //! write also fails if the path no longer leads to the directory, or if the log file was deleted,
@@ -75,7 +75,7 @@ const LOCK: &str = "lock";
 /// Bytes of the disk that entries and snapshots leave free, for votes and other small files.
 const RESERVE: u64 = 64 << 10;
 
-/// The free bytes that any other write needs.
+/// The free bytes that a write without entries or a snapshot needs.
 const LEAST: u64 = 8 << 10;
 
 /// The interval at which a paused write checks for free disk space.
@@ -165,7 +165,8 @@ pub fn open_watched(
     Ok(Persister::on(Box::new(wal), content))
 }
 
-/// The state of the log, its end unless it is empty, and its snapshot.
+/// The state of the log, the end of its last file (`None` if there is no log yet), and its
+/// snapshot.
 type Loaded = (State, Option<End>, Option<StoredSnapshot>);
 
 /// Reads log and snapshot, and changes nothing. Calls `visit` for each record of the log.
@@ -254,7 +255,8 @@ fn repair(
         }
         file = Some(last);
     }
-    // This comes before files are removed: the name of the file that replaces them may be new.
+    // Sync the directory before removing files, because the file that replaces them may not have a
+    // durable name yet.
     if options.sync {
         sync_directory(folder)?;
     }
@@ -360,7 +362,7 @@ impl Medium for Wal {
             }
             match snapshots::load(&*self.folder, number) {
                 Ok(snapshot) => return Some(snapshot),
-                // It was replaced in the meantime.
+                // A newer snapshot has replaced it in the meantime, so try again.
                 Err(_) if self.log.lock().snapshot != number => {}
                 Err(problem) => {
                     ::log::error!(target: "wal", "{}: {problem}", self.folder.describe());

@@ -41,13 +41,13 @@ impl NeededFiles {
         logs.chain(snapshot.map(snapshot_name)).collect()
     }
 
-    /// The names of those that are no longer in `folder`.
+    /// The names of the needed files that are no longer in `folder`.
     ///
     /// # Errors
     /// If the directory cannot be listed.
     pub fn missing_in(&self, folder: &dyn Folder) -> io::Result<Vec<String>> {
-        // The log creates and removes files meanwhile, so only those count that it needs both
-        // before and after the listing.
+        // The log keeps creating and removing files, so count only those that it needs both before
+        // and after the listing.
         let (mut missing, present, after) = (self.names(), folder.list()?, self.names());
         missing.retain(|name| after.contains(name) && !present.contains(name));
         Ok(missing)

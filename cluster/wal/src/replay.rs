@@ -1,9 +1,9 @@
 //! Reading the log: from the oldest file to the end of the newest.
 //!
-//! The log ends with the last file, or with an unfinished write of a crash. A write is unfinished
-//! if some of its sectors are empty and everything from its first sector on belongs to it. It has
-//! never returned, so the server has promised nothing on it. Anything else that cannot be read is
-//! damage. It is reported, and the directory stays unchanged.
+//! The log ends with the last file, or with a write that a crash has left unfinished. A write is
+//! unfinished if some of its sectors are empty and everything from its first sector on belongs to
+//! it. Such a write never returned, so the server has acknowledged nothing that depends on it.
+//! Anything else that cannot be read is damage. It is reported, and the directory stays unchanged.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -42,8 +42,8 @@ pub(crate) struct State {
 /// Records which file has which entries.
 #[derive(Default)]
 pub(crate) struct Places {
-    /// File, and the number of its first valid entry. The entries of a file end where those of the
-    /// next one begin.
+    /// For each file, its number and the number of its first valid entry. The entries of a file end
+    /// where those of the next one begin.
     runs: VecDeque<(u64, u64)>,
 }
 
@@ -111,7 +111,7 @@ impl State {
                 self.first = first;
                 self.places.trim(first, self.next());
             }
-            // Read in one piece.
+            // A record that was read has its whole body in the first part.
             Record::Append(number, [body, _]) => {
                 if number != self.next() {
                     return Err(format!("entry {number} follows on {}", self.next()));
@@ -156,7 +156,8 @@ pub(crate) fn replay(
     Ok(Some((state, end)))
 }
 
-/// The numbers after the last gap. A power cut can bring back some of the removed files before it.
+/// The file numbers after the last gap. Files before a gap were removed, and a power cut has
+/// brought them back.
 pub(crate) fn consecutive(numbers: &[u64]) -> &[u64] {
     let gap = numbers.windows(2).rposition(|pair| pair[0] + 1 != pair[1]);
     &numbers[gap.map_or(0, |gap| gap + 1)..]
@@ -242,7 +243,7 @@ impl LogFile<'_> {
     fn begin(&self) -> Result<Option<Position>, OpenError> {
         let first = self.sector(0);
         if first.len() < SECTOR || first.iter().all(|&byte| byte == 0) {
-            // If this can be the beginning of a write, no write in this file has ever returned.
+            // If this can be an unfinished first write, no write to this file has ever returned.
             return match self.before.or((self.number == 1).then_some(Position::START)) {
                 Some(position) => self.unfinished(position, 0).map(|()| None),
                 None => Err(self.damaged(0, "the file has no beginning")),

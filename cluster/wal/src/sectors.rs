@@ -29,7 +29,7 @@ const MARK: u8 = 0xA5;
 pub(crate) struct Position {
     /// The number of groups before it.
     pub(crate) group: u64,
-    /// The running checksum over these.
+    /// The running checksum over those groups.
     pub(crate) chain: u32,
 }
 
@@ -52,7 +52,7 @@ impl Position {
         front[8..].copy_from_slice(&(place as u32).to_le_bytes());
         hasher.update(&front);
         hasher.update(payload);
-        // 0 is for sectors that were never written.
+        // Avoid the checksum 0, which is reserved for sectors that were never written.
         match hasher.finalize() {
             0 => u32::MAX,
             checksum => checksum,
@@ -119,7 +119,7 @@ impl Builder {
     }
 }
 
-/// Appends the payload of sound sectors to `payload`.
+/// Appends the payload of valid sectors to `payload`.
 pub(crate) fn strip(sectors: &[u8], payload: &mut Vec<u8>) {
     for sector in sectors.chunks_exact(SECTOR) {
         payload.extend_from_slice(&sector[..PAYLOAD]);

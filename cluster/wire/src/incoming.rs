@@ -208,7 +208,7 @@ fn run_connection(
         }
     };
     let load = Arc::new(Load::default());
-    // For a server, its first request decides whether we serve it.
+    // A client is always served. For a server, its first request decides whether it is.
     let mut is_served = (from == CLIENT).then_some(true);
     let mut route = (from == CLIENT).then(Route::default);
     // The peer is evidently up, so reconnect to it without waiting for the back-off.

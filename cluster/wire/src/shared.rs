@@ -19,9 +19,9 @@ const STARTUP_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct Shared {
     pub(crate) options: Arc<Options>,
-    /// In a simulation, the node of all tasks of the endpoint.
+    /// In a simulation, the node on which the endpoint's tasks run.
     pub(crate) node: Node,
-    /// By the id of the other server.
+    /// The outgoing links, by the id of the other server.
     pub(crate) links: Mutex<BTreeMap<u32, Arc<LinkHandle>>>,
     /// Whether the members can change. Unknown servers may then connect.
     pub(crate) can_change: AtomicBool,
@@ -89,7 +89,8 @@ impl Shared {
         if self.introduction.is_none() || self.asked.load(Ordering::Acquire) {
             return true;
         }
-        // Until the server has started, reading its log may reveal more members.
+        // The list of peers is final only once the server has started, because reading its log may
+        // reveal more members.
         let knows_all = self.server.lock().is_some();
         let has_asked = self.started.elapsed() > STARTUP_HANDSHAKE_TIMEOUT
             || self.links.lock().values().all(|link| link.was_tried());

@@ -19,7 +19,8 @@ use super::place::{cannot, check_place, has_log, is_data, is_log, make_private};
 use super::restore::check_restored;
 use crate::config::Config;
 
-/// The sizes of a log file: a quarter of the log, so that the directory is not much larger.
+/// The limits for the size of one log file. Within them, a file is a quarter of `log-bytes`, so
+/// that the directory is not much larger than the log.
 const FILE_BYTES: RangeInclusive<usize> = 64 << 10..=64 << 20;
 
 /// A data directory, held by its handle.
@@ -112,7 +113,8 @@ impl DataDir {
     pub(super) fn check(&self) -> Result<(), String> {
         self.files.check_path().map_err(|problem| problem.to_string())?;
         let lacks_log = || self.files.list().is_ok_and(|names| !names.iter().any(|it| is_log(it)));
-        // A listing is not atomic, so one alone can miss both files when the log starts a new one.
+        // List twice, because a listing is not atomic: while the log moves to a new file, a single
+        // one can miss both the old file and the new one.
         match (0..2).all(|_| lacks_log()) {
             true => Err("its log was deleted".to_owned()),
             false => Ok(()),

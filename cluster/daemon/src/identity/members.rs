@@ -48,7 +48,8 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
         Stored { addresses: config.members.clone(), ..stored }.write(&directory)?;
         give_to_owner_of(dir, dir)
     };
-    // Unchanged addresses count, too: the log may have changes that this server has not saved yet.
+    // Record unchanged addresses too, because the log may have changes that this server has not
+    // saved yet.
     let moves_from = |known: &BTreeMap<u32, String>| {
         let pair =
             |(id, new): (&u32, &String)| (*id, (known.get(id).unwrap_or(new).clone(), new.clone()));
@@ -56,7 +57,7 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
     };
     if let Some(roster) = &stored.roster {
         let known = present(&roster.peers);
-        // This server may not have saved the last change yet, so some may be missing in --cluster.
+        // The roster may lack the last removal, so --cluster may list fewer members than it does.
         ensure!(
             config.members.keys().all(|id| known.contains_key(id)),
             "the members of this cluster change while it serves: use the command `member`. This \
@@ -124,8 +125,8 @@ pub(crate) enum DirectoryState {
     Empty,
     /// The directory was restored with these members, which have not bootstrapped yet.
     Restored(Vec<u32>),
-    /// The directory belongs to a cluster. Earlier releases save no id, and the first one no
-    /// members. `index`: see [`Roster::index`].
+    /// The directory belongs to a cluster. Earlier releases do not save `cluster_id`, and the first
+    /// release does not save `members` either. For `index`, see [`Roster::index`].
     InCluster { cluster_id: Option<u64>, members: Option<Vec<u32>>, index: u64 },
 }
 
@@ -156,7 +157,7 @@ pub(crate) fn last_address(dir: &Path) -> anyhow::Result<Option<String>> {
 pub fn locate(dir: &Path, peers: &mut [Peer]) -> anyhow::Result<()> {
     let moved = Stored::read(dir)?.map(|stored| stored.moved).unwrap_or_default();
     for peer in peers {
-        // Any other address is from a `member move` that this server has missed.
+        // Any other address comes from a later `member move`, which this server has missed.
         if let Some((_, new)) = moved.get(&peer.id).filter(|(old, _)| *old == peer.address) {
             peer.address.clone_from(new);
         }

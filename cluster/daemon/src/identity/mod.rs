@@ -35,8 +35,8 @@
 //!   A removed server learns of its removal from the roster of another one.
 //!
 //! `rules` makes all decisions in one pure function, and this file connects it to the disk, the
-//! clock and the network. `stored` defines the file, whose form is frozen twice over: earlier
-//! releases read it from the disk, and receive it in handshakes.
+//! clock and the network. `stored` defines the file. Its format must stay compatible with earlier
+//! releases, which both read it from the disk and receive it in handshakes.
 //!
 //! # Which address wins
 //! A member's address can come from five places. The first one in this table that applies wins:
@@ -152,7 +152,8 @@ pub(crate) struct Identity {
     handshakes: Mutex<HandshakeState>,
     /// When the current epoch began, and the version of the data at that time.
     renewed: Mutex<(Instant, Version)>,
-    /// Whether the cluster or the offer has changed since wire last asked.
+    /// Whether this server has joined a cluster, changed its bootstrap offer or decided to call a
+    /// peer back since wire last asked.
     has_news: AtomicBool,
     /// Whether connected peers need a new handshake, because of a new term or a finished move.
     must_resend: AtomicBool,
@@ -160,7 +161,7 @@ pub(crate) struct Identity {
 
 struct File {
     content: Stored,
-    /// Whether the last write has failed.
+    /// Whether the last write has failed, so that the file on the disk is out of date.
     is_behind: bool,
 }
 
@@ -297,7 +298,7 @@ impl Identity {
             log::warn!(target: "server", "{problem:#}. {advice}");
             stored = saved;
         }
-        // Nobody can know the address of a single server whose port the system chooses.
+        // A single server on port 0 need not wait, because no other server can know its address.
         let wait =
             if ids.len() == 1 && address.is_none() { Duration::ZERO } else { CONTACT_WINDOW };
         let handshakes = HandshakeState {
@@ -375,7 +376,8 @@ impl Identity {
         stored.end = stored.end.max(committed.min(last_entry(&self.persister)));
     }
 
-    /// Why a restart would not find this data directory. Once there is a reason, it stays.
+    /// Why a restart would not find this data directory, if it would not. The first reason is kept
+    /// permanently.
     fn displacement(&self) -> Option<&String> {
         if let Err(problem) = self.directory.check() {
             let _ = self.displaced.set(problem); // the first problem counts
@@ -464,7 +466,8 @@ impl Identity {
             // until the others have had time to call, and to elect a leader.
             *waits_until = now + CONTACT_WINDOW;
         }
-        // Even if the server with data goes down again, its cluster still exists.
+        // Remember this even if the server with data goes down again, because its cluster still
+        // exists.
         *has_seen_data |= sees_data;
         let situation = Situation {
             stored: &stored,
@@ -556,7 +559,7 @@ impl Identity {
     fn save(&self) {
         let mut file = self.file.lock();
         let stored = self.stored.lock().clone();
-        // A directory that somebody has emptied must stay empty.
+        // If somebody has emptied the directory, do not create the file in it again.
         let is_current = stored == file.content && self.directory.files.open(FILE).is_ok();
         if is_current || self.displacement().is_some() {
             return;
@@ -603,7 +606,8 @@ fn latest(handshake: Handshake, admitted: Option<&Handshake>) -> Handshake {
             && (handshake.stored.is_new || admitted.stored.epoch.is_after(&handshake.stored.epoch))
     };
     match admitted.filter(is_later) {
-        // A refusal belongs to its connection, on which the other server then serves nothing.
+        // Keep the refusal of this handshake: it applies to this connection, on which the other
+        // server then serves nothing.
         Some(later) => Handshake { refusal: handshake.refusal, ..later.clone() },
         None => handshake,
     }

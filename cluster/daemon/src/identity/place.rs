@@ -1,5 +1,5 @@
-//! A data directory in its file system: its files, its neighbours, its owner and its permissions. A
-//! simulated directory has only files.
+//! Checks on a data directory's place in the file system: its files, the directories next to it,
+//! its owner and its permissions. For a simulated directory, only the files are checked.
 
 use std::fs::Permissions;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -11,7 +11,7 @@ use labrt::files;
 use super::Unfit;
 use super::stored::FILE;
 
-/// Exists while a backup is copied into a data directory.
+/// A marker file that exists while `restore` is filling the data directory.
 pub(super) const RESTORING: &str = "restoring";
 
 /// The log's lock. It stays when the server exits, and `kvd check` creates it, too.
@@ -101,8 +101,9 @@ pub(super) fn give_to_owner_of(other: &Path, dir: &Path) -> anyhow::Result<()> {
     give(dir)
 }
 
-/// Closes a data directory to other users, because those of older builds were readable by all. Only
-/// its owner may do that, and a volume often belongs to root. New files are private in any case.
+/// Removes other users' access to a data directory, because older builds made it readable by all. A
+/// failure is only logged, since a volume often belongs to root and only the owner may change its
+/// mode. New files are private in any case.
 pub(super) fn make_private(dir: &Path) {
     const OTHERS: u32 = 0o007;
     if files::mounted(dir).is_some() {

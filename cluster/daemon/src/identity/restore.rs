@@ -26,8 +26,9 @@ pub fn is_empty(dir: &Path) -> bool {
     )
 }
 
-/// The disk in a directory from a build without `identity.json`. Only its content shows which
-/// service it belongs to, so check that before [`open`](crate::open) creates the file.
+/// Reads the log and the snapshot of a directory from a build without `identity.json`. Only its
+/// content shows which service it belongs to, so check that before [`open`](crate::open) creates
+/// the file.
 pub fn of_older_build(config: &Config) -> Option<Persister> {
     let dir = config.data.as_ref().filter(|dir| !has_file(dir, FILE))?;
     wal::read(dir).ok() // new, in use or damaged: the start says so
@@ -49,7 +50,8 @@ pub fn check_end(dir: &Path, disk: &Persister) -> anyhow::Result<()> {
 /// the later one.
 ///
 /// The later copy has overwritten `identity.json`, so its last log file reaches the entry `end`
-/// that is recorded there. If a file that was not read reaches it too, either may be the one.
+/// that is recorded there. If an ignored log file reaches that entry too, we cannot tell which of
+/// the two belongs to the later copy.
 fn check_leftovers(dir: &Path, end: u64) -> anyhow::Result<()> {
     let last_entry = |(header, records): &(Vec<u8>, u64)| {
         Some(SavedHeader::read(header).ok()?.base.index.get() + records)
@@ -137,7 +139,8 @@ pub(crate) fn restore_changed(
 ) -> anyhow::Result<()> {
     let (disk, roster) = read_backup(from)?;
     let in_memory = Persister::new();
-    // Inverted, because a build that restores the same backup unchanged has another state.
+    // Invert the digest, so that it differs from that of a build which restores the same backup
+    // without changing the state.
     let origin = !copy(&disk, &in_memory)?;
     drop(disk);
     initialize(config, Content::Changed { state: convert(in_memory)?, origin }, roster)
@@ -250,7 +253,7 @@ fn initialize(config: &Config, content: Content, mut roster: Option<Roster>) -> 
     opened.check_path().with_context(|| cannot("restore into", dir))
 }
 
-/// Makes `members` the only ones.
+/// Makes `members` the voters, and marks all other peers as removed.
 fn replace(peers: &mut Vec<Peer>, members: &BTreeMap<u32, String>) {
     peers.iter_mut().for_each(|peer| peer.role = Role::Removed);
     for (id, address) in members {
@@ -263,7 +266,7 @@ fn replace(peers: &mut Vec<Peer>, members: &BTreeMap<u32, String>) {
     }
 }
 
-/// FNV-1a.
+/// The 64-bit FNV-1a hash of `bytes`.
 pub fn digest(bytes: &[u8]) -> u64 {
     let add = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, add)

@@ -14,7 +14,8 @@
 //! 2. **A server of a foreign cluster can make this one wait, but never save anything.** So the
 //!    clusters are compared first, and the rest of a foreign handshake is used only in messages. A
 //!    server exits only if most of its voters belong to a foreign cluster.
-//! 3. **Only committed memberships count.** The file has no others, so handshakes do not either.
+//! 3. **Only committed memberships count.** Neither the file nor a handshake ever contains an
+//!    uncommitted one.
 //! 4. **Otherwise, only its own cluster can make a server exit**: because it was removed, its
 //!    directory is stale, or it holds committed entries that the others have lost.
 //! 5. **An empty server replaces a member only at that member's address.** Admitting it makes the
@@ -92,7 +93,8 @@ pub(super) struct Caller {
     pub(super) id: u32,
     /// Another connection of a server with this id is open.
     pub(super) is_connected: bool,
-    /// This server has opened the connection, so the other one listens at the address of its id.
+    /// This server has opened the connection, which proves that the other one listens at the
+    /// address recorded for its id.
     pub(super) is_reached: bool,
 }
 
@@ -167,7 +169,8 @@ pub(super) fn handshake(
     offer: &Founders,
 ) -> Handshake {
     let mut told = stored.clone();
-    // Earlier releases exit if any roster says that they were removed, even a foreign one.
+    // A new directory sends no roster, because earlier releases exit if any roster says that they
+    // were removed, even one from another cluster.
     told.roster.take_if(|_| stored.is_new);
     let offer = may_bootstrap(stored, disk, founding).then(|| offer.clone());
     let (has_data, last) = (disk.has_data, Some(disk.last));
@@ -188,8 +191,8 @@ fn may_bootstrap(stored: &Stored, disk: Disk, founding: Founding) -> bool {
     stored.is_new && (disk.has_data || founding != Founding::Never && stored.roster.is_none())
 }
 
-/// Whether two directories belong to the same cluster. Neither is new, and each comes with whether
-/// it has data.
+/// Whether two directories, neither of them new, belong to the same cluster. The flag with each one
+/// says whether it has data.
 fn in_same_cluster((one, one_has): (&Stored, bool), (other, other_has): (&Stored, bool)) -> bool {
     if !one.founders.is_empty() && !other.founders.is_empty() {
         return one.founders == other.founders;
@@ -204,7 +207,7 @@ impl Handshake {
         (&self.stored, self.has_data)
     }
 
-    /// Grows with each change of the members.
+    /// The number of membership changes that the sender knows.
     fn changes(&self) -> usize {
         self.stored.roster.as_ref().map_or(0, |roster| changes(&roster.peers))
     }
@@ -222,13 +225,13 @@ impl<'a> Situation<'a> {
         let (id, from, voters) = (me.id, peer.stored.id, me.voters());
         let is_foreign = |peer: &&Handshake| {
             let is_related = !me.is_new && in_same_cluster((me, self.disk.has_data), peer.dir());
-            // A former machine with the id of a member is not that member.
+            // Do not count a retired machine that merely has the id of a connected member.
             voters.contains(&peer.stored.id) && !is_related && !peer.is_duplicate
         };
         let foreign: Vec<u32> =
             self.cluster_members().filter(is_foreign).map(|it| it.stored.id).collect();
-        // Servers that start together can accept different offers. Founders that can no longer form
-        // a majority must try again.
+        // Servers that start together can accept different bootstrap offers. If too few of this
+        // server's founders are left for a majority, it must try again.
         let is_unused = !me.is_new && me.is_unused(self.disk);
         let left = me.founders.keys().filter(|founder| !foreign.contains(founder)).count();
         let lacks_majority = me.is_among(&me.founders) && left < majority(voters.len());
@@ -319,7 +322,7 @@ fn find_cluster(
 fn restored_earlier(now: Situation<'_>) -> Option<&Handshake> {
     let me = now.stored;
     let same_backup = || now.cluster_members().filter(|peer| peer.stored.origin() == me.origin());
-    // If the cluster has known this server with another directory, the backup is stale by now.
+    // If the cluster knows this server by another directory, the backup is stale by now.
     let knows_another = |peer: &Handshake| {
         let known = peer.stored.known.get(&me.id);
         peer.stored.founders.contains_key(&me.id)
@@ -421,7 +424,8 @@ fn join_cluster(now: Situation<'_>, me: &mut Stored, peer: &Handshake) -> Result
         }
     }
     (me.founders, me.is_new) = (theirs.founders.clone(), false);
-    // With too few members, empty servers could take themselves for a majority.
+    // If Raft has started with too few members, empty servers could mistake themselves for a
+    // majority.
     let before = now.stored;
     let has_grown = before.roster.is_none() && me.voters().len() > before.members.len();
     if now.raft_runs && (me.number(id) != before.number(id) || has_grown) {
@@ -484,7 +488,8 @@ fn admit(
     }
     let known = me.known.get(&from).copied();
     if !theirs.is_up_to_date(peer.has_data, known.as_ref()) {
-        // The handshake may merely have been delayed. The caller can tell, by the check above.
+        // The handshake may merely have been delayed. If the caller's directory really is stale, it
+        // finds that out itself, with the check above.
         let finding = format!(
             "server {from} reports an earlier state than server {id} remembers. If its data \
              directory is stale, it exits, and its log says what to do"
@@ -496,7 +501,8 @@ fn admit(
     }
     let is_replacement = !peer.has_data && known.is_some_and(|it| it.dir != theirs.epoch.dir);
     if is_replacement && caller.is_reached {
-        // Recorded even if it refuses this server, or two empty servers would wait for each other.
+        // Record the new directory even if its server refuses this one, or two empty servers would
+        // wait for each other.
         me.known.insert(from, theirs.epoch.after(known, peer.has_data));
     } else if is_replacement {
         *calls_back = true;
@@ -507,8 +513,8 @@ fn admit(
         );
         return refuse(finding, Advice::Wait);
     }
-    // The other server may not call back before this one has data. By then, this epoch must be
-    // later than the one that it remembers.
+    // This server may receive data before the other one calls back. By then, its epoch must be
+    // later than the one that the other server remembers.
     if !has_data && is_certain {
         me.epoch = me.epoch.after(remembered, has_data);
         me.accepted = me.epoch;
@@ -563,7 +569,7 @@ fn compare_numbers(me: &Stored, peer: &Handshake, is_certain: bool) -> Result<()
         return if me.members == theirs.members { Ok(()) } else { other_members(me, theirs) };
     }
     let own_changes = me.roster.as_ref().map_or(0, |roster| changes(&roster.peers));
-    // The newer list decides. A list from the options is older than any from the log.
+    // Trust the newer list of members. A list from the options is older than any from the log.
     let (newer, older) = if peer.changes() > own_changes { (theirs, me) } else { (me, theirs) };
     let is_wrong = newer.number(older.id) != older.number(older.id)
         || older.number(newer.id).is_some_and(|number| newer.number(newer.id) != Some(number));

@@ -18,14 +18,14 @@ use crate::peer::{Peer, Role, present};
 
 pub(super) const FILE: &str = "identity.json";
 
-/// The next content of the file, until it is complete.
+/// The temporary file in which the next content is written before it is renamed.
 const TEMPORARY: &str = "identity.tmp";
 
 const VERSION: u32 = 1;
 
-/// The key in `known` that no server has. Its entry holds the digest of the backup from which the
-/// cluster was restored, or 0 if the cluster has had servers of the first release, which has no
-/// identity file.
+/// A key in `known` that is not the id of any server. Its entry holds the digest of the backup from
+/// which the cluster was restored, or 0 if the cluster has had servers of the first release, which
+/// has no identity file.
 pub(super) const ORIGIN: u32 = 0;
 
 /// A version of a data directory. Peers remember the latest one, in order to detect stale copies.
@@ -59,8 +59,8 @@ pub(crate) struct Stored {
     /// The command `members` has changed the membership since the last start.
     #[serde(default)]
     pub(super) is_changed: bool,
-    /// Present once the running cluster has changed its membership. `members` then lists the
-    /// current members in it.
+    /// Present once the running cluster has changed its membership. `members` then lists those of
+    /// its servers that have not been removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) roster: Option<Roster>,
     /// By server id: its address before the command `members`, and the new one. No leader could log
@@ -75,11 +75,13 @@ pub(crate) struct Stored {
     /// its options list no members and no other server runs. Earlier releases do not save them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) addresses: BTreeMap<u32, String>,
-    /// An entry that is committed and durable here, so the log never ends before it. It is saved
-    /// once a second and at a clean exit; earlier releases save it only at the exit.
+    /// The index of an entry that is committed and on this disk, so a complete log always reaches
+    /// it. It is saved once a second and at a clean exit; earlier releases save it only at the
+    /// exit.
     #[serde(default)]
     pub(super) end: u64,
-    /// Saved together with `end`. Earlier releases do not save them.
+    /// The terms of recent committed entries, saved together with `end`. Earlier releases do not
+    /// save them.
     #[serde(default, skip_serializing_if = "Terms::is_empty")]
     pub(super) terms: Terms,
     /// The directory is empty or restored, and does not belong to a cluster yet.
@@ -131,8 +133,8 @@ impl Epoch {
         self.number > other.number
     }
 
-    /// This epoch, with its number raised so that it continues from the one that a peer remembers.
-    /// Both servers compute the same number.
+    /// Returns this epoch with its number raised, if necessary, so that it continues from the one
+    /// that a peer remembers. Both servers compute the same number.
     pub(super) fn after(self, remembered: Option<Epoch>, has_data: bool) -> Epoch {
         let least = match remembered {
             Some(last) if last.is(&self) => last.number,
@@ -312,12 +314,14 @@ impl Stored {
         }
     }
 
-    /// Forgets the addresses of the command `members` that no longer override the log. `others`
-    /// are the files of the servers that this one has admitted. Call it only when an entry of the
-    /// present leader is committed: until then, a change from before the command can still commit.
+    /// Drops the addresses from the command `members` that no longer need to override the log.
+    /// `others` are the files of the servers that this one has admitted. Call it only when an entry
+    /// of the current leader is committed: until then, a change from before the command can still
+    /// commit.
     ///
-    /// An address that is neither the old nor the new one is such an earlier change if all others
-    /// still wait for the new address. Otherwise it comes from a later `member move`.
+    /// The log may have an address that is neither the old nor the new one. If all other servers
+    /// still override it too, it comes from before the command, and the override stays. Otherwise
+    /// it comes from a later `member move`, which wins.
     pub(super) fn settle_moves(&mut self, others: &[&Stored]) {
         let committed = self.roster.as_ref().map(|roster| present(&roster.peers));
         self.moved.retain(|id, (old, new)| {
@@ -359,8 +363,8 @@ impl Stored {
         is_seen
     }
 
-    /// Whether both directories know a common one, or come from the same backup. This shows that
-    /// they belong to the same cluster, even if they have no founders.
+    /// Whether some directory id appears in both files, or else both come from the same backup.
+    /// This shows that they belong to the same cluster, even if they have no founders.
     pub(super) fn shares_a_directory_with(&self, other: &Stored) -> bool {
         let with_own = |stored: &Stored| {
             let mut known = stored.known.clone();
@@ -376,8 +380,8 @@ impl Stored {
         }
     }
 
-    /// Whether this directory has reached the epoch that a peer remembers. One without data always
-    /// has, because its server recovers before it votes.
+    /// Whether this directory has reached the epoch that a peer remembers. A directory without data
+    /// always passes, because its server recovers from the leader before it votes.
     pub(super) fn is_up_to_date(&self, has_data: bool, remembered: Option<&Epoch>) -> bool {
         remembered.is_none_or(|remembered| {
             !has_data

@@ -5,8 +5,8 @@
 //! the last copy of acknowledged writes. So servers remember which terms their committed entries
 //! had, even after compaction, and compare these when they connect.
 //!
-//! Servers that have lost a term can also elect a second leader in it, whose entries then look like
-//! those of the first. So servers also tell each other which process has led each term.
+//! Servers that have forgotten a term can also elect a second leader in it, whose entries then look
+//! like those of the first. So servers also tell each other which process has led each term.
 
 use std::collections::BTreeMap;
 

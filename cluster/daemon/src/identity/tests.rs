@@ -31,7 +31,7 @@ fn members_change_in_small_steps() {
     assert!(!step(&five[..3], &[3, 4, 5]));
 }
 
-/// Servers 1 to 3 with directories of their own, and disks in memory.
+/// Servers 1 to 3. Each has a real directory for `identity.json`, and keeps its log in memory.
 struct Group {
     dir: PathBuf,
     servers: Vec<Identity>,
@@ -73,7 +73,7 @@ impl Group {
         self.servers[id as usize - 1] = self.open(id, &disk);
     }
 
-    /// Gives a server data, as a leader does.
+    /// Gives a server data, as if it had received the log from a leader.
     fn fill(&self, id: u32) {
         let disk = &self.servers[id as usize - 1].persister;
         if !has_data(disk) {
@@ -87,7 +87,8 @@ impl Group {
         disk.write(Write { append, ..Write::default() }).unwrap();
     }
 
-    /// First new directories find their cluster, and then each server calls each other one.
+    /// Lets new directories bootstrap or join their cluster, and then connects every server to
+    /// every other one. They must end up admitting each other.
     fn meet_all(&self) {
         let bootstrap = [(0, 1), (2, 0), (0, 1), (1, 2)];
         let calls = [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)];
@@ -128,7 +129,7 @@ fn admitted(verdicts: &[Verdict; 2]) -> bool {
     verdicts.iter().all(|verdict| matches!(verdict, Verdict::Fits { .. }))
 }
 
-/// Restarts, crashes, new epochs and new disks in any order never keep a server out.
+/// No sequence of restarts, crashes, new epochs and new disks may lock a server out.
 #[test]
 fn servers_of_one_cluster_always_admit_each_other() {
     let mut group = Group::new("fit");
@@ -139,7 +140,7 @@ fn servers_of_one_cluster_always_admit_each_other() {
         let other = id % 3 + 1;
         match labrt::random_range(0..20) {
             0..6 => group.restart(id),
-            // The others must have answered before a server recovers.
+            // A server recovers its data only after the others have admitted it.
             6 => {
                 group.empty(id);
                 group.meet_all();
@@ -187,7 +188,7 @@ fn stale_and_replaced_directories_are_refused() {
     }
 }
 
-/// The server has not been restarted since its directory was copied.
+/// The copy is detected even though the server has not been restarted since it was made.
 #[test]
 fn a_copy_of_a_running_server_becomes_stale() {
     let group = Group::new("running");
@@ -220,7 +221,8 @@ fn directories_of_two_clusters_refuse_each_other() {
     assert!(matches!((theirs, ours), (Verdict::Refused(_), Verdict::Unfit(_))));
 }
 
-/// Two volumes are mounted late, and the server with the data restarts meanwhile.
+/// Two servers start without their volumes. The third one, which has the data, calls them once and
+/// then goes down for longer than its handshake is remembered.
 #[test]
 fn a_server_that_has_seen_data_never_bootstraps() {
     let mut group = Group::new("met-data");
@@ -238,7 +240,7 @@ fn a_server_that_has_seen_data_never_bootstraps() {
     }
 }
 
-/// The other cluster has removed a server with the same id.
+/// The other cluster has removed its own server 1, which must not affect ours.
 #[test]
 fn a_foreign_cluster_removes_nobody() {
     let (group, other) = (Group::new("own"), Group::new("stranger"));
@@ -255,7 +257,8 @@ fn a_foreign_cluster_removes_nobody() {
     assert_eq!(std::fs::read(group.at(1).join(FILE)).unwrap(), before);
 }
 
-/// After a restart, Raft's commit index begins at the snapshot, before the last move.
+/// After a restart, Raft's commit index begins at the snapshot, which may predate the last change
+/// of address. The older address must not replace the saved one.
 #[test]
 fn a_saved_address_never_goes_back() {
     let group = Group::new("moved");
@@ -282,7 +285,7 @@ fn a_former_machine_does_not_count_in_place_of_its_successor() {
     assert!(matches!(judge(3, false), Verdict::Unfit(_)), "now most voters are strangers");
 }
 
-/// The two connections of two servers keep no common order.
+/// Two servers have two connections, so a later handshake can overtake an earlier one.
 #[test]
 fn a_reordered_handshake_is_not_stale() {
     let group = Group::new("overtaken");
@@ -298,7 +301,8 @@ fn a_reordered_handshake_is_not_stale() {
     assert!(matches!(two.judge(1, &refusing, false), Verdict::Refused(_)));
 }
 
-/// Two servers have taken different offers. Neither can have used its founders.
+/// Restored servers may accept different bootstrap offers, and must then be able to try again. That
+/// is safe as long as Raft has saved nothing since the restore.
 #[test]
 fn a_restored_directory_that_was_never_used_is_new_again() {
     let disk = |term| Disk { has_data: true, is_blank: false, term, last: 7 };
@@ -336,7 +340,7 @@ fn a_server_stops_before_a_snapshot_replaces_its_committed_entries() {
     assert!(problem.contains("contradicted entry 6"), "{problem}");
 }
 
-/// Server 3 has learned from server 1 who led term 7. Server 2 has led it again.
+/// Server 3 learns from server 1 who led term 7, but server 2 has also led that term.
 #[test]
 fn servers_with_different_leaders_of_one_term_stay_apart() {
     let group = Group::new("twice");
@@ -374,7 +378,7 @@ fn an_empty_server_gives_no_advice_on_first_contact() {
 fn only_a_later_move_overrides_the_command_members() {
     let at =
         |port: u32| Peer::first(&format!("1=a:{port},2=b:1,3=c:1").parse::<Members>().unwrap().0);
-    // If the others still wait for port 2, the entry is from before the command.
+    // If all others still override the address with port 2, the entry predates the command.
     for (waiting, port) in [(3, 2), (2, 3)] {
         let group = Group::new(&format!("moves-{waiting}"));
         for server in &group.servers[..waiting] {
@@ -390,7 +394,7 @@ fn only_a_later_move_overrides_the_command_members() {
     }
 }
 
-/// A directory in place of the temporary file makes each write fail.
+/// Every write of the file fails here, because a directory has the name of the temporary file.
 #[test]
 fn a_server_that_cannot_write_keeps_its_epoch() {
     let mut group = Group::new("full");
@@ -425,7 +429,7 @@ fn directories_survive_a_downgrade_and_an_upgrade() {
     assert_eq!(group.servers[1].stored.lock().cluster_id(), None);
 }
 
-/// Heartbeats wait behind a handshake, so a write of the file must not hold it up.
+/// Heartbeats queue behind a handshake, so the handshake must not wait for a write of the file.
 #[test]
 fn a_later_epoch_is_accepted_while_the_file_is_being_written() {
     let group = Group::new("slow");
@@ -441,7 +445,8 @@ fn a_later_epoch_is_accepted_while_the_file_is_being_written() {
     assert_eq!(saved.known[&1], one.stored.lock().epoch);
 }
 
-/// The second machine can call the others, but they call the address of the real server 3.
+/// A second machine claims id 3. It can call the others, but their calls go to the address of the
+/// real server 3.
 #[test]
 fn a_copied_id_does_not_make_the_real_directory_stale() {
     let (mut group, mut elsewhere) = (Group::new("real-id"), Group::new("copied-id"));
@@ -470,7 +475,7 @@ fn the_commit_index_survives_a_crash() {
     assert_eq!(group.servers[0].committed_before(), 2);
 }
 
-/// The volume was mounted between the server's last look at the directory and this call.
+/// The volume was mounted after the server had found the directory empty, but before it joined.
 #[test]
 fn joining_never_overwrites_an_identity() {
     let group = Group::new("join");
@@ -481,7 +486,8 @@ fn joining_never_overwrites_an_identity() {
     assert_eq!(std::fs::read(group.at(1).join(FILE)).unwrap(), before);
 }
 
-/// Nobody answers at these ports, as after a power cut.
+/// An earlier release has saved only the server's own address, and no other server is running, as
+/// after a power cut.
 #[test]
 fn a_directory_of_an_earlier_release_starts_if_join_lists_the_others() {
     let group = Group::new("earlier");

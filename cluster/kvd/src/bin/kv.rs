@@ -44,14 +44,14 @@ enum Command {
     /// Prints the value of a key, or of all keys with this prefix
     Get {
         key: String,
-        /// KEY is a prefix: print all keys that begin with it, one a line
+        /// Treat KEY as a prefix: print all keys that begin with it, one per line
         #[arg(long)]
         prefix: bool,
     },
     /// Deletes a key, or all keys with this prefix
     Del {
         key: String,
-        /// All keys that begin with KEY
+        /// Treat KEY as a prefix: delete all keys that begin with it
         #[arg(long)]
         prefix: bool,
     },
@@ -64,7 +64,7 @@ enum Command {
         /// "put KEY VALUE", "get KEY" or "del KEY"
         #[arg(long = "then", value_name = "OPERATION")]
         then: Vec<String>,
-        /// The same, if a comparison does not hold
+        /// An operation to execute instead if any comparison is false
         #[arg(long = "else", value_name = "OPERATION")]
         otherwise: Vec<String>,
     },
@@ -94,7 +94,7 @@ enum Command {
     Leader,
     /// Prints the state of each server
     Status,
-    /// Measures Puts or Gets
+    /// Measures the throughput and latency of Puts or Gets
     Bench {
         #[arg(long, default_value_t = 64)]
         clients: usize,
@@ -103,7 +103,7 @@ enum Command {
         /// Read instead of write
         #[arg(long)]
         reads: bool,
-        /// Bytes of a value
+        /// Size of each value in bytes
         #[arg(long, default_value_t = 16)]
         size: usize,
     },

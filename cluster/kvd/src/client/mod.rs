@@ -24,7 +24,7 @@ use wire::tls::{TlsError, client_config};
 /// The reason why a call has no answer.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Nothing happened: try again, or elsewhere.
+    /// The request had no effect. Retry it, at this server or another one.
     #[error("{0}")]
     Unavailable(String),
     /// The server has rejected the request. Nothing has changed. Do not repeat the request.
@@ -93,7 +93,7 @@ trait Stream: Read + Write + Send + Sync + Debug {}
 impl<T: Read + Write + Send + Sync + Debug> Stream for T {}
 
 impl Client {
-    /// A client of these servers (`host:port`). `patience` is the timeout for an answer.
+    /// A client of these servers (`host:port`), which waits at most `timeout` for an answer.
     pub fn new(servers: Vec<String>, patience: Duration) -> Client {
         Client { servers, at: 0, connection: None, patience, credentials: None }
     }
@@ -124,7 +124,7 @@ impl Client {
             let is_sent = probed.is_ok();
             outcome = probed.and_then(|()| self.call_here(path, body));
             match &outcome {
-                // For example, only this server's certificate has expired.
+                // Try the next server: for example, only this one's certificate may have expired.
                 _ if !is_sent => {}
                 Err(Error::Unavailable(_)) => {}
                 Err(Error::Unknown(_)) if !writes => {}

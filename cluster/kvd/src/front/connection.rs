@@ -43,7 +43,7 @@ pub(super) struct Connection {
     input: Vec<u8>,
     output: Vec<u8>,
     sent: usize,
-    /// There may be input.
+    /// Whether the socket may have unread input.
     pub(super) readable: bool,
     /// The client has closed its side of the connection.
     pub(super) ends: bool,
@@ -70,14 +70,14 @@ enum Protocol {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// The connection waits for an event or an answer.
+    /// The connection waits for a socket event or an answer.
     Stays,
     /// The connection can continue, but others have their turn first.
     GoesOn,
     /// The connection waits for memory from the budget.
     Waits,
     Ends,
-    /// The connection belongs to another server.
+    /// The connection comes from another server, and is passed to wire.
     Peer,
     Grpc,
 }
@@ -127,7 +127,8 @@ impl Connection {
     pub(super) fn advance(&mut self, context: &Context<'_>) -> Fate {
         let fate = self.take_turn(context);
         if !self.busy {
-            // A request that is still incomplete has no transaction yet.
+            // Count the input only once, because an incomplete request has not been copied into a
+            // transaction yet.
             self.share.set(self.held() - self.input.capacity() + self.progress.held());
         }
         fate
@@ -169,7 +170,8 @@ impl Connection {
         Fate::GoesOn
     }
 
-    /// Takes the share that the connection needs, if any. `None`: the connection can continue.
+    /// Grows the connection's share of the memory budget, if it needs more. Returns `None` if the
+    /// connection can continue.
     fn wait_for_room(&mut self, context: &Context<'_>) -> Option<Fate> {
         let (bytes, since) = self.needs?;
         if self.share.grow_to(bytes) {
@@ -185,10 +187,12 @@ impl Connection {
         Some(Fate::GoesOn)
     }
 
-    /// Serves the next request, or receives more of it. `None`: the connection can continue.
+    /// Serves the next request, or receives more of it. Returns `None` if the connection can
+    /// continue.
     fn next(&mut self, context: &Context<'_>) -> Option<Fate> {
         context.held.set(self.held());
-        // A transaction grows with each command, also with those that have already arrived.
+        // A queued transaction grows with each command, even if that command is already in the
+        // input buffer.
         let more = self.held() + resp::STEP_BYTES;
         let is_full =
             self.session.held() > 0 && !self.input.is_empty() && !self.share.grow_to(more);
@@ -248,7 +252,7 @@ impl Connection {
         Fate::GoesOn
     }
 
-    /// The memory of its buffers and its state, in bytes.
+    /// The memory that this connection's buffers and state use, in bytes.
     fn held(&self) -> usize {
         self.held_with(self.input.capacity())
     }
@@ -312,8 +316,8 @@ impl Connection {
         Ok(true)
     }
 
-    /// Reads some bytes, or notes that this needs a larger share. Returns `false` if there are
-    /// none.
+    /// Reads some bytes, or records that the share must grow first. Returns `false` if there is
+    /// nothing to read.
     fn receive(&mut self, context: &Context<'_>) -> io::Result<bool> {
         if !self.readable {
             if self.input.is_empty() {
@@ -321,7 +325,7 @@ impl Connection {
             }
             return Ok(false);
         }
-        // The input grows by half, which copies each byte only a few times.
+        // Grow the buffer by half each time, so that each byte is copied only a few times.
         let (length, capacity) = (self.input.len(), self.input.capacity());
         let capacity =
             if length + TURN <= capacity { capacity } else { length + length / 2 + TURN };
@@ -426,7 +430,7 @@ impl Connection {
     }
 }
 
-/// The last answer to a client of Redis' protocol.
+/// An error for a Redis client, after which the connection is closed.
 fn refusal(text: &str) -> Output {
     Output { bytes: format!("-ERR {text}\r\n").into(), close: true, used: 0 }
 }

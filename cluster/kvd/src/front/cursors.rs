@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 
 use crate::store::Bytes;
 
-/// How many positions of each kind a server keeps, and the limit for the bytes in their keys.
+/// The maximum number of positions in each of the two tables, and the maximum size of their keys in
+/// bytes.
 const MAX_POSITIONS: usize = 10_000;
 const MAX_BYTES: usize = 4 << 20;
 

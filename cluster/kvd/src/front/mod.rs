@@ -88,7 +88,7 @@ pub struct Front {
     grpc: grpc::Server<Calls>,
     last_serial: u64,
     answers: Arc<Answers>,
-    /// Connections that have had their last answer. They do not count as clients.
+    /// The number of connections that have had their last answer. They do not count as clients.
     parting: usize,
     budget: Budget,
     /// Connections that are waiting for memory from the budget, and when they will try again.

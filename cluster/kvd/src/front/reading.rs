@@ -16,8 +16,8 @@ use labrt::Instant;
 use crate::router::{Outcome, Queries, Router, SEARCH, Seen, ThenSeen};
 use crate::store::{Query, Reply};
 
-/// Replies up to this weight (estimated memory, in bytes) are built without asking the budget
-/// first.
+/// A reply's *weight* is its estimated memory, in bytes. Replies up to this weight are built
+/// without asking the budget first.
 const LIGHT: u64 = 64 << 10;
 
 /// While an answer is being built, it needs this multiple of its weight, because it exists as the
@@ -37,8 +37,8 @@ pub(super) enum Unread {
     NoRoom,
 }
 
-/// Receives the outcomes of the first queries, at least one. The share is large enough for their
-/// answers.
+/// Receives the outcomes of the first queries, at least one. By then, the connection's share of the
+/// budget is large enough for their answers.
 type Then = Box<dyn FnOnce(Result<Vec<Outcome>, Unread>) + Send>;
 
 /// The queries of one client, while they are in progress.
@@ -64,13 +64,14 @@ impl Reading {
         }
     }
 
-    /// Asks the leader, wherever it is.
+    /// Sends the queries to the leader, which may be this server.
     pub(super) fn begin(self) {
         let (router, queries) = (self.router.clone(), Arc::clone(&self.queries));
         router.query(queries, labrt::now() + SEARCH, Box::new(|seen| self.finish(seen)));
     }
 
-    /// An argument for [`Router::query_here`]. If this server no longer leads, the leader is asked.
+    /// Converts the queries into an argument for [`Router::query_here`]. If this server turns out
+    /// not to lead, they are sent to the leader instead.
     pub(super) fn here(self) -> (Arc<Queries>, ThenSeen) {
         let queries = Arc::clone(&self.queries);
         let then = Box::new(|seen| match seen {

@@ -8,7 +8,7 @@ use mio::net::TcpStream;
 use rustls::server::Acceptor;
 use rustls::{ServerConfig, ServerConnection};
 
-/// The longest first message of a TLS handshake.
+/// The maximum size of the first message of a TLS handshake, in bytes.
 const MAX_HELLO: usize = 16 * 1024;
 
 pub(super) struct Stream {

@@ -23,7 +23,8 @@ pub(crate) struct Queries {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Seen {
-    /// The outcomes of the first queries, at least one. The others did not fit.
+    /// The outcomes of the first queries, at least one. The remaining ones would have exceeded
+    /// `max_weight`.
     Outcomes(Vec<Outcome>),
     /// The reply to the first query would have this weight.
     TooHeavy(u64),
@@ -79,7 +80,7 @@ impl Router {
         });
     }
 
-    /// Executes queries on the leader, wherever it is. Looks for a leader until `until`.
+    /// Executes queries on the leader, wherever it is. Searches for a leader until `until`.
     pub(crate) fn query(&self, queries: Arc<Queries>, until: Instant, then: ThenSeen) {
         let (router, again) = (self.clone(), Arc::clone(&queries));
         let decide: ThenSeen = Box::new(move |seen| match seen {

@@ -177,8 +177,9 @@ impl Choice {
         space.take(best.into_iter(), self.limit, self.keys_only)
     }
 
-    /// Sorts the candidates. Keeps those within the limits, and the first one beyond them: it shows
-    /// that there are more, and no smaller entry after it can take its place.
+    /// Sorts the candidates, and keeps those within the limits plus the next one. That extra entry
+    /// shows that the result is truncated, and keeps a smaller but later entry from slipping into
+    /// the result.
     fn keep_best(&self, best: &mut Vec<Pair<'_>>, max_bytes: usize) {
         best.sort_by(|one, other| self.compare(*one, *other));
         let mut bytes = 0;
@@ -253,7 +254,8 @@ mod tests {
     use super::*;
     use crate::store::Keys;
 
-    /// Compared with sorting everything. The store has 20 MB, in values of very different sizes.
+    /// Compares the results with those of sorting the whole store, which has 20 MB in values of
+    /// very different sizes.
     #[test]
     fn filters_and_sorting_are_applied_before_the_limits() {
         let mut store = Store::default();

@@ -250,7 +250,7 @@ pub struct Range {
     pub limit: u64,
     /// Return keys and numbers, no values.
     pub keys_only: bool,
-    /// Return the number of entries alone.
+    /// Return only the number of entries.
     pub count_only: bool,
 }
 

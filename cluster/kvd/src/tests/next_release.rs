@@ -1,8 +1,9 @@
 //! Servers of this build are upgraded to the next one, and back, while clients write.
 //!
-//! In unit tests, the store has parts that the program kvd lacks: two steps, a field of each entry,
-//! and a field of the store that old requests change. So this test is a next release of kvd. It
-//! also runs as a server. It cannot move to `tests/`, where the library is built without them.
+//! When it is compiled for unit tests, the store has features that the program kvd lacks: two more
+//! operations, a field in each entry, and a field of the store that existing requests change. So
+//! this test program can play the next release of kvd, and it also runs as a server. It cannot move
+//! to `tests/`, where the library is built without those features.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -152,7 +153,7 @@ fn servers_get_the_next_release_while_clients_write() {
     let clients: Vec<JoinHandle<u64>> =
         (0..3).map(|first| cluster.write(first, &is_over)).collect();
     let lease = || Op::Lease { key: "client 0/0".into(), lease: 7 };
-    // Some server does not know the request. The error names this server.
+    // The request is rejected while any server does not know it, and the error names that server.
     let check_rejected = |cluster: &Cluster| {
         let outcome = cluster.call(lease());
         let text = outcome.as_ref().map_or_else(ToString::to_string, |reply| format!("{reply:?}"));
@@ -174,7 +175,7 @@ fn servers_get_the_next_release_while_clients_write() {
     is_over.store(true, Ordering::Relaxed);
     let written: Vec<u64> = clients.into_iter().map(|client| client.join().unwrap()).collect();
 
-    // All data is there, and the new field counts from the same entry on all servers.
+    // No data is lost, and all servers began to count the new field at the same entry.
     let writes = cluster.call(Op::Writes).unwrap().results;
     let mut readers = Client::new(cluster.addresses(), STEP_TIMEOUT);
     for (client, written) in written.iter().enumerate() {

@@ -10,7 +10,7 @@ const SETTINGS: u8 = 4;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
-/// A short field of protobuf.
+/// Encodes a short protobuf field.
 pub fn field(tag: u8, content: &[u8]) -> Vec<u8> {
     [&[tag << 3 | 2, content.len() as u8], content].concat()
 }
@@ -26,7 +26,7 @@ pub fn calls(method: &str, message: &[u8], count: u32) -> Vec<u8> {
     calls_with_prefix(method, &message, count)
 }
 
-/// The same for a message that already has its prefix.
+/// Like `calls`, for a message that already has its length prefix.
 pub fn calls_with_prefix(method: &str, message: &[u8], count: u32) -> Vec<u8> {
     let (mut head, path) = (Vec::new(), format!("/etcdserverpb.{method}"));
     for (name, value) in [(":method", "POST"), (":scheme", "http"), (":path", &path)] {
@@ -42,8 +42,8 @@ pub fn calls_with_prefix(method: &str, message: &[u8], count: u32) -> Vec<u8> {
     bytes
 }
 
-/// Reads until `count` answers have begun, or until the connection closes. Returns for each whether
-/// it has a message, which an error does not.
+/// Reads until `count` answers have begun, or until the connection closes. Returns `true` for each
+/// answer with a message, and `false` for each error.
 pub fn answers(mut stream: TcpStream, count: usize) -> Vec<bool> {
     let (mut answers, mut seen) = (Vec::new(), Vec::new());
     let mut head = [0; 9];

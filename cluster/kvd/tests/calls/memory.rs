@@ -9,7 +9,8 @@ use serde_json::json;
 use crate::http2::{self, field};
 use crate::servers::{Servers, until_closed, wait_for};
 
-/// The budget of 128 MiB, one request beyond it, the store, its log, and the program.
+/// The memory that a server may use: its budget of 128 MiB, one request beyond that, the store, the
+/// log and the program itself.
 const MAX_MIB: u64 = 256;
 
 fn assert_little_memory(servers: &Servers) {
@@ -33,8 +34,8 @@ fn beginning(stream: &mut TcpStream) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Each protocol asks 200 times for a store of 8 MB, and nobody reads the answers. Two of them ask
-/// the leader, and JSON asks the other server.
+/// Over each of three protocols, clients request a store of 8 MB 200 times and never read the
+/// answers. RESP and gRPC go to the leader, and JSON goes to the other server.
 #[test]
 fn large_reads_are_answered_or_refused() {
     let servers = Servers::start(2);

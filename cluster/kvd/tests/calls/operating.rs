@@ -49,7 +49,8 @@ fn a_log_in_json_ends_with_the_reason_in_json() {
     assert!(line["level"] == "error" && log.contains("--cluster"), "{log}");
 }
 
-/// Each refused connection is logged with the name of its cluster, so a thousand fill the pipe.
+/// Each refused connection is logged with its cluster's name, so a thousand of them fill the log's
+/// pipe.
 #[test]
 fn a_server_whose_log_is_not_read_keeps_serving() {
     let mut kvd = start("--id 1 --cluster 1=127.0.0.1:0 --unsafe-memory");

@@ -128,7 +128,8 @@ fn machines_that_have_joined_survive_a_power_cut() {
     assert!(servers.has(2, "old"));
 }
 
-/// A stale copy of server 2 and server 3, which was down, form a majority that lacks a write.
+/// Server 2 starts from a stale copy. Together with server 3, which was down, it forms a majority
+/// that lacks an acknowledged write.
 #[test]
 fn a_crashed_server_keeps_the_last_copy_of_a_write() {
     let servers = Servers::start();

@@ -294,7 +294,8 @@ fn wait_for_write(client: &mut Client, number: u32) {
     assert!(written, "no room after 10 s: {last:?}");
 }
 
-/// Another program fills the disks of both followers. Deletes fit, or the error names the servers.
+/// Another program fills the disks of both followers. Either a delete still succeeds, or its error
+/// names the full servers.
 #[test]
 fn full_followers_accept_deletes_or_are_named() {
     full_disks_are_named(&[1, 2]);
@@ -305,7 +306,7 @@ fn a_full_leader_accepts_deletes_or_is_named() {
     full_disks_are_named(&[0, 1]);
 }
 
-/// In `full`, 0 stands for the leader.
+/// `full` has the positions of the servers to fill, counted from the leader, which is 0.
 fn full_disks_are_named(full: &[usize]) {
     let cluster = Cluster::start(3);
     let folders = [0, 1, 2].map(|server| (server, cluster.folder(server)));

@@ -1,4 +1,4 @@
-//! Servers with a data folder that does not fit take no part, and say what to do.
+//! A server with a data directory mismatch stays out of the cluster, and logs what to do.
 
 use std::ffi::OsStr;
 use std::os::unix::fs::chown;
@@ -39,7 +39,7 @@ fn replace(folder: &Path, by: &Path) {
     copy(by, folder);
 }
 
-/// Waits for the end of a server that must not take part. Returns its log.
+/// Waits until a server exits because of a data directory mismatch. Returns its log.
 fn ends_as_unfit(cluster: &Cluster, server: usize) -> String {
     assert_eq!(cluster.rig.process(server + 1).exit_code(Duration::from_secs(20)), Some(2));
     cluster.rig.log(server + 1)
@@ -62,8 +62,8 @@ fn the_folder_of_another_cluster_is_refused() {
     }
 }
 
-/// The copy lacks a write that was acknowledged with this server. The only other server that has
-/// the write is down.
+/// The copy lacks a write that this server helped to commit, and the only other server that has the
+/// write is down.
 #[test]
 fn an_old_copy_is_refused() {
     let cluster = Cluster::start(3);
@@ -93,7 +93,7 @@ fn an_old_copy_is_refused() {
 /// The options of server 1, for a command that opens no port.
 const FIRST: [&str; 4] = ["--id", "1", "--cluster", "1=127.0.0.1:0,2=127.0.0.1:0,3=127.0.0.1:0"];
 
-/// Runs kvd with options that do not fit. Returns its exit code and its message.
+/// Runs a command of kvd that is expected to fail. Returns its exit code and its message.
 fn fails(words: &[&OsStr], options: &[&str]) -> (Option<i32>, String) {
     let kvd = env!("CARGO_BIN_EXE_kvd");
     let output =
@@ -102,7 +102,7 @@ fn fails(words: &[&OsStr], options: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
-/// Starts a server with options that do not fit. Returns its message.
+/// Starts a server with options that do not match its data directory. Returns its error message.
 fn refused(folder: &Path, options: &[&str]) -> String {
     let (code, text) = fails(&["--data".as_ref(), folder.as_ref()], options);
     assert_eq!(code, Some(2), "{text}");
@@ -125,7 +125,7 @@ fn options_that_do_not_fit_the_folder_are_refused() {
     assert!(text.contains(r#"the cluster "kvd", and this server to "staging""#), "{text}");
 }
 
-/// If all servers began with new folders, the cluster would have lost its data.
+/// If all servers made this mistake, they would bootstrap an empty cluster and hide the real data.
 #[test]
 fn a_new_folder_around_or_inside_the_data_is_refused() {
     let cluster = Cluster::start(3);
@@ -138,8 +138,8 @@ fn a_new_folder_around_or_inside_the_data_is_refused() {
     }
 }
 
-/// The folder of a stopped server was moved to another disk, or copied as a backup, and the last
-/// file is not complete.
+/// A stopped server's data directory was moved to another disk or copied as a backup, and the last
+/// file is incomplete.
 #[test]
 fn an_incomplete_copy_is_refused() {
     let cluster = Cluster::start(3);
@@ -158,7 +158,7 @@ fn an_incomplete_copy_is_refused() {
     assert!(text.contains(incomplete), "{text}");
 }
 
-/// The disk of this server was replaced, and the others could not refill it any more.
+/// The server's disk was replaced, and the others went down before it could recover from them.
 #[test]
 fn a_folder_that_lacks_data_is_no_good_backup() {
     let cluster = Cluster::start(3);
@@ -181,7 +181,7 @@ fn a_folder_that_lacks_data_is_no_good_backup() {
     assert!(text.contains("is not a usable backup") && !new.exists(), "{text}");
 }
 
-/// A command was started twice.
+/// The same command is started twice at the same time.
 #[test]
 fn backups_and_restores_exclude_each_other() {
     let cluster = Cluster::start(3);
@@ -204,7 +204,7 @@ fn backups_and_restores_exclude_each_other() {
     let (_, text) = fails(&restore, &FIRST);
     assert!(text.contains("another `restore` is running"), "{text}");
     drop(locks);
-    // The files of interrupted commands are no obstacle.
+    // Files that interrupted commands have left behind do not block the next attempt.
     cluster.restore_to(&new, 0, &folder);
 }
 
@@ -235,7 +235,7 @@ fn files_of_another_user_are_named() {
     assert!(text.contains("to the user of the server (chown -R)"), "{text}");
 }
 
-/// A server with an emptied disk never claims that it counts before it does.
+/// A server that has lost its disk must not report that it has recovered before it really has.
 #[test]
 fn an_emptied_server_does_not_seem_refilled_too_early() {
     let cluster = Cluster::running(Program::Kvd, 3);

@@ -98,7 +98,7 @@ fn blocks(heading: &str) -> Vec<Block> {
 
 struct Machines {
     folder: Folder,
-    /// By id, from 0 on. The last one is the new address of server 3.
+    /// The servers' addresses, indexed by id. The last one is the new address of server 3.
     addresses: Ports,
     /// The addresses of `--metrics`, by id.
     metrics: Ports,
@@ -122,7 +122,7 @@ impl Machines {
         self.folder.join(id.to_string())
     }
 
-    /// Replaces the paths and addresses of the page.
+    /// Replaces the manual's paths and addresses in `text` with those of the test's machine `id`.
     fn here(&self, id: u32, text: &str) -> String {
         let root = self.root(id).display().to_string();
         let mut text = text.replace("/etc/systemd/system", "/etc");
@@ -191,7 +191,7 @@ impl Machines {
         std::fs::write(self.root(id).join("kvd.toml"), file).unwrap();
     }
 
-    /// Prepares a machine, and starts its server. `members`: the ids in its file.
+    /// Prepares a machine, and starts its server. `members` are the ids in its configuration file.
     fn set_up(&mut self, id: u32, members: &[u32]) {
         let root = self.root(id);
         std::fs::create_dir_all(root.join("data")).unwrap();

@@ -20,7 +20,8 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Servers {
     pub rig: rig::Servers,
-    /// One end of a connection. Its port accepts no connections, and no other test can bind it.
+    /// One end of an open connection. Its port accepts no connections, and no other test can bind
+    /// it.
     dead_end: (TcpListener, TcpStream),
 }
 
@@ -160,7 +161,7 @@ fn members_are_changed_by_commands() {
     Client::new(servers.all(), TIMEOUT).call("/v3/kv/put", &put).unwrap();
     let four = servers.server(4);
     assert!(servers.refused(&["promote", "4"]).contains("server 4 is not a member"));
-    // It waits until it is added.
+    // Server 4 waits until it is added.
     servers.run(4);
     servers.wait_until("server 4 waits", || servers.log(4).contains("not a member yet"));
     let listed = servers.member(&["add", &four]);
@@ -203,7 +204,7 @@ fn members_are_changed_by_commands() {
     others.iter().chain([&4]).for_each(|id| servers.kill(*id));
     [others[0], others[1], 4].into_iter().for_each(|id| servers.run(id));
     servers.leader();
-    // Each of the three is needed when another one is down.
+    // Stop each of the three in turn, to check that the other two are both voters.
     for down in [others[0], others[1], 4] {
         servers.kill(down);
         // Nobody leads for a moment if the leader is down.
@@ -259,9 +260,9 @@ fn a_directory_without_its_identity_is_refused_after_changes() {
     assert!(text.contains("has lost its file identity.json"), "{text}");
 }
 
-/// Clients use the server that is removed. Once the others refuse it, they learn that nothing
-/// happened, and can ask another server. Only the outcome of requests that are in progress during
-/// the removal or at an election is unknown.
+/// Clients are using a server while it is removed. Once the others refuse that server, its clients
+/// are told that their requests had no effect, so they can retry elsewhere. An outcome may be
+/// unknown only for requests that are in progress during the removal or an election.
 #[test]
 fn a_removed_server_sends_its_clients_away() {
     let servers = Servers::start();
@@ -459,8 +460,8 @@ fn a_dead_server_is_replaced_under_load() {
     );
     assert!(longest < Duration::from_secs(1), "{longest:?} without a write");
     assert_eq!(servers.ids(), ["1", "2", "4"]);
-    // Repeated once more, the command has nothing to do. The cluster now tolerates the failure of
-    // another server.
+    // If it is repeated once more, the command has nothing to do. The cluster now tolerates the
+    // failure of another server.
     servers.member(&["replace", "3", &new]);
     servers.kill(servers.leader());
     servers.leader();
@@ -498,7 +499,7 @@ fn acknowledged_writes_survive_changes_of_members() {
             labrt::sleep(Duration::from_millis(random_range(0..800)));
             servers.run(leader);
             let Output { status, stderr, .. } = change.join().unwrap();
-            // The outcome may be unknown. Then the change is repeated.
+            // If the outcome is unknown, repeat the change.
             if !status.success() && !servers.ids().is_empty() {
                 let text = String::from_utf8_lossy(&stderr).into_owned();
                 let again = servers.command(&step).output().unwrap();
@@ -529,7 +530,7 @@ fn acknowledged_writes_survive_changes_of_members() {
 #[test]
 fn an_older_build_is_named() {
     let servers = Servers::start();
-    // Before the first write, an older build would have to lead.
+    // Write first, because until the first write only the older build could become the leader.
     let put = json!({ "key": base64("a"), "value": base64("1") });
     Client::new(servers.all(), TIMEOUT).call("/v3/kv/put", &put).unwrap();
     let old = servers.leader() % 3 + 1;

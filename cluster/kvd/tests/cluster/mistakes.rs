@@ -44,7 +44,8 @@ impl Servers {
     }
 }
 
-/// The restored list has removed server 4, which the old options of server 1 lack.
+/// The old options of server 1 lack server 4, so its restored roster marks server 4 as removed.
+/// That must not make the real server 4 exit.
 #[test]
 fn a_restore_on_one_server_disturbs_no_other() {
     let servers = Servers::start();

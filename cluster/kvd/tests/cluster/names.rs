@@ -7,7 +7,7 @@ use kvd::client::{Client, base64};
 use rig::Servers;
 use serde_json::json;
 
-/// Runs a server as the unit for systemd does, with its own names.
+/// A script that restarts a server as the systemd unit does, with a private set of host names.
 const MACHINE: &str = r#"
 mount --bind "$R/hosts" /etc/hosts && mount --bind "$R/nsswitch" /etc/nsswitch.conf || exit
 echo ready

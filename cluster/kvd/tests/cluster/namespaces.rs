@@ -23,12 +23,12 @@ use crate::{clients, judge};
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Machines {
-    /// Part of all names and addresses.
+    /// The N in the names and addresses of this test's network.
     number: u32,
     servers: rig::Servers,
 }
 
-/// Runs a command of words without spaces.
+/// Runs a command whose arguments contain no spaces.
 fn run(line: &str) -> Result<(), String> {
     let mut words = line.split(' ');
     let output = Command::new(words.next().unwrap()).args(words).output();

@@ -27,8 +27,8 @@ fn client(cluster: &Cluster, server: usize) -> Client {
 }
 
 /// Clients write while one server is cut off. Then the power fails on all machines, and only some
-/// servers return. `back` gives their positions after the old leader. The second server had
-/// acknowledged the write; the third one never received it.
+/// servers return. `back` lists them by position, counted from the old leader. The second server
+/// had acknowledged the write; the third one never received it.
 fn power_cut(bug: Option<Bug>, back: &[usize]) -> Verdict {
     let cluster = Cluster::running(Program::Disturbed(bug), 3);
     let leader = cluster.wait_for_leader();

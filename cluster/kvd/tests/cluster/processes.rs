@@ -28,7 +28,7 @@ pub struct Cluster {
     pub rig: rig::Servers,
     /// The addresses change with each start.
     addresses: Vec<Addresses>,
-    /// The links by calling and called server; none from a server to itself.
+    /// The links, indexed by caller and then by callee. A server has no link to itself.
     links: Vec<Vec<Option<Proxy>>>,
     /// The credentials that clients need with TLS.
     credentials: Option<Credentials>,
@@ -183,7 +183,7 @@ impl Cluster {
         self.rig.is_running(server + 1)
     }
 
-    /// SIGKILL.
+    /// Kills a server with SIGKILL.
     pub fn kill(&self, server: usize) {
         self.rig.kill(server + 1);
     }

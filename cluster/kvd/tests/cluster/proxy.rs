@@ -1,5 +1,5 @@
-//! One direction between two servers. Connections go through a thread that can delay, throttle or
-//! hold their data.
+//! A proxy for the connections from one server to another. They go through a thread that can delay,
+//! throttle or hold their data.
 //!
 //! Held bytes arrive later, as if TCP had sent them again, unless the connection is closed first.
 

@@ -1,7 +1,8 @@
 //! The schedules of the simulation, executed on real processes.
 //!
-//! Signals kill and stop servers, the links hold messages, and the [disturbed](crate::disturbed)
-//! program disturbs disks. Faults that real processes cannot have are skipped.
+//! Signals kill and pause servers, proxies hold back messages, and [a test
+//! server](crate::disturbed) injects disk faults. Faults that cannot be injected into real
+//! processes are skipped.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -56,7 +57,7 @@ pub fn generate(seed: u64, kinds: &[&str]) -> Schedule {
             "deaf" => FaultKind::Deaf { who },
             "hanging-disk" => FaultKind::HangingDisk { who },
             "slow-server" => FaultKind::SlowServer { who, delay_ms: 40 },
-            // The smaller side.
+            // List the minority side of the partition.
             "partition" if servers == 5 => FaultKind::Partition { one: vec![server, next] },
             "partition" => FaultKind::Partition { one: vec![server] },
             "flap" => FaultKind::Flap { who, period_ms: 250 },
@@ -162,7 +163,8 @@ fn leader_soon(cluster: &Cluster) -> Option<usize> {
     }
 }
 
-/// Begins a fault of servers. Returns whether real processes can have this fault.
+/// Injects a fault into the servers `who`. Returns `false` if that is impossible with real
+/// processes.
 fn begin(kind: &FaultKind, who: &[usize], cluster: &Cluster) -> bool {
     for &server in who {
         match *kind {

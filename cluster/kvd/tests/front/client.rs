@@ -77,7 +77,7 @@ fn a_client_uses_a_server_with_a_full_disk_and_reports_other_reasons() {
     assert!(text.ends_with("is not ready: no leader answers"), "{text}");
 }
 
-/// etcd's error does not mean that nothing happened.
+/// etcd returns status 503 even for a write that may still take effect.
 #[test]
 fn a_write_with_an_unknown_outcome_is_not_repeated() {
     let timeout = "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 42\r\n\r\n\
@@ -89,7 +89,7 @@ fn a_write_with_an_unknown_outcome_is_not_repeated() {
     assert_eq!([posts, others].map(|count| count.load(Ordering::Acquire)), [1, 0]);
 }
 
-/// Another server may be fine.
+/// The user needs to know which server failed, because another one may be fine.
 #[test]
 fn errors_name_the_server() {
     let (answers, _) = pretend(Some("HTTP/1.1 500 x\r\nContent-Length: 3\r\n\r\nodd"));

@@ -96,7 +96,7 @@ fn an_empty_key_is_refused() {
     assert_eq!(bytes(&deleted["prev_kvs"][0]["key"]), b"k");
 }
 
-/// Go programs read the header of each answer without a check.
+/// Go programs read the header of each response without checking that it is present.
 #[test]
 fn each_answer_within_a_transaction_has_the_revision_at_its_step() {
     let server = Server::start(Limits::default());

@@ -72,7 +72,7 @@ fn a_body_may_come_in_chunks() {
     let put =
         format!("{head}\r\n3;x=y\r\n{{\"k\r\nB\r\ney\":\"Zm9v\"}}\r\n0\r\nTrailer: z\r\n\r\n");
     let range = "POST /v3/kv/range HTTP/1.0\r\nContent-Length: 14\r\n\r\n{\"key\":\"Zm9v\"}";
-    // Once byte by byte, then whole.
+    // Send the request byte by byte first, and then in one piece.
     let mut stream = server.connect();
     stream.set_nodelay(true).unwrap();
     for byte in put.bytes() {

@@ -180,7 +180,7 @@ fn silent_clients_get_tcp_keepalive_probes() {
     let is_ours = |columns: &Vec<&str>| columns[1].ends_with(&from) && columns[2].ends_with(&to);
     let mut lines = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let columns = lines.find(is_ours).expect("the connection is there");
-    // The timer 02 is that of keepalive, in ticks of 10 ms.
+    // In this table, timer 02 is the keepalive timer. It counts in ticks of 10 ms.
     let ticks = columns[5].strip_prefix("02:").map(|time| u64::from_str_radix(time, 16).unwrap());
     assert!(ticks.is_some_and(|ticks| (28_000..=30_000).contains(&ticks)), "{columns:?}");
 }
@@ -226,7 +226,8 @@ fn a_request_beyond_the_memory_budget_is_refused() {
     }
 }
 
-/// The client's window stays closed, so its answers would hold their memory for ever.
+/// The client never opens its HTTP/2 window, so its answers would otherwise hold their memory
+/// forever.
 #[test]
 fn a_client_of_grpc_that_does_not_read_is_disconnected() {
     let server = Server::start(Limits { patience: Duration::from_secs(1), ..Limits::default() });

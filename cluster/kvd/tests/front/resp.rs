@@ -215,7 +215,7 @@ fn scan(server: &Server, arguments: &str) -> (String, Vec<String>) {
     (words.next().unwrap().to_owned(), words.map(str::to_owned).collect())
 }
 
-/// Many libraries implement their function `clear` in this way.
+/// Many libraries implement `clear` by deleting each page of a SCAN.
 #[test]
 fn each_page_of_a_scan_can_be_deleted() {
     let server = Server::start(Limits::default());
@@ -256,7 +256,8 @@ fn the_cursor_of_another_server_is_refused() {
     assert!(scan(&servers[1], &cursor).0.contains("begin again with 0"));
 }
 
-/// Neither needs the store, and both stay in memory.
+/// Watched keys and queued commands stay in the connection's memory, so the store's limits do not
+/// cover them.
 #[test]
 fn watches_and_transactions_are_limited() {
     let server = Server::start(Limits { request_bytes: 100_000, ..Limits::default() });

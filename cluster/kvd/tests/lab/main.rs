@@ -132,7 +132,7 @@ fn run(limits: &Limits) {
     let schedule = nemesis::schedule(limits);
     let servers: Servers = Arc::new(Mutex::new(vec![None; schedule.servers]));
     let started = Arc::clone(&servers);
-    // The same rules as in a real cluster, whose servers may lose a disk.
+    // Use the tuning of a real cluster, whose servers may lose a disk.
     let options = ClusterOptions::new(schedule.servers).tuning(raft::Tuning::default());
     let cluster = Cluster::new(options, move |setup| start(setup, &started));
     cluster.begin("Test: the store of kvd under faults");

@@ -105,7 +105,7 @@ pub fn check_revisions(history: &[Operation<Input, Output>]) -> Result<(), Strin
     Ok(())
 }
 
-/// Checks that never fail would accept everything, so both must reject some histories.
+/// A check that never fails would be useless, so make sure that both reject wrong histories.
 #[test]
 fn the_checks_reject_wrong_histories() {
     use porcupine::{Options, Verdict, check_operations};

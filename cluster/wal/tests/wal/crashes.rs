@@ -1,5 +1,6 @@
-//! Crashes at any call, followed by restarts. Afterwards the disk must contain exactly the promised
-//! data, or this data and the write in progress.
+//! Crashes at any call, followed by restarts. Afterwards the disk must contain exactly the
+//! *promised* data, meaning that of all writes which have returned, and possibly the write that was
+//! in progress.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Damage to promised data. Either the directory is rejected with an error that names file and
-//! position, or no data is lost.
+//! Damage to data that was already durable. Either the directory is rejected with an error that
+//! names the file and the position, or no data is lost.
 
 use labrt::files::{Folder, SimFolder};
 use labrt::{StoredSnapshot, Write};
@@ -74,7 +74,7 @@ fn every_flipped_byte_is_refused_or_harmless() {
     assert!((4000..6000).contains(&log_bytes), "{log_bytes} bytes of log");
 }
 
-/// Sectors disappear. Only the last write may be one that was never promised.
+/// A lost sector is tolerated only in the last write, which may never have returned.
 #[test]
 fn a_lost_sector_before_the_last_write_is_refused() {
     let (folder, expected) = used();

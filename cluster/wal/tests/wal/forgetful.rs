@@ -118,7 +118,7 @@ impl Folder for Forgetful {
 struct ForgetfulFile {
     inner: Box<dyn File>,
     skipped: Skipped,
-    /// The kind of its first sync, and of all later ones.
+    /// Which steps its first sync and all its later ones count as.
     first: Skipped,
     later: Skipped,
     synced: Arc<AtomicBool>,

@@ -20,7 +20,7 @@ use wire::{Endpoint, Limits, MAGIC};
 #[global_allocator]
 static MEMORY: Cap<std::alloc::System> = Cap::new(std::alloc::System, usize::MAX);
 
-/// The memory that a test may use. Held by one test at a time.
+/// Measures the memory that a test allocates. Only one test at a time can hold it.
 struct Memory {
     before: usize,
     _alone: MutexGuard<'static, ()>,
@@ -83,8 +83,8 @@ fn idle_connections_do_not_keep_others_out() {
     let mut idle = Vec::new();
     for number in 0..10_000 {
         idle.push(TcpStream::connect(address).unwrap());
-        // The system queues 128 connections that are not accepted yet. The next one waits for a
-        // second.
+        // The system queues 128 connections that are not accepted yet. A further one would be
+        // delayed by a second.
         if number % 50 == 0 {
             labrt::sleep(Duration::from_millis(10));
         }
@@ -132,7 +132,8 @@ fn a_peer_that_never_reads_is_disconnected() {
         }
         memory.check(5);
         assert!(began.elapsed() < Duration::from_secs(30), "it is served for ever");
-        // A second at full speed fills every queue. After it, 12 MB in each second keep them full.
+        // Send at full speed for a second, which fills every queue. After that, 12 MB a second keep
+        // them full.
         if began.elapsed() > Duration::from_secs(1) {
             labrt::sleep(Duration::from_millis(5));
         }

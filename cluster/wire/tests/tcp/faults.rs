@@ -16,7 +16,8 @@ fn ip(id: u32) -> IpAddr {
     [10, 0, 0, id as u8].into()
 }
 
-/// Starts a process of server `id` of `count`. One of its tasks owns a handle, as `main` would.
+/// Starts a process for server `id` in a cluster of `count`. One of its tasks owns a handle to the
+/// endpoint, as `main` would.
 fn start(net: &SimNet, id: u32, count: u32) -> (Node, Endpoint) {
     let node = Node::new(format!("server-{id}"));
     net.attach(&node, ip(id));
@@ -41,7 +42,8 @@ fn answers(from: &Endpoint, to: u32) -> bool {
     from.end(to).call::<Echo>(&vec![1]) == Ok(vec![1])
 }
 
-/// Runs `body` under some seeds with server 1, and with the node of server 2, which has answered.
+/// Runs `body` under several seeds. It gets the endpoint of server 1 and the node of server 2, once
+/// server 2 has answered a call.
 fn with_two(body: fn(&SimNet, &Endpoint, &Node)) {
     for seed in 1..=20 {
         simulate(Config::new(seed), move || {
@@ -185,7 +187,7 @@ fn a_stopped_endpoint_leaves_nothing_behind() {
     });
 }
 
-/// A server that waits to join asks with a new endpoint twice a second.
+/// This matters because a server that waits to join creates a new client endpoint twice a second.
 #[test]
 fn a_dropped_client_leaves_no_task_and_no_connection() {
     simulate(Config::new(1), || {

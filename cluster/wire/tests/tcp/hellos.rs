@@ -1,4 +1,5 @@
-//! The hello: false identities are refused by name, and its flags select the form of replies.
+//! The hello: a false identity is refused with the reason, and the hello's flags select the format
+//! of replies.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -61,7 +62,8 @@ fn a_false_identity_is_refused_by_name() {
     assert!(!welcome.is_empty() && !welcome.contains("server"), "{welcome:?}");
 }
 
-/// Rejects the made-up value 1, so early builds left whatever follows it out of a fingerprint.
+/// A type that rejects the value 1, which labgob makes up in order to trace it. Early builds
+/// therefore left everything after it out of a fingerprint.
 #[derive(Serialize, Deserialize)]
 #[serde(try_from = "u8")]
 struct Even(u8);

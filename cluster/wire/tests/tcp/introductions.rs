@@ -1,4 +1,4 @@
-//! Servers exchange facts before their first call, and each can refuse the other.
+//! Servers exchange a handshake before their first call, and each can refuse the other.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use wire::{Endpoint, Introduction, Options, Verdict};
 
 use super::{Echo, local_listener, on_both, test_server, wait_for};
 
-/// Accepts peers with the same fact. A server whose fact is smaller than its peer's must stop.
+/// A handshake that consists of one number. Peers with the same number are accepted, and a server
+/// whose number is smaller than its peer's must stop.
 #[derive(Clone)]
 struct Fact(Arc<AtomicU8>);
 
@@ -41,7 +42,7 @@ impl Introduction for Fact {
     }
 }
 
-/// Starts two servers with these facts. `None` stands for a build without introductions.
+/// Starts two servers with these handshakes. `None` stands for an older build that has none.
 fn pair(facts: [Option<Fact>; 2]) -> [Endpoint; 2] {
     let listeners = [local_listener(), local_listener()];
     let members: BTreeMap<u32, String> =
@@ -100,8 +101,9 @@ fn changed_facts_are_judged_on_the_open_connection() {
     });
 }
 
-/// Before its first answer, a server also asks the members in its log. Later members do not
-/// interrupt it. The new ones in this test accept a connection, and are silent for a second.
+/// Before it serves its first request, a server waits for a handshake with each member in its log.
+/// Members that are added later do not pause it again. The new members in this test accept a
+/// connection, but stay silent for a second.
 #[test]
 fn only_the_first_members_are_asked_before_an_answer() {
     on_both(|| {

@@ -1,16 +1,18 @@
-//! Tries `identity::rules` in all orders of handshakes, crashes and mistakes of an operator.
+//! An exhaustive search that tests `identity::rules` in all orders of handshakes, crashes and
+//! operator mistakes.
 //!
-//! Raft is a model here: a majority of servers that admit each other commits, and so begins a
-//! *history*, or passes its own on to an empty server. In each state:
+//! Raft is reduced to a simple model. A majority of servers that admit each other can commit, which
+//! either begins a *history* (a sequence of committed entries, represented by a number) or copies
+//! an existing one to an empty server. The search checks these properties in each state:
 //!
-//! 1. No server admits one with another history, or with its own number in Raft.
+//! 1. No server admits a peer that has a different history, or the same number in Raft.
 //! 2. A foreign cluster changes nothing in a directory, and a foreign minority makes no server
 //!    exit.
 //! 3. No server is told to start empty while it has the only copy of a history, and none is told
 //!    that it was removed unless it was.
-//! 4. If the operator now takes all mistakes back and obeys each advice, all members serve.
+//! 4. If the operator now undoes all mistakes and follows all advice, all members serve again.
 //!
-//! `SEARCH_FAULTS=3` allows more faults in a run than the usual one or two.
+//! Set `SEARCH_FAULTS=3` to allow more faults in a run than the usual one or two.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -22,8 +24,9 @@ use crate::identity::rules::{Caller, Disk, Handshake, Situation, decide, handsha
 use crate::identity::stored::{Epoch, Founders, Roster, Stored};
 use crate::peer::{Peer, Role, present};
 
-/// The history of the operator's cluster, of another cluster, and of a restored directory on which
-/// nothing is committed yet. Later histories have higher numbers.
+/// The numbers of three histories: that of the operator's cluster, that of another cluster, and
+/// that of a restored directory which has committed nothing yet. Later histories get higher
+/// numbers.
 const OWN: u8 = 1;
 const FOREIGN: u8 = 2;
 const BACKUP: u8 = 3;
@@ -40,13 +43,13 @@ struct Machine {
     /// The ids in `--cluster`.
     options: Vec<u32>,
     dir: Directory,
-    /// The right directory, while a mistake has put another one in its place.
+    /// The server's own directory, while a mistake has put another one in its place.
     aside: Option<Directory>,
     pending: BTreeMap<u32, Handshake>,
     offer: Founders,
     has_waited: bool,
     admitted: BTreeSet<u32>,
-    /// It has exited, and waits for the operator.
+    /// The server has exited, and waits for the operator.
     has_exited: bool,
     must_recover: bool,
 }
@@ -56,22 +59,23 @@ enum Step {
     /// The first server calls the second one.
     Meet(u32, u32),
     Wait(u32),
-    /// This server leads, if it can.
+    /// This server commits as the leader, if a majority is connected to it.
     Commit(u32),
     /// A handshake whose answer is lost.
     HalfMeet(u32, u32),
     Crash(u32),
     /// The volume is not mounted.
     Empty(u32),
-    /// The directory comes from a cluster that has removed all the other ids.
+    /// The server gets a directory from another cluster, which has removed all the other ids.
     Foreign(u32),
-    /// A backup is restored on this machine. Its list has removed the ids that the options lack.
+    /// A backup is restored on this machine only. Its roster marks every id that the machine's
+    /// options lack as removed.
     Restore(u32),
 }
 
 #[derive(Clone)]
 struct World {
-    /// With the hash of each machine.
+    /// The machines by id, each with its cached hash.
     machines: BTreeMap<u32, (u64, Rc<Machine>)>,
     founding: Founding,
     /// The members of the operator's cluster.
@@ -93,20 +97,20 @@ fn epoch(dir: u64) -> Epoch {
     epoch
 }
 
-/// `number` takes the place of the directory's random number.
+/// An empty or restored directory. `number` stands in for its random id.
 fn new_dir(id: u32, members: &[u32], number: u64, origin: Option<u64>) -> Directory {
     let stored = Stored { epoch: epoch(number), ..Stored::new("test", id, members, origin) };
     Directory { stored, history: origin.map(|_| BACKUP) }
 }
 
-/// The servers 1 to `last`, of which all but `members` are removed.
+/// A roster of the servers 1 to `last`, in which all but `members` are removed.
 fn roster(last: u32, members: &[u32]) -> Roster {
     let role = |id| if members.contains(&id) { Role::Voter } else { Role::Removed };
     let peer = |id| Peer { number: id - 1, id, address: String::new(), role: role(id) };
     Roster { first: 0, peers: (1..=last).map(peer).collect(), index: 0 }
 }
 
-/// The directory of a server that has served with `founders` and `members`.
+/// The directory of a server that has served in the cluster which `founders` bootstrapped.
 fn used_dir(id: u32, history: u8, founders: &[u32], roster: Option<Roster>) -> Directory {
     let number = |id: &u32| u64::from(history) * 10 + u64::from(*id);
     let listed = roster.as_ref().map(|roster| present(&roster.peers).into_keys().collect());
@@ -125,7 +129,8 @@ fn used_dir(id: u32, history: u8, founders: &[u32], roster: Option<Roster>) -> D
 
 impl Machine {
     fn start(options: Vec<u32>, mut dir: Directory, aside: Option<Directory>) -> Machine {
-        // The same epoch again, as on a full disk: a random one would make all states differ.
+        // Keep the epoch, as a server with a full disk does. A random new one would make all states
+        // differ.
         let epoch = dir.stored.epoch;
         dir.stored.begin(dir.disk());
         dir.stored.epoch = epoch;
@@ -153,7 +158,7 @@ impl Directory {
         }
     }
 
-    /// Whether the two have committed different things.
+    /// Whether the two directories have committed different histories.
     fn conflicts_with(&self, other: &Directory) -> bool {
         let committed = |dir: &Directory| dir.history.filter(|history| *history != BACKUP);
         committed(self).zip(committed(other)).is_some_and(|(one, other)| one != other)
@@ -161,7 +166,7 @@ impl Directory {
 }
 
 impl World {
-    /// `dirs`: each with the ids in the options of its machine.
+    /// `dirs` has each machine's directory, together with the ids in its `--cluster`.
     fn new(members: &[u32], dirs: Vec<(&[u32], Directory)>) -> World {
         let mut world = World {
             machines: BTreeMap::new(),
@@ -200,7 +205,7 @@ impl World {
         assert!(holds, "{what}, after {:?}", self.steps);
     }
 
-    /// Ends the connections of a server.
+    /// Closes the connections of a server.
     fn disconnect(&mut self, id: u32) {
         for other in self.ids() {
             if self.get(other).admitted.contains(&id) {
@@ -224,8 +229,9 @@ impl World {
         Handshake { refusal, ..handshake(&dir.stored, dir.disk(), self.founding, offer) }
     }
 
-    /// Lets server `id` decide, as `Identity` does. Returns the handshake with which it answers.
-    /// `is_reached`: `theirs` answer a call of server `id`.
+    /// Applies the rules on server `id`, as `Identity` does, and returns the handshake with which
+    /// it answers. `is_reached` is true if `theirs` is the answer to a call that server `id` has
+    /// made.
     fn decide(&mut self, id: u32, theirs: Option<Handshake>, is_reached: bool) -> Handshake {
         let mut machine = self.get(id).clone();
         let caller = theirs.map(|handshake| {
@@ -278,7 +284,7 @@ impl World {
                 machine.pending.remove(&from);
             }
         }
-        // Handshakes that the rules do not read again would only make equal states differ.
+        // Drop what the rules never read again, so that equivalent states compare as equal.
         machine.pending.values_mut().for_each(|handshake| handshake.refusal = None);
         if !machine.dir.stored.is_new {
             machine.pending.retain(|_, handshake| !handshake.stored.is_new);
@@ -296,7 +302,7 @@ impl World {
         answer
     }
 
-    /// The running voters that this server admits, and that admit it. It is one of them.
+    /// This server and the running voters with which it has a mutually admitted connection.
     fn connected(&self, id: u32) -> Vec<u32> {
         let own = self.get(id);
         let is_mutual = |other: &u32| {
@@ -373,7 +379,7 @@ impl World {
         self.restart(id, dir);
     }
 
-    /// The steps that are no faults.
+    /// The possible next steps, except for faults and waits.
     fn regular_steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
         for id in self.ids().into_iter().filter(|id| !self.get(*id).has_exited) {
@@ -389,7 +395,7 @@ impl World {
         self.ids().into_iter().filter(waits).map(Step::Wait).collect()
     }
 
-    /// Takes the mistakes back, obeys each advice, and checks that all members serve.
+    /// Undoes all mistakes, follows all advice, and checks that all members serve again.
     fn settle(mut self) {
         for id in self.members.clone() {
             let Machine { dir, aside, .. } = self.get(id);
@@ -420,7 +426,8 @@ impl World {
         self.check(false, "the members do not all serve again");
     }
 
-    /// Visits all states with at most `most` of these faults. Returns their number.
+    /// Visits all states that can be reached with at most `max_faults` of these faults. Returns
+    /// their number.
     fn search(self, most: u8, faults: &[fn(u32) -> Step]) -> usize {
         let key = |world: &World| {
             let machines: Vec<u64> = world.machines.values().map(|(hash, _)| *hash).collect();
@@ -458,7 +465,7 @@ const MISTAKES: [fn(u32) -> Step; 4] = [Step::Crash, Step::Empty, Step::Foreign,
 
 const THREE: &[u32] = &[1, 2, 3];
 
-/// `most`: the number of faults in a run.
+/// Searches from `world`, with at most `max_faults` faults in a run.
 fn search(world: World, most: u8, faults: &[fn(u32) -> Step]) {
     let most = std::env::var("SEARCH_FAULTS").map_or(most, |text| text.parse().expect("a number"));
     let states = world.search(most, faults);
@@ -466,7 +473,7 @@ fn search(world: World, most: u8, faults: &[fn(u32) -> Step]) {
     assert!(states > 100, "only {states} states: the servers do not meet");
 }
 
-/// Lets all servers of a running cluster meet, so that the search begins with one state.
+/// Connects all members of a running cluster, so that the search begins from a settled state.
 fn running(mut world: World) -> World {
     let members = world.members.clone();
     for step in world.regular_steps() {
@@ -529,7 +536,7 @@ fn mistakes_after_a_replacement() {
     search(running(World::new(NOW, dirs)), 1, &MISTAKES);
 }
 
-/// Whether server 1 has a cluster after these steps.
+/// Whether server 1 belongs to a cluster after these steps.
 fn bootstraps(mut world: World, steps: &[Step]) -> bool {
     steps.iter().for_each(|step| world.take(*step));
     !world.get(1).dir.stored.is_new

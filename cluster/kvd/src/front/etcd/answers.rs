@@ -8,16 +8,18 @@ use grpc::{Response, Status};
 
 use crate::store::{Bytes, Entry, Found, MAX_RANGE_BYTES, OpResult, Reply};
 
-/// The form of the answer to a call.
+/// What is needed to turn the store's reply into the response to a call.
 pub(super) struct Form {
-    /// The requests that are answered if the comparisons hold, and if they do not.
+    /// The shapes of the responses in the two branches: if the comparisons hold, and if they do
+    /// not.
     pub(super) then: Vec<Shape>,
     pub(super) otherwise: Vec<Shape>,
-    /// `false`: a single request.
+    /// `false` if the call is a single range, put or deletion.
     pub(super) is_txn: bool,
 }
 
-/// The form of the answer to one request. It takes the result of one step, unless stated otherwise.
+/// How to build the response to one request. It consumes the result of one step of the transaction,
+/// unless stated otherwise.
 pub(super) enum Shape {
     Range {
         /// The client has set a limit, so it will check `more`.
@@ -61,7 +63,8 @@ impl Form {
             let read = matches!(shape, Shape::Delete(true)).then(|| results.next()).flatten();
             let result = results.next();
             changed |= result.as_ref().is_some_and(is_change);
-            // Within a transaction, each header has only a revision: the one after its own step.
+            // Within a transaction, each response's header contains only the revision after its own
+            // step.
             let revision = header.revision - i64::from(changes && !changed);
             let inner = ResponseHeader { revision, ..Default::default() };
             let inner = if self.is_txn { inner } else { header.clone() };

@@ -17,7 +17,7 @@ use crate::store::{
     Txn,
 };
 
-/// The translation of some requests.
+/// The store's steps for a list of requests, and the shapes of their responses.
 #[derive(Default)]
 struct Branch {
     steps: Vec<Op>,
@@ -194,7 +194,8 @@ fn compare(message: CompareMessage) -> Result<Compare, Status> {
         Ok(CompareResult::NotEqual) => Relation::NotEqual,
         Err(_) => return Err(Status::invalid_argument("compare has an unknown result")),
     };
-    // A comparison whose outcome is the same for all keys: no version is that high.
+    // Builds a comparison that is always true or always false, by using a version that no key
+    // reaches.
     let always = |holds| {
         (if holds { Relation::Less } else { Relation::Greater }, Operand::Version(u64::MAX))
     };

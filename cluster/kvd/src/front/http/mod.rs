@@ -41,7 +41,8 @@ struct Form {
 /// The form of an answer that closes the connection, because the next request cannot be located.
 const LAST: Form = Form { closes: true, is_head: false, is_old: false };
 
-/// Parses and serves the next request. `monitoring`: only monitoring is served.
+/// Parses and serves the next request. If `monitoring` is true, only monitoring requests are
+/// allowed.
 pub(super) fn parse(
     input: &[u8],
     monitoring: bool,
@@ -149,12 +150,12 @@ fn refuse_watch(head: &Head<'_>, form: Form) -> Output {
     Output { bytes: text.into(), close: true, used: 0 }
 }
 
-/// The last answer to a client whose request cannot be served.
+/// A response that refuses a request and closes the connection.
 pub(super) fn refuse(status: &str, text: &str) -> Output {
     response(status, "text/plain", format!("{text}\n").as_bytes(), LAST)
 }
 
-/// The last answer to a client whose request does not fit into the memory budget.
+/// A response that closes the connection because the request exceeds the memory budget.
 pub(super) fn no_room() -> Output {
     problem(&grpc::no_room(), LAST)
 }

@@ -135,7 +135,7 @@ impl<'a> Head<'a> {
 }
 
 impl Progress {
-    /// Its memory, in bytes.
+    /// The memory that the partial request uses, in bytes.
     pub(in crate::front) fn held(&self) -> usize {
         self.chunks.capacity()
     }

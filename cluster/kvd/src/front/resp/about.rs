@@ -169,7 +169,8 @@ fn cluster_info(is_served: bool, nodes: usize, term: u64) -> String {
     )
 }
 
-/// A line of CLUSTER NODES. `first`: the leader, if there is one.
+/// A line of CLUSTER NODES. `first` is the first node of the list, which is the leader if there is
+/// one.
 fn line(node: &Node, first: &Node, service: &Service) -> String {
     let (host, port) = host_and_port(&node.member.address);
     let myself = if node.member.id == service.id { "myself," } else { "" };

@@ -188,8 +188,9 @@ impl Answers {
     }
 }
 
-/// Executes more deletions than a transaction can have, in several transactions. The reply has one
-/// result, their sum. After the first transaction, every failure leaves the outcome unknown.
+/// Splits a deletion that has too many steps for one transaction into several transactions. The
+/// reply has one result, the total number of deleted keys. Once the first transaction has been
+/// executed, any failure is reported as an unknown outcome.
 fn delete_in_parts(router: &Router, steps: Vec<Op>, then: Then) {
     let part = |steps: &[Op]| Txn { then: steps.to_vec(), ..Txn::default() };
     let parts: Vec<Txn> = steps.chunks(MAX_STEPS).map(part).collect();

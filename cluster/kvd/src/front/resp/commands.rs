@@ -28,7 +28,7 @@ impl Watched {
         self.0.lock().1
     }
 
-    /// Ends the watch.
+    /// Stops watching the keys, and returns their comparisons.
     pub(super) fn take(&self) -> Vec<Compare> {
         std::mem::take(&mut *self.0.lock()).0
     }
@@ -77,7 +77,7 @@ pub(super) fn one(key: &[u8]) -> Keys {
     if key.is_empty() { Keys::Span(key.clone(), key) } else { Keys::One(key) }
 }
 
-/// Translates a command of the store. `words`: the words after its name. The error is a text for
+/// Translates a command that needs the store. `words` are its arguments. The error is a message for
 /// the client.
 pub(super) fn step(name: &str, words: &[&[u8]], cursors: &Arc<Cursors>) -> Result<Step, String> {
     let key = || Bytes::from(words[0]);

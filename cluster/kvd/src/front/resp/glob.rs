@@ -1,4 +1,4 @@
-//! The patterns of KEYS and SCAN: `*`, `?`, `[a-c]`, `[^a]` and `\` before a letter.
+//! The glob patterns of KEYS and SCAN: `*`, `?`, `[a-c]`, `[^a]`, and `\` to escape a character.
 
 /// Whether the whole text matches. The time is at most proportional to the product of both lengths.
 pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {

@@ -14,7 +14,7 @@ const MAX_NAME: usize = 1024;
 
 #[derive(Default)]
 pub(in crate::front) struct Session {
-    /// After `HELLO 3`.
+    /// Whether the client has switched to version 3 of the protocol, with `HELLO 3`.
     pub(super) is_v3: bool,
     pub(super) misled: Misled,
     name: String,
@@ -42,8 +42,8 @@ impl Session {
         self.queue.as_ref().map_or(0, |queue| queue.bytes) + self.watched.bytes()
     }
 
-    /// Executes a command of the connection, adds a command to a transaction, or translates a
-    /// command of the store. `words`: the words after its name.
+    /// Executes a command that concerns only the connection, queues a command in a transaction, or
+    /// translates a command for the store. `words` are its arguments.
     pub(super) fn execute(
         &mut self,
         name: &str,
@@ -134,7 +134,7 @@ impl Session {
         self.queue.get_or_insert_default().add(step, bytes, context.limits.request_bytes)
     }
 
-    /// `name`: EXEC or DISCARD.
+    /// Handles EXEC or DISCARD, as `name` says.
     fn end_transaction(&mut self, name: &str, output: &mut Writer) -> Result<Effect, String> {
         let queue = self.queue.take().ok_or_else(|| format!("{name} without MULTI"))?;
         let watched = self.watched.take();

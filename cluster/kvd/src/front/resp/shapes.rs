@@ -15,8 +15,8 @@ struct Shape {
     kind: Kind,
     /// The number of words, including the name. As in Redis, -n means at least n.
     arity: i64,
-    /// The position of the last key; the first argument has position 1. 0: there is no key. -1: all
-    /// other words are keys, or in MSET every second one.
+    /// The position of the last key, where the first argument has position 1. It is 0 if there is
+    /// no key, and -1 if all arguments are keys (in MSET, every second one).
     last_key: i64,
 }
 
@@ -50,7 +50,8 @@ fn find(name: &[u8]) -> Option<(&'static str, Shape)> {
     commands().find(|(known, _)| known.as_bytes().eq_ignore_ascii_case(name))
 }
 
-/// The kind of a command with this number of words, including its name. `None`: it is unknown.
+/// Checks the arity of a command with this number of words, including its name. Returns its kind,
+/// or `None` if the command is unknown.
 ///
 /// # Errors
 /// If the number of words is wrong. The error is a message for the client.
@@ -120,7 +121,7 @@ impl Shape {
         if name.starts_with("MSET") { 2 } else { self.last_key.abs() }
     }
 
-    /// The ten fields of Redis 7.
+    /// Writes the ten fields with which Redis 7 describes a command.
     fn describe(self, name: &str, to: &mut Writer) {
         let (flag, category, access) = match self.kind {
             Kind::Connection => ("+fast", "+@connection", "+RO"),

@@ -10,8 +10,8 @@ pub(super) const MAX_LINE: usize = 64 << 10;
 /// The words of a command. Only words with quotes are copied.
 pub(super) type Words<'a> = Vec<Cow<'a, [u8]>>;
 
-/// The words of the next command and its size in bytes. `None` if it is incomplete. `max_word`: the
-/// longest word that is read, in bytes.
+/// The words of the next command and its size in bytes, or `None` if it is incomplete. `max_word`
+/// is the maximum length of a word, in bytes.
 ///
 /// # Errors
 /// If the input is not a command. The next one cannot be found either.

@@ -13,11 +13,11 @@ use crate::store::Reply;
 #[derive(Default)]
 pub(super) struct Writer {
     pub(super) bytes: Vec<u8>,
-    /// Version 3 has forms of its own for maps and for the absence of a value.
+    /// Whether to use version 3, which has its own encodings for maps and for a missing value.
     pub(super) is_v3: bool,
 }
 
-/// The last answer to a client whose command does not fit into the memory budget.
+/// An answer that closes the connection because the command exceeds the memory budget.
 pub(in crate::front) fn no_room() -> Output {
     let mut output = Writer::default();
     output.line(format_args!("-TRYAGAIN {}", grpc::no_room().message()));
@@ -25,7 +25,7 @@ pub(in crate::front) fn no_room() -> Output {
 }
 
 impl Writer {
-    /// The answer, after which the connection is closed.
+    /// Returns the answer, marked so that the connection is closed after it.
     pub(super) fn into_last(self) -> Output {
         Output { bytes: self.bytes, close: true, used: 0 }
     }

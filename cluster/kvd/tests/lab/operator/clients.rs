@@ -1,10 +1,12 @@
-//! The clients of one cluster, from its bootstrap or restore to its end, and their history.
+//! The clients of one cluster, from its bootstrap or restore until it is replaced or the run ends,
+//! and their history.
 //!
-//! Each key is a count with a single writer, who raises it by one. A request can be repeated, so a
-//! client tries until it has an answer, and the history has almost no unknown outcomes.
+//! Each key is a counter with a single writer, which increments it. A request is idempotent, so a
+//! client retries until it has an answer, and the history has almost no unknown outcomes.
 //!
-//! tally and jobs have no conditional write, so there an attempt that got no answer may raise the
-//! count as well. Their counts must never fall, and never exceed the number of attempts.
+//! The services tally and jobs have no conditional write, so an unanswered attempt may increment
+//! the counter too. For them, the checks are weaker: a counter must never decrease, and never
+//! exceed the number of attempts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +24,7 @@ use super::program::{Addresses, Client, Program};
 
 pub const KEYS: usize = 2;
 
-/// The keys that the operator and the writer raise.
+/// The operator increments the first key, and the writing client the second.
 pub const OPERATORS_KEY: usize = 0;
 const WRITERS_KEY: usize = 1;
 
@@ -58,7 +60,7 @@ impl Request {
     }
 }
 
-/// Counts that begin with these values.
+/// The model for the linearizability checker: counters that start at `first`.
 struct CountsFrom {
     first: Counts,
     /// See [`Program::has_conditional_writes`].
@@ -93,11 +95,12 @@ impl Model for CountsFrom {
     }
 }
 
-/// What the operator tells the clients, and how far they have got.
+/// The state that the operator and the clients share: the lists of servers, and the progress of the
+/// writes.
 #[derive(Default)]
 pub struct Board {
     servers: Addresses,
-    /// The oldest list that still has a current member.
+    /// The oldest list of servers that still contains a current member.
     pub outdated: Addresses,
     /// Incremented when a second cluster becomes possible, and again when it no longer is. An
     /// answer counts only if this number is even and has not changed during the call.
@@ -117,7 +120,7 @@ impl Board {
         self.servers = servers;
     }
 
-    /// A restored cluster begins with these counts.
+    /// Resets the counters to the values with which a restored cluster begins.
     pub fn restart_at(&mut self, counts: Counts) {
         (self.acknowledged, self.attempted) = (counts, counts);
     }
@@ -144,7 +147,7 @@ impl Caller {
         Caller { program, board: Arc::clone(board), list, connected: None }
     }
 
-    /// Repeats the request until it has an answer that counts.
+    /// Repeats the request until it gets an answer that cannot have come from a second cluster.
     pub fn call(&mut self, request: Request) -> u64 {
         loop {
             let (servers, doubts) = {
@@ -178,7 +181,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Starts the clients of a cluster that has the acknowledged counts of `board`.
+    /// Starts the clients. The cluster's counters must have the acknowledged values in `board`.
     pub fn start(
         cluster: &Cluster,
         net: &SimNet,
@@ -238,12 +241,14 @@ impl Clients {
                 *acknowledged = count.max(*acknowledged);
             }
             (Request::Read { key }, Ok(count)) if count >= self.floor(key) => {}
-            // The history is probably wrong, and the first wrong answer is the most informative.
+            // The history is probably not linearizable. Check it now, because the first wrong
+            // answer is the most informative.
             _ => self.history.check(),
         }
     }
 
-    /// A read that has just returned may miss the last write, which may have overtaken it.
+    /// The lowest value that a read may have returned. It may miss the last write, which may have
+    /// overtaken it.
     fn floor(&self, key: usize) -> u64 {
         self.board.lock().acknowledged[key].saturating_sub(1)
     }

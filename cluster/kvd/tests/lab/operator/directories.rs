@@ -27,8 +27,9 @@ fn contents(folder: &SimFolder) -> Vec<(String, Option<Vec<u8>>)> {
 }
 
 impl World {
-    /// Gives a machine another data directory, and returns the previous one. The server is stopped
-    /// afterwards, and its directory counts as wrong. A rough operator does not stop it first.
+    /// Gives a machine another data directory, and returns the previous one. Afterwards the server
+    /// is stopped, and its directory counts as wrong. In a rough step, the operator swaps the
+    /// directory under the running server, which must then exit by itself.
     pub fn exchange(&mut self, at: usize, folder: SimFolder) -> SimFolder {
         let running = if self.is_rough { self.holder_of_directory(at) } else { None };
         match running {
@@ -100,7 +101,7 @@ impl World {
     }
 
     /// Waits until the faults are over. Returns the process that then has the machine's directory
-    /// open. A server that is still looking for its members has not opened it yet.
+    /// open. A server that is still searching for its members has not opened it yet.
     fn holder_of_directory(&mut self, at: usize) -> Option<Node> {
         self.outlast_faults();
         let machine = &self.machines[at];

@@ -16,7 +16,7 @@ use super::program::{Addresses, DATA, Program};
 /// The host of the operator and the clients. No fault cuts it off.
 pub const OPERATOR: u8 = 200;
 
-/// A machine that moves gets a host that differs by this number.
+/// A machine that moves to another address flips this bit of its host number.
 pub const MOVED: u8 = 64;
 
 /// Servers remember another server's handshake for 5 s, so their advice may be this much out of
@@ -32,7 +32,7 @@ pub fn ip(host: u8) -> IpAddr {
     [10, 0, 0, host].into()
 }
 
-/// A new volume for server `id`. Those of even ids come with a file that is not the server's.
+/// A new volume for server `id`. For even ids, it already contains an unrelated file.
 pub fn empty_volume(id: u32) -> SimFolder {
     let volume = SimFolder::new();
     if id.is_multiple_of(2) {
@@ -71,7 +71,7 @@ pub fn kill(net: &SimNet, node: &Node) {
     node.crash().expect("the run is simulated");
 }
 
-/// One process of a server.
+/// A server's process, from one start until it exits or is killed.
 pub struct Life {
     pub job: Job<Exit>,
     pub process: Process,
@@ -89,12 +89,13 @@ pub struct Machine {
     /// Whether `--listen` names the machine's own address, as in a container.
     pub listens: bool,
     pub folder: SimFolder,
-    /// Since when the data directory is the right one for this server in the current cluster, or is
-    /// meant to become it. `None` for a wrong directory.
+    /// Since when the machine has had the correct data directory for this server of the current
+    /// cluster, which includes an empty one that is yet to recover. `None` while it has a wrong
+    /// one.
     pub right_since: Option<Instant>,
     /// The server's own data directory, while a wrong one is mounted.
     pub aside: Option<SimFolder>,
-    /// Whether the operator counts it among the servers of the present cluster.
+    /// Whether the operator regards it as a member of the current cluster.
     pub is_member: bool,
     pub life: Option<Life>,
     /// When systemd starts the server next.
@@ -108,7 +109,7 @@ pub struct Machine {
 impl Machine {
     /// A machine with an empty data directory, whose server is not a member yet.
     pub fn new(id: u32, host: u8, is_first_with_id: bool) -> Machine {
-        // The page draws a call between the nodes that have wire's names for its servers.
+        // Use wire's name for the server, so that the timeline can draw calls between the nodes.
         let name = wire::tls::server_name(id);
         let machine = Machine {
             id,
@@ -180,7 +181,7 @@ impl Machine {
         true
     }
 
-    /// The machine loses its power. Returns whether the server ran.
+    /// Cuts the machine's power. Returns whether the server was running.
     pub fn cut_power(&mut self, net: &SimNet) -> bool {
         if let Some(life) = &self.life {
             events::emit(|| Event::Crashed { node: self.name.clone() });
@@ -191,7 +192,7 @@ impl Machine {
         has_run
     }
 
-    /// Does what systemd does if the process has exited. Returns the result of the process.
+    /// If the process has exited, schedules its restart as systemd would, and returns its result.
     pub fn reap(&mut self, net: &SimNet) -> Option<Exit> {
         let job = &self.life.as_ref().filter(|life| life.job.node.is_crashed())?.job;
         self.exit = job.result.try_recv().ok();

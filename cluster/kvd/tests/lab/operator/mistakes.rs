@@ -27,10 +27,10 @@ const MEETING: Duration = Duration::from_secs(4);
 /// A server's data directory records a commit after this time, as the manual promises.
 const COMMIT_SAVED: Duration = Duration::from_secs(2);
 
-/// A disk is full if it has only the bytes that the log leaves free.
+/// The free space that the log always leaves unused. A disk with no more than this is full.
 const RESERVE: u64 = 64 << 10;
 
-/// This many writes of any program outgrow the log of a simulated server.
+/// With any program, this many writes make a simulated server take a snapshot.
 const WRITES_PER_SNAPSHOT: u64 = 100;
 
 impl World {
@@ -102,7 +102,7 @@ impl World {
                 Advice::Choose(one, other) => [one.server, other.server].contains(&machine.id),
                 _ => *from == at,
             };
-            // A server that keeps exiting is restarted every second, so it may be up just now.
+            // A server that keeps exiting is restarted every second, so it may happen to be up now.
             let keeps_exiting =
                 machine.exited_at.is_some_and(|time| time.elapsed() < Duration::from_secs(2));
             let has_exited = machine.exit.is_some() || keeps_exiting;
@@ -118,7 +118,8 @@ impl World {
         }
     }
 
-    /// Gives the server the `wrong` directory, and keeps its own for later. It is then stopped.
+    /// Gives the server the `wrong` directory, and keeps its own for later. The server is stopped
+    /// afterwards.
     fn set_aside(&mut self, at: usize, wrong: SimFolder) {
         self.machines[at].aside = Some(self.exchange(at, wrong));
     }
@@ -148,7 +149,7 @@ impl World {
         self.machines[trial[position]].folder.after_kill()
     }
 
-    /// The command `restore` on one machine only, with the options that it happens to have.
+    /// Runs `restore` on one machine only, with whatever members its options list.
     fn restore_on_one(&mut self, at: usize, from_file: bool) {
         let backup = self.back_up(self.others(at)[0], from_file);
         self.settle();
@@ -165,9 +166,9 @@ impl World {
         self.start(at);
     }
 
-    /// No server can prevent the loss of acknowledged writes here. But the third server must keep
-    /// them, even if the new leader would send it a snapshot, so that its directory can be
-    /// restored.
+    /// Forms a majority from a stale server and one that was down. No server can prevent the loss
+    /// of acknowledged writes here. But the third server must keep them, even if the new leader
+    /// would send it a snapshot, so that its directory can be restored.
     fn old_copy_without_witness(&mut self, at: usize) {
         let [mut absent, mut third] = self.others(at)[..] else { return };
         // If the leader crashes first, the lost writes and the stale majority get the same term.
@@ -201,7 +202,8 @@ impl World {
         self.restore_from_folder_of(third);
     }
 
-    /// Writes to these servers until their leader has compacted its log. No check counts these.
+    /// Writes to these servers until their leader has compacted its log. These writes are not part
+    /// of any checked history.
     fn compact(&mut self, servers: &[usize]) {
         let (servers, program) = (self.addresses_of(servers), self.program);
         let job = self.command(move || {
@@ -213,7 +215,8 @@ impl World {
         self.wait_for(&job.result, 2 * OLD);
     }
 
-    /// A new machine gets a copy of a member's options, and calls the others while it is down.
+    /// A new machine gets a copy of a member's options, and calls the others while that member is
+    /// down.
     fn copy_id(&mut self, at: usize) {
         let listed = self.addresses_of(&self.others(at));
         let new = self.add_machine(self.machines[at].id);
@@ -327,7 +330,8 @@ impl World {
         self.member(&asked, &format!("remove {id}"), &|list| !is_listed(list, id));
     }
 
-    /// Of three servers, the removal must wait until the broken one is repaired.
+    /// Removes a healthy server while another one is broken. In a cluster of three, the command
+    /// must wait until the broken one is repaired.
     fn remove_beside(&mut self, broken: usize, is_full: bool, lasts: Duration) {
         let (asked, old) = (self.members(), self.others(broken)[0]);
         match is_full {

@@ -1,4 +1,5 @@
-//! Whole servers in the simulation, with an operator among the faults.
+//! Tests complete servers in the simulator, with a simulated operator who maintains the cluster and
+//! makes mistakes.
 //!
 //! ```text
 //!   seed ─▶ Plan ─▶ operator ─▶ command lines ─▶ kvd, tally, jobs, or a test service
@@ -6,12 +7,12 @@
 //!                      └────── advice, exit codes, /readyz ┘
 //! ```
 //! The operator follows the procedures of docs/CLUSTER.md, makes the usual mistakes, undoes them,
-//! and follows the servers' advice. Only `Choose` uses the knowledge of which data is the right
-//! one. After each step, all members must become ready again.
+//! and follows the servers' advice. It uses its knowledge of which directory is correct only when
+//! the advice is `Choose`. After each step, all members must become ready again.
 //!
-//! The operator is not careful. In half of the steps, it crashes servers instead of stopping them
-//! and mounts volumes under running ones, and any step may end with a power cut. Some clients are
-//! never told about new members.
+//! The operator is not careful. In half of the steps, called *rough*, it crashes servers instead of
+//! stopping them and mounts volumes under running ones, and any step may end with a power cut. Some
+//! clients are never told about new members.
 //!
 //! | name in the report | rule |
 //! |---|---|
@@ -27,9 +28,9 @@
 //! | procedures work | without faults, the manual's commands succeed; a removed server ends; a restore has what its backup had |
 //! | liveness | with mistakes taken back and advice obeyed, all members become ready |
 //!
-//! In the manual's "Failures that servers cannot detect", a second cluster may answer. The plan
-//! decides whether such a case is possible, never a server. Clients then ignore all answers until
-//! the mistake is undone.
+//! In the cases that the manual lists under "Failures that servers cannot detect", a second cluster
+//! may answer. The test works out from the plan whether that is possible, and never trusts a server
+//! on this. Clients then ignore all answers until the mistake is undone.
 //!
 //! # Left out
 //! TLS, host names, kvd's client protocols, signals, file ownership, and earlier releases. The
@@ -57,7 +58,7 @@ use program::Program;
 use witness::Witness;
 use world::World;
 
-/// The virtual time of a run. Each wait has a shorter limit of its own.
+/// The limit for a run, in virtual time. Each wait has a shorter limit of its own.
 const TIME_LIMIT: Duration = Duration::from_secs(3600);
 
 #[test]
@@ -84,13 +85,14 @@ fn options() -> TestOptions {
     TestOptions::default().time_limit(TIME_LIMIT)
 }
 
-/// `generate` makes the plan of a seed.
+/// Runs one plan against `program`. `generate` creates the plan from the seed.
 fn run(program: Program, generate: fn(u64) -> Plan) {
     if !labrt::is_simulated() {
         tester::inconclusive("machines and their folders exist only in the simulation");
     }
     let plan = report::plan(generate);
-    // The witness names the cluster of each Raft before the checks of `Cluster` ask for it.
+    // Create the inspector first: it must assign each Raft to a cluster before the checks of
+    // `Cluster` see that Raft.
     let witness = Witness::of_run();
     let cluster = Cluster::new(ClusterOptions::new(0).time_limit(TIME_LIMIT), |_| Vec::new());
     cluster.begin(&format!("Test: {} with an operator", program.name()));

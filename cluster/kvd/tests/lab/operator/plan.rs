@@ -1,4 +1,5 @@
-//! What the operator does in one run. A seed generates the plan, and a file repeats it.
+//! What the operator does in one run. The plan is generated from the seed, or read from a file in
+//! order to repeat a failure.
 //!
 //! A step that makes no sense for the cluster at that moment is skipped, such as the removal of the
 //! only server. So any part of a plan is also a plan, and a failing plan can be shrunk.
@@ -19,7 +20,7 @@ pub struct Plan {
     #[serde(default)]
     pub fails: String,
     pub seed: u64,
-    /// The number of servers at the beginning, from 1.
+    /// The number of servers at the beginning, at least 1.
     pub servers: u32,
     /// Whether the servers have the option `wait-for-all`.
     pub waits_for_all: bool,
@@ -29,7 +30,7 @@ pub struct Plan {
     pub steps: Vec<Step>,
 }
 
-/// The clients besides the operator.
+/// Which clients run in addition to the operator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Load {
@@ -75,7 +76,7 @@ pub enum Removal {
     Emptied,
 }
 
-/// One of the present members.
+/// Selects one of the current members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Who {
@@ -100,7 +101,8 @@ pub enum Deed {
     ReplaceInPlace {
         count: usize,
     },
-    /// `edits_options`: a server that lists only itself gets `join` afterwards, as the manual says.
+    /// Adds a server. If `edits_options`, a first server that lists only itself is then switched to
+    /// `join`, as the manual says.
     Add {
         edits_options: bool,
     },
@@ -146,7 +148,8 @@ pub enum Mistake {
     /// A server with a stale data directory and a server that was down form a majority, while the
     /// third server is stopped.
     OldCopyWithoutWitness,
-    /// After a power cut, `count` servers start without their volumes. `first`: before the others.
+    /// After a power cut, `count` servers start without their volumes. If `first`, they start
+    /// before the others.
     LateVolumes {
         count: usize,
         first: bool,
@@ -158,16 +161,17 @@ pub enum Mistake {
     RetiredBoot,
     MistypedMove,
     MistypedAdd,
-    /// The disk has only this many free bytes. `restarts`: the server restarts meanwhile.
+    /// The disk has only `free` bytes left. If `restarts`, the server is restarted meanwhile.
     FullDisk {
         free: u64,
         restarts: bool,
     },
-    /// A healthy server is to be removed while another one is dead, or has a full disk.
+    /// The operator removes a healthy server while another one is dead, or has a full disk.
     RemoveBesideBroken {
         is_full: bool,
     },
-    /// A server joins through a leader that is cut off, and another one is added first.
+    /// A server is added through a leader that is cut off, so the change is lost, and the other
+    /// servers add a different one in its place.
     LostChange,
     Remove(Removal),
     /// A new machine has the id of a member, which then restarts.
@@ -182,7 +186,7 @@ pub enum Mistake {
 pub struct Fault {
     pub kind: FaultKind,
     pub who: Who,
-    /// Since the beginning of the step.
+    /// The start of the fault, counted from the beginning of the step.
     pub at_ms: u64,
     pub lasts_ms: u64,
 }
@@ -207,14 +211,14 @@ pub enum FaultKind {
 }
 
 impl Plan {
-    /// Draws from the random numbers of the run.
+    /// Generates a plan from the run's random numbers.
     pub fn generate(seed: u64) -> Plan {
         let servers = one_of(&[1, 1, 2, 3, 3, 3, 3, 5]);
         // Most past bugs appeared only in a cluster whose members had changed.
         let (edits_options, is_dead) = (random_bool(0.3), random_bool(0.5));
         let history = match servers {
             _ if random_bool(0.3) => vec![],
-            // These servers know their members from neither their options nor their logs.
+            // Afterwards, neither the options nor the logs of these servers list the members.
             3.. if random_bool(0.2) => vec![Deed::ReplaceInPlace { count: servers as usize }],
             1 => vec![Deed::Add { edits_options }, Deed::Add { edits_options }, Deed::ReplaceDisk],
             _ => vec![Deed::ReplaceMachine { is_dead }],
@@ -261,8 +265,8 @@ impl Who {
 }
 
 impl Mistake {
-    /// Whether the mistake can be repaired in spite of a fault, and does not depend on a particular
-    /// order of events.
+    /// Whether the step may also have a fault: the mistake can be repaired in spite of one, and
+    /// does not depend on a particular order of events.
     pub fn bears_faults(self) -> bool {
         use Mistake::{Cleanup, LateVolumes, LostChange, OldCopyWithoutWitness};
         !matches!(self, Cleanup | LateVolumes { .. } | LostChange | OldCopyWithoutWitness)

@@ -21,7 +21,7 @@ pub const MOST_MEMBERS: usize = 5;
 /// The timeout for a command, allowing for the fault in its step.
 const COMMAND_LIMIT: Duration = Duration::from_secs(60);
 
-/// A new leader has written its first entries after this time.
+/// The time within which a new leader has written its first entries.
 const PROMPT: Duration = Duration::from_secs(2);
 
 /// The longest time until a removed server has exited.
@@ -36,7 +36,8 @@ pub struct Backup {
 }
 
 impl World {
-    /// "Set up three machines", or another number. They start within some seconds.
+    /// "Set up three machines", with any number of servers. They start within a few seconds of each
+    /// other.
     pub fn found(&mut self, servers: u32, fault: Option<Fault>) {
         self.note("founds the cluster");
         self.witness.begin_cluster();
@@ -235,11 +236,12 @@ impl World {
     pub fn change_address(&mut self, step: &Step, to_other_host: bool) {
         let (at, members) = (self.choose(step.who), self.members());
         let Machine { id, host, port, .. } = self.machines[at];
-        // The others must commit the change alone, while this machine lacks the address.
+        // Change the host only with three or more servers: the others must commit the change on
+        // their own, because this machine does not have the new address yet.
         let host = if to_other_host && members.len() > 2 { host ^ MOVED } else { host };
         let address = format!("{}:{}", ip(host), port + 1);
         let server = format!("{id}={address}");
-        // A server goes on listening at its old port until it is restarted.
+        // A server keeps listening at its old port until it is restarted.
         let job = self.start_member(&members, &format!("move {server}"));
         if !self.has_succeeded(&job, "member move") {
             let asked = match members.len() {
@@ -283,7 +285,8 @@ impl World {
         }
     }
 
-    /// Servers that call each other can get by with a wrong address in the log, until a restart.
+    /// Checks that the log has every member's current address. A wrong one could otherwise go
+    /// unnoticed until a restart, because running servers also learn addresses from handshakes.
     fn must_list_addresses(&mut self) {
         self.pass(PROMPT);
         let job = self.start_member(&self.members(), "list");
@@ -340,7 +343,8 @@ impl World {
         }
     }
 
-    /// Waits for a command. It may fail only in a step with a fault, which is then over.
+    /// Waits for a command, and returns whether it has succeeded. It may fail only in a step with a
+    /// fault, and this function then waits until that fault is over.
     pub fn has_succeeded(&mut self, job: &Job<Exit>, command: &str) -> bool {
         let text = match self.wait_for(&job.result, COMMAND_LIMIT) {
             Some(Exit { code: 0, .. }) => return true,
@@ -397,7 +401,8 @@ impl World {
             let has_succeeded = self.has_succeeded(&job, "restore");
             let machine = &mut self.machines[at];
             machine.folder = machine.folder.after_power_cut();
-            // It may have been interrupted after its last write.
+            // The command may have been interrupted after its last write, when the restore was
+            // complete.
             let is_whole = machine.folder.read("restoring").is_none()
                 && machine.identity("id") != serde_json::Value::Null;
             if has_succeeded || is_whole {
@@ -430,7 +435,8 @@ impl World {
         }
     }
 
-    /// The remedy if most disks are lost.
+    /// Restores all servers from the data directory of machine `at`, which is the remedy if most
+    /// disks are lost.
     pub fn restore_from_folder_of(&mut self, at: usize) {
         self.members().into_iter().for_each(|at| self.stop(at));
         let (folder, least) =
@@ -475,7 +481,7 @@ impl World {
         self.start_clients();
     }
 
-    /// The counts of a cluster that has no clients yet.
+    /// Reads the counters of a cluster that has no clients yet.
     fn read_counts(&mut self) -> Counts {
         let mut caller = Caller::new(self.program, &self.board, List::Current);
         let keys = self.program.keys();
@@ -493,7 +499,7 @@ pub fn is_listed(list: &str, id: u32) -> bool {
     list.lines().any(|line| line.starts_with(&format!("{id}=")))
 }
 
-/// Whether it has `ID=ADDRESS` as a server that counts.
+/// Whether the output of `member list` has `server`, written as `ID=ADDRESS`, as a voter.
 pub fn is_voter(list: &str, server: &str) -> bool {
     list.lines().any(|line| line == server)
 }

@@ -33,10 +33,10 @@ pub const BACKUP: &str = "/backup";
 /// The name of a backup file in [`BACKUP`].
 pub const BACKUP_FILE: &str = "file";
 
-/// The longest time of one attempt of a client.
+/// The timeout for one attempt of a client.
 const ATTEMPT: Duration = Duration::from_secs(2);
 
-/// The bytes that each write carries, so that a log reaches its snapshot within seconds.
+/// The padding in each write, in bytes, so that servers take a snapshot within seconds.
 const PADDING: usize = 200;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,16 +48,17 @@ pub enum Program {
     Jobs,
 }
 
-/// The service: the counts of the clients.
+/// The test service, whose state is the clients' counters.
 #[derive(Default, Serialize, Deserialize)]
 struct Counters {
     counts: Counts,
-    /// The tickets of all writes. A repeated write changes no count, so only these would show it.
+    /// The tickets of all executed writes. Executing a write twice changes no counter, so only its
+    /// ticket would reveal it.
     tickets: BTreeSet<u64>,
 }
 
 impl StateMachine for Counters {
-    /// With a random ticket for each call of a clerk, and padding.
+    /// The request, a random ticket that is unique to each call of a clerk, and padding.
     type Request = (Request, u64, String);
     type Reply = u64;
 
@@ -98,7 +99,7 @@ impl Program {
         matches!(self, Program::Kvd | Program::Service)
     }
 
-    /// The number of counts. The only count of jobs is the length of its queue.
+    /// The number of counters. jobs has only one, the length of its queue.
     pub fn keys(self) -> usize {
         if self == Program::Jobs { 1 } else { KEYS }
     }
@@ -186,7 +187,7 @@ pub struct Client {
 }
 
 enum Protocol {
-    /// With the position of the server to ask.
+    /// `next` is the position of the server to ask.
     Kvd {
         next: usize,
     },
@@ -222,7 +223,8 @@ impl Client {
             Protocol::Jobs(clerk) => {
                 if is_write {
                     clerk.call_until(deadline, queue::Request::Put { body: "job".into() }).ok()?;
-                    // A hidden job still counts, and its deadline makes the leader log the time.
+                    // A hidden job is still counted, and its deadline makes the leader log the
+                    // time.
                     clerk.call_until(deadline, queue::Request::Take { hide_ms: 500 }).ok()?;
                 }
                 Some(clerk.query_until(deadline, queue::Query::Count).ok()?? as u64)

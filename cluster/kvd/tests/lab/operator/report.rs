@@ -1,5 +1,5 @@
-//! The plan of a run, and its part of the report: a failing plan is shown, shrunk, and written
-//! next to the log.
+//! Chooses the plan of a run. If the run fails, the plan is added to the report, shrunk, and
+//! written next to the log.
 
 use runner::{FailedRun, Label, Shrinkable, current, fatal};
 
@@ -56,7 +56,8 @@ impl Shrinkable for Plan {
     }
 }
 
-/// The plans that lack one thing each, beginning with those that lack a late step.
+/// All plans that have one step, fault or kind of client less, beginning with those that lack a
+/// late step.
 fn smaller_plans(plan: &Plan) -> Vec<Plan> {
     let changed = |change: &dyn Fn(&mut Plan)| {
         let mut smaller = plan.clone();

@@ -1,5 +1,5 @@
-//! Fixed plans. Together they have every procedure and every mistake, in the orders that have
-//! broken earlier rules. The seed still decides the timing.
+//! Fixed plans, which together cover every procedure and every mistake, in orders that have exposed
+//! bugs. The seed still decides the timing.
 
 use tester::lab_test;
 
@@ -151,7 +151,8 @@ fn two_servers_wait_for_disk_space() {
     }));
 }
 
-/// The only voter leads a term that it cannot save, and forgets it.
+/// The only voter becomes the leader of a term that it cannot save, and forgets that term when it
+/// crashes.
 #[test]
 fn a_single_server_crashes_with_a_full_disk() {
     lab_test!(options(), || run(Program::Service, |seed| {

@@ -1,5 +1,5 @@
-//! The end of each step: the operator obeys the advice until all members are ready, and checks
-//! them.
+//! The end of each step: the operator follows the servers' advice until all members are ready, and
+//! then checks them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use super::machines::{empty_volume, kill};
 use super::plan::Load;
 use super::world::World;
 
-/// The timeout for a server to become ready, once every remaining obstacle is one that the advice
-/// names.
+/// The timeout for a server to become ready while the operator follows all advice.
 const READY_LIMIT: Duration = Duration::from_secs(40);
 
 /// The longest time in which a healthy majority must answer. A connection to a silent machine is
 /// closed after 5 s, and a client may try each server.
 pub const SERVE_LIMIT: Duration = Duration::from_secs(20);
 
-/// A server has four tasks for each other one, two for each client, and a dozen of its own.
+/// The limit for a server's tasks, which detects leaks. It needs four for each peer, two for each
+/// client, and a dozen of its own.
 const MOST_TASKS: usize = 70;
 
 /// The interval at which the operator polls.
@@ -39,7 +39,7 @@ impl World {
         self.check_one_cluster();
     }
 
-    /// `until curl -fs …/readyz`, by an operator who reads the logs meanwhile.
+    /// Polls `/readyz` until the server is ready, and follows the advice in the logs meanwhile.
     pub fn await_readiness(&mut self, at: usize) {
         let deadline = labrt::now() + READY_LIMIT;
         while let Err(reason) = self.readiness(at) {
@@ -75,7 +75,7 @@ impl World {
         }
     }
 
-    /// Does what the logs say.
+    /// Follows the advice that the servers have logged since the last call.
     pub fn obey(&mut self) {
         for (from, advice) in std::mem::take(&mut self.heard) {
             if !self.machines[from].is_member {
@@ -97,7 +97,8 @@ impl World {
                 Advice::EditOptions => self.members().into_iter().for_each(|at| self.edit(at)),
                 Advice::Join(_) => self.edit(from),
                 Advice::Refill(id) => {
-                    // Several servers give the same advice.
+                    // Several servers may give the same advice, so empty the disk only if it is
+                    // still wrong.
                     let is_wrong = |at: &usize| self.machines[*at].right_since.is_none();
                     if let Some(at) = self.member_with(id).filter(is_wrong) {
                         self.empty_the_disk(at);
@@ -126,7 +127,7 @@ impl World {
         }
     }
 
-    /// Writes the present members into the options of a server. Restarts it if it is not ready.
+    /// Writes the current members into the options of a server. Restarts it if it is not ready.
     fn edit(&mut self, at: usize) {
         let listed = self.addresses();
         if std::mem::replace(&mut self.machines[at].listed, listed) != self.machines[at].listed
@@ -137,10 +138,12 @@ impl World {
         }
     }
 
-    /// Stops the server, moves its data directory aside for good, and starts it with an empty one.
+    /// Stops the server, moves its data directory aside permanently, and starts it with an empty
+    /// one.
     pub fn empty_the_disk(&mut self, at: usize) {
         self.stop(at);
-        // After some seconds, the others try to connect only once a second.
+        // Vary the downtime, because after a few seconds the others try to connect only once a
+        // second.
         self.pass(Duration::from_millis(labrt::random_range(0..4_000)));
         let machine = &mut self.machines[at];
         (machine.folder, machine.aside) = (empty_volume(machine.id), None);
@@ -148,7 +151,7 @@ impl World {
         self.start(at);
     }
 
-    /// A member with data, if most members have lost theirs for good.
+    /// A member that still has its data, if too few do to form a majority.
     fn remaining(&self) -> Option<usize> {
         let mut members = self.members();
         let count = members.len();
@@ -170,7 +173,7 @@ impl World {
         }
     }
 
-    /// Gives all members their right data directories and free disk space, starts them, and
+    /// Gives all members their correct data directories and free disk space, starts them, and
     /// switches other machines off.
     pub fn take_back(&mut self) {
         self.note("takes the mistake back");
@@ -186,7 +189,8 @@ impl World {
                 self.machines[at].right_since = Some(labrt::now());
             }
         }
-        // A server may be about to exit because of what it has seen.
+        // Wait a moment, because a server may be about to exit over a handshake that it has already
+        // received.
         self.pass(LOOK_INTERVAL);
         self.set_doubt(false);
         self.heard.clear();
@@ -222,7 +226,7 @@ impl World {
         }
     }
 
-    /// The cluster must take a write.
+    /// Checks that the cluster accepts a write.
     pub fn must_store(&mut self, when: &str) {
         let write = self.clients.as_ref().expect("the cluster has begun").next_write(OPERATORS_KEY);
         self.must_answer(write, "a majority serves", when);

@@ -12,15 +12,16 @@ use raftcheck::{Checker, GroupId};
 /// An upper bound for the server numbers that Raft assigns in one cluster during a run.
 const NUMBERS: usize = 32;
 
-/// Clones are handles to the same witness. Nodes are named by their ids.
+/// Clones are handles to the same inspector. Nodes are named by their ids.
 #[derive(Clone, Default)]
 pub struct Witness(Arc<Mutex<Seen>>);
 
 #[derive(Default)]
 struct Seen {
-    /// The present cluster, for raftcheck.
+    /// The current cluster, for raftcheck.
     group: Option<GroupId>,
-    /// The processes that may take part in a cluster. The others have wrong data directories.
+    /// The cluster of each process that may take part in one. Processes with a wrong data directory
+    /// are not listed.
     groups: BTreeMap<u64, GroupId>,
     numbers: BTreeMap<u64, usize>,
     /// The last process that has taken a step as a leader.
@@ -49,12 +50,12 @@ impl Witness {
         witness
     }
 
-    /// A cluster is bootstrapped or restored.
+    /// Call this when a cluster is bootstrapped or restored.
     pub fn begin_cluster(&self) {
         self.0.lock().group = Some(checker().add_group("the cluster", NUMBERS));
     }
 
-    /// The Raft that starts on `node` belongs to the present cluster.
+    /// Records that the Raft which starts on `node` belongs to the current cluster.
     pub fn expect(&self, node: &Node) {
         let mut seen = self.0.lock();
         let group = seen.group.expect("a cluster has begun");

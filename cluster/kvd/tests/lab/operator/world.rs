@@ -39,10 +39,11 @@ const USUAL_DELAY: Range<Duration> = Duration::from_micros(100)..Duration::from_
 /// The longest delay of a packet in a slow network, and of a slow task.
 const SLOW: Duration = Duration::from_millis(400);
 
-/// The row of the operator on the page.
+/// The operator's lane on the timeline.
 const OPERATOR_ROW: &str = "$ Operator";
 
-/// Makes each change of a file take 125 to 250 ms. A write to the log and its sync are two.
+/// Makes each change of a file take 125 to 250 ms. A write to the log and its sync count as two
+/// changes.
 pub fn slow_down_disks() {
     labrt::sim::set_stalls(Some(Stalls::new("labrt/src/files", 1, Duration::from_millis(250))));
 }
@@ -50,7 +51,7 @@ pub fn slow_down_disks() {
 enum Planned {
     Begin(Fault),
     Heal,
-    /// Ends the fault on the page.
+    /// Marks the end of the fault on the timeline.
     Over,
     Resume(Node),
 }
@@ -70,9 +71,9 @@ pub struct World {
     pub founders: Option<serde_json::Value>,
     /// The data directories of clusters from before a restore, with the ids of their servers.
     pub former_folders: Vec<(u32, SimFolder)>,
-    /// The advice that the operator has not obeyed yet, with the machine that gave it.
+    /// The advice that the operator has not followed yet, with the machine that gave it.
     pub heard: Vec<(usize, Advice)>,
-    /// Whether the present step has a fault, so that commands may fail.
+    /// Whether the current step has a fault, so that commands may fail.
     pub has_fault: bool,
     /// See [`Step::is_rough`].
     pub is_rough: bool,
@@ -84,7 +85,7 @@ pub struct World {
     crash_in_next_start: Option<u64>,
     /// The machine of each node that has run a server.
     homes: Vec<(u64, usize)>,
-    /// Asks `/readyz`.
+    /// The node that polls `/readyz`.
     monitor: Node,
 }
 
@@ -122,7 +123,7 @@ impl World {
         self.machines.len() - 1
     }
 
-    /// The present members, by id.
+    /// The positions of the current members, in the order of their ids.
     pub fn members(&self) -> Vec<usize> {
         let mut members: Vec<usize> = (0..self.machines.len()).collect();
         members.retain(|at| self.machines[*at].is_member);
@@ -154,19 +155,19 @@ impl World {
         }
     }
 
-    /// The members besides `at`.
+    /// The members other than `at`.
     pub fn others(&self, at: usize) -> Vec<usize> {
         self.members().into_iter().filter(|other| *other != at).collect()
     }
 
-    /// Shows a step on the page, and plans its fault.
+    /// Shows a step on the timeline, and schedules its fault.
     pub fn begin(&mut self, step: &Step) {
         self.note(&step.to_string());
         (self.is_rough, self.may_lack_address) = (step.is_rough, None);
         self.plan(step.meanwhile);
     }
 
-    /// Shows what the operator does, in the log and on the page.
+    /// Shows what the operator does, in the log and on the timeline.
     pub fn note(&self, text: &str) {
         log::info!(target: "operator", "{text}");
         self.cluster.annotations().point_of(Kind::Info, OPERATOR_ROW, text, "");
@@ -217,7 +218,7 @@ impl World {
         }
     }
 
-    /// Stops a server. A rough operator uses `kill -9` or the power switch.
+    /// Stops a server. In a rough step, the operator uses `kill -9` or the power switch.
     pub fn stop(&mut self, at: usize) {
         match self.is_rough {
             false => return self.stop_cleanly(at),
@@ -261,7 +262,7 @@ impl World {
     /// Cuts the links between these machines and all others.
     pub fn cut_off(&self, side: &[usize]) {
         let hosts: Vec<u8> = side.iter().map(|at| self.machines[*at].host).collect();
-        // The next two machines may be added meanwhile.
+        // Include two more hosts, because machines may be added while the links are cut.
         let all = (1..=self.machines.len() as u8 + 2).flat_map(|host| [host, host + MOVED]);
         for other in all.filter(|other| !hosts.contains(other)) {
             hosts.iter().for_each(|host| self.net.cut(ip(*host), ip(other)));
@@ -306,14 +307,14 @@ impl World {
         self.wait_for(&answered, READY_LIMIT).unwrap_or_else(|| Err("no answer".to_owned()))
     }
 
-    /// Whether most members have had their right data directories for so long that no server
+    /// Whether most members have had their correct data directories for so long that no server
     /// remembers another one.
     pub fn is_majority_right(&self) -> bool {
         let members = self.members();
         members.iter().filter(|at| self.machines[**at].is_sound()).count() > members.len() / 2
     }
 
-    /// Whether a second cluster may answer at present.
+    /// Whether a second cluster may currently exist and answer clients.
     pub fn is_in_doubt(&self) -> bool {
         self.board.lock().doubts % 2 == 1
     }
@@ -393,7 +394,7 @@ impl World {
         }
     }
 
-    /// Keeps a piece of advice for the operator, unless it would do harm.
+    /// Keeps a piece of advice for the operator. Fails the run if following it would do harm.
     fn hear(&mut self, from: usize, advice: Advice) {
         let (adviser, member) =
             (&self.machines[from], |id| self.member_with(id).map(|at| &self.machines[at]));
@@ -405,7 +406,8 @@ impl World {
             Advice::Restore if adviser.is_member && self.founders.is_some() => {
                 self.is_majority_right().then(|| "a restore, and nothing is lost".to_owned())
             }
-            // The text first describes how to go on with the second history.
+            // The message first describes how to keep the second history, which means giving up the
+            // first.
             Advice::Choose(first, _) if adviser.is_sound() && self.is_majority_right() => {
                 (first.server == adviser.id)
                     .then(|| "first of all to give up its own data".to_owned())
