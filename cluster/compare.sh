@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# kvd beside etcd and Redis: the same machine, disk and load generators, one after the other. Each
+# Measures kvd, etcd and Redis in turn, with the same machine, disk and load generators. Each
 # acknowledges a write after it is on disk. Run it on a quiet machine. It ends with the table and
 # the sentence for docs/CLIENTS.md.
 # Usage: cluster/compare.sh "1 16 64" SECONDS
@@ -20,7 +20,7 @@ mkdir -p "$data"
 processors=$(getconf _NPROCESSORS_ONLN)
 echo "processors: $processors, load before the run: $(uptime | sed 's/.*: //')"
 
-# The crate etcd-client, because etcd's own clients use gRPC, and its JSON costs etcd much more.
+# Use the crate etcd-client, because etcd's own clients use gRPC, and etcd is much slower with JSON.
 rust=$target/compare-client
 mkdir -p "$rust" && cp -R cluster/kvd/tests/clients/rust/. "$rust"
 if ! grpc=${GRPC_BIN:-$(scripts/built --quiet --release --manifest-path "$rust/Cargo.toml" \
@@ -38,7 +38,7 @@ stop() {
 }
 trap stop EXIT
 
-# The largest size of each server since its start. Linux has it.
+# The peak memory of each server since its start. Linux only.
 memory() { # name
     local pid
     for pid in "${pids[@]}"; do

@@ -67,7 +67,7 @@ impl OwnAddress {
             return None;
         }
         let listener = Listener::bind(&addresses).ok()?;
-        info!(target: "server", "this server has another address now: {own}");
+        info!(target: "server", "the address of this server has changed to {own}");
         own.clone_into(present);
         Some(listener)
     }

@@ -78,8 +78,8 @@ const RESTORE: &str = "stop all servers, and restore the data directory of a sur
 
 /// Added to [`Advice::Start`] if the cluster is known to have had data. It is separate because a
 /// new cluster also waits for missing servers, and must not suggest a restore.
-pub(crate) const IF_LOST: &str = "If most servers have lost their data for good, stop all servers, \
-                                  and restore the data directory of a surviving one on all of them";
+pub(crate) const IF_LOST: &str = "If most servers have lost their data permanently, stop all servers, and restore the data \
+     directory of a surviving one on all of them";
 
 impl fmt::Display for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -98,19 +98,19 @@ impl fmt::Display for Advice {
                  are no longer members, give this server --join with a running one",
                 list(ids)
             ),
-            Advice::Restart(id) => write!(f, "Start server {id} again as it is"),
+            Advice::Restart(id) => write!(f, "Restart server {id} without changing anything"),
             Advice::EditOptions => f.write_str(
                 "Give all servers the same --cluster, or start a new server with --join",
             ),
             Advice::Join(id) => {
-                write!(f, "Give --join of server {id} the address of a running member")
+                write!(f, "Set --join of server {id} to the address of a running member")
             }
             Advice::Refill(id) => write!(
                 f,
                 "Move the data directory of server {id} aside and start it with an empty one, so \
                  that it recovers from the leader. A machine that was replaced must stay off"
             ),
-            Advice::Restore => write!(f, "Bring the lost data back, or {RESTORE}"),
+            Advice::Restore => write!(f, "Recover the lost data directories, or {RESTORE}"),
             Advice::Retire => f.write_str(
                 "To use the machine again, move its data directory aside and join with a new id",
             ),

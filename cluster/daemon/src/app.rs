@@ -190,7 +190,7 @@ impl<S: Kind> Program for Hosted<'_, S> {
         if S::ignores_time() {
             let problem = format!(
                 "{} implements Timed, but is started as a service without time, so its deadlines \
-                 never come",
+                 never expire",
                 Self::NAME
             );
             ensure!(

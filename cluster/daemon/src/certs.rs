@@ -91,7 +91,8 @@ pub fn create(folder: &Path, members: &Members, days: u32) -> anyhow::Result<()>
     let is_new = !key_file.exists();
     ensure!(
         !is_new || !authority(folder).exists(),
-        "{} has no {AUTHORITY_KEY}: use the folder in which the authority was created",
+        "{} has no {AUTHORITY_KEY}: run this command on the directory in which the authority was \
+         created",
         folder.display()
     );
     let key = match is_new {
@@ -162,8 +163,8 @@ pub(crate) fn warning(config: &Config) -> Option<String> {
     let tls = config.tls.as_ref()?;
     if let Some(problem) = problem(tls) {
         return Some(format!(
-            "nobody accepts the certificate of this server: {problem}. Check the clock of this \
-             machine. If it is right, {RENEW}"
+            "peers and clients will reject the certificate of this server: {problem}. Check the \
+             clock of this machine. If it is right, {RENEW}"
         ));
     }
     let host = missing_name(tls, config.members.get(&config.id)?)?;

@@ -46,7 +46,7 @@ pub enum Problem {
     NoMember(u32),
     #[error("server {0} is a member already")]
     Exists(u32),
-    #[error("server {0} was a member, and no id is used again: choose a new one")]
+    #[error("server {0} is a former member, and ids are never reused: choose a new id")]
     Former(u32),
     #[error(
         "{1} is the address of server {0}. If a new machine has taken it over, start that one as \
@@ -68,7 +68,7 @@ pub enum Problem {
     #[error("{0}")]
     Rejected(ChangeRejected),
     /// The change may take effect later.
-    #[error("no leader has confirmed the change: look at the members before you repeat it")]
+    #[error("no leader has confirmed the change: check `member list` before you repeat it")]
     Unknown,
 }
 
@@ -200,7 +200,9 @@ impl Cluster {
     /// Explains why a client got no list.
     pub fn problem(&self) -> String {
         let mut peers = self.endpoint.iter().flat_map(wire::Endpoint::peers);
-        peers.find_map(|peer| peer.problem).unwrap_or_else(|| "are they older builds?".to_owned())
+        peers
+            .find_map(|peer| peer.problem)
+            .unwrap_or_else(|| "they may run an older build".to_owned())
     }
 
     /// Asks the leader for a change, and waits until it is committed. Returns the new list.

@@ -65,7 +65,8 @@ impl<M: Service> Client<M> {
         servers: &str,
         certs: Option<&Path>,
     ) -> anyhow::Result<Client<M>> {
-        let servers = servers.parse().with_context(|| format!("the servers {servers:?}"))?;
+        let servers =
+            servers.parse().with_context(|| format!("invalid list of servers {servers:?}"))?;
         Client::start(options(name, &servers, certs)?)
     }
 

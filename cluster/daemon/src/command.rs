@@ -166,7 +166,7 @@ fn read_call<M: Service>(call: &Call, read_query: Option<ReadQuery<M>>) -> anyho
         return read_query.context("this service has no queries")?(&call.request, call.wait);
     }
     let request = serde_json::from_str(&call.request);
-    let request = request.context("the request is not one of this service")?;
+    let request = request.context("the JSON is not a valid request for this service")?;
     Ok(Box::new(|client, deadline| {
         let reply = client.call_until(deadline, request).map_err(|error| client.explain(error))?;
         Ok(serde_json::to_string(&reply)?)
@@ -175,7 +175,8 @@ fn read_call<M: Service>(call: &Call, read_query: Option<ReadQuery<M>>) -> anyho
 
 /// A [`ReadQuery`]. The answer is `null` if the query has none.
 pub(crate) fn read_query<M: Queries>(json: &str, waits: bool) -> anyhow::Result<Ask<M>> {
-    let query = serde_json::from_str(json).context("the query is not one of this service")?;
+    let query =
+        serde_json::from_str(json).context("the JSON is not a valid query for this service")?;
     Ok(Box::new(move |client: &Client<M>, deadline: Instant| {
         let answer = match waits {
             true => client.wait_until(deadline, query).map(Some),

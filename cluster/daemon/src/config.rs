@@ -198,7 +198,7 @@ impl Settings {
         }
         ensure!(
             settings.tls.is_none() || !settings.insecure,
-            "--tls and --insecure exclude each other"
+            "--tls and --insecure cannot be used together"
         );
         let tls = settings.tls.map(|folder| certs::load(&folder, &server_name(id)));
         let (tls, name) = (tls.transpose()?, server_name(id));
@@ -207,12 +207,12 @@ impl Settings {
             "the certificate in {name}.pem belongs to another server: it lacks the name {name}"
         );
         let data = match (settings.data, settings.unsafe_memory) {
-            (Some(_), true) => bail!("--unsafe-memory and --data exclude each other"),
+            (Some(_), true) => bail!("--unsafe-memory and --data cannot be used together"),
             (None, false) => bail!("--data is required: the data directory of this server"),
             (data, _) => data,
         };
         let log_bytes = settings.log_bytes.unwrap_or(64 << 20);
-        ensure!(log_bytes >= 10_000, "--log-bytes {log_bytes} is too small: at least 10000");
+        ensure!(log_bytes >= 10_000, "--log-bytes {log_bytes} is too small: the minimum is 10000");
         let name = settings.name.unwrap_or_else(|| service.to_owned());
         Ok(Config { id, members, name, data, listen, log_bytes, tls, record: settings.record })
     }
@@ -263,7 +263,7 @@ mod tests {
     fn members_are_checked() {
         let error = |text: &str| format!("{:#}", text.parse::<Members>().unwrap_err());
         assert!(error("1:7001").contains("1=host:port"));
-        assert!(error("0=a:1").contains("begin with 1"));
+        assert!(error("0=a:1").contains("start at 1"));
         assert!(error("1=a:1,1=b:1").contains("twice"));
         assert!(error("1=a").contains("no port"));
         assert!(error("1=a:1;2=b:1").contains("host:port") && error("1=a:70000").contains("65535"));

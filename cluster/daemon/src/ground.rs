@@ -137,7 +137,7 @@ pub(crate) fn open_site_within(
     let me = peers.iter().position(|peer| peer.id == config.id);
     let options = rsm::Options {
         peers: peers.iter().map(|peer| endpoint.end(peer.id)).collect(),
-        me: me.context("the id is not a member's")?,
+        me: me.context("--id is not the id of a member")?,
         persister,
         max_raft_state: Some(config.log_bytes),
         tuning: raft::Tuning::default(),

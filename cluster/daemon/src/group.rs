@@ -137,7 +137,7 @@ impl Group {
         }
         Err(Unfit(format!(
             "the data directory has lost its file identity.json, which records the changes of the \
-             members. Copy the directory again, or else: {}",
+             members. Copy the directory again if you can. Otherwise: {}",
             Advice::Refill(self.id).give()
         )))
     }
@@ -206,7 +206,7 @@ impl Group {
         } else if 2 * empty >= reports.len() && empty < reports.len() {
             format!("too few servers have data. {}", Advice::Restore.give())
         } else {
-            "all servers answer. Look at their logs: is a disk or the network slow?".to_owned()
+            "all servers answer. Check their logs for a slow disk or a slow network".to_owned()
         }
     }
 

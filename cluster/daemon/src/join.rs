@@ -297,5 +297,5 @@ fn no_answer(id: u32) -> String {
 }
 
 fn no_member(id: u32) -> String {
-    format!("server {id} is not a member yet (member add, or member replace)")
+    format!("server {id} is not a member yet: add it with `member add` or `member replace`")
 }

@@ -112,8 +112,8 @@ fn add_members(options: &mut wire::Options, peers: &[Peer]) {
 /// The id and the address in `4=host:port`.
 fn parse(server: &str) -> anyhow::Result<(u32, String)> {
     let Members(members) = server.parse().with_context(|| format!("{server:?}"))?;
-    ensure!(members.len() == 1, "{server:?}: give one server, such as 4=host:port");
-    members.into_iter().next().context("give a server, such as 4=host:port")
+    ensure!(members.len() == 1, "{server:?}: expected exactly one server, such as 4=host:port");
+    members.into_iter().next().context("a server is required, such as 4=host:port")
 }
 
 /// Makes a change. Waits until a server that is to be promoted has caught up, and until enough

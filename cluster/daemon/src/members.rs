@@ -19,7 +19,8 @@ impl FromStr for Members {
 
     fn from_str(text: &str) -> Result<Members, Self::Err> {
         let pair = |part: &str| {
-            let (id, address) = part.split_once('=').context("write it as 1=host:port,2=…")?;
+            let (id, address) =
+                part.split_once('=').context("expected a list such as 1=host:port,2=…")?;
             anyhow::Ok((id.trim().to_owned(), address.trim().to_owned()))
         };
         let pairs: Vec<(String, String)> = text.split(',').map(pair).collect::<Result<_, _>>()?;
@@ -34,14 +35,18 @@ impl TryFrom<BTreeMap<String, String>> for Members {
 
     fn try_from(members: BTreeMap<String, String>) -> Result<Members, Self::Error> {
         let member = |(id, address): (String, String)| {
-            let number: u32 = id.parse().with_context(|| format!("{id:?} is not an id"))?;
-            ensure!(number > 0, "ids begin with 1");
+            let number: u32 =
+                id.parse().with_context(|| format!("{id:?} is not a valid server id"))?;
+            ensure!(number > 0, "server ids start at 1");
             let is_whole = |part: &str| {
                 let (host, port) = part.rsplit_once(':').unwrap_or_default();
                 !host.is_empty() && !host.contains([' ', ';', '=']) && port.parse::<u16>().is_ok()
             };
             let is_whole = address.split('/').all(is_whole);
-            ensure!(is_whole, "{address:?} has no host, or no port up to 65535: write host:port");
+            ensure!(
+                is_whole,
+                "{address:?} is not a valid address: expected host:port, with a port up to 65535"
+            );
             anyhow::Ok((number, address))
         };
         let members: BTreeMap<u32, String> =

@@ -107,7 +107,7 @@ fn answer(mut stream: Stream, pages: &OnceLock<Box<dyn Pages>>) -> io::Result<()
             let reason = "this server is starting, or is waiting to join its cluster\n";
             ("503 Service Unavailable", reason.to_owned())
         }
-        _ => ("404 Not Found", "there are /livez, /readyz and /metrics\n".to_owned()),
+        _ => ("404 Not Found", "not found: try /livez, /readyz or /metrics\n".to_owned()),
     };
     let (length, body) = (body.len(), if is_head { "" } else { &body });
     let answer = format!(

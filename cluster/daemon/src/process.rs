@@ -142,7 +142,8 @@ impl Process {
             // labrt starts its timer thread on first use, when clients may have taken all threads.
             labrt::later(Duration::from_millis(1), || ());
             let this = self.clone();
-            ctrlc::set_handler(move || _ = this.stop()).context("signals cannot be handled")?;
+            ctrlc::set_handler(move || _ = this.stop())
+                .context("cannot install the signal handler")?;
             // A parent process may wait for this line. If the port in the options is 0, the line
             // also shows the real port. The output may be closed or full.
             let (done, written) = labrt::oneshot::channel();
@@ -225,7 +226,7 @@ pub fn end_at_panics() {
             std::process::exit(1);
         });
         report(panic);
-        log::error!(target: "server", "this server stops, because one of its threads has panicked");
+        log::error!(target: "server", "this server exits because one of its threads has panicked");
         logs::flush(OUTPUT_TIMEOUT);
         std::process::exit(1);
     }));

@@ -67,7 +67,7 @@ impl Sink for Recording {
         let _ = file.write_all(&line);
         *written += line.len();
         if *written > MAX_BYTES {
-            warn!(target: "server", "the recording has {written} bytes, and ends here");
+            warn!(target: "server", "recording stopped at its size limit, after {written} bytes");
         }
     }
 

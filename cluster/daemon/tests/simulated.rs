@@ -131,7 +131,10 @@ impl Cluster {
 
     /// Waits until the command on machine `id` exits.
     fn exit(&mut self, id: u8) -> Exit {
-        let exit = self.servers[&id].exit.recv_timeout(Duration::from_secs(60)).expect("it exits");
+        let exit = self.servers[&id]
+            .exit
+            .recv_timeout(Duration::from_secs(60))
+            .expect("the command must exit");
         self.kill(id);
         exit
     }
@@ -199,7 +202,7 @@ fn wait<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
             None => labrt::sleep(Duration::from_millis(100)),
         }
     }
-    panic!("waited in vain for {what}");
+    panic!("timed out waiting for {what}");
 }
 
 fn wait_for_page(id: u8, path: &str, text: &str) {

@@ -114,11 +114,11 @@ mod tests {
         assert!(first.grow_to(2 << 20) && last.grow_to(10 << 20));
         assert!(!late.grow_to(1 << 20) && !first.grow_to(3 << 20));
         assert_eq!((late.bytes(), first.bytes()), (0, 2 << 20));
-        assert!(last.grow_to(20 << 20), "it must be able to finish");
+        assert!(last.grow_to(20 << 20), "the share that grew last can always grow");
         assert!(small.grow_to(SMALL_BYTES), "small shares have their own part");
         let clone = last.clone();
         drop(last);
-        assert!(!late.grow_to(1 << 20), "a handle is left");
+        assert!(!late.grow_to(1 << 20), "a clone still holds the share");
         clone.set(1000);
         assert!(late.grow_to(1 << 20));
         drop((first, clone, late, small));

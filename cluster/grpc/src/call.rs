@@ -173,7 +173,7 @@ impl<B: Backend> Caller<B> {
         let kept = share.clone();
         let then = Box::new(move |answer| drop(done.send((answer, kept))));
         self.backend.call_within(request, share, then);
-        let lost = "kvd: the server stops: the request may or may not take effect";
+        let lost = "kvd: the server is shutting down: the request may or may not take effect";
         outcome.await.map_err(|_| Status::unknown(lost))?.0
     }
 

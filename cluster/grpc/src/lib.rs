@@ -80,7 +80,7 @@ macro_rules! calls {
             fn try_from(response: Response) -> Result<$response, Status> {
                 match response {
                     Response::$call(response) => Ok(response),
-                    other => Err(Status::internal(format!("the answer is a {other:?}"))),
+                    other => Err(Status::internal(format!("unexpected response: {other:?}"))),
                 }
             }
         })*
@@ -98,7 +98,7 @@ macro_rules! calls {
             fn try_from(response: Response) -> Result<$to, Status> {
                 match response {
                     Response::$of(other) => Ok($to { header: other.header, ..$to::default() }),
-                    other => Err(Status::internal(format!("the answer is a {other:?}"))),
+                    other => Err(Status::internal(format!("unexpected response: {other:?}"))),
                 }
             }
         })*

@@ -96,7 +96,7 @@ impl<B: Backend> Server<B> {
         let farewell = self.farewell.subscribe();
         self.runtime.spawn(async move {
             if let Err(problem) = greet(stream, tls, caller, farewell).await {
-                log::info!(target: "grpc", "a connection has ended: {problem}");
+                log::info!(target: "grpc", "a connection was closed: {problem}");
             }
         });
         Ok(())

@@ -42,7 +42,7 @@ impl Access {
             let length = token.len();
             ensure!(
                 length >= MIN_TOKEN,
-                "{}: a token has at least {MIN_TOKEN} bytes, not {length}",
+                "{}: the token must have at least {MIN_TOKEN} bytes, but has {length}",
                 path.display()
             );
             anyhow::Ok(Token(token))

@@ -83,13 +83,17 @@ fn read_any(path: &Path) -> anyhow::Result<(String, Vec<u8>)> {
     let mut file =
         labrt::files::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let at = path.display();
-    ensure!(file.starts_with(FIRST_WORDS.as_bytes()), "{at} is not a backup that this build knows");
+    ensure!(
+        file.starts_with(FIRST_WORDS.as_bytes()),
+        "{at} is not a backup, or has a format that this build cannot read"
+    );
     let length = file.len().saturating_sub(CHECKSUM);
     let (content, checksum) = file.split_at(length);
     ensure!(Sha256::digest(content)[..] == *checksum, "{at} is damaged or incomplete");
     let title = String::from_utf8_lossy(&content[..SECTOR]).trim().to_owned();
     let words = title.strip_prefix(FIRST_WORDS).and_then(|rest| rest.split(' ').next());
-    let bytes: usize = words.unwrap_or_default().parse().context("the title of the backup")?;
+    let bytes: usize =
+        words.unwrap_or_default().parse().context("the header of the backup is invalid")?;
     file.truncate(SECTOR + bytes);
     file.drain(..SECTOR);
     Ok((title, file))
@@ -333,7 +337,7 @@ fn save(
     let cannot = |action: &'static str| move || format!("cannot {action} {}", name());
     let open = File::options().write(true).create(true).truncate(false).mode(PRIVATE).to_owned();
     let mut file = open.open(&partial).with_context(cannot("create"))?;
-    file.try_lock().with_context(|| format!("another backup writes to {}", name()))?;
+    file.try_lock().with_context(|| format!("another backup is being written to {}", name()))?;
     // An interrupted backup may have left the file. Some file systems have no permissions.
     let _ = file.set_permissions(Permissions::from_mode(PRIVATE));
     file.set_len(0).with_context(cannot("truncate"))?;

@@ -163,7 +163,7 @@ pub(crate) fn access(
 ) -> anyhow::Result<Option<Access>> {
     ensure!(
         token.is_none() || server.tls.is_some(),
-        "--token-file needs --tls: anybody could read the token"
+        "--token-file needs --tls, because otherwise anybody could read the token"
     );
     server.tls.as_ref().map(|tls| Access::new(tls, token)).transpose()
 }

@@ -60,7 +60,10 @@ impl Drop for Servers {
 /// If a server cannot start. The message includes the last lines of its log.
 pub fn run(options: &Local) -> anyhow::Result<()> {
     let Local { dir, port } = options;
-    ensure!(*port <= u16::MAX - (SERVERS - 1), "--port {port}: there are no ports after it");
+    ensure!(
+        *port <= u16::MAX - (SERVERS - 1),
+        "--port {port} is too high: the next two ports are needed too"
+    );
     let addresses: Vec<String> =
         (*port..*port + SERVERS).map(|port| format!("127.0.0.1:{port}")).collect();
     let members = (1..).zip(&addresses).map(|(id, address)| format!("{id}={address}"));
@@ -68,13 +71,13 @@ pub fn run(options: &Local) -> anyhow::Result<()> {
     // Otherwise the leader of another cluster could be mistaken for one of these servers.
     for address in &addresses {
         let free = TcpListener::bind(address);
-        free.with_context(|| format!("{address} is not free: give another --port"))?;
+        free.with_context(|| format!("cannot listen at {address}: choose another --port"))?;
     }
     daemon::keep_ignoring_hangups();
     let asked = Arc::new(AtomicBool::new(false));
     let at_signal = Arc::clone(&asked);
     ctrlc::set_handler(move || at_signal.store(true, Ordering::Release))
-        .context("signals cannot be handled")?;
+        .context("cannot install the signal handler")?;
 
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let log_of = |id: usize| dir.join(format!("{id}.log"));
@@ -129,7 +132,7 @@ fn start(id: usize, members: &str, data: &Path, log: &Path) -> anyhow::Result<Ch
     let mut server = Command::new(std::env::current_exe()?);
     server.args(["--id", &id.to_string(), "--cluster", members, "--data"]).arg(data);
     server.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-    server.spawn().context("a server cannot be started")
+    server.spawn().context("cannot start a server")
 }
 
 /// Whether the server at this address answers that it leads.

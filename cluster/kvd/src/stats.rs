@@ -85,9 +85,9 @@ impl Stats {
     }
 
     pub fn write(&self, page: &mut Page) {
-        self.writes.write(page, "kvd_write_seconds", "Time of a write on the leader.");
-        self.reads.write(page, "kvd_read_seconds", "Time of a read on the leader.");
-        self.syncs.write(page, "kvd_fsync_seconds", "Time of a sync of the log.");
+        self.writes.write(page, "kvd_write_seconds", "Latency of writes on the leader.");
+        self.reads.write(page, "kvd_read_seconds", "Latency of reads on the leader.");
+        self.syncs.write(page, "kvd_fsync_seconds", "Latency of syncs of the log.");
         let counts = [
             ("kvd_failures_total", "Transactions without a reply.", &self.failures),
             ("kvd_connections_total", "Client connections accepted.", &self.accepted),

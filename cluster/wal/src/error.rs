@@ -28,7 +28,8 @@ pub enum OpenError {
     )]
     Damaged { file: String, offset: u64, problem: String },
     /// The directory was written by a newer build.
-    #[error("{file} has format version {version}, this build knows version {VERSION}: use a newer one", VERSION = records::VERSION)]
+    #[error("{file} has format version {version}, this build knows version {VERSION}: use a newer \
+         build", VERSION = records::VERSION)]
     UnknownVersion { file: String, version: u32 },
 }
 

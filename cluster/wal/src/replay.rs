@@ -88,13 +88,15 @@ impl State {
             Record::State { first, next, snapshot, header } => {
                 let now = (self.first, self.next(), self.snapshot, self.header.as_slice());
                 if (first, next, snapshot, header) != now {
-                    return Err("the file does not continue the one before".into());
+                    return Err("the file is not the continuation of the previous log file".into());
                 }
             }
             Record::Header(header) => self.header = header.to_vec(),
             Record::Cut(next) => {
                 if next < self.first || next > self.next() {
-                    return Err(format!("entries are cut from {next} on, which is not there"));
+                    return Err(format!(
+                        "a record truncates the log at entry {next}, which is outside the log"
+                    ));
                 }
                 let keep = next.saturating_sub(self.held);
                 self.entries.truncate(keep as usize);
@@ -103,7 +105,9 @@ impl State {
             }
             Record::Trim(first) => {
                 if first < self.first || first > self.next() {
-                    return Err(format!("entries are trimmed up to {first}, which is not there"));
+                    return Err(format!(
+                        "a record compacts the log up to entry {first}, which is outside the log"
+                    ));
                 }
                 let gone = first.saturating_sub(self.held);
                 self.entries.drain(..gone as usize);
@@ -114,7 +118,10 @@ impl State {
             // A record that was read has its whole body in the first part.
             Record::Append(number, [body, _]) => {
                 if number != self.next() {
-                    return Err(format!("entry {number} follows on {}", self.next()));
+                    return Err(format!(
+                        "found entry {number}, but expected entry {}",
+                        self.next()
+                    ));
                 }
                 self.entries.push_back(body.into());
                 self.places.append(file, number);
@@ -246,7 +253,7 @@ impl LogFile<'_> {
             // If this can be an unfinished first write, no write to this file has ever returned.
             return match self.before.or((self.number == 1).then_some(Position::START)) {
                 Some(position) => self.unfinished(position, 0).map(|()| None),
-                None => Err(self.damaged(0, "the file has no beginning")),
+                None => Err(self.damaged(0, "the file header is missing")),
             };
         }
         let header = FileHeader::read(first).map_err(|version| match version {
@@ -254,12 +261,13 @@ impl LogFile<'_> {
             Some(version) => OpenError::UnknownVersion { file: self.name.to_owned(), version },
         })?;
         if header.number != self.number {
-            let problem = format!("the file is number {}: it was renamed", header.number);
+            let problem =
+                format!("the file was renamed: its header has the number {}", header.number);
             return Err(self.damaged(0, &problem));
         }
         match self.before {
             Some(before) if before != header.at => {
-                Err(self.damaged(0, "the file does not continue the one before"))
+                Err(self.damaged(0, "the file is not the continuation of the previous log file"))
             }
             _ => Ok(Some(header.at)),
         }
@@ -295,7 +303,9 @@ impl LogFile<'_> {
             }
         }
         if !self.last {
-            return Err(self.damaged(offset, "the file ends early, and others follow"));
+            return Err(
+                self.damaged(offset, "the file is truncated, although it is not the last one")
+            );
         }
         Ok(())
     }

@@ -67,11 +67,11 @@ pub(crate) struct Frame {
 /// after a damaged frame the start of the next one is unknown.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FrameError {
-    #[error("a frame of {0} bytes, but at most {CHUNK} are allowed")]
+    #[error("received a frame of {0} bytes, but at most {CHUNK} are allowed")]
     TooLong(u32),
-    #[error("an unknown kind of frame: {0}")]
+    #[error("received a frame of the unknown kind {0}")]
     UnknownKind(u8),
-    #[error("a frame with a wrong checksum")]
+    #[error("checksum mismatch in a received frame")]
     Checksum,
     #[error("nothing was received for {0:?}")]
     Silent(Duration),

@@ -82,7 +82,7 @@ fn serve(shared: &Arc<Shared>, id: u64, tcp: net::Stream) {
     reader.set_timeout(connection::IDLE_TIMEOUT);
     let ended = run_connection(shared, id, from, flags, &stream, reader);
     if let (true, Some(ended)) = (from != CLIENT, ended) {
-        info!(target: "wire", "the connection of server {from} has ended: {ended}");
+        info!(target: "wire", "the connection from server {from} was closed: {ended}");
     }
 }
 

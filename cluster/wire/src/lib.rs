@@ -92,7 +92,7 @@ use shared::Shared;
 pub enum Error {
     #[error("the name of the cluster has {0} bytes: at most {MAX_CLUSTER_NAME} are allowed")]
     ClusterName(usize),
-    #[error("no server may have the id {CLIENT}: count from 1")]
+    #[error("the id {CLIENT} is reserved for clients: server ids start at 1")]
     ReservedId,
     #[error("server {0} is not one of the members")]
     NotAMember(u32),
@@ -253,7 +253,9 @@ impl Endpoint {
             let link = Link::new(options, Arc::downgrade(&self.shared), *id, address.clone());
             match link.start(node) {
                 Ok(()) => drop(links.insert(*id, LinkHandle::new(link))),
-                Err(problem) => log::error!(target: "wire", "no thread for server {id}: {problem}"),
+                Err(problem) => {
+                    log::error!(target: "wire", "cannot start a thread for server {id}: {problem}")
+                }
             }
         }
         drop(links);

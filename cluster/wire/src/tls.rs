@@ -28,7 +28,7 @@ pub const PROTOCOL: &[u8] = b"wire/1";
 pub enum TlsError {
     #[error("cannot read {}: {reason}", path.display())]
     File { path: PathBuf, reason: pem::Error },
-    #[error("{}: there is no certificate in it", .0.display())]
+    #[error("{} contains no certificate", .0.display())]
     Empty(PathBuf),
     /// The authority's certificate, this process's certificate and its key do not match.
     #[error("the certificates cannot be used: {0}")]

@@ -132,9 +132,9 @@ impl DataDir {
         match has_log(&self.path) || !had_data {
             true => anyhow!("{finding}. Restart the server to use the directory that is there now"),
             false => anyhow!(Unfit(format!(
-                "{finding}. Mount it or move it back, then start the server. If the data is lost \
-                 for good and most other servers have theirs, start the server with an empty \
-                 directory, and it recovers from the leader"
+                "{finding}. Mount it or move it back, then start the server. If the data is \
+                 permanently lost and most other servers have theirs, start the server with an \
+                 empty directory, and it recovers from the leader"
             ))),
         }
     }

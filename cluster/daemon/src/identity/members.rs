@@ -31,7 +31,8 @@ pub(super) fn is_one_step(old: &[u32], new: &[u32]) -> bool {
 /// If acknowledged writes could be lost. The error says what to do instead, and nothing has
 /// changed.
 pub fn change_members(config: &Config) -> anyhow::Result<String> {
-    let dir = config.data.as_deref().context("the command needs --data")?;
+    let dir =
+        config.data.as_deref().context("--data is required: the data directory of this server")?;
     if is_empty(dir) {
         return Ok(format!(
             "server {} is new: start it, and it receives the data from the others",
@@ -60,12 +61,13 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
         // The roster may lack the last removal, so --cluster may list fewer members than it does.
         ensure!(
             config.members.keys().all(|id| known.contains_key(id)),
-            "the members of this cluster change while it serves: use the command `member`. This \
-             command only gives the members {} other addresses",
+            "this cluster's membership has been changed online, so use the command `member` to \
+             add or remove servers. The command `members` can only change the addresses of the \
+             members {}",
             list(&stored.members)
         );
         save(Stored { moved: moves_from(&known), ..stored })?;
-        return Ok("the members have these addresses now".to_owned());
+        return Ok("the addresses of the members have been updated".to_owned());
     }
     let (old, new) = (&stored.members, config.members.keys().copied().collect::<Vec<_>>());
     if *old == new {
@@ -87,9 +89,9 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
     );
     ensure!(
         !stored.is_changed && raft::offline::is_settled(&persister)?,
-        "this server has no entry since its cluster got the members {}: start all servers with \
-         these first, until /readyz answers 200. If the others have changed since, start this one \
-         with an empty data directory",
+        "this server has stored no log entry since the members became {}: first start all servers \
+         with these members, and wait until /readyz answers 200. If the other servers have \
+         changed their members again since, start this one with an empty data directory",
         list(old)
     );
     let text = format!("the members were {}, and are {} now", list(old), list(&new));

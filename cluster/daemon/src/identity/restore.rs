@@ -201,7 +201,8 @@ fn copy(from: &Persister, to: &Persister) -> anyhow::Result<u64> {
 /// Writes the log and `identity.json` of a restored server. `roster` has the members of the old
 /// cluster, if they ever changed.
 fn initialize(config: &Config, content: Content, mut roster: Option<Roster>) -> anyhow::Result<()> {
-    let dir = config.data.as_deref().context("the command needs --data")?;
+    let dir =
+        config.data.as_deref().context("--data is required: the data directory of this server")?;
     let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(dir).to_owned();
     ensure!(
         is_empty(dir) || has_file(dir, RESTORING),

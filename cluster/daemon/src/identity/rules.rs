@@ -341,7 +341,10 @@ fn bootstrap(now: Situation<'_>, me: &mut Stored, offer: &mut Founders) -> Resul
     let id = me.id;
     if !may_bootstrap(me, now.disk, now.founding) {
         let others = me.voters().into_iter().filter(|other| *other != id).collect();
-        return refuse(format!("server {id} waits for its cluster"), Advice::Start(others));
+        return refuse(
+            format!("server {id} has an empty data directory, and waits to join its cluster"),
+            Advice::Start(others),
+        );
     }
     let new = || now.pending.values().filter(|peer| peer.offer.is_some());
     let is_alike = |peer: &&Handshake| {

@@ -274,7 +274,10 @@ impl Stored {
         let version = serde_json::from_slice::<serde_json::Value>(&text);
         let version = version.ok().and_then(|value| value["version"].as_u64()).unwrap_or(0);
         let path = path.display();
-        ensure!(version <= u64::from(VERSION), "{path} is from a newer build: use that one");
+        ensure!(
+            version <= u64::from(VERSION),
+            "{path} was written by a newer build: upgrade this server"
+        );
         let stored = serde_json::from_slice(&text).with_context(|| {
             format!(
                 "{path} is damaged: move the data directory aside. If most other servers have \
@@ -291,8 +294,8 @@ impl Stored {
             return Ok(());
         }
         Err(Unfit(format!(
-            "{} was copied incompletely: its log ends with entry {has}, and had {had}. Copy it \
-             again, or else: {}",
+            "{} was copied incompletely: its log ends with entry {has}, but should reach entry \
+             {had}. Copy it again if you can. Otherwise: {}",
             dir.display(),
             Advice::Refill(self.id).give()
         )))

@@ -111,11 +111,15 @@ mod tests {
     fn only_a_later_term_at_a_committed_index_is_a_conflict() {
         let own = terms(&[(1, 1, 4), (3, 5, 9)]);
         let conflict = |other: &[_]| own.overwritten_by(&terms(other));
-        assert_eq!(conflict(&[(1, 1, 2)]), None, "it lags");
-        assert_eq!(conflict(&[(3, 7, 9), (4, 10, 90)]), None, "it is ahead");
+        assert_eq!(conflict(&[(1, 1, 2)]), None, "the other server lags");
+        assert_eq!(conflict(&[(3, 7, 9), (4, 10, 90)]), None, "the other server is ahead");
         assert_eq!(conflict(&[(3, 5, 8), (4, 9, 90)]), Some(9));
         assert_eq!(conflict(&[(2, 3, 90)]), Some(3));
-        assert_eq!(conflict(&[(1, 1, 4), (2, 5, 90)]), None, "it would be overwritten itself");
+        assert_eq!(
+            conflict(&[(1, 1, 4), (2, 5, 90)]),
+            None,
+            "only the other server would lose entries"
+        );
         assert_eq!(terms(&[(1, 1, 4), (2, 5, 90)]).overwritten_by(&own), Some(5));
     }
 

@@ -24,10 +24,10 @@ fn members_change_in_small_steps() {
     assert!(step(&five[..3], &five) && step(&five[..2], &five[..3]));
     assert!(step(&five, &five[..4]) && step(&five[..4], &five[..3]));
     assert!(step(&five[..3], &five[..2]) && step(&five[..2], &five[..1]));
-    assert!(step(&five[..3], &[2, 3, 4]), "one server takes the place of another one");
-    assert!(!step(&five, &five[..3]), "two of three may lack what three of five have");
+    assert!(step(&five[..3], &[2, 3, 4]), "replacing one server is safe");
+    assert!(!step(&five, &five[..3]), "the new majority may lack committed entries");
     assert!(!step(&five[..3], &five[..1]));
-    assert!(!step(&five[..1], &five[..2]), "the new server does not vote before it is filled");
+    assert!(!step(&five[..1], &five[..2]), "a new server cannot vote until it has the log");
     assert!(!step(&five[..3], &[3, 4, 5]));
 }
 
@@ -243,7 +243,7 @@ fn a_server_that_has_seen_data_never_bootstraps() {
 /// The other cluster has removed its own server 1, which must not affect ours.
 #[test]
 fn a_foreign_cluster_removes_nobody() {
-    let (group, other) = (Group::new("own"), Group::new("stranger"));
+    let (group, other) = (Group::new("own"), Group::new("foreign"));
     for group in [&group, &other] {
         group.meet_all();
         (1..=3).for_each(|id| group.fill(id));
@@ -281,8 +281,8 @@ fn a_former_machine_does_not_count_in_place_of_its_successor() {
         group.servers[0].judge(id, &other.servers[id as usize - 1].facts(1, None), is_connected)
     };
     assert!(matches!(judge(3, true), Verdict::Refused(_)));
-    assert!(matches!(judge(2, false), Verdict::Refused(_)), "the right server 3 is connected");
-    assert!(matches!(judge(3, false), Verdict::Unfit(_)), "now most voters are strangers");
+    assert!(matches!(judge(2, false), Verdict::Refused(_)), "the real server 3 is still connected");
+    assert!(matches!(judge(3, false), Verdict::Unfit(_)), "now most voters are foreign");
 }
 
 /// Two servers have two connections, so a later handshake can overtake an earlier one.
@@ -321,7 +321,8 @@ fn a_contradicted_server_does_not_start_again() {
     group.meet_all();
     group.fill(1);
     group.servers[0].finish(Some(1));
-    let problem = group.try_open(1, &group.servers[0].persister).err().expect("it is refused");
+    let problem =
+        group.try_open(1, &group.servers[0].persister).err().expect("the start must fail");
     assert!(problem.is::<Unfit>() && problem.to_string().contains("Delete neither"), "{problem}");
 }
 
@@ -336,7 +337,7 @@ fn a_server_stops_before_a_snapshot_replaces_its_committed_entries() {
     two.stored.lock().terms.add(2, 6, 5_000);
     assert!(matches!(meet(one, two), [Verdict::Fits { .. }, Verdict::Unfit(_)]));
     one.finish(None);
-    let problem = group.try_open(1, &one.persister).err().expect("it is refused").to_string();
+    let problem = group.try_open(1, &one.persister).err().expect("the start must fail").to_string();
     assert!(problem.contains("contradicted entry 6"), "{problem}");
 }
 
@@ -367,7 +368,7 @@ fn an_empty_server_gives_no_advice_on_first_contact() {
     let advice_after_waiting = || {
         one.handshakes.lock().waits_until = labrt::now();
         meet(two, one);
-        one.waits_for().expect("it has met no majority").advice
+        one.waits_for().expect("no majority has answered yet").advice
     };
     assert_eq!(advice_after_waiting(), Advice::Wait);
     assert_eq!(advice_after_waiting(), Advice::Start(vec![3]));

@@ -130,7 +130,7 @@ fn is_closed(problem: &anyhow::Error) -> bool {
 fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let Arguments { servers, tls, token_file, command } = arguments;
     if let Some(server) = servers.iter().find(|server| !server.contains(':')) {
-        bail!("--servers {server}: write host:port");
+        bail!("--servers {server}: expected host:port");
     }
     let certs = tls.clone();
     let credentials = tls.map(|folder| Credentials::load(&folder, token_file.as_deref()));
@@ -182,7 +182,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
                     return Ok(ExitCode::SUCCESS);
                 }
             }
-            eprintln!("kv: none of these servers leads");
+            eprintln!("kv: none of these servers is the leader");
             return Ok(ExitCode::FAILURE);
         }
         Command::Status => print_status(&servers, status)?,
@@ -278,7 +278,7 @@ fn get(client: &mut Client, mut range: Value, with_key: bool) -> anyhow::Result<
         range["key"] = base64([bytes(&last["key"]), vec![0]].concat()); // the first key after it
     }
     if revisions.len() > 1 {
-        eprintln!("kv: the store was changed between the parts of this answer");
+        eprintln!("kv: the store changed while this range was being read in several parts");
     }
     Ok(found)
 }
@@ -314,21 +314,21 @@ fn print_entry(entry: &Value, with_key: bool) -> io::Result<()> {
 fn compare(text: &str) -> anyhow::Result<Value> {
     let words: Vec<&str> = text.split_whitespace().collect();
     let [target, key, relation, operand] = words[..] else {
-        bail!("{text:?}: write it as \"version KEY = 0\"");
+        bail!("{text:?}: expected a comparison such as \"version KEY = 0\"");
     };
     let result = match relation {
         "=" => "EQUAL",
         "!=" => "NOT_EQUAL",
         "<" => "LESS",
         ">" => "GREATER",
-        other => bail!("{other:?} is none of =, !=, <, >"),
+        other => bail!("unknown operator {other:?}: expected =, !=, < or >"),
     };
     let mut compare =
         json!({ "key": base64(key), "result": result, "target": target.to_uppercase() });
     let name = match target {
         "version" | "value" => target.to_owned(),
         "create" | "mod" => format!("{target}_revision"),
-        other => bail!("{other:?} is none of version, create, mod, value"),
+        other => bail!("unknown field {other:?}: expected version, create, mod or value"),
     };
     compare[name] = if target == "value" {
         base64(operand)
@@ -347,6 +347,6 @@ fn operation(text: &str) -> anyhow::Result<Value> {
         }
         ["get", key] => Ok(json!({ "request_range": { "key": base64(key) } })),
         ["del", key] => Ok(json!({ "request_delete_range": { "key": base64(key) } })),
-        _ => bail!("{text:?}: write it as \"put KEY VALUE\", \"get KEY\" or \"del KEY\""),
+        _ => bail!("{text:?}: expected \"put KEY VALUE\", \"get KEY\" or \"del KEY\""),
     }
 }

@@ -292,7 +292,7 @@ impl Connection {
         self.stream.get_mut().flush()?;
         let status = self.line()?;
         let status = status.strip_prefix("http/1.").and_then(|rest| rest.get(2..5)?.parse().ok());
-        let status = status.ok_or_else(|| bad("this is not HTTP"))?;
+        let status = status.ok_or_else(|| bad("the response is not HTTP"))?;
         let (mut length, mut closes, mut is_chunked) = (None, false, false);
         while let Some((name, value)) = self.line()?.split_once(':') {
             match (name, value.trim()) {
@@ -304,13 +304,13 @@ impl Connection {
         }
         let mut body = Vec::new();
         if !is_chunked {
-            self.read(length.ok_or_else(|| bad("an answer without Content-Length"))?, &mut body)?;
+            self.read(length.ok_or_else(|| bad("the response has no Content-Length"))?, &mut body)?;
             return Ok(Answer { status, body, closes });
         }
         // Servers written in Go send long responses in chunks, each preceded by its length.
         loop {
             let length = u64::from_str_radix(&self.line()?, 16);
-            let length = length.map_err(|_| bad("a damaged length in an answer"))?;
+            let length = length.map_err(|_| bad("the response has an invalid chunk length"))?;
             self.read(length, &mut body)?;
             self.line()?;
             if length == 0 {

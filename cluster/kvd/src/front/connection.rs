@@ -227,7 +227,7 @@ impl Connection {
         if !self.stream.is_secure() || problem.kind() != ErrorKind::InvalidData {
             return Fate::Ends;
         }
-        info!(target: "kvd", "a client is refused: {problem}");
+        info!(target: "kvd", "refused a client: {problem}");
         self.part()
     }
 

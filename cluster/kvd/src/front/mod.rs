@@ -1,7 +1,7 @@
 //! Serves clients: one thread handles all connections of one port.
 //!
 //! ```text
-//!   bytes ─▶ the first decide the protocol ─┬─ "LWR1": a server; the connection goes to wire
+//!   the first bytes select the protocol ────┬─ "LWR1": a server; the connection goes to wire
 //!                                           ├─ "PRI * HTTP/2.0": it goes to grpc
 //!                                           ├─ "… HTTP/1.1": http
 //!                                           └─ anything else: resp
@@ -369,7 +369,7 @@ impl Front {
         let slow: Vec<usize> =
             self.connections.iter().filter(|(_, c)| slow(c)).map(|(slot, _)| slot).collect();
         for slot in slow {
-            info!(target: "kvd", "a client that is too slow is disconnected");
+            info!(target: "kvd", "disconnected a client that was too slow to send or to read");
             self.service.stats.refused.add(1);
             drop(self.remove(slot));
         }

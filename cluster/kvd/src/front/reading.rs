@@ -1,8 +1,8 @@
 //! Executes a client's reads within the memory budget.
 //!
 //! ```text
-//!   ask for a light reply ─┬─▶ it is light, and the budget has room ─▶ answer
-//!              ▲           └─▶ wait until the budget has room for its weight ─┬─▶ no room: refuse
+//!   ask for a light reply ─┬─▶ it is light, and within the budget ─▶ answer
+//!              ▲           └─▶ wait until the budget allows for its weight ───┬─▶ timeout: refuse
 //!              └─────────────────── ask again for that weight ◀───────────────┘
 //! ```
 //! So neither this server nor the leader builds a large reply before there is memory for it.

@@ -151,7 +151,8 @@ impl Store {
 
     /// Executes a [read-only](Txn::is_read) transaction. Other steps are skipped.
     pub fn read(&self, txn: &Txn) -> Reply {
-        self.query(txn, &Choices::default(), usize::MAX).expect("no reply is that heavy")
+        self.query(txn, &Choices::default(), usize::MAX)
+            .expect("no reply exceeds a weight of usize::MAX")
     }
 
     fn holds(&self, compare: &Compare) -> bool {

@@ -58,7 +58,7 @@ fn large_reads_are_answered_or_refused() {
         let answers: Vec<String> = streams.iter_mut().map(beginning).collect();
         assert!(answers.iter().all(|answer| known.contains(&answer.as_str())), "{answers:?}");
     }
-    assert!(servers.version("ready") > 0, "small reads go on");
+    assert!(servers.version("ready") > 0, "small reads must still work");
     assert_little_memory(&servers);
     // Closing the connections frees the memory.
     drop((redis, json, grpc));

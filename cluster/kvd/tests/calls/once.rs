@@ -64,7 +64,7 @@ fn an_orderly_stop_finishes_open_grpc_calls() {
     servers.signal(follower, "TERM");
     labrt::sleep(Duration::from_millis(400));
     servers.signal(leader, "CONT");
-    assert_eq!(http2::answers(stream, 1).len(), 1, "the connection has ended before the call");
+    assert_eq!(http2::answers(stream, 1).len(), 1, "the connection closed before the answer");
 }
 
 #[test]

@@ -53,7 +53,7 @@ class Gateway:
         }
 
     def plain(self, value):
-        """Removes what must differ from an answer."""
+        """Removes the fields of an answer that always differ between servers."""
         if isinstance(value, list):
             return [self.plain(one) for one in value]
         if not isinstance(value, dict):
@@ -225,7 +225,7 @@ class Redis:
         """A command, or a transaction."""
         if self.rng.random() > 0.1:
             return [self.command()]
-        # If a command fails at EXEC, kvd executes none, and conditions are refused before.
+        # Unlike Redis, kvd executes nothing if a command fails at EXEC, and refuses conditions.
         safe = b"SET GET MGET MSET DEL GETDEL EXISTS APPEND STRLEN".split()
         commands = [self.command() for _ in range(self.rng.randrange(9))]
         commands = [

@@ -85,7 +85,7 @@ fn a_server_with_a_new_disk_recovers_while_the_others_serve() {
     cluster.kill(new);
     std::fs::remove_dir_all(cluster.folder(new)).unwrap();
     cluster.start_server(new);
-    wait_until("it is not refilled", || {
+    wait_until("the server's recovery", || {
         get(cluster.address(new), "/metrics").contains("\nkvd_refilling 0\n")
     });
     cluster.kill(leader);
@@ -193,10 +193,10 @@ fn a_server_waits_for_free_disk_space() {
         cluster.rig.log(full + 1).matches("writes are paused").count() >= times
             && get(cluster.address(full), "/metrics").contains("\nkvd_disk_full 1\n")
     };
-    wait_until("the disk is not full", || waits(1));
+    wait_until("a warning about the full disk", || waits(1));
     cluster.stop(full);
     cluster.start_server(full);
-    wait_until("the disk is not full after a restart", || waits(2));
+    wait_until("another warning after the restart", || waits(2));
 
     std::fs::remove_file(filler).unwrap();
     cluster.kill(leader);
@@ -207,7 +207,7 @@ fn a_server_waits_for_free_disk_space() {
         assert_eq!(bytes(&found["kvs"][0]["value"]).len(), 100_000);
     }
     let has_room = || get(cluster.address(full), "/metrics").contains("\nkvd_disk_full 0\n");
-    wait_until("the disk seems full", has_room);
+    wait_until("a report of free disk space", has_room);
 }
 
 /// A server has missed writes, and its disk has no space for them. Its own store is small, and the
@@ -224,11 +224,13 @@ fn a_server_without_space_to_catch_up_reports_a_full_disk() {
     (0..30).for_each(|number| wait_for_write(&mut client, number));
     cluster.start_server(2);
     let shows = |line: &str| get(cluster.address(2), "/metrics").contains(line);
-    wait_until("the disk does not seem full", || shows("\nkvd_disk_full 1\n"));
+    wait_until("a report of the full disk", || shows("\nkvd_disk_full 1\n"));
     let ready = get(cluster.address(2), "/readyz");
     assert!(ready.contains("503 Service Unavailable"), "{ready}");
     std::fs::remove_file(filler).unwrap();
-    wait_until("it does not catch up", || shows("\nkvd_disk_full 0\n") && shows("\nkvd_keys 30\n"));
+    wait_until("the server catches up", || {
+        shows("\nkvd_disk_full 0\n") && shows("\nkvd_keys 30\n")
+    });
 }
 
 /// Another program fills the leader's disk. Its log still fits, but no snapshot would.
@@ -242,7 +244,7 @@ fn a_full_leader_hands_over_to_servers_with_free_space() {
     (0..10).for_each(|number| wait_for_write(&mut client, number));
     let full = cluster.wait_for_leader();
     fill(&folders[full].1, 500_000);
-    wait_until("it goes on leading", || cluster.leader().is_some_and(|leader| leader != full));
+    wait_until("a different leader", || cluster.leader().is_some_and(|leader| leader != full));
     wait_for_write(&mut client, 10);
 }
 
@@ -266,7 +268,7 @@ fn deletes_make_room(small: &[usize]) {
     let servers = (0..3).map(|server| cluster.address(server).to_string()).collect();
     let mut client = Client::new(servers, Duration::from_secs(10));
     let refused = (0..1000).find_map(|number| client.call("/v3/kv/put", &put(number)).err());
-    let refused = refused.expect("100 MB do not fit").to_string();
+    let refused = refused.expect("the disks must fill up before 100 MB").to_string();
     assert!(refused.contains("delete something first"), "{refused}");
     let half = json!({ "key": number_key(0), "range_end": number_key(20) });
     client.call("/v3/kv/deleterange", &half).unwrap();
@@ -291,7 +293,7 @@ fn wait_for_write(client: &mut Client, number: u32) {
             false
         }
     });
-    assert!(written, "no room after 10 s: {last:?}");
+    assert!(written, "writes are still rejected after 10 s: {last:?}");
 }
 
 /// Another program fills the disks of both followers. Either a delete still succeeds, or its error
@@ -324,13 +326,13 @@ fn full_disks_are_named(full: &[usize]) {
         refused.is_some_and(|problem| problem.to_string().contains(&named))
     });
     let delete = json!({ "key": number_key(0) });
-    wait_until("a key is neither deleted nor is the way out named", || {
+    wait_until("a delete, or an error that says to free disk space", || {
         let refused = client.call("/v3/kv/deleterange", &delete).err();
         refused
             .is_none_or(|problem| problem.to_string().contains(&format!("{named}free disk space")))
     });
     fillers.iter().for_each(|filler| std::fs::remove_file(filler).unwrap());
-    wait_until("a key cannot be deleted", || client.call("/v3/kv/deleterange", &delete).is_ok());
+    wait_until("a successful delete", || client.call("/v3/kv/deleterange", &delete).is_ok());
     wait_for_write(&mut client, 1);
     assert!((0..3).all(|server| cluster.is_running(server)));
 }
@@ -352,7 +354,7 @@ fn a_backup_is_restored_on_all_servers() {
     let put = |key| json!({ "key": base64(key), "value": base64("x") });
     client().call("/v3/kv/put", &put("before")).unwrap();
     let has_entry = || get(cluster.address(saved), "/metrics").contains("\nkvd_keys 1\n");
-    rig::wait_until("the server does not get the entry", Duration::from_secs(10), has_entry);
+    rig::wait_until("the entry on the server", Duration::from_secs(10), has_entry);
     cluster.stop(saved);
     let backup = cluster.file("backup");
     std::fs::create_dir_all(&backup).unwrap();

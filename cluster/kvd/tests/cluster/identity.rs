@@ -29,7 +29,7 @@ fn assert_has(cluster: &Cluster, server: usize, keys: &[String]) {
         Client::new(vec![cluster.address(server).to_string()], Duration::from_secs(10));
     for key in keys {
         let found = client.call("/v3/kv/range", &json!({ "key": base64(key) })).unwrap();
-        assert!(!found["kvs"].is_null(), "a write is lost");
+        assert!(!found["kvs"].is_null(), "an acknowledged write was lost");
     }
 }
 
@@ -197,7 +197,7 @@ fn backups_and_restores_exclude_each_other() {
     });
     let words = ["backup".as_ref(), backup.as_os_str()];
     let (_, text) = fails(&words, &["--cluster", &members]);
-    assert!(text.contains("another backup writes to"), "{text}");
+    assert!(text.contains("another backup is being written to"), "{text}");
     let folder = cluster.folder(0);
     cluster.stop(0);
     let restore = ["restore".as_ref(), folder.as_os_str(), "--data".as_ref(), new.as_ref()];
@@ -217,7 +217,7 @@ fn files_of_another_user_are_named() {
     let nobody = 65534;
     let folder = cluster.folder(0);
     if chown(&folder, Some(nobody), None).is_err() {
-        println!("SKIPPED: only root can give files away");
+        println!("SKIPPED: only root can change the owner of a file");
         return;
     }
     for entry in std::fs::read_dir(&folder).unwrap().map(Result::unwrap) {
@@ -249,10 +249,10 @@ fn an_emptied_server_does_not_seem_refilled_too_early() {
         let refilling = !get(cluster.address(empty), "/metrics").contains("\nkvd_refilling 0\n");
         let is_refilled = cluster.rig.log(empty + 1).contains("has recovered the log");
         if !refilling {
-            assert!(is_refilled, "it counts before it is refilled");
+            assert!(is_refilled, "the server reported its recovery too early");
             break;
         }
-        assert!(began.elapsed() < Duration::from_secs(30), "it is not refilled");
+        assert!(began.elapsed() < Duration::from_secs(30), "the server did not recover");
     }
     assert_has(&cluster, empty, &keys);
 }

@@ -165,7 +165,7 @@ fn run(plan: &Schedule) -> Result<Outcome, String> {
     let unknown = history.iter().filter(|op| op.output().is_none()).count();
     let operations = history.len();
     let judged = judge(&history).and_then(|()| {
-        if enough { Ok(()) } else { Err("hardly anything was executed".to_owned()) }
+        if enough { Ok(()) } else { Err("too few operations were answered".to_owned()) }
     });
     let Err(problem) = judged else { return Ok(Outcome { occurred, operations, unknown }) };
     let folder = cluster.rig.folder.keep();

@@ -179,9 +179,9 @@ fn members_are_changed_by_commands() {
     let reason = format!("server {leader} was removed from this cluster");
     assert!(servers.log(leader).contains(&reason), "{}", servers.log(leader));
     servers.run(leader);
-    assert_eq!(servers.exit_code(leader), Some(3), "it must not start again");
+    assert_eq!(servers.exit_code(leader), Some(3), "systemd must not restart it");
     let back = servers.server(leader);
-    assert!(servers.refused(&["add", &back]).contains("no id is used again"));
+    assert!(servers.refused(&["add", &back]).contains("ids are never reused"));
 
     // Server 4 has another address from its next start on.
     servers.kill(4);
@@ -197,7 +197,7 @@ fn members_are_changed_by_commands() {
     };
     assert_eq!(servers.wait_for("server 4 answers at its new address", count), 1);
     let address = format!("4={}", servers.addresses[4]);
-    servers.wait_until("server 4 knows it", || servers.log(4).contains(&address));
+    servers.wait_until("server 4 logs its new address", || servers.log(4).contains(&address));
 
     // The old options do not list server 4, and still list the removed server.
     let others: Vec<usize> = (1..=3).filter(|id| *id != leader).collect();
@@ -311,7 +311,7 @@ fn a_server_is_replaced_by_two_concurrent_commands() {
         let mut command = servers.command(&["replace", "3", &servers.server(new)]);
         let process = command.stderr(log).spawn().unwrap();
         // The new server has not started, so the command waits.
-        servers.wait_until("it is added", || servers.ids().contains(&new.to_string()));
+        servers.wait_until("the new server is added", || servers.ids().contains(&new.to_string()));
         process
     });
     servers.run(4);
@@ -351,7 +351,7 @@ fn all_servers_move_at_once() {
         let log = servers.log(id);
         log.rsplit_once("the members are").is_some_and(|(_, last)| !last.contains(",4="))
     };
-    servers.wait_until("all have saved it", || (1..=3).all(has_saved));
+    servers.wait_until("all servers have saved the removal", || (1..=3).all(has_saved));
     (1..=3).for_each(|id| servers.kill(id));
     servers.rig.addresses.rotate_right(5);
     let members: Vec<String> = (1..=3).map(|id| servers.server(id)).collect();
@@ -382,7 +382,7 @@ fn a_new_cluster_starts_from_a_remaining_directory() {
     servers.kill(2);
     let way_out =
         || servers.log(1).contains("restore the data directory of a surviving one").then_some(());
-    servers.wait_for("server 1 names the way out", way_out);
+    servers.wait_for("server 1 advises a restore", way_out);
     servers.kill(1);
     let backup = servers.folder.join("backup");
     std::fs::rename(servers.folder.join("1"), &backup).unwrap();
@@ -521,7 +521,7 @@ fn acknowledged_writes_survive_changes_of_members() {
         if let Err(problem) = judge(&history) {
             panic!("run {run}: {problem}");
         }
-        assert!(enough, "run {run}: hardly anything was executed");
+        assert!(enough, "run {run}: too few operations were answered");
     }
     println!("{runs} runs, {operations} operations, {unknown} with an unknown outcome");
 }
@@ -530,7 +530,7 @@ fn acknowledged_writes_survive_changes_of_members() {
 #[test]
 fn an_older_build_is_named() {
     let servers = Servers::start();
-    // Write first, because until the first write only the older build could become the leader.
+    // Before the first write, an older build would have to lead.
     let put = json!({ "key": base64("a"), "value": base64("1") });
     Client::new(servers.all(), TIMEOUT).call("/v3/kv/put", &put).unwrap();
     let old = servers.leader() % 3 + 1;

@@ -75,7 +75,7 @@ fn the_first_server_of_a_grown_cluster_recovers_from_the_leader() {
     servers.take_folder(1);
     servers.put(2, "new");
     alone();
-    assert!(servers.has(1, "old") && servers.has(1, "new"), "it has begun a cluster of its own");
+    assert!(servers.has(1, "old") && servers.has(1, "new"), "it bootstrapped a second cluster");
 }
 
 /// After a power cut, two servers start before their volumes are mounted.

@@ -132,6 +132,6 @@ fn lost_packets_lose_no_writes() {
     }
     machines.wait_for_leader(&all);
     labrt::sleep(Duration::from_secs(1));
-    assert!(load.wait_for_answers(), "hardly anything was executed");
+    assert!(load.wait_for_answers(), "too few operations were answered");
     judge(&load.finish()).unwrap();
 }

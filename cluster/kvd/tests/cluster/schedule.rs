@@ -65,7 +65,7 @@ pub fn generate(seed: u64, kinds: &[&str]) -> Schedule {
             "slow-link" => FaultKind::SlowLink { from: server, to: next, latency_ms: 40 },
             "empty-disk" => FaultKind::EmptyDisk { who },
             "links" => FaultKind::Links { messages: Messages { loss: 10, ..Messages::default() } },
-            other => panic!("{other:?} is none of {KINDS:?}"),
+            other => panic!("{other:?} is not one of {KINDS:?}"),
         };
         let lasts_ms = 700 + mixed / 8 % 1500;
         faults.push(Fault { at_ms, lasts_ms, kind });
@@ -173,7 +173,8 @@ fn begin(kind: &FaultKind, who: &[usize], cluster: &Cluster) -> bool {
             | FaultKind::CrashInWrite { .. } => cluster.kill(server),
             FaultKind::EmptyDisk { .. } => {
                 cluster.kill(server);
-                std::fs::remove_dir_all(cluster.folder(server)).expect("nobody uses the folder");
+                std::fs::remove_dir_all(cluster.folder(server))
+                    .expect("the directory is not in use");
             }
             FaultKind::Pause { .. } => cluster.signal(server, "STOP"),
             FaultKind::SlowDisk { write_us, up_to_us, .. } => {
@@ -203,7 +204,7 @@ fn begin(kind: &FaultKind, who: &[usize], cluster: &Cluster) -> bool {
             | FaultKind::LongDelays
     );
     if !is_known {
-        println!("left out, as real processes cannot have it: {}", name(kind));
+        println!("skipped, because it cannot be injected into real processes: {}", name(kind));
     }
     is_known
 }

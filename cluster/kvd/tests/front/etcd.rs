@@ -160,7 +160,7 @@ fn ranges_are_sorted_and_filtered() {
         range.as_object_mut().unwrap().extend(choice.as_object().unwrap().clone());
         let answer = client.call("/v3/kv/range", &range).unwrap();
         assert_eq!(keys(&answer).concat(), expected, "{choice}");
-        assert_eq!(number(&answer["count"]), 3, "the count has no limit");
+        assert_eq!(number(&answer["count"]), 3, "the count ignores the limit");
         // A transaction that writes takes a different code path.
         let write = json!({ "request_delete_range": { "key": base64("none"), "prev_kv": true } });
         let txn = json!({ "success": [write, { "request_range": range }] });

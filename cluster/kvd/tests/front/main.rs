@@ -123,8 +123,8 @@ fn silent_connections_are_closed_in_favour_of_new_ones() {
     let mut peer = server.connect();
     peer.write_all(&wire::MAGIC).unwrap();
     let began = labrt::now();
-    assert_eq!(until_closed(&mut peer), "", "wire waits for a hello, and then gives up");
-    assert!(began.elapsed() > Duration::from_secs(1), "it was refused at once");
+    assert_eq!(until_closed(&mut peer), "", "wire closes the connection if no hello arrives");
+    assert!(began.elapsed() > Duration::from_secs(1), "the peer was refused immediately");
     assert_eq!(until_closed(&mut silent[0]), "");
 }
 
@@ -138,7 +138,7 @@ fn a_slow_request_closes_its_connection() {
     let mut slow = server.connect();
     let began = labrt::now();
     while slow.write_all(b"*").is_ok() {
-        assert!(began.elapsed() < Duration::from_secs(10), "it is served for ever");
+        assert!(began.elapsed() < Duration::from_secs(10), "the slow client was not disconnected");
         labrt::sleep(Duration::from_millis(100));
     }
     assert!(began.elapsed() >= patience);
@@ -262,13 +262,16 @@ fn answers_that_nobody_reads_are_limited() {
     let began = labrt::now();
     // Two connections stay: that of the writer, and the one that sends this request.
     while server.clients() > 2 {
-        assert!(began.elapsed() < Duration::from_secs(60), "some are not given up");
+        assert!(began.elapsed() < Duration::from_secs(60), "some clients were not disconnected");
         labrt::sleep(Duration::from_millis(100));
     }
     for stream in &mut greedy {
         let mut answer = Vec::new();
         let _ = stream.read_to_end(&mut answer); // some connections are reset
-        assert!(answer.len() < 7_000_000, "it was not given up");
+        assert!(
+            answer.len() < 7_000_000,
+            "the client got its whole answer instead of being disconnected"
+        );
     }
     assert!(server.serves());
 }

@@ -68,7 +68,8 @@ fn call(ends: &[ClientEnd], input: &Input) -> Result<Output, Failure> {
                     Some(OpResult::Range(Found { entries, .. })) => entries.first(),
                     _ => None,
                 };
-                let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("texts only");
+                let text =
+                    |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("all values are text");
                 let found = found.map(|(_, entry)| (text(entry.value.as_slice()), entry.version));
                 return Ok(Output { done: reply.succeeded, found, revision: reply.revision });
             }
@@ -176,7 +177,7 @@ fn run(limits: &Limits) {
     nemesis::within(LIVENESS, "a client is still waiting for an answer", || {
         clients.iter().all(|client| client.is_finished())
     });
-    nemesis::within(LIVENESS, "a server is not a member again", || {
+    nemesis::within(LIVENESS, "a removed server was not added back", || {
         operator.iter().all(|operator| operator.is_finished())
     });
     history.check();

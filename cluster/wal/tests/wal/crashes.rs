@@ -75,7 +75,7 @@ fn serve(
         let finished = found != known.promised;
         if finished && under_way.map(|write| after(&known.promised, &write)) != Some(found.clone())
         {
-            return Err("another state than the promised one".to_owned());
+            return Err("the data differs from what was promised".to_owned());
         }
         known.promised = found;
         finished
@@ -85,7 +85,7 @@ fn serve(
         known.lock().under_way = Some(write.clone());
         if disk.write(write.clone()).is_err() {
             return match disk.write(Write::default()) {
-                Ok(()) => Err("a disk that has failed takes writes".to_owned()),
+                Ok(()) => Err("a disk accepted a write after it had failed".to_owned()),
                 Err(_) => Ok(finished),
             };
         }
@@ -109,7 +109,10 @@ fn every_start_finds_what_was_promised() {
     for seed in 1..=400 {
         finished += run(seed, None).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     }
-    assert!(finished > 100, "only {finished} crashes left a write whole that had not returned");
+    assert!(
+        finished > 100,
+        "only {finished} restarts found a complete write that had not returned"
+    );
 }
 
 /// Every sync is necessary: if any one of them is left out, promised data is lost. The same is true
@@ -150,7 +153,10 @@ fn a_failure_of_any_call_loses_nothing_promised() {
                         under_way = after(&promised, &write);
                         if disk.write(write).is_err() {
                             failed = true;
-                            assert!(disk.write(Write::default()).is_err(), "poisoned for good");
+                            assert!(
+                                disk.write(Write::default()).is_err(),
+                                "a failed disk must reject all writes"
+                            );
                             break;
                         }
                         promised = under_way.clone();
@@ -158,7 +164,10 @@ fn a_failure_of_any_call_loses_nothing_promised() {
                 }
                 for folder in [folder.after_kill(), folder.after_power_cut()] {
                     let found = held(&open(&folder).unwrap());
-                    assert!(found == promised || found == under_way, "another state");
+                    assert!(
+                        found == promised || found == under_way,
+                        "the data differs from what was promised"
+                    );
                 }
                 failed
             });
@@ -203,7 +212,7 @@ fn the_log_goes_on_while_a_snapshot_is_written() {
         });
         beside += run.result.unwrap_or_else(|failure| panic!("seed {seed}: {failure}"));
     }
-    assert!(beside > 100, "only {beside} writes came beside the snapshot");
+    assert!(beside > 100, "only {beside} writes overlapped with the snapshot");
 }
 
 /// Once its records have been read at startup, a file-backed disk keeps only their sizes. So a

@@ -37,7 +37,7 @@ fn refused(folder: &SimFolder, expected: &Held, what: &str) -> Option<OpenError>
             None
         }
         Err(error) => {
-            assert_eq!(files(folder), before, "{what}: the folder was changed");
+            assert_eq!(files(folder), before, "{what}: the directory was changed");
             Some(error)
         }
     }

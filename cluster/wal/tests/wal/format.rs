@@ -78,7 +78,8 @@ fn an_unknown_version_is_refused_by_name() {
                 assert_eq!(
                     error.to_string(),
                     format!(
-                        "{name} has format version 2, this build knows version 1: use a newer one"
+                        "{name} has format version 2, this build knows version 1: use a newer \
+                         build"
                     )
                 );
             }

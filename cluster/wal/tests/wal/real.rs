@@ -64,7 +64,7 @@ fn every_sync_is_reported() {
         disk.write(Write { append: vec![b"entry"[..].into()], ..Write::default() }).unwrap();
     }
     drop(disk);
-    assert_eq!(syncs.iter().count(), 4, "one for the new folder, and one for each write");
+    assert_eq!(syncs.iter().count(), 4, "one for the new directory, and one for each write");
 }
 
 /// The names and contents of the files in a directory.

@@ -93,7 +93,7 @@ fn idle_connections_do_not_keep_others_out() {
     }
     still_serves(&client(address, Duration::from_secs(5)));
     assert!(is_closed(&mut idle[0]));
-    assert!(is_closed(idle.last_mut().unwrap()), "nobody may be silent for ever");
+    assert!(is_closed(idle.last_mut().unwrap()), "a silent connection must be closed");
 }
 
 /// Sending a byte now and then does not keep a connection open, because the whole frame has a time
@@ -106,7 +106,7 @@ fn a_slow_sender_is_disconnected() {
     stream.write_all(&MAGIC).unwrap();
     let began = labrt::now();
     while stream.write_all(&[0]).is_ok() {
-        assert!(began.elapsed() < Duration::from_secs(10), "it is served for ever");
+        assert!(began.elapsed() < Duration::from_secs(10), "the peer was not disconnected");
         labrt::sleep(Duration::from_millis(300));
     }
 }
@@ -131,14 +131,14 @@ fn a_peer_that_never_reads_is_disconnected() {
             Err(_) => break,
         }
         memory.check(5);
-        assert!(began.elapsed() < Duration::from_secs(30), "it is served for ever");
+        assert!(began.elapsed() < Duration::from_secs(30), "the peer was not disconnected");
         // Send at full speed for a second, which fills every queue. After that, 12 MB a second keep
         // them full.
         if began.elapsed() > Duration::from_secs(1) {
             labrt::sleep(Duration::from_millis(5));
         }
     }
-    wait_for("the end of the connection", || server.incoming_connections() == 0);
+    wait_for("the connection to close", || server.incoming_connections() == 0);
     still_serves(&client(address, Duration::from_secs(5)));
 }
 
@@ -194,7 +194,7 @@ fn random_frames_close_only_their_connection() {
     }
     println!("{sent} frames on {connections} connections");
     // If a thread had panicked, its connection would still be open.
-    wait_for("the end of all", || server.incoming_connections() == 0);
+    wait_for("all connections to close", || server.incoming_connections() == 0);
     still_serves(&client(address, Duration::from_secs(5)));
 }
 

@@ -74,7 +74,7 @@ pub fn client(address: SocketAddr, deadline: Duration) -> Endpoint {
 pub fn wait_for(what: &str, mut done: impl FnMut() -> bool) {
     let began = labrt::now();
     while !done() {
-        assert!(began.elapsed() < Duration::from_secs(20), "in vain: {what}");
+        assert!(began.elapsed() < Duration::from_secs(20), "timed out waiting for {what}");
         labrt::sleep(Duration::from_millis(10));
     }
 }

@@ -59,10 +59,10 @@ fn a_large_message_does_not_hold_up_short_ones() {
             }
             assert_eq!(end.call::<Echo>(&vec![1]), Ok(vec![1]));
             short += 1;
-            assert!(short < 10_000_000, "the large call never ends");
+            assert!(short < 10_000_000, "the large call never returned");
         };
-        assert!(is_same, "it comes back as it was");
-        assert!(short > 10, "only {short} short calls ended meanwhile");
+        assert!(is_same, "the echo differs from the request");
+        assert!(short > 10, "only {short} short calls returned meanwhile");
     });
 }
 
@@ -96,7 +96,7 @@ fn a_lost_connection_is_reopened() {
             counted.fetch_add(1, Ordering::Relaxed);
         });
         drop(first);
-        wait_for("the end of the call", || lost.load(Ordering::Relaxed) == 1);
+        wait_for("the call to fail", || lost.load(Ordering::Relaxed) == 1);
         assert_eq!(end.call::<Echo>(&vec![2]), Err(CallError::NoReply));
         let members = [(1, address.to_string())].into();
         let second = wire::Endpoint::start(wire::Options::new("test", 1, members)).unwrap();

@@ -69,7 +69,7 @@ fn a_process_exit_is_noticed_immediately() {
         labrt::sleep(Duration::from_millis(100));
         assert_eq!(problem(one), "connection refused");
         start(net, 2, 2);
-        wait_for("an answer of the new process", || answers(one, 2));
+        wait_for("an answer from the new process", || answers(one, 2));
         assert_eq!(one.peers()[0].connects, 2);
     });
 }
@@ -85,7 +85,7 @@ fn a_power_cut_is_detected_by_the_idle_timeout() {
         assert_eq!(problem(one), "nothing was received for 5s");
         wait_for("a failed attempt", || problem(one) == "timed out");
         start(net, 2, 2);
-        wait_for("an answer of the new process", || answers(one, 2));
+        wait_for("an answer from the new process", || answers(one, 2));
     });
 }
 

@@ -57,7 +57,7 @@ fn a_false_identity_is_refused_by_name() {
     refused(VERSION, 2, 3, "test", "a call for server 3, but this is server 1");
     refused(VERSION, 7, 1, "test", "server 7 is not another member");
     refused(VERSION, 1, 1, "test", "server 1 is not another member");
-    super::wait_for("the end of all", || endpoint.incoming_connections() == 0);
+    super::wait_for("all connections to close", || endpoint.incoming_connections() == 0);
     let welcome = introduce(address, VERSION, 2, 1, "test");
     assert!(!welcome.is_empty() && !welcome.contains("server"), "{welcome:?}");
 }

@@ -71,8 +71,8 @@ fn equal_servers_and_older_builds_talk() {
     on_both(|| {
         for facts in [[Some(5), Some(5)], [Some(5), None], [None, Some(5)]] {
             let [one, two] = pair(facts.map(|fact| fact.map(Fact::new)));
-            wait_for("an answer of server 2", || answers(&one, 2));
-            wait_for("an answer of server 1", || answers(&two, 1));
+            wait_for("an answer from server 2", || answers(&one, 2));
+            wait_for("an answer from server 1", || answers(&two, 1));
         }
     });
 }
@@ -81,7 +81,7 @@ fn equal_servers_and_older_builds_talk() {
 fn an_unfit_server_stops_without_a_call() {
     on_both(|| {
         let [old, new] = pair([4, 5].map(|fact| Some(Fact::new(fact))));
-        wait_for("the end of server 1", || old.unfit().is_some());
+        wait_for("server 1 to stop", || old.unfit().is_some());
         assert_eq!(old.unfit().unwrap(), "server 2 is larger");
         assert_eq!(new.unfit(), None);
         assert!(!answers(&old, 2) && !answers(&new, 1));
@@ -93,9 +93,9 @@ fn changed_facts_are_judged_on_the_open_connection() {
     on_both(|| {
         let facts = [5, 5].map(Fact::new);
         let [one, two] = pair(facts.clone().map(Some));
-        wait_for("an answer of server 2", || answers(&one, 2));
+        wait_for("an answer from server 2", || answers(&one, 2));
         facts[0].0.store(4, Ordering::Release);
-        wait_for("the end of server 1", || one.unfit().is_some());
+        wait_for("server 1 to stop", || one.unfit().is_some());
         assert_eq!(one.unfit().unwrap(), "server 2 is larger");
         assert_eq!((two.unfit(), one.peers()[0].connects), (None, 1));
     });
@@ -123,10 +123,10 @@ fn only_the_first_members_are_asked_before_an_answer() {
         assert!(!answers(&two, 1), "server 1 has not opened its log yet");
         one.set_members(&members(3));
         one.serve(test_server());
-        wait_for("an answer of server 1", || answers(&two, 1));
+        wait_for("an answer from server 1", || answers(&two, 1));
         assert!(began.elapsed() >= Duration::from_secs(1), "server 3 was not asked");
         one.set_members(&members(4));
-        assert!(answers(&two, 1), "server 4 interrupts server 1");
+        assert!(answers(&two, 1), "adding server 4 must not pause server 1");
     });
 }
 
@@ -154,6 +154,6 @@ fn a_server_is_found_at_its_advertised_address() {
         };
         let one_knows = start(1, first, one.to_string(), "127.0.0.1:1");
         let _two = start(2, second, two.to_string(), &one.to_string());
-        wait_for("an answer of server 2", || answers(&one_knows, 2));
+        wait_for("an answer from server 2", || answers(&one_knows, 2));
     });
 }

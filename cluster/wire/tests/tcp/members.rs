@@ -27,11 +27,11 @@ fn members_come_move_and_go() {
         assert_eq!(
             back.call::<Echo>(&vec![1]),
             Err(CallError::NoReply),
-            "server 3 is no member yet"
+            "server 3 is not a member yet"
         );
         one.set_members(&BTreeMap::from([(3, at)]));
         let end = one.end(3);
-        wait_for("an answer of the new server", || end.call::<Echo>(&vec![1]) == Ok(vec![1]));
+        wait_for("an answer from the new server", || end.call::<Echo>(&vec![1]) == Ok(vec![1]));
         wait_for("an answer for the new server", || back.call::<Echo>(&vec![1]) == Ok(vec![1]));
 
         // The same client end leads to the new address.
@@ -46,7 +46,7 @@ fn members_come_move_and_go() {
         one.set_members(&BTreeMap::new());
         let limit = Duration::from_secs(if labrt::is_simulated() { 1 } else { 20 });
         let reply = ended.recv_timeout(limit);
-        assert!(matches!(reply, Ok(Err(CallError::NoReply))), "the call goes on");
+        assert!(matches!(reply, Ok(Err(CallError::NoReply))), "the call did not fail immediately");
         assert_eq!(end.call::<Echo>(&vec![3]), Err(CallError::NoReply));
         assert!(one.peers().is_empty());
         drop(moved);

@@ -40,7 +40,11 @@ fn kvraft_runs_unchanged_and_survives_its_leader() {
             clerk.put("key", &n.to_string(), Version::new(n)).unwrap();
         }
         let leads = |(server, _): &(KvServer, Endpoint)| server.rsm().raft().state().is_leader();
-        let leader = *servers.iter().find(|(_, server)| leads(server)).expect("it took Puts").0;
+        let leader = *servers
+            .iter()
+            .find(|(_, server)| leads(server))
+            .expect("a leader has executed the Puts")
+            .0;
         let (old, endpoint) = servers.remove(&leader).unwrap();
         endpoint.stop();
         old.kill();

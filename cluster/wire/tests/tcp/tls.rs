@@ -98,7 +98,10 @@ fn servers_and_clients_with_certificates_are_served() {
         let tls = Some(authority.own(name));
         let caller = Endpoint::start(Options { tls, ..options(me, address) }).unwrap();
         wait_for("a reply", || caller.end(1).call::<Echo>(&vec![1]) == Ok(vec![1]));
-        assert!(caller.end(1).call::<Echo>(&large) == Ok(large.clone()), "it comes back");
+        assert!(
+            caller.end(1).call::<Echo>(&large) == Ok(large.clone()),
+            "the echo differs from the request"
+        );
     }
 }
 
@@ -114,7 +117,7 @@ fn a_false_certificate_is_refused_by_name() {
     let unknown = foreign.certify("server-2", 4000, &authority);
     refused(address, 2, Some(unknown), "UnknownCA");
     refused(address, 2, None, "accepts TLS only, and this is plain text");
-    wait_for("the end of all", || server.incoming_connections() == 0);
+    wait_for("all connections to close", || server.incoming_connections() == 0);
 }
 
 /// The caller checks the certificate, too, and sends its requests only to the right server.

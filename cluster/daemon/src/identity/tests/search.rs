@@ -254,22 +254,28 @@ impl World {
         if let Some(caller) = caller {
             let other = &self.get(caller.id).dir;
             if machine.dir.conflicts_with(other) {
-                self.check(objection.is_some(), "another history is admitted");
+                self.check(objection.is_some(), "a server with a different history was admitted");
                 self.check(decision.save == *stored, "a foreign cluster has changed a directory");
                 let voters = stored.voters();
                 let foreign = machine.pending.keys().filter(|id| voters.contains(id)).count();
                 self.check(
                     end.is_none() || foreign >= majority(voters.len()),
-                    "a minority makes a server exit",
+                    "a foreign minority made a server exit",
                 );
             }
             let is_twice = decision.save.number(id) == other.stored.number(caller.id);
-            self.check(objection.is_some() || !is_twice, "two servers have one number");
+            self.check(
+                objection.is_some() || !is_twice,
+                "two servers have the same number in Raft",
+            );
         }
         let has_copy = |other: &u32| *other != id && self.get(*other).dir.history == *history;
         match &end {
             Some(Advice::Refill(_)) => {
-                self.check(self.ids().iter().any(has_copy), "the last copy is to be given up");
+                self.check(
+                    self.ids().iter().any(has_copy),
+                    "the advice would discard the last copy",
+                );
             }
             Some(Advice::Retire) => {
                 self.check(!self.members.contains(&id), "a member is told that it was removed")
@@ -470,7 +476,7 @@ fn search(world: World, most: u8, faults: &[fn(u32) -> Step]) {
     let most = std::env::var("SEARCH_FAULTS").map_or(most, |text| text.parse().expect("a number"));
     let states = world.search(most, faults);
     println!("{states} states");
-    assert!(states > 100, "only {states} states: the servers do not meet");
+    assert!(states > 100, "only {states} states: the servers do not connect");
 }
 
 /// Connects all members of a running cluster, so that the search begins from a settled state.

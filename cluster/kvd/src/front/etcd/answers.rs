@@ -82,7 +82,7 @@ impl Form {
             Some(ResponseKind::Range(answer)) => Ok(Response::Range(answer)),
             Some(ResponseKind::Put(answer)) => Ok(Response::Put(answer)),
             Some(ResponseKind::DeleteRange(answer)) => Ok(Response::DeleteRange(answer)),
-            None => Err(Status::internal("a call without an answer")),
+            None => Err(Status::internal("the store returned no result for this call")),
         }
     }
 }

@@ -3,8 +3,8 @@
 //! | request | answer |
 //! |---|---|
 //! | `GET /livez` | 200 while the server runs |
-//! | `GET /readyz`, `GET /health` | 200 if the server has the leader's entries, and room |
-//! | `GET /metrics` | counts and times for Prometheus |
+//! | `GET /readyz`, `GET /health` | 200 if the server is ready, as docs/CLUSTER.md defines it |
+//! | `GET /metrics` | counters and latencies for Prometheus |
 //! | `GET /version` | the version of etcd's API |
 //! | `POST /v3/…`, `POST /v3beta/…` | the calls of [`etcd`](super::etcd), as JSON |
 //!
@@ -104,7 +104,9 @@ fn serve(head: &Head<'_>, body: &[u8], monitoring: bool, context: &Context<'_>) 
         _ if context.is_crowded => {
             problem(&Status::unavailable("kvd: max number of clients reached"), form)
         }
-        _ => text("404 Not Found", "there are /livez, /readyz, /metrics, /version, /v3/kv/…\n"),
+        _ => {
+            text("404 Not Found", "not found: try /livez, /readyz, /metrics, /version, /v3/kv/…\n")
+        }
     })
 }
 

@@ -112,9 +112,9 @@ impl<'a> Head<'a> {
         match self.list("transfer-encoding").count() {
             0 => Ok(false),
             // A proxy might disagree about where the request ends.
-            _ if self.is_old || self.all("content-length").next().is_some() => {
-                Err(bad("Transfer-Encoding needs HTTP/1.1, and excludes Content-Length"))
-            }
+            _ if self.is_old || self.all("content-length").next().is_some() => Err(bad(
+                "Transfer-Encoding needs HTTP/1.1, and cannot be combined with Content-Length",
+            )),
             1 if self.has("transfer-encoding", "chunked") => Ok(true),
             _ => {
                 let text = "kvd supports only the Transfer-Encoding chunked".to_owned();

@@ -152,7 +152,11 @@ pub(super) fn cluster(to: &mut Writer, words: &[&[u8]], service: &Service) -> Re
         (b"SLOTS" | b"SHARDS", []) if serving.is_empty() => to.list(0),
         (b"SLOTS", []) => slots(to, &serving),
         (b"SHARDS", []) => shards(to, &serving),
-        _ => return Err("CLUSTER knows SLOTS, SHARDS, NODES, INFO, MYID and KEYSLOT".to_owned()),
+        _ => {
+            return Err(
+                "CLUSTER supports only SLOTS, SHARDS, NODES, INFO, MYID and KEYSLOT".to_owned()
+            );
+        }
     }
     Ok(())
 }

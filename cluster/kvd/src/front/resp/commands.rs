@@ -147,13 +147,14 @@ fn set(words: &[&[u8]]) -> Result<Step, String> {
             other => {
                 let option = other[..other.len().min(40)].escape_ascii();
                 return Err(format!(
-                    "SET does not know the option {option}: only NX, XX and GET. No key expires"
+                    "SET does not support the option {option}, only NX, XX and GET. Keys never \
+                     expire"
                 ));
             }
         }
     }
     if only_new && only_old {
-        return Err("syntax error: NX and XX exclude each other".to_owned());
+        return Err("syntax error: NX and XX cannot be used together".to_owned());
     }
     let (key, value) = (Bytes::from(words[0]), words[1].into());
     let compares = match (only_new, only_old) {

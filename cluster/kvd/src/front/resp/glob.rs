@@ -83,7 +83,10 @@ mod tests {
             assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), expected, "{pattern} {text}");
         }
         let slow = ["*a".repeat(50), "b".to_owned()].concat();
-        assert!(!matches(slow.as_bytes(), "a".repeat(2000).as_bytes()), "and it ends");
+        assert!(
+            !matches(slow.as_bytes(), "a".repeat(2000).as_bytes()),
+            "matching must not take exponential time"
+        );
         assert_eq!(prefix(b"user:*"), b"user:");
     }
 }

@@ -167,7 +167,7 @@ impl Session {
             ("CONFIG", [what, patterns @ ..]) if what.eq_ignore_ascii_case(b"GET") => {
                 about::config(output, patterns, context)?;
             }
-            ("CONFIG", _) => return Err("CONFIG knows GET alone: see kvd --help".to_owned()),
+            ("CONFIG", _) => return Err("CONFIG supports only GET: see kvd --help".to_owned()),
             // Every server answers reads in any case.
             ("READONLY" | "READWRITE", _) => output.line("+OK"),
             ("UNWATCH", _) => {
@@ -176,7 +176,7 @@ impl Session {
             }
             ("SELECT", [word]) => match number(word) {
                 Some(0) => output.line("+OK"),
-                Some(_) => return Err("there is one database, 0".to_owned()),
+                Some(_) => return Err("only database 0 exists".to_owned()),
                 None => return Err("value is not an integer or out of range".to_owned()),
             },
             _ => {
@@ -210,9 +210,8 @@ impl Session {
                         if self.is_v3 { 3 } else { 2 }
                     )),
                     _ => {
-                        return Err(
-                            "CLIENT knows ID, INFO, GETNAME, SETNAME and SETINFO".to_owned()
-                        );
+                        return Err("CLIENT supports only ID, INFO, GETNAME, SETNAME and SETINFO"
+                            .to_owned());
                     }
                 }
                 return Ok(());

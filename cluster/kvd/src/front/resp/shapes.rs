@@ -106,7 +106,7 @@ pub(super) fn command(to: &mut Writer, words: &[&[u8]]) -> Result<(), String> {
             keys.for_each(|key| to.bulk(key));
         }
         (b"DOCS", _) => to.map(0),
-        _ => return Err("COMMAND knows COUNT, DOCS, GETKEYS, INFO and LIST".to_owned()),
+        _ => return Err("COMMAND supports only COUNT, DOCS, GETKEYS, INFO and LIST".to_owned()),
     }
     Ok(())
 }

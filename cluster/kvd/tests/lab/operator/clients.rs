@@ -233,7 +233,9 @@ impl Clients {
         let attempted = self.board.lock().attempted[request.key()];
         match (request, answer) {
             (_, Ok(count)) if count > attempted => {
-                let detail = format!("{request:?} finds {count}, after {attempted} attempts");
+                let detail = format!(
+                    "{request:?} returned {count} after only {attempted} attempts to write"
+                );
                 labrt::sim::breach("exactly once", &detail);
             }
             (Request::Raise { key, to }, Ok(count)) if count >= to => {

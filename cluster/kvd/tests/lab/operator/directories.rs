@@ -71,7 +71,10 @@ impl World {
             let code = self.await_exit(at, &node);
             if code != Some(2) {
                 let name = &self.machines[at].name;
-                breach(RULE, &format!("{name} has lost its data, and exits with code {code:?}"));
+                breach(
+                    RULE,
+                    &format!("{name} lost its data, but exited with code {code:?} instead of 2"),
+                );
             }
             self.machines[at].right_since = since.filter(|_| removal == Removal::Unmounted);
         }
@@ -119,7 +122,7 @@ impl World {
                 let name = &self.machines[at].name;
                 breach(
                     RULE,
-                    &format!("{name} runs on, although {DATA} is no longer its directory"),
+                    &format!("{name} keeps running although {DATA} is no longer its directory"),
                 );
             }
             self.pass(Duration::from_millis(50));

@@ -199,7 +199,7 @@ impl Machine {
         self.exited_at = self.exit.is_some().then(labrt::now);
         match &self.exit {
             Some(Exit { code, text, .. }) => {
-                log::info!(target: "operator", "{} has ended with code {code}: {text}", self.name);
+                log::info!(target: "operator", "{} exited with code {code}: {text}", self.name);
                 events::emit(|| Event::ShutDown { node: self.name.clone() });
                 self.kill(net)
             }

@@ -59,7 +59,7 @@ impl World {
             Mistake::OldCopy => {
                 let copy = self.machines[at].folder.after_power_cut();
                 self.outlast_faults();
-                self.must_store("after a copy of a folder");
+                self.must_store("after a data directory was copied");
                 self.pass(OLD);
                 self.start_with_wrong(at, copy);
             }
@@ -109,8 +109,12 @@ impl World {
             let is_named = self.heard.iter().any(is_about_it) || has_exited;
             let is_silent = !is_named && lasted > 2 * MEETING;
             if is_ready || is_silent {
-                let what = if is_ready { "it is ready" } else { "no log names a way out" };
-                breach("a misfit is named", &format!("{name} has a wrong folder, and {what}"));
+                let what =
+                    if is_ready { "it reports that it is ready" } else { "no log says what to do" };
+                breach(
+                    "problems are reported",
+                    &format!("{name} has a wrong data directory, but {what}"),
+                );
             }
         }
         if right.len() > members.len() / 2 {
@@ -287,10 +291,13 @@ impl World {
         // A snapshot that was being written may have freed disk space.
         if self.readiness(at).is_ok() && self.machines[at].folder.free_bytes() <= RESERVE {
             let name = self.machines[at].name.clone();
-            breach("a misfit is named", &format!("{name} has a full disk, and is ready"));
+            breach(
+                "problems are reported",
+                &format!("{name} has a full disk, but reports that it is ready"),
+            );
         }
         if self.members().len() > 2 {
-            self.must_store("beside a full disk");
+            self.must_store("while one disk is full");
         }
         self.take_back();
     }
@@ -315,7 +322,7 @@ impl World {
             self.stop(at);
             self.start(at);
             self.pass(lasts / 2);
-            self.must_serve("beside a server with a wrong address");
+            self.must_serve("while one server has a wrong address");
         }
     }
 
@@ -326,7 +333,7 @@ impl World {
         (self.machines[last].listed, self.machines[last].joins) = (self.addresses(), true);
         self.member(&asked, &format!("add {id}={NOWHERE}"), &|list| is_listed(list, id));
         self.pass(lasts);
-        self.must_serve("beside a new server with a wrong address");
+        self.must_serve("while a new server has a wrong address");
         self.member(&asked, &format!("remove {id}"), &|list| !is_listed(list, id));
     }
 
@@ -341,7 +348,7 @@ impl World {
         self.machines[old].is_member = false;
         let job = self.start_member(&asked, &format!("remove {}", self.machines[old].id));
         self.pass(lasts);
-        self.must_store("after `member remove` beside a broken server");
+        self.must_store("after `member remove` while another server is broken");
         self.machines[broken].folder.set_free_bytes(u64::MAX);
         self.start(broken);
         self.has_fault = true;

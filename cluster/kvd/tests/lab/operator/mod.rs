@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   seed ─▶ Plan ─▶ operator ─▶ command lines ─▶ kvd, tally, jobs, or a test service
-//!                      ▲                              │ simulated folders and connections
+//!                      ▲                              │ simulated directories and connections
 //!                      └────── advice, exit codes, /readyz ┘
 //! ```
 //! The operator follows the procedures of docs/CLUSTER.md, makes the usual mistakes, undoes them,
@@ -17,16 +17,16 @@
 //! | name in the report | rule |
 //! |---|---|
 //! | those of raftcheck; not linearizable; exactly once | each cluster is a correct Raft and a correct store; a restore begins a new one |
-//! | one cluster | all members have the same founders, for good, and different numbers in Raft |
-//! | healthy servers go on | a member with its right folder does not end, unless most members are strangers, and leaks no tasks |
-//! | a majority serves | a healthy majority answers during a mistake elsewhere, and during a roll-out |
-//! | harmless advice | no advice gives up a member's right folder, or a cluster that has lost nothing |
-//! | a misfit is named | a server with a wrong folder or a full disk is not ready; a wrong folder gets advice or an error |
+//! | one cluster | all members always have the same founders (the servers that bootstrapped the cluster), and different numbers in Raft |
+//! | healthy servers keep running | a member with its correct data directory leaks no tasks, and does not exit unless most members belong to another cluster |
+//! | a majority serves | a healthy majority answers during a mistake on other servers, and during a rolling upgrade |
+//! | harmless advice | no server advises discarding a member's correct data directory, or restoring a cluster that has lost nothing |
+//! | problems are reported | a server with a wrong data directory or a full disk is not ready; a wrong directory also leads to advice in a log, or to an exit |
 //! | a displaced server exits | a server whose data directory is mounted over, unmounted or deleted exits within 3 s, leaves the new directory alone, and is not restarted on an empty one |
 //! | ready means voting | a server that was added but not promoted is not ready |
 //! | outdated lists work | a client is served as long as its list has one current member |
-//! | procedures work | without faults, the manual's commands succeed; a removed server ends; a restore has what its backup had |
-//! | liveness | with mistakes taken back and advice obeyed, all members become ready |
+//! | procedures work | without faults, the manual's commands succeed; a removed server exits; a restored cluster has all writes of its backup |
+//! | liveness | once the mistakes are undone and the advice is followed, all members become ready |
 //!
 //! In the cases that the manual lists under "Failures that servers cannot detect", a second cluster
 //! may answer. The test works out from the plan whether that is possible, and never trusts a server
@@ -88,7 +88,7 @@ fn options() -> TestOptions {
 /// Runs one plan against `program`. `generate` creates the plan from the seed.
 fn run(program: Program, generate: fn(u64) -> Plan) {
     if !labrt::is_simulated() {
-        tester::inconclusive("machines and their folders exist only in the simulation");
+        tester::inconclusive("the operator's machines exist only in the simulation");
     }
     let plan = report::plan(generate);
     // Create the inspector first: it must assign each Raft to a cluster before the checks of

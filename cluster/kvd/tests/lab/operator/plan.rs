@@ -345,7 +345,7 @@ impl Fault {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?} on {:?}", self.deed, self.who)?;
-        f.write_str(if self.is_rough { ", roughly" } else { "" })?;
+        f.write_str(if self.is_rough { " (rough)" } else { "" })?;
         self.meanwhile.map_or(Ok(()), |fault| write!(f, ", meanwhile {fault}"))?;
         self.outage.map_or(Ok(()), |outage| write!(f, ", then a power cut ({outage:?})"))
     }
@@ -362,7 +362,7 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let option = if self.waits_for_all { " with wait-for-all" } else { "" };
         write!(f, "{} servers{option}; clients: {:?}", self.servers, self.load)?;
-        self.at_first.map_or(Ok(()), |fault| write!(f, "; at first {fault}"))?;
+        self.at_first.map_or(Ok(()), |fault| write!(f, "; during the bootstrap {fault}"))?;
         self.steps.iter().try_for_each(|step| write!(f, "\n  {step}"))
     }
 }

@@ -39,7 +39,7 @@ impl World {
     /// "Set up three machines", with any number of servers. They start within a few seconds of each
     /// other.
     pub fn found(&mut self, servers: u32, fault: Option<Fault>) {
-        self.note("founds the cluster");
+        self.note("bootstraps the cluster");
         self.witness.begin_cluster();
         let machines: Vec<usize> = (1..=servers).map(|id| self.add_machine(id)).collect();
         machines.iter().for_each(|at| self.machines[*at].is_member = true);
@@ -47,7 +47,7 @@ impl World {
         self.start_as_cluster(&machines);
         self.settle();
         self.start_clients();
-        self.must_store("after the founding");
+        self.must_store("after the bootstrap");
     }
 
     /// Lists these machines in `[cluster]` of each, and starts them in any order.
@@ -225,7 +225,7 @@ impl World {
                 let name = self.machines[old].name.clone();
                 breach(
                     "procedures work",
-                    &format!("{name} was removed, and does not end with code 3"),
+                    &format!("{name} was removed, but did not exit with code 3"),
                 );
             }
             self.pass(Duration::from_millis(100));
@@ -294,7 +294,10 @@ impl World {
         let list = list.unwrap_or_default();
         for (id, address) in self.addresses() {
             if !is_voter(&list, &format!("{id}={address}")) {
-                breach("procedures work", &format!("server {id} is at {address}, but: {list}"));
+                breach(
+                    "procedures work",
+                    &format!("server {id} is at {address}, but the members are: {list}"),
+                );
             }
         }
     }
@@ -350,10 +353,10 @@ impl World {
             Some(Exit { code: 0, .. }) => return true,
             Some(exit) => exit.text,
             None if job.node.is_crashed() => "its machine has crashed".to_owned(),
-            None => breach("procedures work", &format!("`{command}` does not end")),
+            None => breach("procedures work", &format!("`{command}` hangs")),
         };
         if !self.has_fault {
-            breach("procedures work", &format!("`{command}` fails: {text}"));
+            breach("procedures work", &format!("`{command}` failed: {text}"));
         }
         log::info!(target: "operator", "`{command}` has failed: {text}");
         self.outlast_faults();
@@ -430,7 +433,7 @@ impl World {
             self.note("the lost machine boots");
             self.start(at);
             self.pass(Duration::from_secs(4));
-            self.must_serve("beside a machine from before the restore");
+            self.must_serve("while a machine from before the restore is running");
             self.stop(at);
         }
     }
@@ -473,8 +476,10 @@ impl World {
         let most = self.board.lock().attempted;
         if (0..KEYS).any(|key| !(backup.least[key]..=most[key]).contains(&counts[key])) {
             let least = backup.least;
-            let detail =
-                format!("a restore has the counts {counts:?}, its backup at least {least:?}");
+            let detail = format!(
+                "the restored counters are {counts:?}, but the backup had at least {least:?}, \
+                     and only {most:?} writes were attempted"
+            );
             breach("procedures work", &detail);
         }
         self.board.lock().restart_at(counts);
@@ -489,7 +494,7 @@ impl World {
         let job = self.command(move || std::array::from_fn(read));
         let counts = self.wait_for(&job.result, SERVE_LIMIT);
         counts.unwrap_or_else(|| {
-            breach("liveness", "the restored servers are ready, and answer no read")
+            breach("liveness", "the restored servers are ready, but answer no read")
         })
     }
 }

@@ -12,9 +12,11 @@ pub fn plan(generate: fn(u64) -> Plan) -> Plan {
     // is given.
     let generated = generate(run.seed().unwrap_or_default());
     let plan = match run.input().map(|text| serde_json::from_str::<Plan>(&text)) {
-        Some(Ok(given)) if !(1..=5).contains(&given.servers) => fatal!("a plan has 1 to 5 servers"),
+        Some(Ok(given)) if !(1..=5).contains(&given.servers) => {
+            fatal!("a plan must have 1 to 5 servers")
+        }
         Some(Ok(given)) => given,
-        Some(Err(error)) => fatal!("not a plan of the operator: {error}"),
+        Some(Err(error)) => fatal!("the input is not a valid plan for the operator: {error}"),
         None => generated,
     };
     let failing = plan.clone();

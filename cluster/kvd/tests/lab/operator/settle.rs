@@ -63,13 +63,16 @@ impl World {
             let life = machine.life.as_ref();
             let tasks = life.map_or(0, |life| life.job.node.live_tasks());
             if tasks > MOST_TASKS {
-                breach("healthy servers go on", &format!("{name} has {tasks} tasks"));
+                breach(
+                    "healthy servers keep running",
+                    &format!("{name} leaks tasks: it has {tasks}"),
+                );
             }
             let number = life.and_then(|life| self.witness.number_of(&life.job.node));
             if let Some(number) = number.filter(|number| !numbers.insert(*number)) {
                 breach(
                     "one cluster",
-                    &format!("{name} and another member have the number {number}"),
+                    &format!("{name} and another member both have the number {number} in Raft"),
                 );
             }
         }
@@ -82,7 +85,7 @@ impl World {
                 continue; // nobody reads the log of a machine that should be off
             }
             let name = self.machines[from].name.clone();
-            log::info!(target: "operator", "obeys {name}: {advice}");
+            log::info!(target: "operator", "follows the advice of {name}: {advice}");
             match advice {
                 Advice::Start(_) if self.remaining().is_some() => {
                     return self.bring_back_or_restore(&name);
@@ -168,7 +171,7 @@ impl World {
             Some(at) => self.restore_from_folder_of(at),
             None => breach(
                 "harmless advice",
-                &format!("{adviser} advises a restore, and nothing is lost"),
+                &format!("{adviser} advises a restore, although no data is lost"),
             ),
         }
     }
@@ -176,7 +179,7 @@ impl World {
     /// Gives all members their correct data directories and free disk space, starts them, and
     /// switches other machines off.
     pub fn take_back(&mut self) {
-        self.note("takes the mistake back");
+        self.note("undoes the mistake");
         for at in 0..self.machines.len() {
             self.machines[at].folder.set_free_bytes(u64::MAX);
             if !self.machines[at].is_member {
@@ -208,7 +211,11 @@ impl World {
         if outdated != self.addresses() {
             let request = match self.load {
                 Load::Readers => Request::Read { key: OPERATORS_KEY },
-                _ => self.clients.as_ref().expect("it has begun").next_write(OPERATORS_KEY),
+                _ => self
+                    .clients
+                    .as_ref()
+                    .expect("the clients have started")
+                    .next_write(OPERATORS_KEY),
             };
             let when = format!("for a client that lists {}", Members(outdated));
             self.must_answer_with(List::Outdated, request, "outdated lists work", &when);
@@ -217,7 +224,7 @@ impl World {
 
     fn must_answer_with(&mut self, list: List, request: Request, rule: &'static str, when: &str) {
         self.outlast_faults();
-        let clients = self.clients.clone().expect("the cluster has begun");
+        let clients = self.clients.clone().expect("the clients have started");
         let job = self.command(move || clients.call(list, request));
         if self.wait_for(&job.result, SERVE_LIMIT).is_none() {
             kill(&self.net, &job.node);
@@ -228,7 +235,8 @@ impl World {
 
     /// Checks that the cluster accepts a write.
     pub fn must_store(&mut self, when: &str) {
-        let write = self.clients.as_ref().expect("the cluster has begun").next_write(OPERATORS_KEY);
+        let write =
+            self.clients.as_ref().expect("the clients have started").next_write(OPERATORS_KEY);
         self.must_answer(write, "a majority serves", when);
     }
 
@@ -244,7 +252,7 @@ impl World {
 
     /// Reads all keys, writes once more, and checks the history.
     pub fn end(&mut self) {
-        self.note("the last look");
+        self.note("makes the final check");
         for key in 0..self.program.keys() {
             self.must_answer(Request::Read { key }, "liveness", "at the end");
         }

@@ -58,7 +58,7 @@ impl Witness {
     /// Records that the Raft which starts on `node` belongs to the current cluster.
     pub fn expect(&self, node: &Node) {
         let mut seen = self.0.lock();
-        let group = seen.group.expect("a cluster has begun");
+        let group = seen.group.expect("a cluster was bootstrapped");
         seen.groups.insert(node.id(), group);
     }
 

@@ -243,7 +243,7 @@ impl World {
             while !node.is_crashed() {
                 if labrt::now() > deadline {
                     let name = self.machines[at].name.clone();
-                    breach("procedures work", &format!("{name} does not end after SIGTERM"));
+                    breach("procedures work", &format!("{name} did not exit after SIGTERM"));
                 }
                 self.pass(TICK);
             }
@@ -297,8 +297,8 @@ impl World {
     pub fn readiness(&mut self, at: usize) -> Result<(), String> {
         let machine = &self.machines[at];
         if machine.life.is_none() {
-            let end = machine.exit.as_ref().map(|exit| format!("it has ended: {}", exit.text));
-            return Err(end.unwrap_or_else(|| "it does not run".to_owned()));
+            let end = machine.exit.as_ref().map(|exit| format!("it has exited: {}", exit.text));
+            return Err(end.unwrap_or_else(|| "it is not running".to_owned()));
         }
         let ((answer, answered), address) = (channel::bounded(1), machine.metrics());
         self.monitor.spawn_detached("readyz", move || {
@@ -401,16 +401,18 @@ impl World {
         let harm = match advice {
             Advice::Refill(id) => match member(id).filter(|member| member.has_its_data()) {
                 Some(member) if !member.is_sound() => return, // it is about an earlier directory
-                member => member.map(|it| format!("to give up the right folder of {}", it.name)),
+                member => {
+                    member.map(|it| format!("discarding the correct data directory of {}", it.name))
+                }
             },
             Advice::Restore if adviser.is_member && self.founders.is_some() => {
-                self.is_majority_right().then(|| "a restore, and nothing is lost".to_owned())
+                self.is_majority_right().then(|| "a restore, although no data is lost".to_owned())
             }
             // The message first describes how to keep the second history, which means giving up the
             // first.
             Advice::Choose(first, _) if adviser.is_sound() && self.is_majority_right() => {
                 (first.server == adviser.id)
-                    .then(|| "first of all to give up its own data".to_owned())
+                    .then(|| "discarding its own data as the first choice".to_owned())
             }
             _ => None,
         };
@@ -436,8 +438,10 @@ impl World {
             && !(is_asked || is_restart || lacks_address || is_outvoted)
         {
             let (name, Exit { code, text, .. }) = (machine.name.clone(), exit);
-            let detail = format!("{name} has its right folder, and ends with code {code}: {text}");
-            breach("healthy servers go on", &detail);
+            let detail = format!(
+                "{name} has its correct data directory, but exited with code {code}: {text}"
+            );
+            breach("healthy servers keep running", &detail);
         }
     }
 }
