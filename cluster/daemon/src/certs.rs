@@ -25,22 +25,22 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const AUTHORITY_DAYS: u32 = 9 * 365;
 
 /// The path of the authority's certificate in a directory.
-pub fn authority(folder: &Path) -> PathBuf {
-    folder.join("ca.pem")
+pub fn authority(dir: &Path) -> PathBuf {
+    dir.join("ca.pem")
 }
 
 /// The files with the certificate and the key of a server, or of a client.
-pub fn identity(folder: &Path, name: &str) -> (PathBuf, PathBuf) {
-    (folder.join(format!("{name}.pem")), folder.join(format!("{name}.key")))
+pub fn identity(dir: &Path, name: &str) -> (PathBuf, PathBuf) {
+    (dir.join(format!("{name}.pem")), dir.join(format!("{name}.key")))
 }
 
 /// Reads the authority's certificate, and that of a server or a client.
 ///
 /// # Errors
 /// [`TlsError`] with the name of the file.
-pub fn load(folder: &Path, name: &str) -> Result<Tls, TlsError> {
-    let (certificate, key) = identity(folder, name);
-    Tls::load(&authority(folder), &certificate, &key)
+pub fn load(dir: &Path, name: &str) -> Result<Tls, TlsError> {
+    let (certificate, key) = identity(dir, name);
+    Tls::load(&authority(dir), &certificate, &key)
 }
 
 const AUTHORITY_KEY: &str = "ca.key";
@@ -77,9 +77,8 @@ impl Command {
 ///
 /// # Errors
 /// If the directory has certificates but no `ca.key`, or if a file cannot be written.
-pub fn create(folder: &Path, members: &Members, days: u32) -> anyhow::Result<()> {
-    std::fs::create_dir_all(folder)
-        .with_context(|| format!("cannot create {}", folder.display()))?;
+pub fn create(dir: &Path, members: &Members, days: u32) -> anyhow::Result<()> {
+    std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let now = today();
     let valid = |mut params: CertificateParams| {
         let epoch = date_time_ymd(1970, 1, 1);
@@ -87,13 +86,13 @@ pub fn create(folder: &Path, members: &Members, days: u32) -> anyhow::Result<()>
         params.not_after = epoch + now + DAY * days;
         params
     };
-    let key_file = folder.join(AUTHORITY_KEY);
+    let key_file = dir.join(AUTHORITY_KEY);
     let is_new = !key_file.exists();
     ensure!(
-        !is_new || !authority(folder).exists(),
+        !is_new || !authority(dir).exists(),
         "{} has no {AUTHORITY_KEY}: run this command on the directory in which the authority was \
          created",
-        folder.display()
+        dir.display()
     );
     let key = match is_new {
         true => KeyPair::generate()?,
@@ -116,14 +115,14 @@ pub fn create(folder: &Path, members: &Members, days: u32) -> anyhow::Result<()>
     if is_new {
         write(&key_file, key_text.as_bytes(), 0o600)?;
     }
-    if !authority(folder).exists() {
-        write(&authority(folder), issuer.pem().as_bytes(), 0o644)?;
+    if !authority(dir).exists() {
+        write(&authority(dir), issuer.pem().as_bytes(), 0o644)?;
     }
 
     let certify = |name: &str, further: &[&str]| {
-        let (certificate_file, key_file) = identity(folder, name);
+        let (certificate_file, key_file) = identity(dir, name);
         // An interrupted call may have replaced only one of the two files.
-        let is_mismatched = || matches!(load(folder, name), Err(TlsError::Unusable(_)));
+        let is_mismatched = || matches!(load(dir, name), Err(TlsError::Unusable(_)));
         if !is_new && certificate_file.exists() && key_file.exists() && !is_mismatched() {
             return Ok(());
         }
@@ -216,11 +215,11 @@ mod tests {
 
     #[test]
     fn a_certificate_has_the_addresses_of_its_server() {
-        let folder = std::env::temp_dir().join(format!("certs-test-{}", std::process::id()));
+        let dir = std::env::temp_dir().join(format!("certs-test-{}", std::process::id()));
         let address = "10.0.0.1:7001/kv1.example.com:7001";
-        create(&folder, &format!("1={address}").parse().unwrap(), 1).unwrap();
-        let tls = load(&folder, "server-1").unwrap();
-        std::fs::remove_dir_all(folder).unwrap();
+        create(&dir, &format!("1={address}").parse().unwrap(), 1).unwrap();
+        let tls = load(&dir, "server-1").unwrap();
+        std::fs::remove_dir_all(dir).unwrap();
         assert_eq!(missing_name(&tls, address), None);
         assert_eq!(missing_name(&tls, "10.0.0.9:7001"), Some("10.0.0.9"));
         assert_eq!(missing_name(&tls, "10.0.0.1:7001/kv9:7001"), Some("kv9"));
@@ -228,34 +227,34 @@ mod tests {
 
     #[test]
     fn a_certificate_and_its_key_are_renewed_together() {
-        let folder = std::env::temp_dir().join(format!("certs-test-pair-{}", std::process::id()));
-        let create = || create(&folder, &"1=a:1,2=b:1,3=c:1,4=d:1".parse().unwrap(), 1).unwrap();
+        let dir = std::env::temp_dir().join(format!("certs-test-pair-{}", std::process::id()));
+        let create = || create(&dir, &"1=a:1,2=b:1,3=c:1,4=d:1".parse().unwrap(), 1).unwrap();
         create();
-        let kept = std::fs::read(folder.join("server-4.pem")).unwrap();
+        let kept = std::fs::read(dir.join("server-4.pem")).unwrap();
         for name in ["server-1.pem", "server-2.key", "ca.pem"] {
-            std::fs::remove_file(folder.join(name)).unwrap();
+            std::fs::remove_file(dir.join(name)).unwrap();
         }
-        std::fs::copy(folder.join("client.key"), folder.join("server-3.key")).unwrap();
+        std::fs::copy(dir.join("client.key"), dir.join("server-3.key")).unwrap();
         create();
         for id in 1..=4 {
-            assert_eq!(problem(&load(&folder, &format!("server-{id}")).unwrap()), None, "{id}");
+            assert_eq!(problem(&load(&dir, &format!("server-{id}")).unwrap()), None, "{id}");
         }
-        assert_eq!(std::fs::read(folder.join("server-4.pem")).unwrap(), kept);
-        std::fs::remove_dir_all(&folder).unwrap();
+        assert_eq!(std::fs::read(dir.join("server-4.pem")).unwrap(), kept);
+        std::fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
     fn a_wrong_clock_and_another_authority_are_noticed() {
-        let folders = ["one", "other"].map(|name| {
+        let dirs = ["one", "other"].map(|name| {
             let name = format!("certs-test-{name}-{}", std::process::id());
-            let folder = std::env::temp_dir().join(name);
-            create(&folder, &"1=localhost:1".parse().unwrap(), 1).unwrap();
-            folder
+            let dir = std::env::temp_dir().join(name);
+            create(&dir, &"1=localhost:1".parse().unwrap(), 1).unwrap();
+            dir
         });
-        let tls = load(&folders[0], "server-1").unwrap();
-        std::fs::copy(authority(&folders[1]), authority(&folders[0])).unwrap();
-        let foreign = load(&folders[0], "server-1").unwrap();
-        folders.iter().for_each(|folder| std::fs::remove_dir_all(folder).unwrap());
+        let tls = load(&dirs[0], "server-1").unwrap();
+        std::fs::copy(authority(&dirs[1]), authority(&dirs[0])).unwrap();
+        let foreign = load(&dirs[0], "server-1").unwrap();
+        dirs.iter().for_each(|dir| std::fs::remove_dir_all(dir).unwrap());
         assert_eq!(problem(&tls), None);
         assert!(tls.problem(today() - 10 * DAY).unwrap().contains("not valid yet"));
         assert!(tls.problem(today() + 10 * DAY).unwrap().contains("expired"));

@@ -200,7 +200,7 @@ impl Settings {
             settings.tls.is_none() || !settings.insecure,
             "--tls and --insecure cannot be used together"
         );
-        let tls = settings.tls.map(|folder| certs::load(&folder, &server_name(id)));
+        let tls = settings.tls.map(|dir| certs::load(&dir, &server_name(id)));
         let (tls, name) = (tls.transpose()?, server_name(id));
         ensure!(
             tls.as_ref().is_none_or(|tls| tls.has_name(&name)),
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn other_machines_are_let_in_only_on_request() {
+    fn a_public_address_needs_tls_or_insecure() {
         assert!(settings("127.0.0.1:1").complete("kv").is_ok());
         let refused = settings("0.0.0.0:1").complete("kv").unwrap_err().to_string();
         assert!(refused.contains("--insecure"), "{refused}");

@@ -102,9 +102,9 @@ pub(crate) fn open_site_within(
 ) -> anyhow::Result<Site> {
     // This comes first, so that starting the same server twice fails here.
     let (directory, persister) = identity::open_data(config, after_sync)?;
-    if let Some(folder) = &config.record {
-        recording::start(folder, config.id)
-            .with_context(|| format!("cannot create a recording in {}", folder.display()))?;
+    if let Some(dir) = &config.record {
+        recording::start(dir, config.id)
+            .with_context(|| format!("cannot create a recording in {}", dir.display()))?;
     }
     let listener = bind(&config.listen)?;
     for warning in [certs::warning(config), address::loopback_warning(config)].iter().flatten() {

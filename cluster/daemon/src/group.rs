@@ -30,10 +30,10 @@ const MOVE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a removed server keeps its connections. It gets no heartbeats, so by then it has
 /// stopped forwarding requests, and has received the answers to those that it did forward.
-const FAREWELL: Duration = Duration::from_secs(1);
+const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 
 /// After this time without a leader, the server logs the likely reason and what to do.
-const LEADERLESS: Duration = Duration::from_secs(10);
+const NO_LEADER_WARNING: Duration = Duration::from_secs(10);
 
 /// The members of a cluster, as a server knows them.
 pub struct Group {
@@ -55,7 +55,7 @@ pub struct Group {
     /// See [`address::loopback_warning`].
     loopback_warning: Option<String>,
     /// When this server last knew a leader. `None` once it has logged that there is none.
-    led: Mutex<Option<Instant>>,
+    leader_seen_at: Mutex<Option<Instant>>,
 }
 
 impl fmt::Debug for Group {
@@ -85,7 +85,7 @@ impl Group {
             disk: OnceLock::new(),
             certificate_expires: config.tls.as_ref().map(certs::expires),
             loopback_warning: address::loopback_warning(config),
-            led: Mutex::new(Some(labrt::now())),
+            leader_seen_at: Mutex::new(Some(labrt::now())),
         })
     }
 
@@ -162,12 +162,15 @@ impl Group {
             self.finish_moves(identity, raft);
         }
         self.follow(raft);
-        let mut led = self.led.lock();
+        let mut leader_seen_at = self.leader_seen_at.lock();
         if raft.inspect(|node| node.leader().is_some()) {
-            *led = Some(labrt::now());
-        } else if led.take_if(|led| led.elapsed() > LEADERLESS).is_some() {
-            let lack = self.lack(raft);
-            log::warn!(target: "server", "no server leads: {lack}");
+            *leader_seen_at = Some(labrt::now());
+        } else if leader_seen_at
+            .take_if(|leader_seen_at| leader_seen_at.elapsed() > NO_LEADER_WARNING)
+            .is_some()
+        {
+            let reason = self.why_no_leader(raft);
+            log::warn!(target: "server", "no server leads: {reason}");
             self.loopback_warning.iter().for_each(|it| log::warn!(target: "server", "{it}"));
         }
     }
@@ -183,7 +186,7 @@ impl Group {
     }
 
     /// The likely reason why there is no leader, with advice.
-    fn lack(&self, raft: &Raft) -> String {
+    fn why_no_leader(&self, raft: &Raft) -> String {
         if let Some(objection) = self.identity.as_ref().and_then(|identity| identity.waits_for()) {
             return objection.give();
         }
@@ -267,7 +270,7 @@ impl Group {
         }
         // The removed servers will reconnect, and learn of their removal from the handshake.
         let endpoint = self.endpoint.clone();
-        labrt::later(FAREWELL, move || {
+        labrt::later(REMOVAL_GRACE, move || {
             let former = peers.iter().filter(|peer| !peer.is_member());
             former.for_each(|peer| endpoint.disconnect(peer.id));
         });

@@ -53,7 +53,7 @@ pub fn find_members(
 
 /// What the search has revealed, apart from the members.
 #[derive(Default)]
-pub(crate) struct Found {
+pub(crate) struct Discovery {
     /// The data directory is empty, and a server that belongs to a cluster has answered.
     pub(crate) is_running: bool,
 }
@@ -63,15 +63,15 @@ pub(crate) fn find_cluster(
     settings: &mut Settings,
     service: &str,
     join: Option<Join<'_>>,
-) -> anyhow::Result<Found> {
-    let (Some(id), Some(folder)) = (settings.id, settings.data.clone()) else {
-        return Ok(Found::default());
+) -> anyhow::Result<Discovery> {
+    let (Some(id), Some(dir)) = (settings.id, settings.data.clone()) else {
+        return Ok(Discovery::default());
     };
     let name = settings.name.clone().unwrap_or_else(|| service.to_owned());
     let tls = settings.tls.as_deref().map(|certs| certs::load(certs, &server_name(id)));
     let options = wire::Options::new(name, wire::CLIENT, BTreeMap::new());
     let options = wire::Options { tls: tls.transpose()?, ..options };
-    let search = Search { id, folder: &folder, options, join, is_running: Cell::new(false) };
+    let search = Search { id, dir: &dir, options, join, is_running: Cell::new(false) };
     let written = settings.cluster.clone().map(|Members(members)| members);
     let mut told = String::new();
     // Each attempt reads the data directory again, because its volume may be mounted meanwhile.
@@ -98,7 +98,7 @@ pub(crate) fn find_cluster(
     if let Some(own) =
         members.get_mut(&id).filter(is_from_log).filter(|_| settings.listen.is_none())
     {
-        let earlier = [identity::last_address(&folder)?, written];
+        let earlier = [identity::last_address(&dir)?, written];
         let mut others =
             earlier.into_iter().flatten().filter(|old| for_servers(old) != for_servers(own));
         if let Some(old) = others.find(|old| !can_listen_at(own) && can_listen_at(old)) {
@@ -110,7 +110,7 @@ pub(crate) fn find_cluster(
         }
     }
     settings.cluster = Some(Members(members));
-    Ok(Found { is_running: search.is_running.get() })
+    Ok(Discovery { is_running: search.is_running.get() })
 }
 
 fn can_listen_at(address: &str) -> bool {
@@ -124,11 +124,11 @@ type Attempt = Result<Addresses, String>;
 
 struct Search<'a> {
     id: u32,
-    folder: &'a Path,
+    dir: &'a Path,
     /// The connection options of a client, without any members.
     options: wire::Options,
     join: Option<Join<'a>>,
-    /// See [`Found::is_running`].
+    /// See [`Discovery::is_running`].
     is_running: Cell<bool>,
 }
 
@@ -154,13 +154,13 @@ impl Search<'_> {
 
     /// Makes one attempt to find the members. `written` holds those in `--cluster`.
     fn attempt(&self, written: Option<&Addresses>) -> anyhow::Result<Attempt> {
-        let saved = identity::members(self.folder)?;
+        let saved = identity::members(self.dir)?;
         let known = saved.as_deref().map(present).or_else(|| written.cloned());
-        match (identity::directory_state(self.folder)?, known) {
+        match (identity::directory_state(self.dir)?, known) {
             (DirectoryState::Empty, known) => self.for_empty_directory(known, saved.is_some()),
             (DirectoryState::Restored(_), Some(known)) => Ok(Ok(known)),
             // The servers at `--join` may still run the cluster from before the restore.
-            (DirectoryState::Restored(ids), None) => match identity::addresses(self.folder)? {
+            (DirectoryState::Restored(ids), None) => match identity::addresses(self.dir)? {
                 Some(last) => Ok(Ok(last)),
                 None => self.addresses_of(Some(&ids), None),
             },
@@ -197,12 +197,14 @@ impl Search<'_> {
         let fallback = known.clone().filter(|_| has_list || self.join.is_none());
         let servers = self.servers_to_ask(known.as_ref())?;
         let report = servers.as_ref().map_or(Ok(None), |servers| self.ask(servers, None))?;
-        if !matches!(identity::directory_state(self.folder)?, DirectoryState::Empty) {
+        if !matches!(identity::directory_state(self.dir)?, DirectoryState::Empty) {
             return Ok(Err("the data directory is no longer empty, and is read again".to_owned()));
         }
         self.is_running.set(report.as_ref().is_some_and(|report| !report.is_new));
         let Some(Report { committed, has_changed, .. }) = report else {
-            return Ok(fallback.ok_or_else(|| no_answer(id) + &servers.err().unwrap_or_default()));
+            return Ok(
+                fallback.ok_or_else(|| no_answer_message(id) + &servers.err().unwrap_or_default())
+            );
         };
         let members = present(&committed);
         if committed.iter().any(|peer| peer.id == id && !peer.is_member()) {
@@ -210,14 +212,14 @@ impl Search<'_> {
         }
         Ok(match (members.contains_key(&id), has_changed) {
             (true, true) => {
-                identity::join(self.folder, &self.options.cluster, id, committed)?;
+                identity::join(self.dir, &self.options.cluster, id, committed)?;
                 Ok(members)
             }
             // The options may have better addresses for the same servers.
             (true, false) => Ok(known.filter(|it| it.keys().eq(members.keys())).unwrap_or(members)),
             // The members may have been changed while all servers were stopped.
-            (false, false) => fallback.ok_or_else(|| no_member(id)),
-            (false, true) => Err(no_member(id)),
+            (false, false) => fallback.ok_or_else(|| not_a_member_message(id)),
+            (false, true) => Err(not_a_member_message(id)),
         })
     }
 
@@ -229,7 +231,7 @@ impl Search<'_> {
         ids: Option<&[u32]>,
         cluster_id: Option<Option<u64>>,
     ) -> anyhow::Result<Attempt> {
-        let last = identity::addresses(self.folder)?;
+        let last = identity::addresses(self.dir)?;
         let servers = self.servers_to_ask(last.as_ref())?;
         // A server without saved addresses must accept an answer from any cluster.
         let cluster_id = cluster_id.filter(|_| last.is_some());
@@ -243,10 +245,10 @@ impl Search<'_> {
         }
         // An earlier release has saved only its own address, but `--join` may list all the others.
         let mut pieced = servers.clone().unwrap_or_default();
-        pieced.extend(identity::last_address(self.folder)?.map(|own| (self.id, own)));
+        pieced.extend(identity::last_address(self.dir)?.map(|own| (self.id, own)));
         let is_whole = ids.is_some_and(|ids| pieced.keys().eq(ids));
         Ok(last.or(is_whole.then_some(pieced)).ok_or_else(|| {
-            let (obstacle, cause) = (no_answer(self.id), servers.err().unwrap_or_default());
+            let (obstacle, cause) = (no_answer_message(self.id), servers.err().unwrap_or_default());
             format!("{obstacle}{cause}. If no member runs, list them all in --cluster instead")
         }))
     }
@@ -273,7 +275,7 @@ impl Search<'_> {
         let is_from_log = |report: &Report| report.has_changed || cluster_id.is_none();
         let report = self.ask(&known, Some(cluster_id))?.filter(is_newer).filter(is_from_log);
         let mut newer = report.map_or_else(Vec::new, |report| report.committed);
-        identity::locate(self.folder, &mut newer)?;
+        identity::locate(self.dir, &mut newer)?;
         for (id, address) in present(&newer) {
             // Without a saved list, the options must keep naming the same members as the directory.
             if saved.is_some() || known.contains_key(&id) {
@@ -292,10 +294,10 @@ pub(crate) fn replace_cluster_by_join(id: u32) -> String {
     )
 }
 
-fn no_answer(id: u32) -> String {
+fn no_answer_message(id: u32) -> String {
     format!("no server lists the members. {}", Advice::Join(id).give())
 }
 
-fn no_member(id: u32) -> String {
+fn not_a_member_message(id: u32) -> String {
     format!("server {id} is not a member yet: add it with `member add` or `member replace`")
 }

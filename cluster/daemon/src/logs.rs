@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn days_are_counted_right() {
+    fn timestamps_are_formatted_as_utc() {
         let at = |seconds| utc(Duration::from_secs(seconds));
         assert_eq!(at(0), "1970-01-01T00:00:00.000Z");
         assert_eq!(at(951_782_399), "2000-02-28T23:59:59.000Z");

@@ -26,15 +26,15 @@ struct Recording {
     id: u32,
 }
 
-/// Records the events of this process from now on, in `folder`. An older file of this server is
+/// Records the events of this process from now on, in `dir`. An older file of this server is
 /// replaced.
 ///
 /// # Errors
 /// If the file cannot be created.
-pub fn start(folder: &Path, id: u32) -> io::Result<()> {
-    std::fs::create_dir_all(folder)?;
+pub fn start(dir: &Path, id: u32) -> io::Result<()> {
+    std::fs::create_dir_all(dir)?;
     let name = server_name(id);
-    let file = File::create(folder.join(format!("{name}.jsonl")))?;
+    let file = File::create(dir.join(format!("{name}.jsonl")))?;
     #[expect(
         clippy::disallowed_methods,
         reason = "the servers have only the time of day in common"

@@ -494,7 +494,7 @@ fn an_incomplete_copy_is_not_restored() {
 }
 
 #[test]
-fn a_timed_machine_bootstraps_no_cluster_without_time() {
+fn a_timed_machine_started_as_plain_refuses_to_bootstrap() {
     simulate(TIMED_AS_PLAIN, |cluster| {
         cluster.serve(1, &format!("--cluster {}", list(&[1])));
         let Exit { code, text, .. } = cluster.exit(1);
@@ -534,7 +534,7 @@ impl<const SKIPS: bool> Service for Flawed<SKIPS> {
 }
 
 #[test]
-fn a_flawed_type_bootstraps_no_cluster_but_can_replace_a_disk() {
+fn a_flawed_type_prevents_a_bootstrap_but_not_a_disk_replacement() {
     fn program<const SKIPS: bool>(line: &str, process: &Process) -> Exit {
         App::plain(Flawed::<SKIPS>::default()).run(words(line), process)
     }

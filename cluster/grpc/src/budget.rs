@@ -71,11 +71,11 @@ impl Share {
         let (from, to) = (self.0.budget.part(before), self.0.budget.part(bytes));
         let own = if std::ptr::eq(from, to) { before } else { 0 };
         let add = |used: usize| (used.saturating_sub(own) <= to.limit).then_some(used + bytes);
-        let has_room = to.used.fetch_update(Relaxed, Relaxed, add).is_ok();
-        if has_room {
+        let fits = to.used.fetch_update(Relaxed, Relaxed, add).is_ok();
+        if fits {
             self.0.replace(bytes);
         }
-        has_room
+        fits
     }
 
     /// Sets the size unconditionally, even beyond the budget. Use it for memory that is already

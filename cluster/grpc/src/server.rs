@@ -41,7 +41,7 @@ pub struct Server<B> {
     /// Dropping this sender stops the server's thread.
     _stop: oneshot::Sender<Infallible>,
     /// Each open connection has a receiver. Sending a value asks them all to shut down.
-    farewell: watch::Sender<()>,
+    shutdown: watch::Sender<()>,
     calls: Arc<AtomicUsize>,
     limits: Limits,
 }
@@ -66,12 +66,12 @@ impl<B: Backend> Server<B> {
         // Dropping the runtime closes all connections.
         let run = move || drop(runtime.block_on(stopped));
         std::thread::Builder::new().name("grpc".to_owned()).spawn(run)?;
-        let (backend, farewell) = (Arc::new(backend), watch::Sender::new(()));
+        let (backend, shutdown) = (Arc::new(backend), watch::Sender::new(()));
         Ok(Server {
             backend,
             runtime: handle,
             _stop: stop,
-            farewell,
+            shutdown,
             calls: Arc::default(),
             limits,
         })
@@ -93,9 +93,9 @@ impl<B: Backend> Server<B> {
             is_trusted: true,
             progress: Arc::new(Progress::new(&self.calls)),
         };
-        let farewell = self.farewell.subscribe();
+        let shutdown = self.shutdown.subscribe();
         self.runtime.spawn(async move {
-            if let Err(problem) = greet(stream, tls, caller, farewell).await {
+            if let Err(problem) = greet(stream, tls, caller, shutdown).await {
                 log::info!(target: "grpc", "a connection was closed: {problem}");
             }
         });
@@ -104,7 +104,7 @@ impl<B: Backend> Server<B> {
 
     /// Open connections.
     pub fn connections(&self) -> usize {
-        self.farewell.receiver_count()
+        self.shutdown.receiver_count()
     }
 
     /// The number of calls whose answer has not been sent yet.
@@ -115,7 +115,7 @@ impl<B: Backend> Server<B> {
     /// Asks the connected clients to send further calls elsewhere (GOAWAY). Each connection is
     /// closed once its open calls have finished.
     pub fn send_away(&self) {
-        self.farewell.send_replace(());
+        self.shutdown.send_replace(());
     }
 }
 
@@ -123,20 +123,20 @@ async fn greet<B: Backend>(
     stream: TcpStream,
     tls: Option<Arc<ServerConfig>>,
     caller: Caller<B>,
-    farewell: watch::Receiver<()>,
+    shutdown: watch::Receiver<()>,
 ) -> Result<(), Error> {
     let stream = tokio::net::TcpStream::from_std(stream)?;
-    let Some(tls) = tls else { return serve(stream, caller, farewell).await };
+    let Some(tls) = tls else { return serve(stream, caller, shutdown).await };
     let stream = TlsAcceptor::from(tls).accept(stream);
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, stream).await??;
     let is_trusted = stream.get_ref().1.peer_certificates().is_some();
-    serve(stream, Caller { is_trusted, ..caller }, farewell).await
+    serve(stream, Caller { is_trusted, ..caller }, shutdown).await
 }
 
 async fn serve<B: Backend>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     caller: Caller<B>,
-    mut farewell: watch::Receiver<()>,
+    mut shutdown: watch::Receiver<()>,
 ) -> Result<(), Error> {
     let mut http = http2::Builder::new(TokioExecutor::new());
     http.timer(TokioTimer::new())
@@ -150,10 +150,10 @@ async fn serve<B: Backend>(
     });
     let mut connection = pin!(http.serve_connection(TokioIo::new(stream), answer));
     let mut is_stuck = pin!(caller.progress.until_stuck(caller.limits.timeout));
-    let mut is_sent_away = pin!(farewell.changed());
+    let mut is_shutting_down = pin!(shutdown.changed());
     let mut is_ending = false;
     poll_fn(|task| {
-        if !is_ending && is_sent_away.as_mut().poll(task).is_ready() {
+        if !is_ending && is_shutting_down.as_mut().poll(task).is_ready() {
             is_ending = true;
             connection.as_mut().graceful_shutdown();
         }

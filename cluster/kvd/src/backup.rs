@@ -345,9 +345,9 @@ fn save(
     file.sync_all().with_context(cannot("sync"))?;
     let (title, _) = read_any(&partial)?;
     std::fs::rename(&partial, path).with_context(cannot("rename"))?;
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let folder = folder.unwrap_or(Path::new("."));
-    let synced = File::open(folder).and_then(|folder| folder.sync_all());
-    synced.with_context(|| format!("cannot sync the directory {}", folder.display()))?;
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    let dir = dir.unwrap_or(Path::new("."));
+    let synced = File::open(dir).and_then(|dir| dir.sync_all());
+    synced.with_context(|| format!("cannot sync the directory {}", dir.display()))?;
     Ok(title)
 }

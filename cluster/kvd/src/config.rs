@@ -70,7 +70,7 @@ impl Settings {
     pub fn client(self) -> anyhow::Result<wire::Options> {
         let server = self.with_file()?.server;
         // On a server's machine, the data directory has the current members.
-        let known = server.data.as_deref().and_then(|folder| identity::members(folder).ok()?);
+        let known = server.data.as_deref().and_then(|dir| identity::members(dir).ok()?);
         let saved = || identity::addresses(server.data.as_deref()?).ok()?;
         let written = || {
             server
@@ -80,10 +80,10 @@ impl Settings {
                 .context("--cluster is required, such as 1=host:port,2=…")
         };
         let members = known.map_or_else(written, |peers| Ok(present(&peers)))?;
-        let tls = server.tls.map(|folder| {
+        let tls = server.tls.map(|dir| {
             // On a server's machine, the server's certificate can be used instead of a client's.
-            let own = server.id.filter(|_| !certs::identity(&folder, "client").0.exists());
-            certs::load(&folder, &own.map_or_else(|| "client".to_owned(), server_name))
+            let own = server.id.filter(|_| !certs::identity(&dir, "client").0.exists());
+            certs::load(&dir, &own.map_or_else(|| "client".to_owned(), server_name))
         });
         let name = server.name.unwrap_or_else(|| NAME.to_owned());
         let members = members.iter().map(|(id, at)| (*id, for_servers(at).to_owned())).collect();

@@ -19,7 +19,7 @@ use labrt::{Instant, Mutex, Persister};
 use log::warn;
 use raft::Index;
 
-use crate::limit::{AskRoom, Limit};
+use crate::limit::{AskCapacity, Limit};
 use crate::router::Leader;
 use crate::service::Service;
 use crate::store::{Bytes, Keys, Op, Store, Txn};
@@ -30,7 +30,7 @@ use crate::store::{Bytes, Keys, Op, Store, Txn};
 /// There are two limits. The next snapshot must fit on the disk together with the last one, and the
 /// snapshot after that must fit together with the next. The second limit stays the same however far
 /// the server lags behind. Each keeps a margin of an eighth.
-fn room(free: u64, snapshot: u64) -> u64 {
+fn capacity(free: u64, snapshot: u64) -> u64 {
     let lasting = free.saturating_add(snapshot) / 15 * 7;
     (free - free / 8).min(lasting).max(1)
 }
@@ -98,15 +98,15 @@ impl Disks {
             self.data.as_deref().map_or(u64::MAX, wal::free_bytes),
         );
         let snapshot = self.disk.snapshot_size() as u64;
-        let room = room(free.saturating_sub(self.log_to_come()), snapshot);
-        router.space.room.store(room, Ordering::Relaxed);
+        let capacity = capacity(free.saturating_sub(self.log_to_come()), snapshot);
+        router.space.capacity.store(capacity, Ordering::Relaxed);
         if self.data.is_some() {
             self.ask(service);
-            let limit = self.limit(service, bytes, room);
+            let limit = self.limit(service, bytes, capacity);
             self.may_be_full = limit.bytes < 2 * bytes;
             *router.space.limit.lock() = Some(limit);
         }
-        let is_full = bytes >= room || rsm.raft().lacks_room();
+        let is_full = bytes >= capacity || rsm.raft().lacks_room();
         let was_full = stats.is_full.swap(is_full, Ordering::Relaxed);
         if is_full && self.warned_at.is_none_or(|at| at.elapsed() > WARNING_INTERVAL) {
             self.warned_at = Some(labrt::now());
@@ -128,7 +128,7 @@ impl Disks {
             return BTreeMap::new();
         }
         let bytes = service.router.rsm().with_machine(Store::bytes);
-        with_room(&self.others.lock(), bytes)
+        with_spare_capacity(&self.others.lock(), bytes)
     }
 
     /// On a leader: asks the other servers for their capacity, without waiting for the answers.
@@ -149,13 +149,13 @@ impl Disks {
         self.asked_at = Some(labrt::now());
         for (server, end) in router.others() {
             let others = Arc::clone(&self.others);
-            end.call_then::<AskRoom>(&(), move |answer| {
-                let room = match answer {
-                    Ok(room) => room,
+            end.call_then::<AskCapacity>(&(), move |answer| {
+                let capacity = match answer {
+                    Ok(capacity) => capacity,
                     Err(CallError::NoReply) => 0,
                     Err(_) => u64::MAX, // an older build cannot answer
                 };
-                others.lock().insert(server, room);
+                others.lock().insert(server, capacity);
             });
         }
     }
@@ -164,21 +164,25 @@ impl Disks {
     fn limit(&self, service: &Service, bytes: u64, own: u64) -> Limit {
         let (peers, others) = (service.group.peers(), self.others.lock());
         let voters = peers.iter().filter(|peer| peer.role == Role::Voter);
-        let mut rooms: Vec<(u64, u32)> = voters
+        let mut capacities: Vec<(u64, u32)> = voters
             .map(|peer| match others.get(&(peer.number as usize)) {
                 _ if peer.id == service.id => (own, peer.id),
-                room => (room.copied().unwrap_or(u64::MAX), peer.id),
+                capacity => (capacity.copied().unwrap_or(u64::MAX), peer.id),
             })
             .collect();
-        rooms.sort_unstable_by_key(|(room, _)| Reverse(*room));
-        let most = rooms.get(rooms.len() / 2).map_or(own, |(room, _)| *room);
-        let room = own.min(most);
-        let is_reason = |(its, _): &&(u64, u32)| (1..=room.max(bytes)).contains(its);
+        capacities.sort_unstable_by_key(|(capacity, _)| Reverse(*capacity));
+        let most = capacities.get(capacities.len() / 2).map_or(own, |(capacity, _)| *capacity);
+        let capacity = own.min(most);
+        let is_reason = |(its, _): &&(u64, u32)| (1..=capacity.max(bytes)).contains(its);
         Limit {
             // Until the next poll, allow the store only half of the remaining space, because its
             // snapshot grows too.
-            bytes: if room <= bytes { room } else { bytes + (room - bytes) / 2 },
-            servers: rooms.iter().filter(is_reason).map(|(_, id)| *id).collect::<BTreeSet<_>>(),
+            bytes: if capacity <= bytes { capacity } else { bytes + (capacity - bytes) / 2 },
+            servers: capacities
+                .iter()
+                .filter(is_reason)
+                .map(|(_, id)| *id)
+                .collect::<BTreeSet<_>>(),
             is_stuck: most <= bytes
                 && self.commit.is_some_and(|(_, since)| since.elapsed() > STUCK),
         }
@@ -187,9 +191,9 @@ impl Disks {
 
 /// The servers whose capacity exceeds a store of `bytes` by a margin. Without the margin,
 /// leadership would move pointlessly between disks of the same size, which fill up together.
-fn with_room(answers: &BTreeMap<usize, u64>, bytes: u64) -> BTreeMap<u32, u64> {
-    let enough = answers.iter().filter(|(_, room)| **room > bytes + bytes / 8 + 1);
-    enough.map(|(number, room)| (*number as u32, *room)).collect()
+fn with_spare_capacity(answers: &BTreeMap<usize, u64>, bytes: u64) -> BTreeMap<u32, u64> {
+    let enough = answers.iter().filter(|(_, capacity)| **capacity > bytes + bytes / 8 + 1);
+    enough.map(|(number, capacity)| (*number as u32, *capacity)).collect()
 }
 
 #[cfg(test)]
@@ -198,7 +202,10 @@ mod tests {
 
     #[test]
     fn a_server_that_is_nearly_full_or_silent_is_no_successor() {
-        assert_eq!(with_room(&[(1, 2000), (2, 810), (3, 0)].into(), 800), [(1, 2000)].into());
+        assert_eq!(
+            with_spare_capacity(&[(1, 2000), (2, 810), (3, 0)].into(), 800),
+            [(1, 2000)].into()
+        );
     }
 
     /// A server that is behind has a small snapshot. It must not promise more space than it will
@@ -207,9 +214,9 @@ mod tests {
     fn capacity_does_not_shrink_while_the_snapshot_catches_up() {
         const DISK: u64 = 15_000;
         for snapshot in [0, 3000, 7000] {
-            assert_eq!(room(DISK - snapshot, snapshot), 7000, "with a snapshot of {snapshot}");
+            assert_eq!(capacity(DISK - snapshot, snapshot), 7000, "with a snapshot of {snapshot}");
         }
-        assert_eq!(room(DISK - 11_000, 11_000), 3500, "the next snapshot must fit");
-        assert_eq!(room(0, 11_000), 1);
+        assert_eq!(capacity(DISK - 11_000, 11_000), 3500, "the next snapshot must fit");
+        assert_eq!(capacity(0, 11_000), 1);
     }
 }

@@ -24,7 +24,7 @@ pub(crate) fn lookup(settings: &Settings, at: &str) -> anyhow::Result<Lookup> {
 /// The members that one of the servers at these addresses lists.
 fn listed_by(settings: &Settings, at: &str) -> anyhow::Result<BTreeMap<u32, String>> {
     let own = settings.tls.as_deref().zip(settings.id.map(server_name));
-    let credentials = own.map(|(folder, name)| Credentials::of(folder, Some(&name))).transpose()?;
+    let credentials = own.map(|(dir, name)| Credentials::of(dir, Some(&name))).transpose()?;
     let servers = at.split(',').map(|at| at.trim().to_owned()).collect();
     let mut client = Client::new(servers, ANSWER_TIMEOUT).with_credentials(credentials);
     Ok(options(&mut client, "peerURLs", String::new(), None)?.members)

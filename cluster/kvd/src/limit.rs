@@ -13,8 +13,8 @@ use crate::store::{MAX_STORE_BYTES, Op, Store, Txn};
 /// The latest measurements of the disks.
 #[derive(Debug, Default)]
 pub(crate) struct Space {
-    /// This server's answer to [`AskRoom`], or 0 before the first measurement.
-    pub(crate) room: AtomicU64,
+    /// This server's answer to [`AskCapacity`], or 0 before the first measurement.
+    pub(crate) capacity: AtomicU64,
     /// `None` before the first measurement.
     pub(crate) limit: Mutex<Option<Limit>>,
 }
@@ -22,9 +22,9 @@ pub(crate) struct Space {
 /// The RPC `Store.Room`. The reply is the size of the store, in bytes, at which the disk of the
 /// called server counts as full.
 #[derive(Debug)]
-pub(crate) struct AskRoom;
+pub(crate) struct AskCapacity;
 
-impl Method for AskRoom {
+impl Method for AskCapacity {
     const SERVICE: &'static str = "Store";
     const METHOD: &'static str = "Room";
     type Args = ();
@@ -47,18 +47,18 @@ impl Limit {
     /// proceed. Deletes usually may.
     pub(crate) fn obstacle(&self, txn: &Txn, rsm: &Rsm<Store>) -> Option<String> {
         let adds = |op: &Op| !matches!(op, Op::Delete(_) | Op::Range(_));
-        let has_room = || {
+        let fits = || {
             self.bytes > MAX_STORE_BYTES
                 || !txn.then.iter().chain(&txn.otherwise).any(adds)
                 || rsm.with_machine(Store::bytes) < self.bytes
         };
-        let way_out = match self.is_stuck {
+        let remedy = match self.is_stuck {
             _ if self.servers.is_empty() => return None,
             true => "free disk space there; even deletes cannot be logged",
-            false if has_room() => return None,
+            false if fits() => return None,
             false => "delete something first, or free disk space there",
         };
         let servers: Vec<String> = self.servers.iter().map(u32::to_string).collect();
-        Some(format!("the disk is full on server {}: {way_out}", servers.join(", ")))
+        Some(format!("the disk is full on server {}: {remedy}", servers.join(", ")))
     }
 }

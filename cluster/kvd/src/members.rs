@@ -55,7 +55,7 @@ pub fn options_for_client(
     name: String,
     certs: Option<&Path>,
 ) -> anyhow::Result<wire::Options> {
-    let tls = certs.map(|folder| certs::load(folder, "client"));
+    let tls = certs.map(|dir| certs::load(dir, "client"));
     let tls = tls.transpose().context("this command needs a client certificate, not a token")?;
     options(client, "clientURLs", name, tls)
 }

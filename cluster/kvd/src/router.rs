@@ -22,10 +22,10 @@ use labrt::Instant;
 use rsm::{ReadError, Rsm, SubmitError};
 use serde::{Deserialize, Serialize};
 
-use crate::limit::{AskRoom, Space};
+use crate::limit::{AskCapacity, Space};
 use crate::stats::Stats;
 use crate::store::{self, Compare, Op, Rejected, Reply, Store, Txn};
-pub(crate) use queries::{Queries, Seen, ThenSeen};
+pub(crate) use queries::{Queries, QueryCallback, QueryResult};
 
 /// How long this server waits for a majority. This is longer than an election.
 const MAJORITY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -184,11 +184,11 @@ impl Router {
     pub fn service(&self) -> Service {
         let (router, space) = (self.clone(), Arc::clone(&self.space));
         let first = FIRST_OUTCOME.parse().expect("eight hexadecimal digits");
-        let room = move |()| match space.room.load(Ordering::Relaxed) {
+        let capacity = move |()| match space.capacity.load(Ordering::Relaxed) {
             0 => u64::MAX,
-            room => room,
+            capacity => capacity,
         };
-        let service = Service::new(Forward::SERVICE).method::<AskRoom>(room);
+        let service = Service::new(Forward::SERVICE).method::<AskCapacity>(capacity);
         self.with_queries(service).deferred_method::<Forward>(move |call, caller| {
             let Forwarded { compares, then, otherwise, outcome: known } = call;
             let respond = move |outcome| caller.respond_as(&outcome, known.unwrap_or(first));
@@ -206,7 +206,7 @@ impl Router {
             return self.read_together(vec![Reads::one(txn, then)]);
         }
         let checked = store::check(&txn).map_err(Failure::from);
-        if let Err(problem) = checked.and_then(|()| self.check_room(&txn)) {
+        if let Err(problem) = checked.and_then(|()| self.check_disk_space(&txn)) {
             return then(Err(problem));
         }
         let (began, stats) = (labrt::now(), Arc::clone(&self.stats));
@@ -218,7 +218,7 @@ impl Router {
     }
 
     /// Rejects a transaction if there is not enough free disk space for it.
-    fn check_room(&self, txn: &Txn) -> Result<(), Failure> {
+    fn check_disk_space(&self, txn: &Txn) -> Result<(), Failure> {
         let obstacle = self.space.limit.lock().as_ref().and_then(|it| it.obstacle(txn, &self.rsm));
         obstacle.map_or(Ok(()), |text| Err(Failure::NotYet(text)))
     }
@@ -233,8 +233,8 @@ impl Router {
         let look = move |store: &Store| {
             txns.iter().map(|txns| read_some(store, txns)).collect::<Vec<Vec<Outcome>>>()
         };
-        self.rsm.read_then(MAJORITY_TIMEOUT, look, move |seen| {
-            let replies: Vec<Vec<Outcome>> = match seen {
+        self.rsm.read_then(MAJORITY_TIMEOUT, look, move |result| {
+            let replies: Vec<Vec<Outcome>> = match result {
                 Ok(replies) => replies,
                 // This happens on a new leader that has committed nothing yet.
                 Err(ReadError::NothingCommitted) => {

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_histogram_counts_up() {
+    fn histogram_buckets_are_cumulative() {
         let times = Times::default();
         for micros in [50, 100, 101, 3_000_000] {
             times.add(Duration::from_micros(micros));

@@ -13,7 +13,7 @@ use crate::records;
 pub enum OpenError {
     #[error("{folder} is in use by another process")]
     Locked { folder: String },
-    #[error("cannot {action} {file}: {error}{}", way_out(error))]
+    #[error("cannot {action} {file}: {error}{}", remedy(error))]
     Io {
         action: &'static str,
         file: String,
@@ -34,7 +34,7 @@ pub enum OpenError {
 }
 
 /// An operator may have started the server as root before.
-fn way_out(error: &io::Error) -> &'static str {
+fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
             ". Give the directory and its files to the user of the server (chown -R)"

@@ -76,10 +76,10 @@ const LOCK: &str = "lock";
 const RESERVE: u64 = 64 << 10;
 
 /// The free bytes that a write without entries or a snapshot needs.
-const LEAST: u64 = 8 << 10;
+const MIN_FREE_BYTES: u64 = 8 << 10;
 
 /// The interval at which a paused write checks for free disk space.
-const ROOM_CHECK: Duration = Duration::from_millis(100);
+const DISK_SPACE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Free bytes on the disk with this directory. `u64::MAX` if the system does not know.
 pub fn free_bytes(dir: &Path) -> u64 {
@@ -303,10 +303,10 @@ impl Wal {
         if self.waits_for_room { self.folder.free_bytes() } else { u64::MAX }
     }
 
-    fn wait_for_room(&self, write: &Write) {
+    fn wait_for_disk_space(&self, write: &Write) {
         let entries: usize = write.append.iter().map(|entry| entry.len()).sum();
         let bytes = entries + write.snapshot.as_ref().map_or(0, |snapshot| snapshot.data.len());
-        let needed = if bytes == 0 { LEAST } else { RESERVE + bytes as u64 };
+        let needed = if bytes == 0 { MIN_FREE_BYTES } else { RESERVE + bytes as u64 };
         let must_wait = || self.free_bytes() < needed && self.log.lock().failed.is_none();
         if must_wait() {
             let at = self.folder.describe();
@@ -315,7 +315,7 @@ impl Wal {
                 "{at}: the disk is full: writes are paused until disk space is freed"
             );
             while must_wait() {
-                labrt::sleep(ROOM_CHECK);
+                labrt::sleep(DISK_SPACE_POLL_INTERVAL);
             }
         }
     }
@@ -323,7 +323,7 @@ impl Wal {
 
 impl Medium for Wal {
     fn write(&self, write: &Write) -> Result<(), WriteError> {
-        self.wait_for_room(write);
+        self.wait_for_disk_space(write);
         let Some(stored) = &write.snapshot else {
             return self.log.lock().write(write, write.erase_snapshot.then_some(0));
         };

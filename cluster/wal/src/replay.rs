@@ -280,13 +280,13 @@ impl LogFile<'_> {
             _ if first.len() < SECTOR => return self.unfinished(position, offset).map(|()| None),
             Sector::Empty => return self.unfinished(position, offset).map(|()| None),
             Sector::Wrong => return Err(self.damaged(offset, "checksum mismatch")),
-            Sector::Sound => {}
+            Sector::Valid => {}
         }
         let records = records::extent(first, offset == 0);
         let count = records.end.div_ceil(sectors::PAYLOAD);
         for place in 1..count {
             let sector = self.sector(offset + place * SECTOR);
-            if sector.len() < SECTOR || position.judge(place, sector) != Sector::Sound {
+            if sector.len() < SECTOR || position.judge(place, sector) != Sector::Valid {
                 return self.unfinished(position, offset).map(|()| None);
             }
         }

@@ -66,13 +66,13 @@ impl Position {
         }
         let Some((payload, end)) = sector.split_at_checked(PAYLOAD) else { return Sector::Wrong };
         let sum = self.checksum(place, payload).to_le_bytes();
-        if end == [MARK, sum[0], sum[1], sum[2], sum[3]] { Sector::Sound } else { Sector::Wrong }
+        if end == [MARK, sum[0], sum[1], sum[2], sum[3]] { Sector::Valid } else { Sector::Wrong }
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Sector {
-    Sound,
+    Valid,
     /// It was never written, or a power cut has lost it.
     Empty,
     /// It is neither valid nor empty.

@@ -127,7 +127,7 @@ const DEADLINE_CHECK_MIN: Duration = Duration::from_millis(50);
 const DEADLINE_CHECK_MAX: Duration = Duration::from_secs(1);
 
 /// How often to check whether this server's [`Introduction`] has changed and must be sent again.
-const FACTS_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const HANDSHAKE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Endpoint {
     /// Starts connecting to the other members in the background, and returns immediately.
@@ -216,7 +216,7 @@ impl Endpoint {
                 while let Some(shared) = weak.upgrade().filter(|it| !it.incoming.is_stopped()) {
                     shared.introduce_again();
                     drop(shared);
-                    labrt::sleep(FACTS_POLL_INTERVAL);
+                    labrt::sleep(HANDSHAKE_POLL_INTERVAL);
                 }
             })?;
         }

@@ -15,7 +15,7 @@ use labrt::Persister;
 use labrt::files::{self, Folder};
 
 use super::Unfit;
-use super::place::{cannot, check_place, has_log, is_data, is_log, make_private};
+use super::filesystem::{cannot, check_location, has_log, is_data, is_log, make_private};
 use super::restore::check_restored;
 use crate::config::Config;
 
@@ -74,7 +74,7 @@ impl DataDir {
         after_sync: wal::AfterSync,
     ) -> anyhow::Result<(DataDir, Persister)> {
         check_restored(path)?;
-        check_place(path)?;
+        check_location(path)?;
         let directory = DataDir::create(path)?;
         let file_bytes = (log_bytes / 4).clamp(*FILE_BYTES.start(), *FILE_BYTES.end()) as u64;
         let options =

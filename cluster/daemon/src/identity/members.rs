@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 
 use super::directory::DataDir;
-use super::place::{give_to_owner_of, is_log};
+use super::filesystem::{give_to_owner_of, is_log};
 use super::stored::{Roster, Stored};
 use super::{Removed, check_owner, is_empty, list, majority};
 use crate::config::Config;

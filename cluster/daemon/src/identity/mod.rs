@@ -58,8 +58,8 @@
 //! no server that remembers a later epoch is reachable. docs/CLUSTER.md lists these cases.
 
 mod directory;
+mod filesystem;
 mod members;
-mod place;
 mod restore;
 mod rules;
 mod stored;

@@ -10,7 +10,7 @@ use raft::SavedHeader;
 use raft::consensus::Member;
 
 use super::directory::DataDir;
-use super::place::{RESTORING, cannot, give_to_owner_of, has_file, is_data, names};
+use super::filesystem::{RESTORING, cannot, give_to_owner_of, has_file, is_data, names};
 use super::rules::Disk;
 use super::stored::{FILE, Roster, Stored};
 use super::{Unfit, has_data, list, summary};

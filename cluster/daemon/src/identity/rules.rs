@@ -328,12 +328,12 @@ fn restored_earlier(now: Situation<'_>) -> Option<&Handshake> {
         peer.stored.founders.contains_key(&me.id)
             || known.is_some_and(|known| known.dir != me.epoch.dir)
     };
-    let has_place = |peer: &&Handshake| {
+    let has_same_number = |peer: &&Handshake| {
         let is_changed = peer.stored.roster.is_some();
         peer.stored.number(me.id) == me.number(me.id)
             && (is_changed || peer.stored.members == me.members)
     };
-    same_backup().find(has_place).filter(|_| !same_backup().any(knows_another))
+    same_backup().find(has_same_number).filter(|_| !same_backup().any(knows_another))
 }
 
 /// Bootstraps a cluster with other new servers, or says which of them are missing.
@@ -347,7 +347,7 @@ fn bootstrap(now: Situation<'_>, me: &mut Stored, offer: &mut Founders) -> Resul
         );
     }
     let new = || now.pending.values().filter(|peer| peer.offer.is_some());
-    let is_alike = |peer: &&Handshake| {
+    let is_compatible = |peer: &&Handshake| {
         peer.stored.members == me.members
             && peer.has_data == now.disk.has_data
             && peer.stored.origin() == me.origin()
@@ -357,10 +357,10 @@ fn bootstrap(now: Situation<'_>, me: &mut Stored, offer: &mut Founders) -> Resul
         _ => founders.len() >= majority(me.members.len()),
     };
     let mut founders: Founders =
-        new().filter(is_alike).map(|peer| (peer.stored.id, peer.stored.epoch.dir)).collect();
+        new().filter(is_compatible).map(|peer| (peer.stored.id, peer.stored.epoch.dir)).collect();
     founders.insert(id, me.epoch.dir);
-    let lowest = new().find(is_alike).filter(|peer| peer.stored.id < id);
-    let taken = match lowest {
+    let lowest = new().find(is_compatible).filter(|peer| peer.stored.id < id);
+    let agreed = match lowest {
         Some(peer) => peer.offer.clone().filter(|it| me.is_among(it) && is_enough(it)),
         // An empty server that lists only itself may be the first one of a cluster that has grown.
         None if me.members.len() == 1 => {
@@ -373,11 +373,11 @@ fn bootstrap(now: Situation<'_>, me: &mut Stored, offer: &mut Founders) -> Resul
             None
         }
     };
-    if let Some(taken) = taken {
-        (me.founders, me.is_new) = (taken, false);
+    if let Some(agreed) = agreed {
+        (me.founders, me.is_new) = (agreed, false);
         return Ok(());
     }
-    if let Some(peer) = new().find(|peer| !is_alike(peer)).filter(|_| offer.is_empty()) {
+    if let Some(peer) = new().find(|peer| !is_compatible(peer)).filter(|_| offer.is_empty()) {
         let from = peer.stored.id;
         if peer.stored.members != me.members {
             return other_members(me, &peer.stored);

@@ -9,7 +9,7 @@ use labrt::Persister;
 use serde::{Deserialize, Serialize};
 
 use super::directory::DataDir;
-use super::place::cannot;
+use super::filesystem::cannot;
 use super::rules::Disk;
 use super::terms::Terms;
 use super::{Unfit, digest, last_entry};

@@ -74,7 +74,7 @@ impl Group {
     }
 
     /// Gives a server data, as if it had received the log from a leader.
-    fn fill(&self, id: u32) {
+    fn give_data(&self, id: u32) {
         let disk = &self.servers[id as usize - 1].persister;
         if !has_data(disk) {
             raft::begin_group_with(disk, Vec::new()).unwrap();
@@ -89,19 +89,19 @@ impl Group {
 
     /// Lets new directories bootstrap or join their cluster, and then connects every server to
     /// every other one. They must end up admitting each other.
-    fn meet_all(&self) {
+    fn connect_all(&self) {
         let bootstrap = [(0, 1), (2, 0), (0, 1), (1, 2)];
         let calls = [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)];
         for (one, other) in bootstrap.into_iter().chain(calls) {
-            meet(&self.servers[one], &self.servers[other]);
+            connect(&self.servers[one], &self.servers[other]);
         }
         for (one, other) in [(0, 1), (1, 2), (2, 0)] {
-            let verdicts = meet(&self.servers[one], &self.servers[other]);
+            let verdicts = connect(&self.servers[one], &self.servers[other]);
             assert!(admitted(&verdicts), "{verdicts:?}");
         }
     }
 
-    fn empty(&mut self, id: u32) {
+    fn wipe_disk(&mut self, id: u32) {
         std::fs::remove_file(self.at(id).join(FILE)).unwrap();
         self.servers[id as usize - 1] = self.open(id, &Persister::new());
     }
@@ -114,7 +114,7 @@ impl Drop for Group {
 }
 
 /// Server `one` connects to `other`. Returns the verdicts of `other` and of `one`.
-fn meet(one: &Identity, other: &Identity) -> [Verdict; 2] {
+fn connect(one: &Identity, other: &Identity) -> [Verdict; 2] {
     let ids = [one, other].map(|server| server.stored.lock().id);
     let theirs = other.judge(ids[0], &one.facts(ids[1], None), false);
     let refusal = match &theirs {
@@ -133,8 +133,8 @@ fn admitted(verdicts: &[Verdict; 2]) -> bool {
 #[test]
 fn servers_of_one_cluster_always_admit_each_other() {
     let mut group = Group::new("fit");
-    group.meet_all();
-    (1..=3).for_each(|id| group.fill(id));
+    group.connect_all();
+    (1..=3).for_each(|id| group.give_data(id));
     for step in 0..600 {
         let id = labrt::random_range(1..=3);
         let other = id % 3 + 1;
@@ -142,9 +142,9 @@ fn servers_of_one_cluster_always_admit_each_other() {
             0..6 => group.restart(id),
             // A server recovers its data only after the others have admitted it.
             6 => {
-                group.empty(id);
-                group.meet_all();
-                group.fill(id);
+                group.wipe_disk(id);
+                group.connect_all();
+                group.give_data(id);
             }
             7 => {
                 group.append(id);
@@ -153,7 +153,7 @@ fn servers_of_one_cluster_always_admit_each_other() {
             _ => {
                 let (one, two) =
                     (&group.servers[id as usize - 1], &group.servers[other as usize - 1]);
-                let verdicts = meet(one, two);
+                let verdicts = connect(one, two);
                 assert!(admitted(&verdicts), "step {step}: {verdicts:?}");
             }
         }
@@ -163,28 +163,28 @@ fn servers_of_one_cluster_always_admit_each_other() {
 #[test]
 fn stale_and_replaced_directories_are_refused() {
     let mut group = Group::new("old");
-    group.meet_all();
-    (1..=3).for_each(|id| group.fill(id));
+    group.connect_all();
+    (1..=3).for_each(|id| group.give_data(id));
     let copy = std::fs::read(group.at(3).join(FILE)).unwrap();
     let disk = group.servers[2].persister.clone();
     for replaced in [false, true] {
         if replaced {
-            group.empty(3)
+            group.wipe_disk(3)
         } else {
             group.restart(3)
         }
-        group.meet_all();
-        group.fill(3);
+        group.connect_all();
+        group.give_data(3);
         let present = std::fs::read(group.at(3).join(FILE)).unwrap();
         std::fs::write(group.at(3).join(FILE), &copy).unwrap();
         for _ in 0..3 {
             let old = group.open(3, &disk);
-            let [theirs, ours] = meet(&old, &group.servers[0]);
+            let [theirs, ours] = connect(&old, &group.servers[0]);
             assert!(matches!(theirs, Verdict::Refused(_)), "{theirs:?}");
             assert!(matches!(ours, Verdict::Unfit(_)), "{ours:?}");
         }
         std::fs::write(group.at(3).join(FILE), present).unwrap();
-        group.meet_all();
+        group.connect_all();
     }
 }
 
@@ -192,18 +192,18 @@ fn stale_and_replaced_directories_are_refused() {
 #[test]
 fn a_copy_of_a_running_server_becomes_stale() {
     let group = Group::new("running");
-    group.meet_all();
-    (1..=3).for_each(|id| group.fill(id));
+    group.connect_all();
+    (1..=3).for_each(|id| group.give_data(id));
     let server = &group.servers[2];
     assert!(server.renew_epoch());
-    group.meet_all();
+    group.connect_all();
     assert!(!server.renew_epoch(), "nothing has changed");
     let copy = std::fs::read(group.at(3).join(FILE)).unwrap();
     group.append(3);
     assert!(server.renew_epoch());
-    group.meet_all();
+    group.connect_all();
     std::fs::write(group.at(3).join(FILE), &copy).unwrap();
-    let [theirs, ours] = meet(&group.open(3, &server.persister), &group.servers[0]);
+    let [theirs, ours] = connect(&group.open(3, &server.persister), &group.servers[0]);
     assert!(matches!((theirs, ours), (Verdict::Refused(_), Verdict::Unfit(_))));
 }
 
@@ -211,31 +211,31 @@ fn a_copy_of_a_running_server_becomes_stale() {
 fn directories_of_two_clusters_refuse_each_other() {
     let (group, other) = (Group::new("one"), Group::new("other"));
     for group in [&group, &other] {
-        group.meet_all();
-        (1..=3).for_each(|id| group.fill(id));
+        group.connect_all();
+        (1..=3).for_each(|id| group.give_data(id));
     }
     let foreign = &other.servers[2];
-    let [theirs, ours] = meet(foreign, &group.servers[0]);
+    let [theirs, ours] = connect(foreign, &group.servers[0]);
     assert!(matches!((theirs, ours), (Verdict::Refused(_), Verdict::Refused(_))));
-    let [theirs, ours] = meet(foreign, &group.servers[1]);
+    let [theirs, ours] = connect(foreign, &group.servers[1]);
     assert!(matches!((theirs, ours), (Verdict::Refused(_), Verdict::Unfit(_))));
 }
 
 /// Two servers start without their volumes. The third one, which has the data, calls them once and
 /// then goes down for longer than its handshake is remembered.
 #[test]
-fn a_server_that_has_seen_data_never_bootstraps() {
+fn a_server_that_has_heard_from_one_with_data_never_bootstraps() {
     let mut group = Group::new("met-data");
-    group.meet_all();
-    (1..=3).for_each(|id| group.fill(id));
-    group.meet_all();
-    (1..=2).for_each(|id| group.empty(id));
+    group.connect_all();
+    (1..=3).for_each(|id| group.give_data(id));
+    group.connect_all();
+    (1..=2).for_each(|id| group.wipe_disk(id));
     let [one, two, with_data] = &group.servers[..] else { unreachable!("there are three") };
-    meet(one, with_data);
-    meet(two, with_data);
+    connect(one, with_data);
+    connect(two, with_data);
     labrt::sleep(super::HANDSHAKE_LIFETIME);
     for _ in 0..4 {
-        meet(one, two);
+        connect(one, two);
         assert!(one.waits_for().is_some() && two.waits_for().is_some());
     }
 }
@@ -245,14 +245,14 @@ fn a_server_that_has_seen_data_never_bootstraps() {
 fn a_foreign_cluster_removes_nobody() {
     let (group, other) = (Group::new("own"), Group::new("foreign"));
     for group in [&group, &other] {
-        group.meet_all();
-        (1..=3).for_each(|id| group.fill(id));
+        group.connect_all();
+        (1..=3).for_each(|id| group.give_data(id));
     }
     let mut peers = Peer::first(&"1=a:1,2=b:1,3=c:1".parse::<Members>().unwrap().0);
     peers[0].role = Role::Removed;
     other.servers[2].follow(&peers, 1);
     let before = std::fs::read(group.at(1).join(FILE)).unwrap();
-    let [theirs, _] = meet(&other.servers[2], &group.servers[0]);
+    let [theirs, _] = connect(&other.servers[2], &group.servers[0]);
     assert!(matches!(theirs, Verdict::Refused(_)), "{theirs:?}");
     assert_eq!(std::fs::read(group.at(1).join(FILE)).unwrap(), before);
 }
@@ -260,9 +260,9 @@ fn a_foreign_cluster_removes_nobody() {
 /// After a restart, Raft's commit index begins at the snapshot, which may predate the last change
 /// of address. The older address must not replace the saved one.
 #[test]
-fn a_saved_address_never_goes_back() {
+fn an_older_address_never_replaces_the_saved_one() {
     let group = Group::new("moved");
-    group.meet_all();
+    group.connect_all();
     let at =
         |port: u32| Peer::first(&format!("1=a:{port},2=b:1,3=c:1").parse::<Members>().unwrap().0);
     let follows = |port, index| group.servers[0].follow(&at(port), index);
@@ -271,11 +271,11 @@ fn a_saved_address_never_goes_back() {
 }
 
 #[test]
-fn a_former_machine_does_not_count_in_place_of_its_successor() {
+fn a_retired_machine_does_not_count_while_its_successor_is_connected() {
     let (group, other) = (Group::new("successor"), Group::new("former"));
     for group in [&group, &other] {
-        group.meet_all();
-        (1..=3).for_each(|id| group.fill(id));
+        group.connect_all();
+        (1..=3).for_each(|id| group.give_data(id));
     }
     let judge = |id: u32, is_connected| {
         group.servers[0].judge(id, &other.servers[id as usize - 1].facts(1, None), is_connected)
@@ -289,13 +289,13 @@ fn a_former_machine_does_not_count_in_place_of_its_successor() {
 #[test]
 fn a_reordered_handshake_is_not_stale() {
     let group = Group::new("overtaken");
-    group.meet_all();
+    group.connect_all();
     let (one, two) = (&group.servers[0], &group.servers[1]);
     let (earlier, refusing) = (one.facts(2, None), one.facts(2, Some("not now")));
-    group.fill(1);
+    group.give_data(1);
     assert!(one.renew_epoch());
-    for facts in [one.facts(2, None), earlier] {
-        let verdict = two.judge(1, &facts, true);
+    for handshake in [one.facts(2, None), earlier] {
+        let verdict = two.judge(1, &handshake, true);
         assert!(matches!(verdict, Verdict::Fits { .. }), "{verdict:?}");
     }
     assert!(matches!(two.judge(1, &refusing, false), Verdict::Refused(_)));
@@ -318,8 +318,8 @@ fn a_restored_directory_that_was_never_used_is_new_again() {
 #[test]
 fn a_contradicted_server_does_not_start_again() {
     let group = Group::new("contradicted");
-    group.meet_all();
-    group.fill(1);
+    group.connect_all();
+    group.give_data(1);
     group.servers[0].finish(Some(1));
     let problem =
         group.try_open(1, &group.servers[0].persister).err().expect("the start must fail");
@@ -330,12 +330,12 @@ fn a_contradicted_server_does_not_start_again() {
 #[test]
 fn a_server_stops_before_a_snapshot_replaces_its_committed_entries() {
     let group = Group::new("overwritten");
-    group.meet_all();
-    (1..=3).for_each(|id| group.fill(id));
+    group.connect_all();
+    (1..=3).for_each(|id| group.give_data(id));
     let [one, two, _] = &group.servers[..] else { unreachable!() };
     one.stored.lock().terms.add(1, 1, 9);
     two.stored.lock().terms.add(2, 6, 5_000);
-    assert!(matches!(meet(one, two), [Verdict::Fits { .. }, Verdict::Unfit(_)]));
+    assert!(matches!(connect(one, two), [Verdict::Fits { .. }, Verdict::Unfit(_)]));
     one.finish(None);
     let problem = group.try_open(1, &one.persister).err().expect("the start must fail").to_string();
     assert!(problem.contains("contradicted entry 6"), "{problem}");
@@ -343,17 +343,17 @@ fn a_server_stops_before_a_snapshot_replaces_its_committed_entries() {
 
 /// Server 3 learns from server 1 who led term 7, but server 2 has also led that term.
 #[test]
-fn servers_with_different_leaders_of_one_term_stay_apart() {
+fn servers_with_different_leaders_in_one_term_refuse_each_other() {
     let group = Group::new("twice");
-    group.meet_all();
-    (1..=3).for_each(|id| group.fill(id));
+    group.connect_all();
+    (1..=3).for_each(|id| group.give_data(id));
     let [one, two, three] = &group.servers[..] else { unreachable!() };
     one.stored.lock().terms.add_leader(7, one.process);
     two.stored.lock().terms.add_leader(7, two.process);
-    assert!(admitted(&meet(one, three)));
-    for verdict in meet(two, three) {
-        let is_named = matches!(&verdict, Verdict::Refused(why) if why.contains("in term 7"));
-        assert!(is_named, "{verdict:?}");
+    assert!(admitted(&connect(one, three)));
+    for verdict in connect(two, three) {
+        let names_the_term = matches!(&verdict, Verdict::Refused(why) if why.contains("in term 7"));
+        assert!(names_the_term, "{verdict:?}");
     }
 }
 
@@ -361,13 +361,13 @@ fn servers_with_different_leaders_of_one_term_stay_apart() {
 #[test]
 fn an_empty_server_gives_no_advice_on_first_contact() {
     let mut group = Group::new("contact");
-    group.meet_all();
-    (1..=3).for_each(|id| group.fill(id));
-    group.empty(1);
+    group.connect_all();
+    (1..=3).for_each(|id| group.give_data(id));
+    group.wipe_disk(1);
     let (one, two) = (&group.servers[0], &group.servers[1]);
     let advice_after_waiting = || {
         one.handshakes.lock().waits_until = labrt::now();
-        meet(two, one);
+        connect(two, one);
         one.waits_for().expect("no majority has answered yet").advice
     };
     assert_eq!(advice_after_waiting(), Advice::Wait);
@@ -385,7 +385,7 @@ fn only_a_later_move_overrides_the_command_members() {
         for server in &group.servers[..waiting] {
             server.stored.lock().moved = [(1, ("a:1".into(), "a:2".into()))].into();
         }
-        group.meet_all();
+        group.connect_all();
         group.servers[0].follow(&at(3), 10);
         group.servers[0].settle_moves();
         assert_eq!(members(&group.at(1)).unwrap(), Some(at(port)));
@@ -399,12 +399,12 @@ fn only_a_later_move_overrides_the_command_members() {
 #[test]
 fn a_server_that_cannot_write_keeps_its_epoch() {
     let mut group = Group::new("full");
-    group.meet_all();
-    (1..=3).for_each(|id| group.fill(id));
+    group.connect_all();
+    (1..=3).for_each(|id| group.give_data(id));
     std::fs::create_dir(group.at(1).join("identity.tmp")).unwrap();
     for _ in 0..2 {
         group.restart(1);
-        group.meet_all();
+        group.connect_all();
     }
 }
 
@@ -412,21 +412,21 @@ fn a_server_that_cannot_write_keeps_its_epoch() {
 #[test]
 fn directories_survive_a_downgrade_and_an_upgrade() {
     let mut group = Group::new("back");
-    group.meet_all();
-    (1..=3).for_each(|id| group.fill(id));
+    group.connect_all();
+    (1..=3).for_each(|id| group.give_data(id));
     let cluster_id = group.servers[0].stored.lock().cluster_id();
-    let go_back = |group: &mut Group, id: u32| {
+    let downgrade = |group: &mut Group, id: u32| {
         group.servers[id as usize - 1].stored.lock().founders.clear();
         group.servers[id as usize - 1].finish(None);
         group.restart(id);
     };
-    go_back(&mut group, 1);
-    group.meet_all();
+    downgrade(&mut group, 1);
+    group.connect_all();
     assert_eq!(group.servers[0].stored.lock().cluster_id(), cluster_id);
     // A server also recovers in a cluster without founders.
-    (1..=3).for_each(|id| go_back(&mut group, id));
-    group.empty(2);
-    group.meet_all();
+    (1..=3).for_each(|id| downgrade(&mut group, id));
+    group.wipe_disk(2);
+    group.connect_all();
     assert_eq!(group.servers[1].stored.lock().cluster_id(), None);
 }
 
@@ -434,12 +434,12 @@ fn directories_survive_a_downgrade_and_an_upgrade() {
 #[test]
 fn a_later_epoch_is_accepted_while_the_file_is_being_written() {
     let group = Group::new("slow");
-    group.meet_all();
-    (1..=3).for_each(|id| group.fill(id));
+    group.connect_all();
+    (1..=3).for_each(|id| group.give_data(id));
     let [one, two] = [&group.servers[0], &group.servers[1]];
     assert!(one.renew_epoch());
     let writing = two.file.lock();
-    assert!(admitted(&meet(one, two)));
+    assert!(admitted(&connect(one, two)));
     drop(writing);
     two.has_changed();
     let saved = Stored::read(&group.at(2)).unwrap().unwrap();
@@ -451,24 +451,26 @@ fn a_later_epoch_is_accepted_while_the_file_is_being_written() {
 #[test]
 fn a_copied_id_does_not_make_the_real_directory_stale() {
     let (mut group, mut elsewhere) = (Group::new("real-id"), Group::new("copied-id"));
-    group.meet_all();
-    (1..=3).for_each(|id| group.fill(id));
-    group.meet_all();
+    group.connect_all();
+    (1..=3).for_each(|id| group.give_data(id));
+    group.connect_all();
     let copy = elsewhere.servers.remove(2);
     for other in [0, 1, 0, 1] {
-        assert!(!admitted(&meet(&copy, &group.servers[other])));
+        assert!(!admitted(&connect(&copy, &group.servers[other])));
     }
-    let [Verdict::Refused(reason), _] = meet(&copy, &group.servers[0]) else { panic!("admitted") };
+    let [Verdict::Refused(reason), _] = connect(&copy, &group.servers[0]) else {
+        panic!("admitted")
+    };
     assert!(reason.contains("give it an id of its own"), "{reason}");
     group.restart(3);
-    group.meet_all();
+    group.connect_all();
 }
 
 #[test]
 fn the_commit_index_survives_a_crash() {
     let mut group = Group::new("commit");
-    group.meet_all();
-    group.fill(1);
+    group.connect_all();
+    group.give_data(1);
     (0..3).for_each(|_| group.append(1));
     group.servers[0].note_commit(2);
     group.servers[0].has_changed(); // wire calls this once a second
@@ -480,7 +482,7 @@ fn the_commit_index_survives_a_crash() {
 #[test]
 fn joining_never_overwrites_an_identity() {
     let group = Group::new("join");
-    group.meet_all();
+    group.connect_all();
     let before = std::fs::read(group.at(1).join(FILE)).unwrap();
     let peers = Peer::first(&"1=a:1,2=b:1".parse::<Members>().unwrap().0);
     assert!(super::join(&group.at(1), "test", 1, peers).is_err());
@@ -492,7 +494,7 @@ fn joining_never_overwrites_an_identity() {
 #[test]
 fn a_directory_of_an_earlier_release_starts_if_join_lists_the_others() {
     let group = Group::new("earlier");
-    group.meet_all();
+    group.connect_all();
     let ports: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
     let all: BTreeMap<u32, String> =
         (1..).zip(ports.iter().map(|port| port.local_addr().unwrap().to_string())).collect();

@@ -133,10 +133,10 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         bail!("--servers {server}: expected host:port");
     }
     let certs = tls.clone();
-    let credentials = tls.map(|folder| Credentials::load(&folder, token_file.as_deref()));
+    let credentials = tls.map(|dir| Credentials::load(&dir, token_file.as_deref()));
     let credentials = credentials.transpose()?;
-    let new_client = |servers: Vec<String>, patience| {
-        Client::new(servers, patience).with_credentials(credentials.clone())
+    let new_client = |servers: Vec<String>, timeout| {
+        Client::new(servers, timeout).with_credentials(credentials.clone())
     };
     let status = |server: &str| {
         let mut client = new_client(vec![server.to_owned()], Duration::from_secs(1));

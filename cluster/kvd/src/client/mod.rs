@@ -44,7 +44,7 @@ pub struct Client {
     servers: Vec<String>,
     at: usize,
     connection: Option<Connection>,
-    patience: Duration,
+    timeout: Duration,
     credentials: Option<Credentials>,
 }
 
@@ -62,21 +62,21 @@ impl Credentials {
     ///
     /// # Errors
     /// If a file is unusable. The message names the file.
-    pub fn load(folder: &Path, token: Option<&Path>) -> anyhow::Result<Credentials> {
+    pub fn load(dir: &Path, token: Option<&Path>) -> anyhow::Result<Credentials> {
         let read = |path: &Path| {
             let text = std::fs::read_to_string(path)
                 .with_context(|| format!("cannot read {}", path.display()))?;
             anyhow::Ok(text.trim().to_owned())
         };
-        let known = Credentials::of(folder, Some("client").filter(|_| token.is_none()))?;
+        let known = Credentials::of(dir, Some("client").filter(|_| token.is_none()))?;
         Ok(Credentials { token: token.map(read).transpose()?, ..known })
     }
 
     /// Loads the credentials from the directory, with the certificate `name` or without one.
-    pub(crate) fn of(folder: &Path, name: Option<&str>) -> Result<Credentials, TlsError> {
-        let own = name.map(|name| certs::identity(folder, name));
+    pub(crate) fn of(dir: &Path, name: Option<&str>) -> Result<Credentials, TlsError> {
+        let own = name.map(|name| certs::identity(dir, name));
         let own = own.as_ref().map(|(certificate, key)| (certificate.as_path(), key.as_path()));
-        let tls = client_config(&certs::authority(folder), own)?;
+        let tls = client_config(&certs::authority(dir), own)?;
         Ok(Credentials { tls, token: None })
     }
 }
@@ -94,8 +94,8 @@ impl<T: Read + Write + Send + Sync + Debug> Stream for T {}
 
 impl Client {
     /// A client of these servers (`host:port`), which waits at most `timeout` for an answer.
-    pub fn new(servers: Vec<String>, patience: Duration) -> Client {
-        Client { servers, at: 0, connection: None, patience, credentials: None }
+    pub fn new(servers: Vec<String>, timeout: Duration) -> Client {
+        Client { servers, at: 0, connection: None, timeout, credentials: None }
     }
 
     /// Uses TLS from the next connection on.
@@ -145,9 +145,9 @@ impl Client {
         }
         let ask = || {
             let mut connection = self.connect()?;
-            connection.tcp.set_read_timeout(Some(PROBE_TIMEOUT.min(self.patience)))?;
+            connection.tcp.set_read_timeout(Some(PROBE_TIMEOUT.min(self.timeout)))?;
             let answer = connection.ask("GET /health HTTP/1.1\r\nHost: kvd\r\n\r\n")?;
-            connection.tcp.set_read_timeout(Some(self.patience))?;
+            connection.tcp.set_read_timeout(Some(self.timeout))?;
             io::Result::Ok((connection, answer))
         };
         match ask() {
@@ -220,7 +220,7 @@ impl Client {
     }
 
     fn connect(&self) -> io::Result<Connection> {
-        let tcp = connect(self.server(), self.patience)?;
+        let tcp = connect(self.server(), self.timeout)?;
         let copy = tcp.try_clone()?;
         let Some(credentials) = &self.credentials else {
             return Ok(Connection { tcp, stream: BufReader::new(Box::new(copy)) });
@@ -249,14 +249,14 @@ fn rustls_error(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
 
-fn connect(server: &str, patience: Duration) -> io::Result<TcpStream> {
+fn connect(server: &str, timeout: Duration) -> io::Result<TcpStream> {
     let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in server.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, patience) {
+        match TcpStream::connect_timeout(&address, timeout) {
             Ok(stream) => {
                 stream.set_nodelay(true)?;
-                stream.set_read_timeout(Some(patience))?;
-                stream.set_write_timeout(Some(patience))?;
+                stream.set_read_timeout(Some(timeout))?;
+                stream.set_write_timeout(Some(timeout))?;
                 return Ok(stream);
             }
             Err(error) => last = error,

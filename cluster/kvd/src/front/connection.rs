@@ -14,9 +14,9 @@ use mio::net::TcpStream;
 use super::answer::Output;
 use super::http;
 use super::protocol::{Context, Parsed};
-use super::reading::ROOM_TIMEOUT;
+use super::reading::MEMORY_TIMEOUT;
 use super::resp::{self, Session};
-use super::stream::{Beginning, Stream};
+use super::stream::{ConnectionType, Stream};
 
 /// The number of bytes that one connection may read before the others get their turn.
 pub(super) const TURN: usize = 64 << 10;
@@ -35,9 +35,9 @@ pub(super) struct Connection {
     knows_token: bool,
     /// The client has had its last answer. Further input is dropped: if the connection were closed
     /// with unread input, it would be reset, and the client would not receive the answer.
-    pub(super) parting: bool,
+    pub(super) draining: bool,
     /// This client exceeds the connection limit, so it may only make one monitoring request.
-    pub(super) is_crowded: bool,
+    pub(super) is_over_limit: bool,
     progress: http::Progress,
     session: Session,
     input: Vec<u8>,
@@ -46,7 +46,7 @@ pub(super) struct Connection {
     /// Whether the socket may have unread input.
     pub(super) readable: bool,
     /// The client has closed its side of the connection.
-    pub(super) ends: bool,
+    pub(super) is_read_closed: bool,
     /// A request is in progress.
     pub(super) busy: bool,
     close: bool,
@@ -69,14 +69,14 @@ enum Protocol {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum NextStep {
     /// The connection waits for a socket event or an answer.
-    Stays,
+    AwaitEvent,
     /// The connection can continue, but others have their turn first.
-    GoesOn,
+    Continue,
     /// The connection waits for memory from the budget.
-    Waits,
-    Ends,
+    AwaitMemory,
+    Close,
     /// The connection comes from another server, and is passed to wire.
     Peer,
     Grpc,
@@ -95,15 +95,15 @@ impl Connection {
             protocol: Protocol::Unknown,
             monitoring,
             knows_token: false,
-            parting: false,
-            is_crowded: false,
+            draining: false,
+            is_over_limit: false,
             progress: http::Progress::default(),
             session: Session::default(),
             input: Vec::new(),
             output: Vec::new(),
             sent: 0,
             readable: false,
-            ends: false,
+            is_read_closed: false,
             busy: false,
             close: false,
             share,
@@ -115,7 +115,7 @@ impl Connection {
     /// Whether this connection may be closed in favour of a new one: its protocol is still unknown,
     /// it has had its last answer, or it exceeds the connection limit.
     pub(super) fn is_idle(&self) -> bool {
-        self.protocol == Protocol::Unknown || self.parting || self.is_crowded
+        self.protocol == Protocol::Unknown || self.draining || self.is_over_limit
     }
 
     /// Whether a request is in progress, or its answer has not been sent yet.
@@ -124,72 +124,76 @@ impl Connection {
     }
 
     /// Sends, receives and executes as much as is possible in one turn.
-    pub(super) fn advance(&mut self, context: &Context<'_>) -> Fate {
-        let fate = self.take_turn(context);
+    pub(super) fn advance(&mut self, context: &Context<'_>) -> NextStep {
+        let next_step = self.take_turn(context);
         if !self.busy {
             // Count the input only once, because an incomplete request has not been copied into a
             // transaction yet.
             self.share.set(self.held() - self.input.capacity() + self.progress.held());
         }
-        fate
+        next_step
     }
 
-    fn take_turn(&mut self, context: &Context<'_>) -> Fate {
+    fn take_turn(&mut self, context: &Context<'_>) -> NextStep {
         for _ in 0..16 {
-            if self.parting {
+            if self.draining {
                 return self.drain();
             }
             match self.send() {
                 Ok(true) => {}
-                Ok(false) => return Fate::Stays,
+                Ok(false) => return NextStep::AwaitEvent,
                 Err(problem) => return self.fail(&problem),
             }
             if self.close {
-                return self.part();
+                return self.begin_draining();
             }
             if self.busy {
-                return Fate::Stays;
+                return NextStep::AwaitEvent;
             }
             if self.protocol == Protocol::Unknown {
                 match self.recognise(context) {
-                    Ok(Fate::GoesOn) => {
-                        self.is_crowded = context.clients > context.limits.connections;
-                        if self.is_crowded && !self.monitoring {
+                    Ok(NextStep::Continue) => {
+                        self.is_over_limit = context.clients > context.limits.connections;
+                        if self.is_over_limit && !self.monitoring {
                             context.service.stats.refused.add(1);
                         }
-                        return Fate::GoesOn; // with a context that contains this
+                        return NextStep::Continue; // with a context that contains this
                     }
-                    Ok(fate) => return fate,
-                    Err(_) => return Fate::Ends,
+                    Ok(next_step) => return next_step,
+                    Err(_) => return NextStep::Close,
                 }
             }
-            if let Some(fate) = self.wait_for_room(context).or_else(|| self.next(context)) {
-                return fate;
+            if let Some(next_step) = self.wait_for_memory(context).or_else(|| self.next(context)) {
+                return next_step;
             }
         }
-        Fate::GoesOn
+        NextStep::Continue
     }
 
     /// Grows the connection's share of the memory budget, if it needs more. Returns `None` if the
     /// connection can continue.
-    fn wait_for_room(&mut self, context: &Context<'_>) -> Option<Fate> {
+    fn wait_for_memory(&mut self, context: &Context<'_>) -> Option<NextStep> {
         let (bytes, since) = self.needs?;
         if self.share.grow_to(bytes) {
             self.needs = None;
             return None;
         }
-        if since.elapsed() <= ROOM_TIMEOUT {
-            return Some(Fate::Waits);
+        if since.elapsed() <= MEMORY_TIMEOUT {
+            return Some(NextStep::AwaitMemory);
         }
         context.service.stats.refused.add(1);
         self.needs = None;
-        self.add(if self.protocol == Protocol::Http { http::no_room() } else { resp::no_room() });
-        Some(Fate::GoesOn)
+        self.add(if self.protocol == Protocol::Http {
+            http::out_of_memory()
+        } else {
+            resp::out_of_memory()
+        });
+        Some(NextStep::Continue)
     }
 
     /// Serves the next request, or receives more of it. Returns `None` if the connection can
     /// continue.
-    fn next(&mut self, context: &Context<'_>) -> Option<Fate> {
+    fn next(&mut self, context: &Context<'_>) -> Option<NextStep> {
         context.held.set(self.held());
         // A queued transaction grows with each command, even if that command is already in the
         // input buffer.
@@ -215,7 +219,7 @@ impl Connection {
             }
             Parsed::Incomplete => match self.receive(context) {
                 Ok(true) => {}
-                Ok(false) => return Some(Fate::Stays),
+                Ok(false) => return Some(NextStep::AwaitEvent),
                 Err(problem) => return Some(self.fail(&problem)),
             },
         }
@@ -223,33 +227,33 @@ impl Connection {
     }
 
     /// Closes a connection that has failed. After a TLS error, the client is first told the reason.
-    fn fail(&mut self, problem: &io::Error) -> Fate {
+    fn fail(&mut self, problem: &io::Error) -> NextStep {
         if !self.stream.is_secure() || problem.kind() != ErrorKind::InvalidData {
-            return Fate::Ends;
+            return NextStep::Close;
         }
         info!(target: "kvd", "refused a client: {problem}");
-        self.part()
+        self.begin_draining()
     }
 
     /// Shuts down the sending side, and waits until the client closes the connection.
-    fn part(&mut self) -> Fate {
+    fn begin_draining(&mut self) -> NextStep {
         self.stream.finish();
-        self.parting = true;
+        self.draining = true;
         (self.input, self.progress, self.session) = Default::default();
         self.waits_since = Some(labrt::now());
         self.drain()
     }
 
-    fn drain(&mut self) -> Fate {
+    fn drain(&mut self) -> NextStep {
         let mut bytes = [0; 4096];
         for _ in 0..16 {
             match self.stream.tcp.read(&mut bytes) {
                 Ok(1..) => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return Fate::Stays,
-                _ => return Fate::Ends,
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return NextStep::AwaitEvent,
+                _ => return NextStep::Close,
             }
         }
-        Fate::GoesOn
+        NextStep::Continue
     }
 
     /// The memory that this connection's buffers and state use, in bytes.
@@ -346,7 +350,7 @@ impl Connection {
                 self.share.set(self.held());
                 // All input has been read. Further bytes, or the end of the stream, cause a new
                 // event.
-                if bytes < most && !self.ends && !self.stream.is_secure() {
+                if bytes < most && !self.is_read_closed && !self.stream.is_secure() {
                     self.readable = false;
                 }
                 self.waits_since.get_or_insert_with(labrt::now);
@@ -362,25 +366,25 @@ impl Connection {
         }
     }
 
-    fn recognise(&mut self, context: &Context<'_>) -> io::Result<Fate> {
+    fn recognise(&mut self, context: &Context<'_>) -> io::Result<NextStep> {
         if !self.readable {
-            return Ok(Fate::Stays);
+            return Ok(NextStep::AwaitEvent);
         }
         let access = context.service.access.as_ref().filter(|_| !self.monitoring);
-        let Some(beginning) = self.stream.beginning(access.is_some())? else {
+        let Some(connection_type) = self.stream.connection_type(access.is_some())? else {
             self.readable = false; // until more comes
-            return Ok(Fate::Stays);
+            return Ok(NextStep::AwaitEvent);
         };
-        match beginning {
-            Beginning::Peer | Beginning::Grpc if self.monitoring => Ok(Fate::Ends),
-            Beginning::Peer => Ok(Fate::Peer),
-            Beginning::Grpc => Ok(Fate::Grpc),
-            Beginning::Text | Beginning::SecureText => {
-                if let (Beginning::SecureText, Some(access)) = (beginning, access) {
+        match connection_type {
+            ConnectionType::Peer | ConnectionType::Grpc if self.monitoring => Ok(NextStep::Close),
+            ConnectionType::Peer => Ok(NextStep::Peer),
+            ConnectionType::Grpc => Ok(NextStep::Grpc),
+            ConnectionType::Text | ConnectionType::SecureText => {
+                if let (ConnectionType::SecureText, Some(access)) = (connection_type, access) {
                     self.stream.secure(&access.text)?;
                 }
                 self.protocol = Protocol::Text;
-                Ok(Fate::GoesOn)
+                Ok(NextStep::Continue)
             }
         }
     }
@@ -411,10 +415,10 @@ impl Connection {
         context.trusted.set(!needs_tls || self.knows_token || self.stream.is_certified());
         match self.protocol {
             Protocol::Http => {
-                let monitoring = self.monitoring || self.is_crowded;
+                let monitoring = self.monitoring || self.is_over_limit;
                 http::parse(&self.input, monitoring, &mut self.progress, context)
             }
-            _ if self.monitoring || self.is_crowded => {
+            _ if self.monitoring || self.is_over_limit => {
                 let reason = match self.monitoring {
                     true => "this port is for monitoring over HTTP",
                     false => "max number of clients reached",

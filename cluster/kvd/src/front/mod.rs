@@ -42,11 +42,11 @@ use slab::Slab;
 use crate::service::Service;
 pub use answer::{Answer, Output};
 use answer::{Answers, Place};
-use connection::{Connection, Fate, TURN};
+use connection::{Connection, NextStep, TURN};
 use etcd::Calls;
 pub use protocol::Limits;
 use protocol::{Context, Gathered};
-use reading::{ROOM_INTERVAL, Reading};
+use reading::{MEMORY_POLL_INTERVAL, Reading};
 use stream::Stream;
 
 const WAKE: Token = Token(usize::MAX);
@@ -57,15 +57,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// After a stop, the front end keeps serving its connections for this long. So clients learn of the
 /// shutdown from an answer, and not from a connection that breaks during a request.
-const FAREWELL: Duration = Duration::from_millis(200);
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(200);
 
 /// The maximum time from a stop until the front end returns. By then, every forwarded request has
 /// an outcome.
-const LAST_ANSWERS: Duration = Duration::from_millis(2500);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// A stopped front end returns once no request has been in progress for this long, because gRPC
 /// sends the status of a call shortly after its message.
-const QUIET: Duration = Duration::from_millis(50);
+const SHUTDOWN_QUIET_TIME: Duration = Duration::from_millis(50);
 
 /// This many connections beyond the limit are accepted until their type is known. Clients are then
 /// rejected, but servers are not. Beyond this number, each new connection closes the oldest idle
@@ -89,17 +89,17 @@ pub struct Front {
     last_serial: u64,
     answers: Arc<Answers>,
     /// The number of connections that have had their last answer. They do not count as clients.
-    parting: usize,
+    draining: usize,
     budget: Budget,
     /// Connections that are waiting for memory from the budget, and when they will try again.
     waiting: BTreeSet<usize>,
-    next_room: Instant,
+    next_retry: Instant,
     /// Connections that can continue without a new event.
     again: Vec<usize>,
     gathered: Gathered,
     next_poll: Instant,
     stop: Arc<AtomicBool>,
-    ends: Option<Instant>,
+    stopped_at: Option<Instant>,
     /// After a stop, the last time at which a request was in progress.
     was_busy: Instant,
 }
@@ -155,15 +155,15 @@ impl Front {
             grpc,
             last_serial: 0,
             answers,
-            parting: 0,
+            draining: 0,
             budget,
             waiting: BTreeSet::new(),
-            next_room: labrt::now(),
+            next_retry: labrt::now(),
             again: Vec::new(),
             gathered: Gathered { received: RefCell::new(vec![0; TURN]), ..Gathered::default() },
             next_poll: labrt::now(),
             stop: Arc::new(AtomicBool::new(false)),
-            ends: None,
+            stopped_at: None,
             was_busy: labrt::now(),
         })
     }
@@ -188,10 +188,10 @@ impl Front {
     pub fn run(mut self) -> io::Result<()> {
         let mut events = Events::with_capacity(1024);
         while !self.is_over() {
-            let is_watchful = self.ends.is_some() || !self.waiting.is_empty();
-            let idle = if is_watchful { ROOM_INTERVAL } else { POLL_INTERVAL };
-            let patience = if self.again.is_empty() { idle } else { Duration::ZERO };
-            match self.poll.poll(&mut events, Some(patience)) {
+            let is_watchful = self.stopped_at.is_some() || !self.waiting.is_empty();
+            let idle = if is_watchful { MEMORY_POLL_INTERVAL } else { POLL_INTERVAL };
+            let timeout = if self.again.is_empty() { idle } else { Duration::ZERO };
+            match self.poll.poll(&mut events, Some(timeout)) {
                 Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error),
                 _ => {}
             }
@@ -205,21 +205,21 @@ impl Front {
                     Token(slot) => {
                         if let Some(connection) = self.connections.get_mut(slot) {
                             connection.readable |= event.is_readable() || event.is_error();
-                            connection.ends |= event.is_read_closed();
+                            connection.is_read_closed |= event.is_read_closed();
                         }
                         self.drive(slot);
                     }
                 }
             }
             self.take_answers();
-            self.offer_room();
+            self.retry_waiting();
             self.begin_reads();
             if labrt::now() >= self.next_poll {
                 self.next_poll = labrt::now() + POLL_INTERVAL;
                 if self.service.router.rsm().raft().state().is_stopped() {
                     self.stop.store(true, Ordering::Release);
                 }
-                self.end_the_slow();
+                self.close_slow_clients();
                 if let Some(listener) = self.service.moved.lock().take() {
                     self.listeners.push((listen(&self.poll, listener)?, false));
                 }
@@ -234,21 +234,22 @@ impl Front {
     /// Whether the front end has been stopped and has answered its clients. Meanwhile it refuses
     /// new clients, which then try another server.
     fn is_over(&mut self) -> bool {
-        if self.ends.is_none() && self.stop.load(Ordering::Acquire) {
-            self.ends = Some(labrt::now());
+        if self.stopped_at.is_none() && self.stop.load(Ordering::Acquire) {
+            self.stopped_at = Some(labrt::now());
             self.listeners = Vec::new();
             self.grpc.send_away();
         }
-        let Some(since) = self.ends.map(|since| since.elapsed()) else { return false };
+        let Some(since) = self.stopped_at.map(|since| since.elapsed()) else { return false };
         if self.grpc.calls() > 0 || self.connections.iter().any(|(_, it)| it.is_busy()) {
             self.was_busy = labrt::now();
         }
-        since > LAST_ANSWERS || since > FAREWELL && self.was_busy.elapsed() > QUIET
+        since > SHUTDOWN_TIMEOUT
+            || since > SHUTDOWN_GRACE && self.was_busy.elapsed() > SHUTDOWN_QUIET_TIME
     }
 
-    fn offer_room(&mut self) {
-        if !self.waiting.is_empty() && labrt::now() >= self.next_room {
-            self.next_room = labrt::now() + ROOM_INTERVAL;
+    fn retry_waiting(&mut self) {
+        if !self.waiting.is_empty() && labrt::now() >= self.next_retry {
+            self.next_retry = labrt::now() + MEMORY_POLL_INTERVAL;
             for slot in std::mem::take(&mut self.waiting) {
                 self.drive(slot);
             }
@@ -288,7 +289,7 @@ impl Front {
                 }
             };
             if self.connections.len() >= self.limits.connections + SPARE {
-                self.end_the_oldest_idle();
+                self.close_oldest_idle();
             }
             let slot = self.connections.vacant_entry();
             let both = Interest::READABLE | Interest::WRITABLE;
@@ -303,7 +304,7 @@ impl Front {
     }
 
     /// Closes the oldest idle connection in favour of a new one, which may come from a server.
-    fn end_the_oldest_idle(&mut self) {
+    fn close_oldest_idle(&mut self) {
         let idle = self.connections.iter().filter(|(_, connection)| connection.is_idle());
         let oldest = idle.min_by_key(|(_, connection)| connection.serial);
         if let Some((slot, _)) = oldest {
@@ -313,13 +314,13 @@ impl Front {
     }
 
     fn drive(&mut self, slot: usize) {
-        let clients = self.connections.len() - self.parting + self.grpc.connections();
+        let clients = self.connections.len() - self.draining + self.grpc.connections();
         let Some(connection) = self.connections.get_mut(slot) else { return };
         let context = Context {
             service: &self.service,
             clients,
-            is_crowded: connection.is_crowded,
-            ends: self.ends.is_some(),
+            is_over_limit: connection.is_over_limit,
+            is_stopping: self.stopped_at.is_some(),
             trusted: Cell::new(false),
             limits: &self.limits,
             gathered: &self.gathered,
@@ -328,16 +329,16 @@ impl Front {
             share: connection.share.clone(),
             held: Cell::new(0),
         };
-        let was_parting = connection.parting;
-        let fate = connection.advance(&context);
-        self.parting += usize::from(connection.parting && !was_parting);
-        match fate {
-            Fate::Stays => {}
-            Fate::GoesOn => self.again.push(slot),
-            Fate::Waits => _ = self.waiting.insert(slot),
-            Fate::Ends => drop(self.remove(slot)),
-            Fate::Peer | Fate::Grpc => {
-                if let Err(error) = self.pass_on(slot, fate) {
+        let was_draining = connection.draining;
+        let next_step = connection.advance(&context);
+        self.draining += usize::from(connection.draining && !was_draining);
+        match next_step {
+            NextStep::AwaitEvent => {}
+            NextStep::Continue => self.again.push(slot),
+            NextStep::AwaitMemory => _ = self.waiting.insert(slot),
+            NextStep::Close => drop(self.remove(slot)),
+            NextStep::Peer | NextStep::Grpc => {
+                if let Err(error) = self.pass_on(slot, next_step) {
                     warn!(target: "kvd", "a connection was not accepted: {error}");
                 }
             }
@@ -345,10 +346,10 @@ impl Front {
     }
 
     /// Passes a connection to wire or to gRPC. Nothing has been read from it.
-    fn pass_on(&mut self, slot: usize, fate: Fate) -> io::Result<()> {
+    fn pass_on(&mut self, slot: usize, next_step: NextStep) -> io::Result<()> {
         let mut stream = self.remove(slot).tcp;
         self.poll.registry().deregister(&mut stream)?;
-        if fate == Fate::Peer {
+        if next_step == NextStep::Peer {
             return self.service.endpoint.accept(stream.into());
         }
         let tls = self.service.access.as_ref().map(|access| Arc::clone(&access.grpc));
@@ -357,14 +358,14 @@ impl Front {
 
     fn remove(&mut self, slot: usize) -> Stream {
         let connection = self.connections.remove(slot);
-        self.parting -= usize::from(connection.parting);
+        self.draining -= usize::from(connection.draining);
         connection.stream
     }
 
-    fn end_the_slow(&mut self) {
-        let patience = self.limits.patience;
+    fn close_slow_clients(&mut self) {
+        let timeout = self.limits.patience;
         let slow = |connection: &Connection| {
-            connection.waits_since.is_some_and(|since| since.elapsed() > patience)
+            connection.waits_since.is_some_and(|since| since.elapsed() > timeout)
         };
         let slow: Vec<usize> =
             self.connections.iter().filter(|(_, c)| slow(c)).map(|(slot, _)| slot).collect();

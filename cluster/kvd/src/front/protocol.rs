@@ -54,8 +54,8 @@ pub(crate) struct Context<'a> {
     pub(crate) service: &'a Arc<Service>,
     pub(crate) clients: usize,
     /// This client exceeds the connection limit, so it may only make one monitoring request.
-    pub(super) is_crowded: bool,
-    pub(super) ends: bool,
+    pub(super) is_over_limit: bool,
+    pub(super) is_stopping: bool,
     pub(crate) trusted: Cell<bool>,
     pub(super) limits: &'a Limits,
     pub(super) gathered: &'a Gathered,

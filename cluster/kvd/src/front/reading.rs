@@ -13,7 +13,7 @@ use std::time::Duration;
 use grpc::Share;
 use labrt::Instant;
 
-use crate::router::{Outcome, Queries, Router, SEARCH, Seen, ThenSeen};
+use crate::router::{Outcome, Queries, QueryCallback, QueryResult, Router, SEARCH};
 use crate::store::{Query, Reply};
 
 /// A reply's *weight* is its estimated memory, in bytes. Replies up to this weight are built
@@ -25,21 +25,21 @@ const LIGHT: u64 = 64 << 10;
 pub(super) const COPIES: usize = 3;
 
 /// The timeout for getting memory from the budget. Many clients give up after 5 s.
-pub(super) const ROOM_TIMEOUT: Duration = Duration::from_secs(4);
+pub(super) const MEMORY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The interval at which a waiting request asks the budget again.
-pub(super) const ROOM_INTERVAL: Duration = Duration::from_millis(20);
+pub(super) const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The reason why no query was answered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Unread {
+pub(super) enum ReadFailure {
     NoLeader,
-    NoRoom,
+    OutOfMemory,
 }
 
 /// Receives the outcomes of the first queries, at least one. By then, the connection's share of the
 /// budget is large enough for their answers.
-type Then = Box<dyn FnOnce(Result<Vec<Outcome>, Unread>) + Send>;
+type Then = Box<dyn FnOnce(Result<Vec<Outcome>, ReadFailure>) + Send>;
 
 /// The queries of one client, while they are in progress.
 pub(super) struct Reading {
@@ -67,27 +67,27 @@ impl Reading {
     /// Sends the queries to the leader, which may be this server.
     pub(super) fn begin(self) {
         let (router, queries) = (self.router.clone(), Arc::clone(&self.queries));
-        router.query(queries, labrt::now() + SEARCH, Box::new(|seen| self.finish(seen)));
+        router.query(queries, labrt::now() + SEARCH, Box::new(|result| self.finish(result)));
     }
 
     /// Converts the queries into an argument for [`Router::query_here`]. If this server turns out
     /// not to lead, they are sent to the leader instead.
-    pub(super) fn here(self) -> (Arc<Queries>, ThenSeen) {
+    pub(super) fn here(self) -> (Arc<Queries>, QueryCallback) {
         let queries = Arc::clone(&self.queries);
-        let then = Box::new(|seen| match seen {
-            Seen::Unavailable => self.begin(),
-            seen => self.finish(seen),
+        let then = Box::new(|result| match result {
+            QueryResult::Unavailable => self.begin(),
+            result => self.finish(result),
         });
         (queries, then)
     }
 
-    fn finish(self, seen: Seen) {
-        let weight = match seen {
-            Seen::Unavailable => return (self.then)(Err(Unread::NoLeader)),
-            Seen::TooHeavy(weight) => weight as usize,
-            Seen::Outcomes(outcomes) => {
+    fn finish(self, result: QueryResult) {
+        let weight = match result {
+            QueryResult::Unavailable => return (self.then)(Err(ReadFailure::NoLeader)),
+            QueryResult::TooHeavy(weight) => weight as usize,
+            QueryResult::Outcomes(outcomes) => {
                 let weight = outcomes.iter().flatten().map(Reply::weight).sum();
-                if self.make_room(weight) {
+                if self.reserve_memory(weight) {
                     return (self.then)(Ok(outcomes));
                 }
                 weight
@@ -95,21 +95,21 @@ impl Reading {
         };
         self.share.set(self.request_bytes);
         // Add a margin, because the range may grow before it is read again.
-        self.wait_for_room(weight + weight / 8);
+        self.wait_for_memory(weight + weight / 8);
     }
 
-    fn make_room(&self, weight: usize) -> bool {
+    fn reserve_memory(&self, weight: usize) -> bool {
         self.share.grow_to(self.request_bytes + COPIES * weight)
     }
 
-    fn wait_for_room(mut self, weight: usize) {
-        if self.began.elapsed() > ROOM_TIMEOUT {
-            (self.then)(Err(Unread::NoRoom));
-        } else if self.make_room(weight) {
+    fn wait_for_memory(mut self, weight: usize) {
+        if self.began.elapsed() > MEMORY_TIMEOUT {
+            (self.then)(Err(ReadFailure::OutOfMemory));
+        } else if self.reserve_memory(weight) {
             Arc::make_mut(&mut self.queries).max_weight = weight as u64;
             self.begin();
         } else {
-            labrt::after(ROOM_INTERVAL, move || self.wait_for_room(weight));
+            labrt::after(MEMORY_POLL_INTERVAL, move || self.wait_for_memory(weight));
         }
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct Stream {
 
 /// The type of a connection, as its first bytes show it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Beginning {
+pub(super) enum ConnectionType {
     /// RESP or HTTP.
     Text,
     SecureText,
@@ -36,7 +36,7 @@ impl Stream {
     ///
     /// # Errors
     /// If the connection is lost or closed, or if its handshake is damaged.
-    pub(super) fn beginning(&self, with_tls: bool) -> io::Result<Option<Beginning>> {
+    pub(super) fn connection_type(&self, with_tls: bool) -> io::Result<Option<ConnectionType>> {
         let mut first = [0; grpc::PREFACE.len()];
         let bytes = match self.tcp.peek(&mut first) {
             Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
@@ -47,17 +47,17 @@ impl Stream {
         if with_tls && bytes[0] == wire::tls::HANDSHAKE {
             return hello(&self.tcp);
         }
-        for (magic, beginning) in
-            [(&wire::MAGIC[..], Beginning::Peer), (grpc::PREFACE, Beginning::Grpc)]
+        for (magic, connection_type) in
+            [(&wire::MAGIC[..], ConnectionType::Peer), (grpc::PREFACE, ConnectionType::Grpc)]
         {
             if bytes.starts_with(magic) {
-                return Ok(Some(beginning));
+                return Ok(Some(connection_type));
             }
             if magic.starts_with(bytes) {
                 return Ok(None);
             }
         }
-        Ok(Some(Beginning::Text))
+        Ok(Some(ConnectionType::Text))
     }
 
     /// Continues the connection with TLS.
@@ -90,26 +90,26 @@ impl Stream {
 }
 
 /// Reads the first message of a handshake. The offered protocols show the type of the connection.
-fn hello(tcp: &TcpStream) -> io::Result<Option<Beginning>> {
+fn hello(tcp: &TcpStream) -> io::Result<Option<ConnectionType>> {
     let mut bytes = vec![0; MAX_HELLO];
     let received = tcp.peek(&mut bytes)?;
     let (mut rest, mut acceptor) = (&bytes[..received], Acceptor::default());
     while !rest.is_empty() {
         acceptor.read_tls(&mut rest)?;
         // If the message is malformed, the handshake itself tells the client why.
-        let Ok(accepted) = acceptor.accept() else { return Ok(Some(Beginning::SecureText)) };
+        let Ok(accepted) = acceptor.accept() else { return Ok(Some(ConnectionType::SecureText)) };
         let Some(accepted) = accepted else { continue };
         let hello = accepted.client_hello();
         let offered: Vec<&[u8]> = hello.alpn().into_iter().flatten().collect();
         return Ok(Some(if offered.contains(&wire::tls::PROTOCOL) {
-            Beginning::Peer
+            ConnectionType::Peer
         } else if offered.contains(&grpc::PROTOCOL) && !offered.contains(&&b"http/1.1"[..]) {
-            Beginning::Grpc
+            ConnectionType::Grpc
         } else {
-            Beginning::SecureText
+            ConnectionType::SecureText
         }));
     }
-    Ok((received == MAX_HELLO).then_some(Beginning::SecureText))
+    Ok((received == MAX_HELLO).then_some(ConnectionType::SecureText))
 }
 
 impl Read for Stream {

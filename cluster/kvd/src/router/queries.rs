@@ -22,7 +22,8 @@ pub(crate) struct Queries {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Seen {
+#[serde(rename = "Seen")] // the name is part of the RPC's fingerprint
+pub(crate) enum QueryResult {
     /// The outcomes of the first queries, at least one. The remaining ones would have exceeded
     /// `max_weight`.
     Outcomes(Vec<Outcome>),
@@ -33,7 +34,7 @@ pub(crate) enum Seen {
 }
 
 /// Called once, on any thread. Must not block.
-pub(crate) type ThenSeen = Box<dyn FnOnce(Seen) + Send>;
+pub(crate) type QueryCallback = Box<dyn FnOnce(QueryResult) + Send>;
 
 #[derive(Debug)]
 struct Ask;
@@ -42,7 +43,7 @@ impl Method for Ask {
     const SERVICE: &'static str = "Store";
     const METHOD: &'static str = "Query";
     type Args = Queries;
-    type Reply = Seen;
+    type Reply = QueryResult;
 }
 
 impl Router {
@@ -50,84 +51,88 @@ impl Router {
     pub(super) fn with_queries(&self, service: Service) -> Service {
         let router = self.clone();
         service.deferred_method::<Ask>(move |queries, caller| {
-            let respond = Box::new(move |seen: Seen| caller.respond(&seen));
+            let respond = Box::new(move |result: QueryResult| caller.respond(&result));
             router.query_here(vec![(Arc::new(queries), respond)]);
         })
     }
 
     /// Executes queries on this server. A majority confirms once, for all of them, that it leads.
-    pub(crate) fn query_here(&self, clients: Vec<(Arc<Queries>, ThenSeen)>) {
-        let (all, callers): (Vec<Arc<Queries>>, Vec<ThenSeen>) = clients.into_iter().unzip();
+    pub(crate) fn query_here(&self, clients: Vec<(Arc<Queries>, QueryCallback)>) {
+        let (all, callers): (Vec<Arc<Queries>>, Vec<QueryCallback>) = clients.into_iter().unzip();
         let (began, router) = (labrt::now(), self.clone());
-        let look = move |store: &Store| all.iter().map(|it| see(store, it)).collect::<Vec<Seen>>();
-        self.rsm.read_then(MAJORITY_TIMEOUT, look, move |all| {
+        let execute_all = move |store: &Store| {
+            all.iter().map(|it| execute_queries(store, it)).collect::<Vec<QueryResult>>()
+        };
+        self.rsm.read_then(MAJORITY_TIMEOUT, execute_all, move |all| {
             // A new leader must first commit an entry of its own term. The callers will retry.
             if matches!(all, Err(ReadError::NothingCommitted)) {
                 router.submit(Txn::default(), Box::new(|_| ()));
             }
             let (stats, mut all) = (&router.stats, all.unwrap_or_default().into_iter());
             for then in callers {
-                let seen = all.next().unwrap_or(Seen::Unavailable);
-                match &seen {
-                    Seen::Outcomes(outcomes) => {
+                let result = all.next().unwrap_or(QueryResult::Unavailable);
+                match &result {
+                    QueryResult::Outcomes(outcomes) => {
                         outcomes.iter().for_each(|it| stats.count(&stats.reads, began, it));
                     }
-                    Seen::Unavailable => stats.failures.add(1),
-                    Seen::TooHeavy(_) => {}
+                    QueryResult::Unavailable => stats.failures.add(1),
+                    QueryResult::TooHeavy(_) => {}
                 }
-                then(seen);
+                then(result);
             }
         });
     }
 
     /// Executes queries on the leader, wherever it is. Searches for a leader until `until`.
-    pub(crate) fn query(&self, queries: Arc<Queries>, until: Instant, then: ThenSeen) {
+    pub(crate) fn query(&self, queries: Arc<Queries>, until: Instant, then: QueryCallback) {
         let (router, again) = (self.clone(), Arc::clone(&queries));
-        let decide: ThenSeen = Box::new(move |seen| match seen {
-            Seen::Unavailable if router.may_search(until) => {
+        let decide: QueryCallback = Box::new(move |result| match result {
+            QueryResult::Unavailable if router.may_search(until) => {
                 labrt::later(RETRY_PAUSE, move || router.query(again, until, then));
             }
-            seen => then(seen),
+            result => then(result),
         });
         match self.leader() {
             Leader::Me => self.query_here(vec![(queries, decide)]),
             leader => match self.connected_end(leader) {
                 Some(end) => ask(&end, queries, decide),
-                None => decide(Seen::Unavailable),
+                None => decide(QueryResult::Unavailable),
             },
         }
     }
 }
 
-fn see(store: &Store, queries: &Queries) -> Seen {
-    let mut room = usize::try_from(queries.max_weight).unwrap_or(usize::MAX);
+fn execute_queries(store: &Store, queries: &Queries) -> QueryResult {
+    let mut weight_left = usize::try_from(queries.max_weight).unwrap_or(usize::MAX);
     let mut outcomes = Vec::with_capacity(queries.queries.len());
     for Query { txn, choices } in &queries.queries {
-        match store::check(txn).map(|()| store.query(txn, choices, room)) {
+        match store::check(txn).map(|()| store.query(txn, choices, weight_left)) {
             Ok(Ok(reply)) => {
-                room -= reply.weight();
+                weight_left -= reply.weight();
                 outcomes.push(Ok(reply));
             }
-            Ok(Err(weight)) if outcomes.is_empty() => return Seen::TooHeavy(weight as u64),
+            Ok(Err(weight)) if outcomes.is_empty() => return QueryResult::TooHeavy(weight as u64),
             Ok(Err(_)) => break,
             Err(rejected) => outcomes.push(Err(rejected.into())),
         }
     }
-    Seen::Outcomes(outcomes)
+    QueryResult::Outcomes(outcomes)
 }
 
 /// Sends queries to the leader. A leader of another build gets the first one as a transaction.
-fn ask(leader: &ClientEnd, queries: Arc<Queries>, then: ThenSeen) {
+fn ask(leader: &ClientEnd, queries: Arc<Queries>, then: QueryCallback) {
     let (end, kept) = (leader.clone(), Arc::clone(&queries));
-    leader.call_then::<Ask>(&queries, move |seen| match seen {
-        Ok(seen) => then(seen),
-        Err(CallError::NoReply) => then(Seen::Unavailable),
+    leader.call_then::<Ask>(&queries, move |result| match result {
+        Ok(result) => then(result),
+        Err(CallError::NoReply) => then(QueryResult::Unavailable),
         Err(_) => {
             let Query { txn, choices } = kept.queries.first().cloned().unwrap_or_default();
             forward(&end, txn, move |outcome| {
                 then(match outcome {
-                    Err(Failure::Unavailable | Failure::Unknown) => Seen::Unavailable,
-                    outcome => Seen::Outcomes(vec![outcome.map(|reply| choices.apply(reply))]),
+                    Err(Failure::Unavailable | Failure::Unknown) => QueryResult::Unavailable,
+                    outcome => {
+                        QueryResult::Outcomes(vec![outcome.map(|reply| choices.apply(reply))])
+                    }
                 });
             });
         }

@@ -19,7 +19,7 @@ use super::{Bytes, Entry};
 
 /// The maximum number of entries in a chunk. With the one extra entry that triggers a split, a
 /// chunk fills its allocation exactly.
-const MOST: usize = 255;
+const MAX_CHUNK_ENTRIES: usize = 255;
 
 type Chunk = Vec<(Bytes, Entry)>;
 
@@ -64,13 +64,14 @@ impl Entries {
             Err(at) => at,
         };
         if chunk.len() == chunk.capacity() {
-            chunk.reserve_exact((MOST + 1 - chunk.len()).min(chunk.len().max(4)));
+            chunk.reserve_exact((MAX_CHUNK_ENTRIES + 1 - chunk.len()).min(chunk.len().max(4)));
         }
         chunk.insert(at, (key, entry));
         self.len += 1;
-        if chunk.len() > MOST {
+        if chunk.len() > MAX_CHUNK_ENTRIES {
             // If keys are inserted in order, split at the end, so that the chunks stay full.
-            let half = if at == MOST { MOST } else { MOST / 2 };
+            let half =
+                if at == MAX_CHUNK_ENTRIES { MAX_CHUNK_ENTRIES } else { MAX_CHUNK_ENTRIES / 2 };
             let rest = chunk.split_off(half);
             self.chunks.insert(rest[0].0.clone(), Arc::new(rest));
         }
@@ -84,7 +85,7 @@ impl Entries {
         let chunk = Arc::make_mut(chunk);
         let (_, entry) = chunk.remove(at);
         self.len -= 1;
-        if chunk.len() < MOST / 4 && !bound.is_empty() {
+        if chunk.len() < MAX_CHUNK_ENTRIES / 4 && !bound.is_empty() {
             let bound = bound.clone();
             self.merge(bound);
         }
@@ -96,7 +97,9 @@ impl Entries {
         let Some(small) = self.chunks.remove(&bound) else { return };
         let before =
             self.chunks.range_mut::<Bytes, _>(..&bound).next_back().map(|(_, before)| before);
-        match before.filter(|it| small.is_empty() || it.len() + small.len() <= MOST / 2) {
+        match before
+            .filter(|it| small.is_empty() || it.len() + small.len() <= MAX_CHUNK_ENTRIES / 2)
+        {
             Some(before) => Arc::make_mut(before).extend(Arc::unwrap_or_clone(small)),
             None => _ = self.chunks.insert(bound, small),
         }
@@ -244,7 +247,7 @@ mod tests {
             assert!(entries.iter().eq(&model));
             assert!(model.iter().all(|(key, entry)| entries.get(key.as_slice()) == Some(entry)));
             assert!(
-                entries.chunks.len() <= 1 + 16 * model.len() / MOST,
+                entries.chunks.len() <= 1 + 16 * model.len() / MAX_CHUNK_ENTRIES,
                 "the chunks are too small"
             );
         }

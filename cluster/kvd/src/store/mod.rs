@@ -21,7 +21,7 @@ use rsm::StateMachine;
 use serde::{Deserialize, Serialize};
 
 use entries::Entries;
-use query::Space;
+use query::ReplyBudget;
 pub(crate) use query::{Choice, Choices, Order, Query};
 pub use txn::{
     Bytes, Compare, Entry, Found, Keys, Op, OpResult, Operand, Range, Rejected, Relation, Reply,
@@ -123,10 +123,10 @@ impl Store {
         let succeeded = txn.compares.iter().all(|compare| self.holds(compare));
         let steps = if succeeded { txn.then } else { txn.otherwise };
         let (mut results, mut undo) = (Vec::with_capacity(steps.len()), Undo::new());
-        let mut space = Space::new(usize::MAX);
+        let mut budget = ReplyBudget::new(usize::MAX);
         let revision = self.revision + 1;
         for step in steps {
-            match self.step(step, revision, &mut undo, &mut space) {
+            match self.step(step, revision, &mut undo, &mut budget) {
                 Ok(result) => results.push(result),
                 Err(rejected) => {
                     self.undo(undo);
@@ -180,7 +180,7 @@ impl Store {
         step: Op,
         revision: u64,
         undo: &mut Undo,
-        space: &mut Space,
+        budget: &mut ReplyBudget,
     ) -> Result<OpResult, Rejected> {
         match step {
             Op::Put { key, value } => {
@@ -216,7 +216,7 @@ impl Store {
                 }
                 Ok(OpResult::Deleted(count))
             }
-            Op::Range(range) => Ok(OpResult::Range(self.range(&range, space))),
+            Op::Range(range) => Ok(OpResult::Range(self.range(&range, budget))),
             #[cfg(test)]
             Op::Lease { key, lease } => {
                 let leased =

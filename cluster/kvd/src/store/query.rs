@@ -64,7 +64,7 @@ pub(crate) enum Order {
 type Pair<'a> = (&'a Bytes, &'a Entry);
 
 /// The size of the entries that a transaction has read so far.
-pub(super) struct Space {
+pub(super) struct ReplyBudget {
     /// The bytes of keys and values that it may still return.
     left: usize,
     weight: usize,
@@ -72,14 +72,14 @@ pub(super) struct Space {
     max_weight: usize,
 }
 
-impl Space {
-    pub(super) fn new(max_weight: usize) -> Space {
-        Space { left: MAX_RANGE_BYTES, weight: 0, max_weight }
+impl ReplyBudget {
+    pub(super) fn new(max_weight: usize) -> ReplyBudget {
+        ReplyBudget { left: MAX_RANGE_BYTES, weight: 0, max_weight }
     }
 
     #[cfg(test)]
-    pub(super) fn with_left(left: usize) -> Space {
-        Space { left, ..Space::new(usize::MAX) }
+    pub(super) fn with_left(left: usize) -> ReplyBudget {
+        ReplyBudget { left, ..ReplyBudget::new(usize::MAX) }
     }
 
     /// Takes entries until a limit is reached. The result counts only the entries that were taken.
@@ -113,13 +113,13 @@ fn size((key, entry): Pair<'_>, keys_only: bool) -> usize {
 }
 
 impl Store {
-    pub(super) fn range(&self, range: &Range, space: &mut Space) -> Found {
+    pub(super) fn range(&self, range: &Range, budget: &mut ReplyBudget) -> Found {
         let count = || self.entries.count(bounds(&range.keys)) as u64;
         if range.count_only {
             return Found { count: count(), ..Found::default() };
         }
         let entries = self.entries.range(bounds(&range.keys));
-        let found = space.take(entries, range.limit, range.keys_only);
+        let found = budget.take(entries, range.limit, range.keys_only);
         if found.more { Found { count: count(), ..found } } else { found }
     }
 
@@ -135,46 +135,50 @@ impl Store {
     ) -> Result<Reply, usize> {
         let succeeded = txn.compares.iter().all(|compare| self.holds(compare));
         let steps = if succeeded { &txn.then } else { &txn.otherwise };
-        let mut space = Space::new(max_weight);
+        let mut budget = ReplyBudget::new(max_weight);
         let result = |(at, step): (u64, &Op)| {
             let Op::Range(range) = step else { return None };
             Some(OpResult::Range(match choices.of(succeeded).get(&at) {
-                None => self.range(range, &mut space),
+                None => self.range(range, &mut budget),
                 Some(choice) => {
                     let count = self.entries.count(bounds(&range.keys)) as u64;
                     let entries = self.entries.range(bounds(&range.keys));
-                    Found { count, ..choice.choose(entries, &mut space) }
+                    Found { count, ..choice.choose(entries, &mut budget) }
                 }
             }))
         };
         let results = (0..).zip(steps).filter_map(result).collect();
-        match space.weight <= max_weight {
+        match budget.weight <= max_weight {
             true => Ok(Reply { revision: self.revision, succeeded, results }),
-            false => Err(space.weight),
+            false => Err(budget.weight),
         }
     }
 }
 
 impl Choice {
     /// Applies the choice, holding only about twice as many entries in memory as the result has.
-    fn choose<'a>(&self, entries: impl Iterator<Item = Pair<'a>>, space: &mut Space) -> Found {
+    fn choose<'a>(
+        &self,
+        entries: impl Iterator<Item = Pair<'a>>,
+        budget: &mut ReplyBudget,
+    ) -> Found {
         let within = |(min, max): (i64, i64), revision| (min..=max).contains(&(revision as i64));
         let entries = entries.filter(|(_, entry)| {
             within(self.modified, entry.mod_revision) && within(self.created, entry.create_revision)
         });
         if self.order == Order::Key && !self.is_descending {
-            return space.take(entries, self.limit, self.keys_only);
+            return budget.take(entries, self.limit, self.keys_only);
         }
         let (mut best, mut most) = (Vec::new(), CANDIDATES);
         for pair in entries {
             best.push(pair);
             if best.len() >= most {
-                self.keep_best(&mut best, space.left);
+                self.keep_best(&mut best, budget.left);
                 most = CANDIDATES.max(2 * best.len());
             }
         }
-        self.keep_best(&mut best, space.left);
-        space.take(best.into_iter(), self.limit, self.keys_only)
+        self.keep_best(&mut best, budget.left);
+        budget.take(best.into_iter(), self.limit, self.keys_only)
     }
 
     /// Sorts the candidates, and keeps those within the limits plus the next one. That extra entry
@@ -221,7 +225,7 @@ impl Choices {
             let entries = std::mem::take(&mut found.entries);
             if !found.more {
                 let entries = entries.iter().map(|(key, entry)| (key, entry));
-                let chosen = choice.choose(entries, &mut Space::new(usize::MAX));
+                let chosen = choice.choose(entries, &mut ReplyBudget::new(usize::MAX));
                 *found = Found { count: found.count, ..chosen };
             }
         }
@@ -281,7 +285,7 @@ mod tests {
             let mut all: Vec<Pair<'_>> = store.entries.range(bounds(&keys)).collect();
             all.retain(|(_, entry)| entry.mod_revision >= 500 && entry.create_revision <= 5900);
             all.sort_by(|one, other| choice.compare(*one, *other));
-            let expected = Space::new(usize::MAX).take(all.into_iter(), limit, false);
+            let expected = ReplyBudget::new(usize::MAX).take(all.into_iter(), limit, false);
             let expected = OpResult::Range(Found { count: store.len() as u64, ..expected });
             let choices = Choices { then: [(0, choice)].into(), ..Choices::default() };
             let reply = store.query(&txn, &choices, usize::MAX).unwrap();

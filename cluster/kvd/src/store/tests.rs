@@ -94,7 +94,7 @@ fn ranges_have_bounds_and_limits() {
     for key in ["a", "b/1", "b/2", "b/3", "b0", "c"] {
         store.execute(Txn::of(put(key, key))).unwrap();
     }
-    let range = |range: &Range| store.range(range, &mut Space::with_left(1000));
+    let range = |range: &Range| store.range(range, &mut ReplyBudget::with_left(1000));
     let keys = |found: &Found| -> Vec<String> {
         let text = |(key, _): &(Bytes, Entry)| String::from_utf8(key.as_slice().to_vec()).unwrap();
         found.entries.iter().map(text).collect()
@@ -109,7 +109,7 @@ fn ranges_have_bounds_and_limits() {
     assert_eq!(found, Found::default(), "an empty range");
     let found = range(&Range { count_only: true, ..Range::all(Keys::prefix(b"")) });
     assert_eq!((found.entries.len(), found.count), (0, 6));
-    let found = store.range(&Range::all(Keys::prefix(b"b/")), &mut Space::with_left(13));
+    let found = store.range(&Range::all(Keys::prefix(b"b/")), &mut ReplyBudget::with_left(13));
     assert_eq!((keys(&found).len(), found.count, found.more), (2, 3, true), "13 bytes are left");
     let to_b = Keys::Span(b"a\xff"[..].into(), "b".into());
     assert_eq!(Keys::prefix(b"a\xff"), to_b);

@@ -40,8 +40,8 @@ fn every_server_filters_and_sorts_a_large_range() {
     }
     let last = json!({ "key": base64("0"), "range_end": base64("9"), "sort_order": 2, "limit": 1 });
     for address in &servers.addresses {
-        let patience = std::time::Duration::from_secs(10);
-        let mut client = kvd::client::Client::new(vec![address.clone()], patience);
+        let timeout = std::time::Duration::from_secs(10);
+        let mut client = kvd::client::Client::new(vec![address.clone()], timeout);
         let answer = wait_for("an answer", || client.call("/v3/kv/range", &last).ok());
         assert_eq!(bytes(&answer["kvs"][0]["key"]), b"8");
     }

@@ -58,8 +58,8 @@ fn a_server_whose_log_is_not_read_keeps_serving() {
     let options = wire::Options::new("x".repeat(64), wire::CLIENT, [(1, address.clone())].into());
     for _ in 0..20 {
         let start = |_| wire::Endpoint::start(options.clone()).unwrap();
-        for stranger in (0..50).map(start).collect::<Vec<_>>() {
-            wait_for("a refusal", || stranger.peers()[0].problem.clone()?.find("refused: cluster"));
+        for foreign in (0..50).map(start).collect::<Vec<_>>() {
+            wait_for("a refusal", || foreign.peers()[0].problem.clone()?.find("refused: cluster"));
         }
     }
     let mut client = Client::new(vec![address], Duration::from_secs(10));

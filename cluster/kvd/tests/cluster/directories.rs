@@ -49,7 +49,7 @@ fn servers_exit_when_their_volumes_arrive_and_restart_on_them() {
     let servers = Servers::start();
     servers.put(1, "old");
     (1..=3).for_each(|id| servers.wait_for_commit(id, 1));
-    let volumes = [1, 2, 3].map(|id| servers.take_folder(id));
+    let volumes = [1, 2, 3].map(|id| servers.move_data_aside(id));
     (1..=3).for_each(|id| servers.run(id));
     servers.put(1, "second");
     for (id, volume) in (1..).zip(&volumes) {
@@ -90,7 +90,7 @@ fn a_waiting_server_picks_up_its_volume() {
     servers.put(1, "old");
     (1..=3).for_each(|id| servers.wait_for_commit(id, 1));
     (1..=2).for_each(|id| servers.kill(id));
-    let volume = servers.take_folder(3);
+    let volume = servers.move_data_aside(3);
     servers.run_with(3, &["--join", &servers.dead_address().to_string()]);
     servers.wait_for_log(3, "no server lists the members");
     servers.mount(3, &volume);
@@ -106,7 +106,7 @@ fn machines_that_have_joined_survive_a_power_cut() {
     let join = |id| servers.run_with(id, &["--join", &servers.others(id)]);
     for id in 1..=3 {
         (1..=3).for_each(|id| servers.wait_for_readiness(id));
-        servers.take_folder(id);
+        servers.move_data_aside(id);
         join(id);
     }
     servers.wait_for_readiness(3);
@@ -147,7 +147,7 @@ fn a_crashed_server_keeps_the_last_copy_of_a_write() {
     (0..3).for_each(|_| _ = servers.put(1, "only on server 1"));
     servers.wait_for_commit(1, beyond);
     servers.kill(1);
-    servers.take_folder(2);
+    servers.move_data_aside(2);
     std::fs::rename(stale, servers.data(2)).unwrap();
     (2..=3).for_each(|id| servers.run(id));
     servers.put(2, "another history");

@@ -20,7 +20,7 @@ const HEARTBEAT: Duration = Duration::from_millis(100);
 /// Every flush takes 500 ms on all servers, and one is always in progress. No heartbeat may be
 /// late.
 #[test]
-fn heartbeats_go_on_while_a_flush_takes_500_ms() {
+fn heartbeats_continue_while_a_flush_takes_500_ms() {
     let cluster = Cluster::running(Program::Disturbed(None), 3);
     let leader = cluster.wait_for_leader();
     (0..3).for_each(|server| cluster.disturb(server, Disturbance::Slow(500_000, 500_000)));
@@ -83,7 +83,7 @@ fn a_server_with_a_new_disk_recovers_while_the_others_serve() {
         client.call("/v3/kv/put", &put).unwrap();
     }
     cluster.kill(new);
-    std::fs::remove_dir_all(cluster.folder(new)).unwrap();
+    std::fs::remove_dir_all(cluster.data_dir(new)).unwrap();
     cluster.start_server(new);
     wait_until("the server's recovery", || {
         get(cluster.address(new), "/metrics").contains("\nkvd_refilling 0\n")
@@ -177,7 +177,7 @@ fn a_server_waits_for_free_disk_space() {
     let cluster = Cluster::running(Program::Kvd, 3);
     let leader = cluster.wait_for_leader();
     let [full, other] = [1, 2].map(|after| (leader + after) % 3);
-    let folders = [(full, cluster.folder(full))];
+    let folders = [(full, cluster.data_dir(full))];
     let Some(_disk) = give_small_disks(&cluster, &folders) else { return };
     let filler = fill(&folders[0].1, 3 << 20);
     let client = |servers: [usize; 2]| {
@@ -206,8 +206,8 @@ fn a_server_waits_for_free_disk_space() {
         let found = left.call("/v3/kv/range", &json!({ "key": number_key(number) })).unwrap();
         assert_eq!(bytes(&found["kvs"][0]["value"]).len(), 100_000);
     }
-    let has_room = || get(cluster.address(full), "/metrics").contains("\nkvd_disk_full 0\n");
-    wait_until("a report of free disk space", has_room);
+    let has_space = || get(cluster.address(full), "/metrics").contains("\nkvd_disk_full 0\n");
+    wait_until("a report of free disk space", has_space);
 }
 
 /// A server has missed writes, and its disk has no space for them. Its own store is small, and the
@@ -215,7 +215,7 @@ fn a_server_waits_for_free_disk_space() {
 #[test]
 fn a_server_without_space_to_catch_up_reports_a_full_disk() {
     let cluster = Cluster::running(Program::Kvd, 3);
-    let folders = [(2, cluster.folder(2))];
+    let folders = [(2, cluster.data_dir(2))];
     let Some(_disk) = give_small_disks(&cluster, &folders) else { return };
     cluster.kill(2);
     let filler = fill(&folders[0].1, 1 << 20);
@@ -237,7 +237,7 @@ fn a_server_without_space_to_catch_up_reports_a_full_disk() {
 #[test]
 fn a_full_leader_hands_over_to_servers_with_free_space() {
     let cluster = Cluster::start(3);
-    let folders = [0, 1, 2].map(|server| (server, cluster.folder(server)));
+    let folders = [0, 1, 2].map(|server| (server, cluster.data_dir(server)));
     let Some(_disks) = give_small_disks(&cluster, &folders) else { return };
     let servers = (0..3).map(|server| cluster.address(server).to_string()).collect();
     let mut client = Client::new(servers, Duration::from_secs(10));
@@ -251,19 +251,19 @@ fn a_full_leader_hands_over_to_servers_with_free_space() {
 /// The disks of all servers are full, which is the usual case because they hold the same data.
 #[test]
 fn full_disks_accept_deletes_and_then_writes() {
-    deletes_make_room(&[0, 1, 2]);
+    deletes_free_disk_space(&[0, 1, 2]);
 }
 
 /// Nothing can be committed without the servers whose disks are full. The leader's disk may have
 /// free space.
 #[test]
 fn full_disks_of_a_majority_accept_deletes_and_then_writes() {
-    deletes_make_room(&[0, 1]);
+    deletes_free_disk_space(&[0, 1]);
 }
 
-fn deletes_make_room(small: &[usize]) {
+fn deletes_free_disk_space(small: &[usize]) {
     let cluster = Cluster::start(3);
-    let folders: Vec<_> = small.iter().map(|server| (*server, cluster.folder(*server))).collect();
+    let folders: Vec<_> = small.iter().map(|server| (*server, cluster.data_dir(*server))).collect();
     let Some(_disks) = give_small_disks(&cluster, &folders) else { return };
     let servers = (0..3).map(|server| cluster.address(server).to_string()).collect();
     let mut client = Client::new(servers, Duration::from_secs(10));
@@ -299,19 +299,19 @@ fn wait_for_write(client: &mut Client, number: u32) {
 /// Another program fills the disks of both followers. Either a delete still succeeds, or its error
 /// names the full servers.
 #[test]
-fn full_followers_accept_deletes_or_are_named() {
-    full_disks_are_named(&[1, 2]);
+fn full_followers_accept_deletes_or_are_reported() {
+    full_disks_are_reported(&[1, 2]);
 }
 
 #[test]
-fn a_full_leader_accepts_deletes_or_is_named() {
-    full_disks_are_named(&[0, 1]);
+fn a_full_leader_accepts_deletes_or_is_reported() {
+    full_disks_are_reported(&[0, 1]);
 }
 
 /// `full` has the positions of the servers to fill, counted from the leader, which is 0.
-fn full_disks_are_named(full: &[usize]) {
+fn full_disks_are_reported(full: &[usize]) {
     let cluster = Cluster::start(3);
-    let folders = [0, 1, 2].map(|server| (server, cluster.folder(server)));
+    let folders = [0, 1, 2].map(|server| (server, cluster.data_dir(server)));
     let Some(_disks) = give_small_disks(&cluster, &folders) else { return };
     let servers: Vec<_> = (0..3).map(|server| cluster.address(server).to_string()).collect();
     let mut client = Client::new(servers, Duration::from_secs(10));
@@ -358,13 +358,13 @@ fn a_backup_is_restored_on_all_servers() {
     cluster.stop(saved);
     let backup = cluster.file("backup");
     std::fs::create_dir_all(&backup).unwrap();
-    copy(&cluster.folder(saved), &backup);
+    copy(&cluster.data_dir(saved), &backup);
     cluster.start_server(saved);
     client().call("/v3/kv/put", &put("after")).unwrap();
 
     (0..3).for_each(|server| cluster.kill(server));
     for server in 0..3 {
-        std::fs::remove_dir_all(cluster.folder(server)).unwrap();
+        std::fs::remove_dir_all(cluster.data_dir(server)).unwrap();
         cluster.restore(server, &backup);
         cluster.start_server(server);
     }

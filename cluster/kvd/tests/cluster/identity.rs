@@ -40,22 +40,22 @@ fn replace(folder: &Path, by: &Path) {
 }
 
 /// Waits until a server exits because of a data directory mismatch. Returns its log.
-fn ends_as_unfit(cluster: &Cluster, server: usize) -> String {
+fn wait_for_mismatch_exit(cluster: &Cluster, server: usize) -> String {
     assert_eq!(cluster.rig.process(server + 1).exit_code(Duration::from_secs(20)), Some(2));
     cluster.rig.log(server + 1)
 }
 
 #[test]
-fn the_folder_of_another_cluster_is_refused() {
+fn the_data_directory_of_another_cluster_is_refused() {
     let (cluster, other) = (Cluster::start(3), Cluster::start(3));
     let keys = [put(&cluster)];
     put(&other);
     let wrong = (cluster.wait_for_leader() + 1) % 3;
     cluster.stop(wrong);
     other.stop(wrong);
-    replace(&cluster.folder(wrong), &other.folder(wrong));
+    replace(&cluster.data_dir(wrong), &other.data_dir(wrong));
     cluster.start_server(wrong);
-    let log = ends_as_unfit(&cluster, wrong);
+    let log = wait_for_mismatch_exit(&cluster, wrong);
     assert!(log.contains("belong to different clusters"), "{log}");
     for server in (0..3).filter(|server| *server != wrong) {
         assert_has(&cluster, server, &keys);
@@ -65,7 +65,7 @@ fn the_folder_of_another_cluster_is_refused() {
 /// The copy lacks a write that this server helped to commit, and the only other server that has the
 /// write is down.
 #[test]
-fn an_old_copy_is_refused() {
+fn a_stale_data_directory_is_refused() {
     let cluster = Cluster::start(3);
     let leader = cluster.wait_for_leader();
     let (old, other) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -73,17 +73,17 @@ fn an_old_copy_is_refused() {
     cluster.stop(old);
     let backup = cluster.file("copy");
     std::fs::create_dir_all(&backup).unwrap();
-    copy(&cluster.folder(old), &backup);
+    copy(&cluster.data_dir(old), &backup);
     cluster.start_server(old);
     rig::wait_until_ready(cluster.address(old), Duration::from_secs(20));
     cluster.stop(other);
     keys.push(put(&cluster));
     cluster.kill(old);
     cluster.kill(leader);
-    replace(&cluster.folder(old), &backup);
+    replace(&cluster.data_dir(old), &backup);
     cluster.start_server(other);
     cluster.start_server(old);
-    let log = ends_as_unfit(&cluster, old);
+    let log = wait_for_mismatch_exit(&cluster, old);
     assert!(log.contains("this data directory is stale, or was replaced"), "{log}");
     cluster.start_server(leader);
     cluster.wait_for_leader();
@@ -110,28 +110,29 @@ fn refused(folder: &Path, options: &[&str]) -> String {
 }
 
 #[test]
-fn options_that_do_not_fit_the_folder_are_refused() {
+fn options_that_do_not_match_the_data_directory_are_refused() {
     let cluster = Cluster::start(3);
     put(&cluster);
     (0..3).for_each(|server| cluster.kill(server));
     let three = "1=127.0.0.1:0,2=127.0.0.1:0,3=127.0.0.1:0";
-    let text = refused(&cluster.folder(0), &["--id", "1", "--cluster", "1=127.0.0.1:0"]);
+    let text = refused(&cluster.data_dir(0), &["--id", "1", "--cluster", "1=127.0.0.1:0"]);
     assert!(text.contains("a cluster of the servers 1, 2, 3, and --cluster lists 1."), "{text}");
     assert!(text.contains("the command `members`") && text.contains("`restore`"), "{text}");
-    let text = refused(&cluster.folder(0), &["--id", "2", "--cluster", three]);
+    let text = refused(&cluster.data_dir(0), &["--id", "2", "--cluster", three]);
     assert!(text.contains("belongs to server 1, and this is server 2"), "{text}");
     assert!(text.contains("from a copy of one directory, or to open a backup, use the"), "{text}");
-    let text = refused(&cluster.folder(0), &["--id", "1", "--cluster", three, "--name", "staging"]);
+    let text =
+        refused(&cluster.data_dir(0), &["--id", "1", "--cluster", three, "--name", "staging"]);
     assert!(text.contains(r#"the cluster "kvd", and this server to "staging""#), "{text}");
 }
 
 /// If all servers made this mistake, they would bootstrap an empty cluster and hide the real data.
 #[test]
-fn a_new_folder_around_or_inside_the_data_is_refused() {
+fn an_empty_directory_above_or_below_the_data_is_refused() {
     let cluster = Cluster::start(3);
     put(&cluster);
     (0..3).for_each(|server| cluster.kill(server));
-    let data = cluster.folder(0);
+    let data = cluster.data_dir(0);
     for wrong in [data.parent().unwrap(), &data.join("data")] {
         let text = refused(wrong, &FIRST);
         assert!(text.contains("has the data of a server: correct --data"), "{text}");
@@ -145,14 +146,14 @@ fn an_incomplete_copy_is_refused() {
     let cluster = Cluster::start(3);
     (0..20).for_each(|_| drop(put(&cluster)));
     cluster.stop(0);
-    let files = std::fs::read_dir(cluster.folder(0)).unwrap().map(|entry| entry.unwrap().path());
+    let files = std::fs::read_dir(cluster.data_dir(0)).unwrap().map(|entry| entry.unwrap().path());
     let last = files.filter(|path| path.to_str().unwrap().contains("/log-")).max().unwrap();
     let file = std::fs::File::options().write(true).open(&last).unwrap();
     file.set_len(file.metadata().unwrap().len() / 1024 * 512).unwrap();
     let incomplete = "was copied incompletely: its log ends with entry";
-    let text = refused(&cluster.folder(0), &FIRST);
+    let text = refused(&cluster.data_dir(0), &FIRST);
     assert!(text.contains(incomplete), "{text}");
-    let (folder, new) = (cluster.folder(0), cluster.file("new"));
+    let (folder, new) = (cluster.data_dir(0), cluster.file("new"));
     let restore = ["restore".as_ref(), folder.as_os_str(), "--data".as_ref(), new.as_ref()];
     let (_, text) = fails(&restore, &FIRST);
     assert!(text.contains(incomplete), "{text}");
@@ -160,22 +161,22 @@ fn an_incomplete_copy_is_refused() {
 
 /// The server's disk was replaced, and the others went down before it could recover from them.
 #[test]
-fn a_folder_that_lacks_data_is_no_good_backup() {
+fn a_directory_without_data_is_not_a_usable_backup() {
     let cluster = Cluster::start(3);
     put(&cluster);
     let leader = cluster.wait_for_leader();
     let summary = || {
         let mut check = Command::new(env!("CARGO_BIN_EXE_kvd"));
-        String::from_utf8(check.arg("check").arg(cluster.folder(leader)).output().unwrap().stdout)
+        String::from_utf8(check.arg("check").arg(cluster.data_dir(leader)).output().unwrap().stdout)
             .unwrap()
     };
     (0..3).for_each(|server| cluster.kill(server));
     assert!(!summary().contains("lacks data"), "{}", summary());
-    std::fs::remove_dir_all(cluster.folder(leader)).unwrap();
+    std::fs::remove_dir_all(cluster.data_dir(leader)).unwrap();
     cluster.start_server(leader);
     cluster.kill(leader);
     assert!(summary().contains("lacks data"), "{}", summary());
-    let (folder, new) = (cluster.folder(leader), cluster.file("new"));
+    let (folder, new) = (cluster.data_dir(leader), cluster.file("new"));
     let restore = ["restore".as_ref(), folder.as_os_str(), "--data".as_ref(), new.as_ref()];
     let (_, text) = fails(&restore, &FIRST);
     assert!(text.contains("is not a usable backup") && !new.exists(), "{text}");
@@ -198,7 +199,7 @@ fn backups_and_restores_exclude_each_other() {
     let words = ["backup".as_ref(), backup.as_os_str()];
     let (_, text) = fails(&words, &["--cluster", &members]);
     assert!(text.contains("another backup is being written to"), "{text}");
-    let folder = cluster.folder(0);
+    let folder = cluster.data_dir(0);
     cluster.stop(0);
     let restore = ["restore".as_ref(), folder.as_os_str(), "--data".as_ref(), new.as_ref()];
     let (_, text) = fails(&restore, &FIRST);
@@ -210,12 +211,12 @@ fn backups_and_restores_exclude_each_other() {
 
 /// The server was started as root once, and left a file that its user cannot read.
 #[test]
-fn files_of_another_user_are_named() {
+fn files_of_another_user_are_reported() {
     let cluster = Cluster::start(3);
     put(&cluster);
     cluster.stop(0);
     let nobody = 65534;
-    let folder = cluster.folder(0);
+    let folder = cluster.data_dir(0);
     if chown(&folder, Some(nobody), None).is_err() {
         println!("SKIPPED: only root can change the owner of a file");
         return;
@@ -237,19 +238,19 @@ fn files_of_another_user_are_named() {
 
 /// A server that has lost its disk must not report that it has recovered before it really has.
 #[test]
-fn an_emptied_server_does_not_seem_refilled_too_early() {
+fn a_server_with_a_new_disk_does_not_report_recovery_too_early() {
     let cluster = Cluster::running(Program::Kvd, 3);
     let empty = (cluster.wait_for_leader() + 1) % 3;
     let keys = [put(&cluster)];
     cluster.kill(empty);
-    std::fs::remove_dir_all(cluster.folder(empty)).unwrap();
+    std::fs::remove_dir_all(cluster.data_dir(empty)).unwrap();
     cluster.start_server(empty);
     let began = labrt::now();
     loop {
         let refilling = !get(cluster.address(empty), "/metrics").contains("\nkvd_refilling 0\n");
-        let is_refilled = cluster.rig.log(empty + 1).contains("has recovered the log");
+        let has_recovered = cluster.rig.log(empty + 1).contains("has recovered the log");
         if !refilling {
-            assert!(is_refilled, "the server reported its recovery too early");
+            assert!(has_recovered, "the server reported its recovery too early");
             break;
         }
         assert!(began.elapsed() < Duration::from_secs(30), "the server did not recover");

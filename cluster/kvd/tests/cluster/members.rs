@@ -264,7 +264,7 @@ fn a_directory_without_its_identity_is_refused_after_changes() {
 /// are told that their requests had no effect, so they can retry elsewhere. An outcome may be
 /// unknown only for requests that are in progress during the removal or an election.
 #[test]
-fn a_removed_server_sends_its_clients_away() {
+fn a_removed_server_tells_its_clients_to_retry_elsewhere() {
     let servers = Servers::start();
     let old = servers.leader() % 3 + 1;
     let term = servers.term();
@@ -380,9 +380,9 @@ fn a_new_cluster_starts_from_a_remaining_directory() {
     let put = json!({ "key": base64("a"), "value": base64("1") });
     Client::new(servers.all(), TIMEOUT).call("/v3/kv/put", &put).unwrap();
     servers.kill(2);
-    let way_out =
+    let advises_restore =
         || servers.log(1).contains("restore the data directory of a surviving one").then_some(());
-    servers.wait_for("server 1 advises a restore", way_out);
+    servers.wait_for("server 1 advises a restore", advises_restore);
     servers.kill(1);
     let backup = servers.folder.join("backup");
     std::fs::rename(servers.folder.join("1"), &backup).unwrap();
@@ -528,7 +528,7 @@ fn acknowledged_writes_survive_changes_of_members() {
 
 /// A server of an older build would not understand the entry with the members.
 #[test]
-fn an_older_build_is_named() {
+fn a_membership_change_reports_an_older_build() {
     let servers = Servers::start();
     // Before the first write, an older build would have to lead.
     let put = json!({ "key": base64("a"), "value": base64("1") });

@@ -32,7 +32,7 @@ impl Servers {
     }
 
     /// Stops a server, and moves its data directory aside. Returns the new path.
-    pub fn take_folder(&self, id: usize) -> String {
+    pub fn move_data_aside(&self, id: usize) -> String {
         self.kill(id);
         let aside = self.folder.join(format!("aside-{id}"));
         std::fs::rename(self.data(id), &aside).unwrap();
@@ -52,7 +52,7 @@ fn a_restore_on_one_server_disturbs_no_other() {
     servers.run(4);
     servers.member(&["replace", "3", &servers.server(4)]);
     servers.put(1, "old");
-    let aside = servers.take_folder(1);
+    let aside = servers.move_data_aside(1);
     servers.prepare(1, &["restore", &aside], &servers.list(&[1, 2, 3]));
     servers.run(1);
     servers.wait_for_log(1, "belong to different clusters");
@@ -72,7 +72,7 @@ fn the_first_server_of_a_grown_cluster_recovers_from_the_leader() {
         servers.run_with(id, &["--join", &servers.server(1)]);
         servers.member(&["promote", &id.to_string()]);
     }
-    servers.take_folder(1);
+    servers.move_data_aside(1);
     servers.put(2, "new");
     alone();
     assert!(servers.has(1, "old") && servers.has(1, "new"), "it bootstrapped a second cluster");
@@ -84,7 +84,7 @@ fn late_volumes_bootstrap_no_cluster_with_wait_for_all() {
     let servers = Servers::start();
     servers.put(1, "old");
     servers.kill(3);
-    let aside = [1, 2].map(|id| servers.take_folder(id));
+    let aside = [1, 2].map(|id| servers.move_data_aside(id));
     let options = ["--wait-for-all", "--cluster", &servers.list(&[1, 2, 3]).join(",")];
     (1..=2).for_each(|id| servers.run_with(id, &options));
     servers

@@ -98,7 +98,7 @@ impl Cluster {
     }
 
     /// A server's data directory.
-    pub fn folder(&self, server: usize) -> PathBuf {
+    pub fn data_dir(&self, server: usize) -> PathBuf {
         self.rig.data(server + 1)
     }
 
@@ -133,11 +133,11 @@ impl Cluster {
                     .args(["--listen", "127.0.0.1:0", "--log-bytes", "100000", "--record"])
                     .arg(self.file("events"))
                     .arg("--data")
-                    .arg(self.folder(server));
+                    .arg(self.data_dir(server));
                 command
             }
             Program::Disturbed(bug) => {
-                let (id, data) = (server as u32 + 1, self.folder(server));
+                let (id, data) = (server as u32 + 1, self.data_dir(server));
                 let (members, record) = (members.join(","), self.file("events"));
                 disturbed::command(&Setup { id, members, data, record, bug })
             }
@@ -146,13 +146,13 @@ impl Cluster {
         let address = self.rig.listens_at(server + 1);
         *self.addresses[server].lock() = address;
         for from in (0..self.len()).filter(|from| *from != server) {
-            self.link(from, server).aim(address);
+            self.link(from, server).set_target(address);
         }
     }
 
     /// Fills the empty data directory of a stopped server from a backup, with `kvd restore`.
     pub fn restore(&self, server: usize, backup: &Path) {
-        self.restore_to(&self.folder(server), server, backup);
+        self.restore_to(&self.data_dir(server), server, backup);
     }
 
     /// Like `restore`, into another directory.

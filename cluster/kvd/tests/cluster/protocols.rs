@@ -144,9 +144,9 @@ fn etcdctl_is_answered() {
     let backup = cluster.file("etcd-backup");
     answered(&["snapshot", "save", backup.to_str().unwrap()], "Snapshot saved at");
     cluster.stop(leader);
-    std::fs::remove_dir_all(cluster.folder(leader)).unwrap();
+    std::fs::remove_dir_all(cluster.data_dir(leader)).unwrap();
     cluster.restore(leader, &backup);
-    let data = wal::read(cluster.folder(leader)).unwrap().read_snapshot();
+    let data = wal::read(cluster.data_dir(leader)).unwrap().read_snapshot();
     assert!(data.windows(6).any(|part| part == b"newest"), "the backup has no values");
 }
 
@@ -237,7 +237,7 @@ fn a_data_directory_belongs_to_one_server() {
     let cluster = Cluster::start(3);
     let mut client = Client::new(vec![cluster.address(0).to_string()], Duration::from_secs(5));
     client.call("/v3/kv/put", &json!({ "key": base64("k"), "value": base64("v") })).unwrap();
-    let folder = cluster.folder(0);
+    let folder = cluster.data_dir(0);
     let kvd = |arguments: &[&str]| {
         let folder = folder.to_str().unwrap();
         let arguments = arguments.iter().map(|word| if *word == "DIR" { folder } else { word });

@@ -14,9 +14,9 @@ use labrt::{Instant, Mutex};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Conditions {
     /// No data passes from the server that made the connection.
-    pub cut_forth: bool,
+    pub cut_from_caller: bool,
     /// No data passes to the server that made the connection.
-    pub cut_back: bool,
+    pub cut_to_caller: bool,
     /// Each piece of data is delayed by this much.
     pub delay: Duration,
     /// The time for each KiB on a slow link. Zero means no limit.
@@ -67,7 +67,7 @@ impl Proxy {
     }
 
     /// Later connections go to this address.
-    pub fn aim(&self, target: SocketAddr) {
+    pub fn set_target(&self, target: SocketAddr) {
         *self.shared.target.lock() = Some(target);
     }
 
@@ -115,11 +115,11 @@ fn connect(shared: &Arc<Shared>, near: TcpStream, far: TcpStream) {
             let pause =
                 silence.last.replace(labrt::now()).map_or(Duration::ZERO, |at| at.elapsed());
             silence.longest = silence.longest.max(pause);
-            shared.conditions.lock().cut_forth
+            shared.conditions.lock().cut_from_caller
         });
     });
     labrt::spawn(move || {
-        pass(&back, far_too, near_too, |shared| shared.conditions.lock().cut_back)
+        pass(&back, far_too, near_too, |shared| shared.conditions.lock().cut_to_caller)
     });
 }
 

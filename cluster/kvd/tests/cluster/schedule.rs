@@ -173,7 +173,7 @@ fn begin(kind: &FaultKind, who: &[usize], cluster: &Cluster) -> bool {
             | FaultKind::CrashInWrite { .. } => cluster.kill(server),
             FaultKind::EmptyDisk { .. } => {
                 cluster.kill(server);
-                std::fs::remove_dir_all(cluster.folder(server))
+                std::fs::remove_dir_all(cluster.data_dir(server))
                     .expect("the directory is not in use");
             }
             FaultKind::Pause { .. } => cluster.signal(server, "STOP"),
@@ -257,8 +257,8 @@ fn set_links(active: &[Active], cluster: &Cluster) {
         for to in all.clone().filter(|to| *to != from) {
             let cut = |from, to| active.iter().any(|fault| cuts(fault, from, to));
             cluster.link(from, to).set(Conditions {
-                cut_forth: cut(from, to),
-                cut_back: cut(to, from),
+                cut_from_caller: cut(from, to),
+                cut_to_caller: cut(to, from),
                 delay: active.iter().map(|fault| delay(fault, from, to)).sum(),
                 per_kib: active.iter().map(|fault| per_kib(fault, from, to)).sum(),
             });

@@ -229,7 +229,7 @@ fn a_request_beyond_the_memory_budget_is_refused() {
 /// The client never opens its HTTP/2 window, so its answers would otherwise hold their memory
 /// forever.
 #[test]
-fn a_client_of_grpc_that_does_not_read_is_disconnected() {
+fn a_grpc_client_that_does_not_read_is_disconnected() {
     let server = Server::start(Limits { patience: Duration::from_secs(1), ..Limits::default() });
     let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$99999\r\n{}\r\nQUIT\r\n", "x".repeat(99_999));
     assert_eq!(server.ask(set), "+OK\r\n+OK\r\n");

@@ -17,7 +17,7 @@ use crate::{Held, after, held, open, options, random_write};
 struct Known {
     promised: Held,
     /// The write that has not returned.
-    under_way: Option<Write>,
+    in_progress: Option<Write>,
 }
 
 /// Starts a server repeatedly on one directory, and crashes it at some call. Returns the number of
@@ -71,9 +71,10 @@ fn serve(
     let mut count = found.records.len();
     let finished = {
         let mut known = known.lock();
-        let under_way = known.under_way.take();
+        let in_progress = known.in_progress.take();
         let finished = found != known.promised;
-        if finished && under_way.map(|write| after(&known.promised, &write)) != Some(found.clone())
+        if finished
+            && in_progress.map(|write| after(&known.promised, &write)) != Some(found.clone())
         {
             return Err("the data differs from what was promised".to_owned());
         }
@@ -82,7 +83,7 @@ fn serve(
     };
     for _ in 0..20 {
         let write = random_write(count);
-        known.lock().under_way = Some(write.clone());
+        known.lock().in_progress = Some(write.clone());
         if disk.write(write.clone()).is_err() {
             return match disk.write(Write::default()) {
                 Ok(()) => Err("a disk accepted a write after it had failed".to_owned()),
@@ -90,7 +91,7 @@ fn serve(
             };
         }
         let mut known = known.lock();
-        known.under_way = None;
+        known.in_progress = None;
         known.promised = after(&known.promised, &write);
         count = known.promised.records.len();
     }
@@ -137,7 +138,7 @@ fn a_failure_of_any_call_loses_nothing_promised() {
                 let folder = SimFolder::new();
                 folder.plan(nth, fault);
                 let mut promised = Held::default();
-                let mut under_way = Held::default();
+                let mut in_progress = Held::default();
                 let mut failed = true;
                 if let Ok(disk) = open(&folder) {
                     failed = false;
@@ -150,7 +151,7 @@ fn a_failure_of_any_call_loses_nothing_promised() {
                             snapshot: (n % 10 == 8).then_some(snapshot),
                             ..Write::default()
                         };
-                        under_way = after(&promised, &write);
+                        in_progress = after(&promised, &write);
                         if disk.write(write).is_err() {
                             failed = true;
                             assert!(
@@ -159,13 +160,13 @@ fn a_failure_of_any_call_loses_nothing_promised() {
                             );
                             break;
                         }
-                        promised = under_way.clone();
+                        promised = in_progress.clone();
                     }
                 }
                 for folder in [folder.after_kill(), folder.after_power_cut()] {
                     let found = held(&open(&folder).unwrap());
                     assert!(
-                        found == promised || found == under_way,
+                        found == promised || found == in_progress,
                         "the data differs from what was promised"
                     );
                 }
@@ -184,8 +185,8 @@ fn a_failure_of_any_call_loses_nothing_promised() {
 /// While a snapshot is written, entries still become durable.
 #[test]
 #[ignore = "endurance"]
-fn the_log_goes_on_while_a_snapshot_is_written() {
-    let mut beside = 0;
+fn the_log_accepts_writes_while_a_snapshot_is_written() {
+    let mut overlapping = 0;
     for seed in 0..100 {
         let run = sim::run(Config::new(seed), move || {
             let folder = SimFolder::new();
@@ -195,24 +196,24 @@ fn the_log_goes_on_while_a_snapshot_is_written() {
             let write = Write { snapshot: Some(snapshot.clone()), ..Write::default() };
             let saving = labrt::spawn(move || writer.write(write).unwrap());
             let mut entries: Vec<Arc<[u8]>> = Vec::new();
-            let mut beside = 0;
+            let mut overlapping = 0;
             for n in 0..20 {
                 let entry: Arc<[u8]> = vec![n; 10].into();
                 let append = vec![Arc::clone(&entry).into()];
                 disk.write(Write { append, ..Write::default() }).unwrap();
                 entries.push(entry);
-                beside += u32::from(!saving.is_finished() && disk.stored_snapshot().is_none());
+                overlapping += u32::from(!saving.is_finished() && disk.stored_snapshot().is_none());
             }
             let early = held(&open(&folder.after_power_cut()).unwrap());
             assert_eq!(early.records, entries);
             saving.join().unwrap();
             let late = held(&open(&folder.after_power_cut()).unwrap());
             assert_eq!((late.records, late.snapshot), (entries, Some(snapshot)));
-            beside
+            overlapping
         });
-        beside += run.result.unwrap_or_else(|failure| panic!("seed {seed}: {failure}"));
+        overlapping += run.result.unwrap_or_else(|failure| panic!("seed {seed}: {failure}"));
     }
-    assert!(beside > 100, "only {beside} writes overlapped with the snapshot");
+    assert!(overlapping > 100, "only {overlapping} writes overlapped with the snapshot");
 }
 
 /// Once its records have been read at startup, a file-backed disk keeps only their sizes. So a

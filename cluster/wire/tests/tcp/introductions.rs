@@ -78,7 +78,7 @@ fn equal_servers_and_older_builds_talk() {
 }
 
 #[test]
-fn an_unfit_server_stops_without_a_call() {
+fn a_server_that_must_leave_stops_without_a_call() {
     on_both(|| {
         let [old, new] = pair([4, 5].map(|fact| Some(Fact::new(fact))));
         wait_for("server 1 to stop", || old.unfit().is_some());
@@ -89,7 +89,7 @@ fn an_unfit_server_stops_without_a_call() {
 }
 
 #[test]
-fn changed_facts_are_judged_on_the_open_connection() {
+fn a_changed_handshake_is_checked_on_the_open_connection() {
     on_both(|| {
         let facts = [5, 5].map(Fact::new);
         let [one, two] = pair(facts.clone().map(Some));
@@ -105,7 +105,7 @@ fn changed_facts_are_judged_on_the_open_connection() {
 /// Members that are added later do not pause it again. The new members in this test accept a
 /// connection, but stay silent for a second.
 #[test]
-fn only_the_first_members_are_asked_before_an_answer() {
+fn only_the_initial_members_delay_the_first_request() {
     on_both(|| {
         let began = labrt::now();
         let [(first, one), (second, two), (_third, three), (_fourth, four)] =

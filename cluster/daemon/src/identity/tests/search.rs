@@ -57,12 +57,12 @@ struct Machine {
 #[derive(Clone, Copy, Debug)]
 enum Step {
     /// The first server calls the second one.
-    Meet(u32, u32),
+    Connect(u32, u32),
     Wait(u32),
     /// This server commits as the leader, if a majority is connected to it.
     Commit(u32),
     /// A handshake whose answer is lost.
-    HalfMeet(u32, u32),
+    LoseAnswer(u32, u32),
     Crash(u32),
     /// The volume is not mounted.
     Empty(u32),
@@ -250,7 +250,7 @@ impl World {
         };
         let decision = decide(situation, caller);
         let objection = decision.ruling.err();
-        let end = objection.as_ref().filter(|it| it.must_exit).map(|it| it.advice.clone());
+        let exit_advice = objection.as_ref().filter(|it| it.must_exit).map(|it| it.advice.clone());
         if let Some(caller) = caller {
             let other = &self.get(caller.id).dir;
             if machine.dir.conflicts_with(other) {
@@ -259,18 +259,18 @@ impl World {
                 let voters = stored.voters();
                 let foreign = machine.pending.keys().filter(|id| voters.contains(id)).count();
                 self.check(
-                    end.is_none() || foreign >= majority(voters.len()),
+                    exit_advice.is_none() || foreign >= majority(voters.len()),
                     "a foreign minority made a server exit",
                 );
             }
-            let is_twice = decision.save.number(id) == other.stored.number(caller.id);
+            let has_same_number = decision.save.number(id) == other.stored.number(caller.id);
             self.check(
-                objection.is_some() || !is_twice,
+                objection.is_some() || !has_same_number,
                 "two servers have the same number in Raft",
             );
         }
         let has_copy = |other: &u32| *other != id && self.get(*other).dir.history == *history;
-        match &end {
+        match &exit_advice {
             Some(Advice::Refill(_)) => {
                 self.check(
                     self.ids().iter().any(has_copy),
@@ -296,11 +296,11 @@ impl World {
             machine.pending.retain(|_, handshake| !handshake.stored.is_new);
             machine.has_waited = false;
         }
-        machine.has_exited = end.is_some();
-        machine.must_recover = matches!(end, Some(Advice::Refill(_)));
+        machine.has_exited = exit_advice.is_some();
+        machine.must_recover = matches!(exit_advice, Some(Advice::Refill(_)));
         self.set(machine);
         let answer = self.handshake(id, objection.map(|_| String::new()));
-        match end {
+        match exit_advice {
             Some(Advice::Restart(_)) => self.restart(id, None), // systemd does that
             Some(_) => self.disconnect(id),
             None => {}
@@ -352,7 +352,7 @@ impl World {
         let number = |id: u32| 100 * u64::from(self.faults + 1) + u64::from(id);
         let options = |id: u32| &self.get(id).options;
         let (id, dir) = match step {
-            Step::Meet(from, to) => {
+            Step::Connect(from, to) => {
                 let answer = self.decide(to, Some(self.handshake(from, None)), false);
                 self.decide(from, Some(answer), true);
                 return;
@@ -363,7 +363,7 @@ impl World {
                 return;
             }
             Step::Commit(id) => return self.commit(id),
-            Step::HalfMeet(from, to) => {
+            Step::LoseAnswer(from, to) => {
                 self.decide(to, Some(self.handshake(from, None)), false);
                 self.faults += 1;
                 return;
@@ -390,7 +390,7 @@ impl World {
         let mut steps = Vec::new();
         for id in self.ids().into_iter().filter(|id| !self.get(*id).has_exited) {
             let called = self.ids().into_iter().filter(|to| self.can_call(id, *to));
-            steps.extend(called.map(|to| Step::Meet(id, to)));
+            steps.extend(called.map(|to| Step::Connect(id, to)));
             steps.push(Step::Commit(id));
         }
         steps
@@ -402,7 +402,7 @@ impl World {
     }
 
     /// Undoes all mistakes, follows all advice, and checks that all members serve again.
-    fn settle(mut self) {
+    fn check_recovery(mut self) {
         for id in self.members.clone() {
             let Machine { dir, aside, .. } = self.get(id);
             let right = aside.clone().filter(|_| dir.history != Some(OWN));
@@ -411,14 +411,14 @@ impl World {
         for round in 0..6 {
             for step in self.regular_steps() {
                 match step {
-                    Step::Meet(from, to) if !self.can_call(from, to) => {}
+                    Step::Connect(from, to) if !self.can_call(from, to) => {}
                     step => self.take(step),
                 }
             }
             let first = self.members[0];
             let history = self.get(first).dir.history;
-            let is_filled = |id: &u32| history.is_some() && self.get(*id).dir.history == history;
-            if self.connected(first) == self.members && self.members.iter().all(is_filled) {
+            let has_history = |id: &u32| history.is_some() && self.get(*id).dir.history == history;
+            if self.connected(first) == self.members && self.members.iter().all(has_history) {
                 return;
             }
             for id in self.members.clone() {
@@ -434,7 +434,7 @@ impl World {
 
     /// Visits all states that can be reached with at most `max_faults` of these faults. Returns
     /// their number.
-    fn search(self, most: u8, faults: &[fn(u32) -> Step]) -> usize {
+    fn search(self, max_faults: u8, faults: &[fn(u32) -> Step]) -> usize {
         let key = |world: &World| {
             let machines: Vec<u64> = world.machines.values().map(|(hash, _)| *hash).collect();
             hash((machines, world.faults))
@@ -442,14 +442,14 @@ impl World {
         let (mut seen, mut open) = (BTreeSet::from([key(&self)]), vec![self]);
         while let Some(world) = open.pop() {
             let mut steps = world.regular_steps();
-            if world.faults < most {
-                let half = |step: &Step| match *step {
-                    Step::Meet(from, to) => Some(Step::HalfMeet(from, to)),
+            if world.faults < max_faults {
+                let lose_answer = |step: &Step| match *step {
+                    Step::Connect(from, to) => Some(Step::LoseAnswer(from, to)),
                     _ => None,
                 };
                 let is_anyone_new = world.ids().iter().any(|id| world.get(*id).dir.stored.is_new);
-                let halves: Vec<Step> = steps.iter().filter_map(half).collect();
-                steps.extend(halves.into_iter().filter(|_| is_anyone_new));
+                let lost_answers: Vec<Step> = steps.iter().filter_map(lose_answer).collect();
+                steps.extend(lost_answers.into_iter().filter(|_| is_anyone_new));
                 steps.extend(
                     faults.iter().flat_map(|fault| world.members.iter().copied().map(fault)),
                 );
@@ -461,7 +461,7 @@ impl World {
                     open.push(next);
                 }
             }
-            world.settle();
+            world.check_recovery();
         }
         seen.len()
     }
@@ -472,9 +472,10 @@ const MISTAKES: [fn(u32) -> Step; 4] = [Step::Crash, Step::Empty, Step::Foreign,
 const THREE: &[u32] = &[1, 2, 3];
 
 /// Searches from `world`, with at most `max_faults` faults in a run.
-fn search(world: World, most: u8, faults: &[fn(u32) -> Step]) {
-    let most = std::env::var("SEARCH_FAULTS").map_or(most, |text| text.parse().expect("a number"));
-    let states = world.search(most, faults);
+fn search(world: World, max_faults: u8, faults: &[fn(u32) -> Step]) {
+    let max_faults =
+        std::env::var("SEARCH_FAULTS").map_or(max_faults, |text| text.parse().expect("a number"));
+    let states = world.search(max_faults, faults);
     println!("{states} states");
     assert!(states > 100, "only {states} states: the servers do not connect");
 }
@@ -483,7 +484,7 @@ fn search(world: World, most: u8, faults: &[fn(u32) -> Step]) {
 fn running(mut world: World) -> World {
     let members = world.members.clone();
     for step in world.regular_steps() {
-        if matches!(step, Step::Meet(from, to) if members.contains(&from) && members.contains(&to))
+        if matches!(step, Step::Connect(from, to) if members.contains(&from) && members.contains(&to))
         {
             world.take(step);
         }
@@ -550,11 +551,11 @@ fn bootstraps(mut world: World, steps: &[Step]) -> bool {
 
 #[test]
 fn a_server_with_data_prevents_a_bootstrap() {
-    use Step::{Empty, Meet, Wait};
+    use Step::{Connect, Empty, Wait};
     assert!(bootstraps(grown_from_one(), &[Empty(1), Wait(1)]));
-    assert!(!bootstraps(grown_from_one(), &[Empty(1), Meet(2, 1), Wait(1)]));
-    let late = [Empty(1), Empty(2), Meet(1, 2), Wait(1), Meet(1, 2)];
+    assert!(!bootstraps(grown_from_one(), &[Empty(1), Connect(2, 1), Wait(1)]));
+    let late = [Empty(1), Empty(2), Connect(1, 2), Wait(1), Connect(1, 2)];
     assert!(bootstraps(three(), &late));
-    assert!(!bootstraps(three(), &[&late[..2], &[Meet(3, 1)], &late[2..]].concat()));
+    assert!(!bootstraps(three(), &[&late[..2], &[Connect(3, 1)], &late[2..]].concat()));
     assert!(!bootstraps(World { founding: Founding::All, ..three() }, &late), "--wait-for-all");
 }

@@ -17,7 +17,7 @@ use grpc::messages::{
 };
 use grpc::{Budget, Request, Response, Share, Status};
 
-use super::reading::{COPIES, Reading, Unread};
+use super::reading::{COPIES, ReadFailure, Reading};
 use crate::router::{Failure, Outcome};
 use crate::service::Service;
 use crate::store::Query;
@@ -94,14 +94,14 @@ impl Calls {
         let (router, header) = (&self.service.router, header(&self.service, 0));
         let is_grpc = self.are_grpc;
         if query.txn.is_read() {
-            let answer = move |read: Result<Vec<Outcome>, Unread>| {
+            let answer = move |read: Result<Vec<Outcome>, ReadFailure>| {
                 then(match read.map(|mut outcomes| outcomes.pop()) {
                     Ok(Some(Ok(reply))) => form.answer(reply, header),
                     Ok(Some(Err(failure))) => Err(problem(&failure, is_grpc)),
-                    Ok(None) | Err(Unread::NoLeader) => {
+                    Ok(None) | Err(ReadFailure::NoLeader) => {
                         Err(problem(&Failure::Unavailable, is_grpc))
                     }
-                    Err(Unread::NoRoom) => Err(grpc::no_room()),
+                    Err(ReadFailure::OutOfMemory) => Err(grpc::no_room()),
                 });
             };
             return Reading::new(router, vec![query], share, Box::new(answer)).begin();

@@ -69,8 +69,8 @@ pub(super) fn parse(
 /// The answer to a request, or `None` if it will be sent later.
 fn serve(head: &Head<'_>, body: &[u8], monitoring: bool, context: &Context<'_>) -> Option<Output> {
     context.service.stats.http.add(1);
-    let closes = context.is_crowded
-        || context.ends
+    let closes = context.is_over_limit
+        || context.is_stopping
         || head.has("connection", "close")
         || head.is_old && !head.has("connection", "keep-alive");
     let form = Form { closes, is_head: head.method == "HEAD", is_old: head.is_old };
@@ -101,7 +101,7 @@ fn serve(head: &Head<'_>, body: &[u8], monitoring: bool, context: &Context<'_>) 
             call(path, body, form, context);
             return None;
         }
-        _ if context.is_crowded => {
+        _ if context.is_over_limit => {
             problem(&Status::unavailable("kvd: max number of clients reached"), form)
         }
         _ => {
@@ -158,7 +158,7 @@ pub(super) fn refuse(status: &str, text: &str) -> Output {
 }
 
 /// A response that closes the connection because the request exceeds the memory budget.
-pub(super) fn no_room() -> Output {
+pub(super) fn out_of_memory() -> Output {
     problem(&grpc::no_room(), LAST)
 }
 

@@ -48,8 +48,11 @@ pub(in crate::front) struct Progress {
 }
 
 impl<'a> Head<'a> {
-    pub(super) fn parse(input: &'a [u8], room: &'a mut [Header<'a>]) -> Result<Head<'a>, Missing> {
-        let mut request = httparse::Request::new(room);
+    pub(super) fn parse(
+        input: &'a [u8],
+        headers_buffer: &'a mut [Header<'a>],
+    ) -> Result<Head<'a>, Missing> {
+        let mut request = httparse::Request::new(headers_buffer);
         let bytes = match request.parse(input) {
             Ok(Status::Complete(bytes)) => bytes,
             Ok(Status::Partial) if input.len() <= MAX_HEAD => return Err(Missing::Bytes),

@@ -17,10 +17,10 @@ use grpc::Share;
 use parking_lot::Mutex;
 
 use super::commands::{Form, Step, answer};
-use super::writer::{Writer, no_room};
+use super::writer::{Writer, out_of_memory};
 use crate::front::answer::{Answer, Output};
 use crate::front::protocol::{Context, Parsed};
-use crate::front::reading::{Reading, Unread};
+use crate::front::reading::{ReadFailure, Reading};
 use crate::router::{Failure, Leader, Outcome, Router, Then};
 use crate::stats::Stats;
 use crate::store::{self, MAX_STEPS, Op, OpResult, Reply, Txn};
@@ -33,7 +33,7 @@ pub(in crate::front) const STEP_BYTES: usize = 400;
 
 /// Set when this server seemed to be the leader but did not accept a connection's write. The next
 /// write then searches for the leader.
-pub(super) type Misled = Arc<AtomicBool>;
+pub(super) type WrongLeaderFlag = Arc<AtomicBool>;
 
 /// For each command, the position of its end in the input, and the form of its answer.
 type Forms = Vec<(usize, Form)>;
@@ -70,7 +70,12 @@ impl Batch {
     }
 
     /// Starts a non-empty batch, if the budget has enough memory for its steps.
-    pub(super) fn begin(mut self, is_v3: bool, misled: &Misled, context: &Context<'_>) -> Parsed {
+    pub(super) fn begin(
+        mut self,
+        is_v3: bool,
+        wrong_leader: &WrongLeaderFlag,
+        context: &Context<'_>,
+    ) -> Parsed {
         let bytes = context.held.get() + self.steps * STEP_BYTES;
         if !context.share.grow_to(bytes) {
             return Parsed::Needs(bytes);
@@ -81,8 +86,8 @@ impl Batch {
         let is_long = self.txns[0].then.len() > MAX_STEPS;
         if self.txns[0].is_read() {
             self.read(answers, leads, context);
-        } else if leads && !is_long && !misled.swap(false, Ordering::Relaxed) {
-            self.write_here(answers, misled, context);
+        } else if leads && !is_long && !wrong_leader.swap(false, Ordering::Relaxed) {
+            self.write_here(answers, wrong_leader, context);
         } else {
             let (txn, router) = (self.txns.swap_remove(0), &context.service.router);
             let then = Box::new(move |outcome| match outcome {
@@ -99,22 +104,22 @@ impl Batch {
 
     fn read(self, answers: Answers, leads: bool, context: &Context<'_>) {
         let Batch { txns, forms, .. } = self;
-        let then = Box::new(move |read: Result<Vec<Outcome>, Unread>| match read {
+        let then = Box::new(move |read: Result<Vec<Outcome>, ReadFailure>| match read {
             Ok(outcomes) => answers.give(forms, outcomes),
-            Err(Unread::NoLeader) => answers.without_leader(forms),
-            Err(Unread::NoRoom) => answers.right.give(no_room()),
+            Err(ReadFailure::NoLeader) => answers.without_leader(forms),
+            Err(ReadFailure::OutOfMemory) => answers.right.give(out_of_memory()),
         });
         let queries = txns.into_iter().map(Into::into).collect();
         let reading = Reading::new(&context.service.router, queries, &context.share, then);
         if leads { context.read(reading) } else { reading.begin() }
     }
 
-    fn write_here(self, answers: Answers, misled: &Misled, context: &Context<'_>) {
+    fn write_here(self, answers: Answers, wrong_leader: &WrongLeaderFlag, context: &Context<'_>) {
         let count = self.txns.len();
         let state = Arc::new(Mutex::new(Writes {
             outcomes: (0..count).map(|_| Err(Failure::Unknown)).collect(),
             missing: count,
-            rest: Some((self.forms, answers, Arc::clone(misled))),
+            rest: Some((self.forms, answers, Arc::clone(wrong_leader))),
         }));
         for (index, txn) in self.txns.into_iter().enumerate() {
             let state = Arc::clone(&state);
@@ -128,19 +133,19 @@ impl Batch {
 struct Writes {
     outcomes: Vec<Outcome>,
     missing: usize,
-    rest: Option<(Forms, Answers, Misled)>,
+    rest: Option<(Forms, Answers, WrongLeaderFlag)>,
 }
 
 impl Writes {
     fn note(&mut self, index: usize, outcome: Outcome) {
         self.outcomes[index] = outcome;
         self.missing -= 1;
-        let Some((forms, answers, misled)) = self.rest.take_if(|_| self.missing == 0) else {
+        let Some((forms, answers, wrong_leader)) = self.rest.take_if(|_| self.missing == 0) else {
             return;
         };
         // Trailing commands that no leader has accepted stay in the input, to be parsed again.
         while self.outcomes.pop_if(|last| matches!(last, Err(Failure::Unavailable))).is_some() {
-            misled.store(true, Ordering::Relaxed);
+            wrong_leader.store(true, Ordering::Relaxed);
         }
         answers.give(forms, std::mem::take(&mut self.outcomes));
     }
@@ -166,11 +171,12 @@ impl Answers {
         for ((end, form), outcome) in forms.into_iter().zip(outcomes) {
             match outcome {
                 Ok(reply)
-                    if !form.returns_values() || self.output.make_room(&reply, &self.share) =>
+                    if !form.returns_values()
+                        || self.output.reserve_memory(&reply, &self.share) =>
                 {
                     answer(&mut self.output, form, reply.succeeded, reply.results);
                 }
-                Ok(_) => self.output.no_room_after_write(),
+                Ok(_) => self.output.out_of_memory_after_write(),
                 Err(problem) => self.output.failure(&problem),
             }
             (used, count) = (end, count + 1);

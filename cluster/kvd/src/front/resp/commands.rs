@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::command_table::wrong_number;
 use super::glob;
-use super::shapes::wrong_number;
 use super::writer::Writer;
 use crate::front::cursors::Cursors;
 use crate::store::{

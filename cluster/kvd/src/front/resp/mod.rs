@@ -10,12 +10,12 @@
 //! A batch has only reads or only writes, so each command sees the effects of the earlier ones.
 //! Each command has its own answer: an error of one does not affect the others.
 
-mod about;
 mod batch;
+mod command_table;
 mod commands;
 mod glob;
+mod server_info;
 mod session;
-mod shapes;
 mod transaction;
 mod words;
 mod writer;
@@ -23,13 +23,13 @@ mod writer;
 use super::protocol::{Context, Parsed};
 pub(super) use batch::STEP_BYTES;
 use batch::{Batch, MAX_COMMANDS};
+use command_table::Kind;
 use commands::{Step, step};
 use session::Effect;
 pub(super) use session::Session;
-use shapes::Kind;
 use words::Words;
 use writer::Writer;
-pub(super) use writer::no_room;
+pub(super) use writer::out_of_memory;
 
 /// Once the pending answers have this many bytes, they are sent before the next command is
 /// executed.
@@ -66,7 +66,7 @@ impl<'a> Command<'a> {
     /// The step of a valid command of the store, which can join a batch.
     fn step(&self, context: &Context<'_>) -> Option<Step> {
         let name = self.name.as_deref()?;
-        let kind = shapes::check(name, self.words.len()).ok()?;
+        let kind = command_table::check(name, self.words.len()).ok()?;
         kind.filter(|kind| *kind != Kind::Connection)?;
         step(name, &self.arguments(), &context.gathered.cursors).ok()
     }
@@ -98,7 +98,7 @@ pub(super) fn parse(input: &[u8], session: &mut Session, context: &Context<'_>) 
                 Effect::Store(step) => {
                     return gather(step, command.end, input, context).begin(
                         session.is_v3,
-                        &session.misled,
+                        &session.wrong_leader,
                         context,
                     );
                 }

@@ -1,9 +1,9 @@
 //! The state of a connection, and the commands that use it.
 
-use super::about;
-use super::batch::{Misled, STEP_BYTES};
+use super::batch::{STEP_BYTES, WrongLeaderFlag};
+use super::command_table::{self, Kind, wrong_number};
 use super::commands::{Form, Step, Watched, one, step};
-use super::shapes::{self, Kind, wrong_number};
+use super::server_info;
 use super::transaction::Queue;
 use super::writer::Writer;
 use crate::front::protocol::Context;
@@ -16,7 +16,7 @@ const MAX_NAME: usize = 1024;
 pub(in crate::front) struct Session {
     /// Whether the client has switched to version 3 of the protocol, with `HELLO 3`.
     pub(super) is_v3: bool,
-    pub(super) misled: Misled,
+    pub(super) wrong_leader: WrongLeaderFlag,
     name: String,
     library: String,
     library_version: String,
@@ -65,7 +65,7 @@ impl Session {
         output: &mut Writer,
         context: &Context<'_>,
     ) -> Result<Effect, String> {
-        let kind = shapes::check(name, words.len() + 1)?;
+        let kind = command_table::check(name, words.len() + 1)?;
         let is_for_store = kind.is_some_and(|kind| kind != Kind::Connection);
         let is_queueing = self.queue.is_some();
         match name {
@@ -160,12 +160,12 @@ impl Session {
             ("PING", []) => output.line("+PONG"),
             ("PING" | "ECHO", [word]) => output.bulk(word),
             ("PING", _) => return Err(wrong_number(name)),
-            ("INFO", _) => output.text(&about::info(words, context)),
-            ("CLUSTER", _) => about::cluster(output, words, context.service)?,
-            ("COMMAND", _) => shapes::command(output, words)?,
+            ("INFO", _) => output.text(&server_info::info(words, context)),
+            ("CLUSTER", _) => server_info::cluster(output, words, context.service)?,
+            ("COMMAND", _) => command_table::command(output, words)?,
             ("CLIENT", _) => self.client(words, output, context)?,
             ("CONFIG", [what, patterns @ ..]) if what.eq_ignore_ascii_case(b"GET") => {
-                about::config(output, patterns, context)?;
+                server_info::config(output, patterns, context)?;
             }
             ("CONFIG", _) => return Err("CONFIG supports only GET: see kvd --help".to_owned()),
             // Every server answers reads in any case.
@@ -256,7 +256,7 @@ impl Session {
         }
         self.name = name.unwrap_or_else(|| std::mem::take(&mut self.name));
         (self.is_v3, output.is_v3) = (is_v3, is_v3);
-        about::hello(output, context);
+        server_info::hello(output, context);
         Ok(())
     }
 }

@@ -7,9 +7,9 @@ use grpc::Share;
 
 use super::batch::STEP_BYTES;
 use super::commands::{Form, Step, answer};
-use super::writer::{Writer, no_room};
+use super::writer::{Writer, out_of_memory};
 use crate::front::protocol::Context;
-use crate::front::reading::{Reading, Unread};
+use crate::front::reading::{ReadFailure, Reading};
 use crate::router::{Failure, Outcome};
 use crate::store::{self, Compare, MAX_STEPS, Op, Txn};
 
@@ -64,9 +64,9 @@ impl Queue {
             let then = move |outcome| right.give(finish(output, forms, outcome, &share));
             return router.anywhere(txn, Box::new(then));
         }
-        let then = move |read: Result<Vec<Outcome>, Unread>| match read {
-            Err(Unread::NoRoom) => {
-                output.bytes.extend(no_room().bytes);
+        let then = move |read: Result<Vec<Outcome>, ReadFailure>| match read {
+            Err(ReadFailure::OutOfMemory) => {
+                output.bytes.extend(out_of_memory().bytes);
                 right.give(output.into_last());
             }
             read => {
@@ -88,8 +88,8 @@ fn finish(
 ) -> Vec<u8> {
     let returns_values = forms.iter().any(|(_, form)| form.returns_values());
     match outcome {
-        Ok(reply) if returns_values && !output.make_room(&reply, share) => {
-            output.no_room_after_write();
+        Ok(reply) if returns_values && !output.reserve_memory(&reply, share) => {
+            output.out_of_memory_after_write();
         }
         Ok(reply) if reply.succeeded => {
             output.list(forms.len());

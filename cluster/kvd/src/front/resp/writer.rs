@@ -18,7 +18,7 @@ pub(super) struct Writer {
 }
 
 /// An answer that closes the connection because the command exceeds the memory budget.
-pub(in crate::front) fn no_room() -> Output {
+pub(in crate::front) fn out_of_memory() -> Output {
     let mut output = Writer::default();
     output.line(format_args!("-TRYAGAIN {}", grpc::no_room().message()));
     output.into_last()
@@ -55,16 +55,16 @@ impl Writer {
 
     /// Reserves memory for the values of a reply. Returns `false` if the budget is exhausted. That
     /// can happen only after a write, because a read has already grown the share.
-    pub(super) fn make_room(&mut self, reply: &Reply, share: &Share) -> bool {
+    pub(super) fn reserve_memory(&mut self, reply: &Reply, share: &Share) -> bool {
         let weight = reply.weight();
-        let has_room = share.grow_to(2 * weight);
-        if has_room {
+        let has_grown = share.grow_to(2 * weight);
+        if has_grown {
             self.bytes.reserve(weight);
         }
-        has_room
+        has_grown
     }
 
-    pub(super) fn no_room_after_write(&mut self) {
+    pub(super) fn out_of_memory_after_write(&mut self) {
         self.line("-UNKNOWN the command was executed, but there is no memory for its answer");
     }
 

@@ -104,7 +104,7 @@ pub struct Board {
     pub outdated: Addresses,
     /// Incremented when a second cluster becomes possible, and again when it no longer is. An
     /// answer counts only if this number is even and has not changed during the call.
-    pub doubts: u64,
+    pub fork_epoch: u64,
     /// The highest counts that were acknowledged to writers.
     pub acknowledged: Counts,
     /// What the counts would be if every attempt to write had taken effect.
@@ -150,20 +150,23 @@ impl Caller {
     /// Repeats the request until it gets an answer that cannot have come from a second cluster.
     pub fn call(&mut self, request: Request) -> u64 {
         loop {
-            let (servers, doubts) = {
+            let (servers, fork_epoch) = {
                 let mut board = self.board.lock();
                 if let Request::Raise { key, to } = request {
                     let is_exact = self.program.has_conditional_writes();
                     board.attempted[key] = if is_exact { to } else { board.attempted[key] + 1 };
                 }
                 let is_current = self.list == List::Current;
-                (if is_current { &board.servers } else { &board.outdated }.clone(), board.doubts)
+                (
+                    if is_current { &board.servers } else { &board.outdated }.clone(),
+                    board.fork_epoch,
+                )
             };
             self.connected.take_if(|(known, _)| *known != servers);
             let connect = || (servers.clone(), self.program.connect(servers));
             let answer = self.connected.get_or_insert_with(connect).1.attempt(request);
             if let Some(count) =
-                answer.filter(|_| doubts % 2 == 0 && self.board.lock().doubts == doubts)
+                answer.filter(|_| fork_epoch % 2 == 0 && self.board.lock().fork_epoch == fork_epoch)
             {
                 return count;
             }

@@ -21,31 +21,31 @@ const IDENTITY_SAVED: Duration = Duration::from_secs(2);
 const RULE: &str = "a displaced server exits";
 
 /// The names and contents of the files.
-fn contents(folder: &SimFolder) -> Vec<(String, Option<Vec<u8>>)> {
-    let names = folder.list().expect("no fault is planned");
-    names.into_iter().map(|name| (name.clone(), folder.read(&name))).collect()
+fn contents(dir: &SimFolder) -> Vec<(String, Option<Vec<u8>>)> {
+    let names = dir.list().expect("no fault is planned");
+    names.into_iter().map(|name| (name.clone(), dir.read(&name))).collect()
 }
 
 impl World {
     /// Gives a machine another data directory, and returns the previous one. Afterwards the server
     /// is stopped, and its directory counts as wrong. In a rough step, the operator swaps the
     /// directory under the running server, which must then exit by itself.
-    pub fn exchange(&mut self, at: usize, folder: SimFolder) -> SimFolder {
+    pub fn exchange(&mut self, at: usize, dir: SimFolder) -> SimFolder {
         let running = if self.is_rough { self.holder_of_directory(at) } else { None };
         match running {
             Some(node) => {
-                let before = contents(&folder);
-                folder.mount(&node, DATA);
+                let before = contents(&dir);
+                dir.mount(&node, DATA);
                 self.await_exit(at, &node);
-                if contents(&folder) != before {
+                if contents(&dir) != before {
                     let name = &self.machines[at].name;
                     breach(RULE, &format!("{name} has changed a volume that it never opened"));
                 }
             }
             None => self.stop(at),
         }
-        self.machines[at].right_since = None;
-        std::mem::replace(&mut self.machines[at].folder, folder)
+        self.machines[at].correct_since = None;
+        std::mem::replace(&mut self.machines[at].dir, dir)
     }
 
     /// Takes a directory away from a running server, and repairs the damage after `lasts`.
@@ -62,12 +62,12 @@ impl World {
             let node = self.holder_of_directory(at).expect("the server is ready");
             match removal {
                 Removal::Unmounted => SimFolder::new().mount(&node, DATA),
-                Removal::Deleted | Removal::Emptied => self.machines[at].folder.delete_files(),
+                Removal::Deleted | Removal::Emptied => self.machines[at].dir.delete_files(),
             }
             if removal == Removal::Deleted {
                 files::unmount(&node, Path::new(DATA));
             }
-            let since = self.machines[at].right_since;
+            let since = self.machines[at].correct_since;
             let code = self.await_exit(at, &node);
             if code != Some(2) {
                 let name = &self.machines[at].name;
@@ -76,11 +76,11 @@ impl World {
                     &format!("{name} lost its data, but exited with code {code:?} instead of 2"),
                 );
             }
-            self.machines[at].right_since = since.filter(|_| removal == Removal::Unmounted);
+            self.machines[at].correct_since = since.filter(|_| removal == Removal::Unmounted);
         }
         self.pass(lasts);
         match removal {
-            Removal::Unmounted => self.take_back(),
+            Removal::Unmounted => self.undo_mistake(),
             Removal::Deleted | Removal::Emptied => self.empty_the_disk(at),
         }
     }
@@ -90,12 +90,12 @@ impl World {
     pub fn clean_up(&mut self) {
         self.settle();
         for at in self.members() {
-            let folder = self.machines[at].folder.clone();
-            let mut names = folder.list().expect("no fault is planned");
+            let dir = self.machines[at].dir.clone();
+            let mut names = dir.list().expect("no fault is planned");
             let newest = names.iter().rfind(|name| name.starts_with("log-")).cloned();
             names.retain(|name| Some(name) != newest.as_ref() && !name.ends_with("tmp"));
             for name in names {
-                let _ = folder.remove(&name); // the server may have been quicker
+                let _ = dir.remove(&name); // the server may have been quicker
             }
         }
         self.pass(IDENTITY_SAVED);
@@ -106,18 +106,18 @@ impl World {
     /// Waits until the faults are over. Returns the process that then has the machine's directory
     /// open. A server that is still searching for its members has not opened it yet.
     fn holder_of_directory(&mut self, at: usize) -> Option<Node> {
-        self.outlast_faults();
+        self.await_end_of_faults();
         let machine = &self.machines[at];
-        let life = machine.life.as_ref().filter(|_| machine.folder.lock("lock").is_err())?;
-        Some(life.job.node.clone())
+        let running = machine.running.as_ref().filter(|_| machine.dir.lock("lock").is_err())?;
+        Some(running.job.node.clone())
     }
 
     /// Waits for the exit of a server whose directory was displaced, and keeps it from restarting.
     /// Returns its exit code.
     fn await_exit(&mut self, at: usize, node: &Node) -> Option<u8> {
-        self.machines[at].right_since = None;
+        self.machines[at].correct_since = None;
         let deadline = labrt::now() + EXIT_LIMIT;
-        while self.machines[at].life.as_ref().is_some_and(|it| it.job.node.id() == node.id()) {
+        while self.machines[at].running.as_ref().is_some_and(|it| it.job.node.id() == node.id()) {
             if labrt::now() > deadline {
                 let name = &self.machines[at].name;
                 breach(

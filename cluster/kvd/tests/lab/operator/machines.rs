@@ -72,7 +72,7 @@ pub fn kill(net: &SimNet, node: &Node) {
 }
 
 /// A server's process, from one start until it exits or is killed.
-pub struct Life {
+pub struct ServerProcess {
     pub job: Job<Exit>,
     pub process: Process,
 }
@@ -88,16 +88,16 @@ pub struct Machine {
     pub joins: bool,
     /// Whether `--listen` names the machine's own address, as in a container.
     pub listens: bool,
-    pub folder: SimFolder,
+    pub dir: SimFolder,
     /// Since when the machine has had the correct data directory for this server of the current
     /// cluster, which includes an empty one that is yet to recover. `None` while it has a wrong
     /// one.
-    pub right_since: Option<Instant>,
+    pub correct_since: Option<Instant>,
     /// The server's own data directory, while a wrong one is mounted.
     pub aside: Option<SimFolder>,
     /// Whether the operator regards it as a member of the current cluster.
     pub is_member: bool,
-    pub life: Option<Life>,
+    pub running: Option<ServerProcess>,
     /// When systemd starts the server next.
     pub starts_at: Option<Instant>,
     /// The result of the last process, if it exited by itself.
@@ -119,11 +119,11 @@ impl Machine {
             listed: Addresses::new(),
             joins: false,
             listens: false,
-            folder: empty_volume(id),
-            right_since: Some(labrt::now()),
+            dir: empty_volume(id),
+            correct_since: Some(labrt::now()),
             aside: None,
             is_member: false,
-            life: None,
+            running: None,
             starts_at: None,
             exit: None,
             exited_at: None,
@@ -154,7 +154,7 @@ impl Machine {
     pub fn node(&self) -> Node {
         let node = Node::new(self.name.as_str());
         node.restart_clock();
-        self.folder.mount(&node, DATA);
+        self.dir.mount(&node, DATA);
         node
     }
 
@@ -170,31 +170,32 @@ impl Machine {
             move || program.serve(&options, &process)
         };
         let job = Job::start(node, net, self.host, serve);
-        (self.life, self.starts_at, self.exit) = (Some(Life { job, process }), None, None);
+        (self.running, self.starts_at, self.exit) =
+            (Some(ServerProcess { job, process }), None, None);
     }
 
     /// Kills the server's process. Returns whether there was one.
     pub fn kill(&mut self, net: &SimNet) -> bool {
-        let Some(Life { job, .. }) = self.life.take() else { return false };
+        let Some(ServerProcess { job, .. }) = self.running.take() else { return false };
         kill(net, &job.node);
-        self.folder = self.folder.after_kill();
+        self.dir = self.dir.after_kill();
         true
     }
 
     /// Cuts the machine's power. Returns whether the server was running.
     pub fn cut_power(&mut self, net: &SimNet) -> bool {
-        if let Some(life) = &self.life {
+        if let Some(running) = &self.running {
             events::emit(|| Event::Crashed { node: self.name.clone() });
-            net.vanish(&life.job.node);
+            net.vanish(&running.job.node);
         }
         let has_run = self.kill(net);
-        self.folder = self.folder.after_power_cut();
+        self.dir = self.dir.after_power_cut();
         has_run
     }
 
     /// If the process has exited, schedules its restart as systemd would, and returns its result.
     pub fn reap(&mut self, net: &SimNet) -> Option<Exit> {
-        let job = &self.life.as_ref().filter(|life| life.job.node.is_crashed())?.job;
+        let job = &self.running.as_ref().filter(|running| running.job.node.is_crashed())?.job;
         self.exit = job.result.try_recv().ok();
         self.exited_at = self.exit.is_some().then(labrt::now);
         match &self.exit {
@@ -212,18 +213,18 @@ impl Machine {
 
     /// A field of `identity.json` in the data directory.
     pub fn identity(&self, field: &str) -> serde_json::Value {
-        let text = self.folder.read("identity.json").unwrap_or_default();
+        let text = self.dir.read("identity.json").unwrap_or_default();
         serde_json::from_slice::<serde_json::Value>(&text).unwrap_or_default()[field].clone()
     }
 
     /// Whether the server has had its data for so long that no other server remembers an earlier
     /// directory of it.
-    pub fn is_sound(&self) -> bool {
-        self.right_since.is_some_and(|since| since.elapsed() > OUT_OF_DATE) && self.has_its_data()
+    pub fn is_established(&self) -> bool {
+        self.correct_since.is_some_and(|since| since.elapsed() > OUT_OF_DATE) && self.has_its_data()
     }
 
     /// Whether the data directory is the server's own, and already belongs to the cluster.
     pub fn has_its_data(&self) -> bool {
-        self.right_since.is_some() && self.identity("is_new") == false
+        self.correct_since.is_some() && self.identity("is_new") == false
     }
 }

@@ -10,7 +10,7 @@ use labrt::sim::breach;
 use super::clients::Request;
 use super::machines::kill;
 use super::plan::{Mistake, Step, Who};
-use super::procedures::{MOST_MEMBERS, is_listed, is_voter};
+use super::procedures::{MAX_MEMBERS, is_listed, is_voter};
 use super::world::{World, slow_down_disks};
 
 /// An address that no machine has.
@@ -18,11 +18,11 @@ const NOWHERE: &str = "10.0.9.9:7001";
 
 /// A copy of a running server's data directory is recognised as stale if it is this far out of
 /// date.
-const OLD: Duration = Duration::from_secs(11);
+const STALE_AGE: Duration = Duration::from_secs(11);
 
 /// After this time, running servers have exchanged handshakes, and empty ones have decided whether
 /// to bootstrap a cluster.
-const MEETING: Duration = Duration::from_secs(4);
+const HANDSHAKE_TIME: Duration = Duration::from_secs(4);
 
 /// A server's data directory records a commit after this time, as the manual promises.
 const COMMIT_SAVED: Duration = Duration::from_secs(2);
@@ -48,49 +48,49 @@ impl World {
             Mistake::RestartOnSlowDisks => return self.restart_on_slow_disks(at),
             // A single server cannot know that its data directory is the wrong one.
             _ if count == 1 => return,
-            Mistake::NeighboursFolder => {
-                let copy = self.machines[self.others(at)[0]].folder.after_power_cut();
+            Mistake::PeersDirectory => {
+                let copy = self.machines[self.others(at)[0]].dir.after_power_cut();
                 self.start_with_wrong(at, copy);
             }
-            Mistake::StrangersFolder => {
-                let folder = self.strangers_folder(self.machines[at].id);
-                self.start_with_wrong(at, folder);
+            Mistake::ForeignDirectory => {
+                let dir = self.foreign_directory(self.machines[at].id);
+                self.start_with_wrong(at, dir);
             }
-            Mistake::OldCopy => {
-                let copy = self.machines[at].folder.after_power_cut();
-                self.outlast_faults();
-                self.must_store("after a data directory was copied");
-                self.pass(OLD);
+            Mistake::StaleCopy => {
+                let copy = self.machines[at].dir.after_power_cut();
+                self.await_end_of_faults();
+                self.must_accept_write("after a data directory was copied");
+                self.pass(STALE_AGE);
                 self.start_with_wrong(at, copy);
             }
             Mistake::RestoreOnOne { from_file } => self.restore_on_one(at, from_file),
             Mistake::CopiedId => self.copy_id(at),
             _ if count == 2 => return,
-            Mistake::OldCopyWithoutWitness => return self.old_copy_without_witness(at),
+            Mistake::StaleMajority => return self.stale_majority(at),
             Mistake::MistypedMove => return self.mistype_move(at, lasts),
-            Mistake::RemoveBesideBroken { is_full } => {
-                return self.remove_beside(at, is_full, lasts);
+            Mistake::RemoveWhileDegraded { is_full } => {
+                return self.remove_while_degraded(at, is_full, lasts);
             }
             Mistake::LostChange => return self.lose_a_change(),
         }
         self.pass(lasts);
-        self.outlast_faults();
+        self.await_end_of_faults();
         self.check_during(mistake, lasts);
         if obeys {
-            self.obey();
+            self.follow_advice();
         }
-        self.take_back();
+        self.undo_mistake();
     }
 
     /// Checks the servers while a mistake lasts.
     fn check_during(&mut self, mistake: Mistake, lasted: Duration) {
         let members = self.members();
         let (right, wrong): (Vec<usize>, Vec<usize>) =
-            members.iter().partition(|at| self.machines[**at].right_since.is_some());
-        if self.is_in_doubt() {
+            members.iter().partition(|at| self.machines[**at].correct_since.is_some());
+        if self.may_have_forked() {
             // Answers to clients do not count now, but the servers with the right directories must
             // keep working.
-            if right.len() > members.len() / 2 && mistake.bears_faults() {
+            if right.len() > members.len() / 2 && mistake.tolerates_faults() {
                 right.into_iter().for_each(|at| self.await_readiness(at));
             }
             return;
@@ -106,8 +106,8 @@ impl World {
             let keeps_exiting =
                 machine.exited_at.is_some_and(|time| time.elapsed() < Duration::from_secs(2));
             let has_exited = machine.exit.is_some() || keeps_exiting;
-            let is_named = self.heard.iter().any(is_about_it) || has_exited;
-            let is_silent = !is_named && lasted > 2 * MEETING;
+            let is_reported = self.pending_advice.iter().any(is_about_it) || has_exited;
+            let is_silent = !is_reported && lasted > 2 * HANDSHAKE_TIME;
             if is_ready || is_silent {
                 let what =
                     if is_ready { "it reports that it is ready" } else { "no log says what to do" };
@@ -128,29 +128,29 @@ impl World {
         self.machines[at].aside = Some(self.exchange(at, wrong));
     }
 
-    fn start_with_wrong(&mut self, at: usize, folder: SimFolder) {
-        self.set_aside(at, folder);
+    fn start_with_wrong(&mut self, at: usize, dir: SimFolder) {
+        self.set_aside(at, dir);
         // The server from the other cluster may be that cluster's only member.
-        self.set_doubt(
+        self.set_may_fork(
             self.machines[at].identity("members").as_array().is_some_and(|it| it.len() == 1),
         );
         self.start(at);
     }
 
     /// The data directory of server `id` from before a restore, or from a trial cluster.
-    fn strangers_folder(&mut self, id: u32) -> SimFolder {
-        let former = self.former_folders.iter().rfind(|(other, _)| *other == id);
-        if let Some((_, folder)) = former.filter(|_| random_bool(0.7)) {
-            return folder.after_kill();
+    fn foreign_directory(&mut self, id: u32) -> SimFolder {
+        let former = self.former_dirs.iter().rfind(|(other, _)| *other == id);
+        if let Some((_, dir)) = former.filter(|_| random_bool(0.7)) {
+            return dir.after_kill();
         }
         let ids: Vec<u32> = self.addresses().into_keys().collect();
         let trial: Vec<usize> = ids.iter().map(|id| self.add_machine(*id)).collect();
-        trial.iter().for_each(|at| self.machines[*at].right_since = None);
+        trial.iter().for_each(|at| self.machines[*at].correct_since = None);
         self.start_as_cluster(&trial);
         trial.iter().for_each(|at| self.await_readiness(*at));
         trial.iter().for_each(|at| self.stop(*at));
         let position = ids.iter().position(|other| *other == id).expect("it is a member");
-        self.machines[trial[position]].folder.after_kill()
+        self.machines[trial[position]].dir.after_kill()
     }
 
     /// Runs `restore` on one machine only, with whatever members its options list.
@@ -165,7 +165,7 @@ impl World {
         }
         machine.listed.insert(machine.id, address);
         let is_alone = machine.listed.len() == 1;
-        self.set_doubt(is_alone);
+        self.set_may_fork(is_alone);
         self.run_restore(at, &backup);
         self.start(at);
     }
@@ -173,37 +173,37 @@ impl World {
     /// Forms a majority from a stale server and one that was down. No server can prevent the loss
     /// of acknowledged writes here. But the third server must keep them, even if the new leader
     /// would send it a snapshot, so that its directory can be restored.
-    fn old_copy_without_witness(&mut self, at: usize) {
+    fn stale_majority(&mut self, at: usize) {
         let [mut absent, mut third] = self.others(at)[..] else { return };
         // If the leader crashes first, the lost writes and the stale majority get the same term.
         if self.is_rough && third == self.choose(Who::Leader) {
             (absent, third) = (third, absent);
         }
         self.stop(absent);
-        let copy = self.machines[at].folder.after_power_cut();
-        self.must_store("while one server is stopped");
-        self.pass(OLD);
+        let copy = self.machines[at].dir.after_power_cut();
+        self.must_accept_write("while one server is stopped");
+        self.pass(STALE_AGE);
         self.end_clients();
         self.await_readiness(third);
         self.pass(COMMIT_SAVED);
         for other in [third, at] {
             self.stop(other);
         }
-        self.machines[at].folder = copy;
-        self.members().into_iter().for_each(|other| self.machines[other].right_since = None);
+        self.machines[at].dir = copy;
+        self.members().into_iter().for_each(|other| self.machines[other].correct_since = None);
         for other in [at, absent] {
             self.start(other);
         }
-        self.pass(2 * MEETING);
+        self.pass(2 * HANDSHAKE_TIME);
         if self.is_rough || random_bool(0.5) {
             self.compact(&[at, absent]);
         }
         self.start(third);
-        self.pass(MEETING);
+        self.pass(HANDSHAKE_TIME);
         self.stop(third);
         self.start(third); // a restart must not erase them either
-        self.pass(MEETING);
-        self.restore_from_folder_of(third);
+        self.pass(HANDSHAKE_TIME);
+        self.restore_from_directory_of(third);
     }
 
     /// Writes to these servers until their leader has compacted its log. These writes are not part
@@ -211,12 +211,12 @@ impl World {
     fn compact(&mut self, servers: &[usize]) {
         let (servers, program) = (self.addresses_of(servers), self.program);
         let job = self.command(move || {
-            let (mut client, until) = (program.connect(servers), labrt::now() + OLD);
+            let (mut client, until) = (program.connect(servers), labrt::now() + STALE_AGE);
             for to in (1..=WRITES_PER_SNAPSHOT).take_while(|_| labrt::now() < until) {
                 client.attempt(Request::Raise { key: 0, to });
             }
         });
-        self.wait_for(&job.result, 2 * OLD);
+        self.wait_for(&job.result, 2 * STALE_AGE);
     }
 
     /// A new machine gets a copy of a member's options, and calls the others while that member is
@@ -226,11 +226,11 @@ impl World {
         let new = self.add_machine(self.machines[at].id);
         let machine = &mut self.machines[new];
         (machine.listed, machine.joins, machine.listens) = (listed, true, true);
-        machine.right_since = None;
+        machine.correct_since = None;
         self.start(new);
-        self.pass(MEETING / 2);
+        self.pass(HANDSHAKE_TIME / 2);
         self.stop(at);
-        self.pass(2 * MEETING); // until the connections of a machine without power have ended
+        self.pass(2 * HANDSHAKE_TIME); // until the connections of a machine without power have ended
         self.start(at);
     }
 
@@ -251,45 +251,45 @@ impl World {
         let is_late = |id: &u32| self.member_with(*id).is_some_and(|at| late.contains(&at));
         let mut lists = late.iter().map(|at| &self.machines[*at].listed);
         let is_quick = lists.any(|listed| listed.len() > 1 && listed.keys().all(is_late));
-        let may_fork = self.may_found(&late) && (are_first || early.is_empty() || is_quick);
+        let may_fork = self.may_bootstrap(&late) && (are_first || early.is_empty() || is_quick);
         // If a majority has its data, the others recover from it, and their volumes are then stale.
-        let are_refilled = early.len() > members.len() / 2;
-        if may_fork && are_refilled {
+        let will_recover = early.len() > members.len() / 2;
+        if may_fork && will_recover {
             return; // only the servers would know which of the late ones have joined which cluster
         }
         members.iter().for_each(|at| self.switch_off(*at));
-        self.set_doubt(may_fork);
-        let volumes: Vec<_> = late.iter().map(|at| self.machines[*at].folder.clone()).collect();
+        self.set_may_fork(may_fork);
+        let volumes: Vec<_> = late.iter().map(|at| self.machines[*at].dir.clone()).collect();
         for at in &late {
-            match are_refilled {
-                true => self.machines[*at].folder = SimFolder::new(),
+            match will_recover {
+                true => self.machines[*at].dir = SimFolder::new(),
                 false => self.set_aside(*at, SimFolder::new()),
             }
         }
         let (first, second) = if are_first { (&late, &early) } else { (&early, &late) };
         first.iter().for_each(|at| self.start(*at));
-        self.pass(MEETING);
+        self.pass(HANDSHAKE_TIME);
         second.iter().for_each(|at| self.start(*at));
-        if are_refilled {
+        if will_recover {
             self.settle();
-            self.pass(MEETING);
+            self.pass(HANDSHAKE_TIME);
             for (at, volume) in late.into_iter().zip(volumes) {
                 self.start_with_wrong(at, volume);
             }
-            self.set_doubt(false); // these directories belong to this cluster
+            self.set_may_fork(false); // these directories belong to this cluster
         }
     }
 
     fn fill(&mut self, at: usize, free: u64, restarts: bool, lasts: Duration) {
-        self.machines[at].folder.set_free_bytes(free);
+        self.machines[at].dir.set_free_bytes(free);
         if restarts {
             self.stop(at);
             self.start(at);
         }
         self.pass(lasts);
-        self.outlast_faults();
+        self.await_end_of_faults();
         // A snapshot that was being written may have freed disk space.
-        if self.readiness(at).is_ok() && self.machines[at].folder.free_bytes() <= RESERVE {
+        if self.readiness(at).is_ok() && self.machines[at].dir.free_bytes() <= RESERVE {
             let name = self.machines[at].name.clone();
             breach(
                 "problems are reported",
@@ -297,17 +297,17 @@ impl World {
             );
         }
         if self.members().len() > 2 {
-            self.must_store("while one disk is full");
+            self.must_accept_write("while one disk is full");
         }
-        self.take_back();
+        self.undo_mistake();
     }
 
     fn restart_on_slow_disks(&mut self, at: usize) {
-        self.outlast_faults();
+        self.await_end_of_faults();
         slow_down_disks();
         self.stop(at);
         self.start(at);
-        self.must_store("after a restart on slow disks");
+        self.must_accept_write("after a restart on slow disks");
         labrt::sim::set_stalls(None);
     }
 
@@ -339,17 +339,17 @@ impl World {
 
     /// Removes a healthy server while another one is broken. In a cluster of three, the command
     /// must wait until the broken one is repaired.
-    fn remove_beside(&mut self, broken: usize, is_full: bool, lasts: Duration) {
+    fn remove_while_degraded(&mut self, broken: usize, is_full: bool, lasts: Duration) {
         let (asked, old) = (self.members(), self.others(broken)[0]);
         match is_full {
-            true => self.machines[broken].folder.set_free_bytes(0),
+            true => self.machines[broken].dir.set_free_bytes(0),
             false => self.switch_off(broken),
         }
         self.machines[old].is_member = false;
         let job = self.start_member(&asked, &format!("remove {}", self.machines[old].id));
         self.pass(lasts);
-        self.must_store("after `member remove` while another server is broken");
-        self.machines[broken].folder.set_free_bytes(u64::MAX);
+        self.must_accept_write("after `member remove` while another server is broken");
+        self.machines[broken].dir.set_free_bytes(u64::MAX);
         self.start(broken);
         self.has_fault = true;
         if !self.has_succeeded(&job, "member remove") {
@@ -357,11 +357,11 @@ impl World {
             self.has_fault = true; // the first command may have done it
             self.member(&asked, &format!("remove {id}"), &|list| !is_listed(list, id));
         }
-        self.await_farewell(old);
+        self.await_removal(old);
     }
 
     fn lose_a_change(&mut self) {
-        if self.members().len() + 2 > MOST_MEMBERS {
+        if self.members().len() + 2 > MAX_MEMBERS {
             return;
         }
         let leader = self.choose(Who::Leader);
@@ -371,12 +371,12 @@ impl World {
         let job = self.start_member(&[leader], &format!("add {first_server}"));
         self.pass(Duration::from_millis(200));
         kill(&self.net, &job.node);
-        self.pass(MEETING);
+        self.pass(HANDSHAKE_TIME);
         let (second, second_server) = self.new_machine(&others);
         self.has_fault = true;
         self.admit(second, &second_server, &others);
         self.net.heal_all();
-        self.pass(MEETING);
+        self.pass(HANDSHAKE_TIME);
         self.has_fault = true; // the first command may have reached a new leader
         self.admit(first, &first_server, &others);
     }

@@ -38,24 +38,24 @@
 
 mod clients;
 mod directories;
+mod inspector;
 mod machines;
 mod mistakes;
 mod plan;
 mod procedures;
 mod program;
 mod report;
-mod scenes;
+mod scenarios;
 mod settle;
-mod witness;
 mod world;
 
 use std::time::Duration;
 
 use tester::{Cluster, ClusterOptions, TestOptions, lab_test};
 
-use plan::{Deed, Outage, Plan};
+use inspector::Inspector;
+use plan::{Action, Outage, Plan};
 use program::Program;
-use witness::Witness;
 use world::World;
 
 /// The limit for a run, in virtual time. Each wait has a shorter limit of its own.
@@ -93,26 +93,26 @@ fn run(program: Program, generate: fn(u64) -> Plan) {
     let plan = report::plan(generate);
     // Create the inspector first: it must assign each Raft to a cluster before the checks of
     // `Cluster` see that Raft.
-    let witness = Witness::of_run();
+    let inspector = Inspector::of_run();
     let cluster = Cluster::new(ClusterOptions::new(0).time_limit(TIME_LIMIT), |_| Vec::new());
     cluster.begin(&format!("Test: {} with an operator", program.name()));
-    let mut world = World::new(cluster.clone(), witness, program, &plan);
-    world.found(plan.servers, plan.at_first);
+    let mut world = World::new(cluster.clone(), inspector, program, &plan);
+    world.bootstrap(plan.servers, plan.at_first);
     for step in &plan.steps {
         world.begin(step);
-        match step.deed {
-            Deed::Nothing => {}
-            Deed::RollOut => world.roll_out(),
-            Deed::PowerCut => world.power_cut(),
-            Deed::ReplaceDisk => world.replace_disk(step),
-            Deed::ReplaceMachine { is_dead } => world.replace_machine(step, is_dead),
-            Deed::ReplaceInPlace { count } => world.replace_in_place(step, count),
-            Deed::Add { edits_options } => world.add(edits_options),
-            Deed::Remove => world.remove(step),
-            Deed::Move { to_other_host } => world.change_address(step, to_other_host),
-            Deed::MoveAll => world.change_all_addresses(),
-            Deed::Restore { from_file, lost } => world.restore(step, from_file, lost),
-            Deed::Mistake { mistake, lasts_ms, obeys } => {
+        match step.action {
+            Action::Nothing => {}
+            Action::RollOut => world.roll_out(),
+            Action::PowerCut => world.power_cut(),
+            Action::ReplaceDisk => world.replace_disk(step),
+            Action::ReplaceMachine { is_dead } => world.replace_machine(step, is_dead),
+            Action::ReplaceInPlace { count } => world.replace_in_place(step, count),
+            Action::Add { edits_options } => world.add(edits_options),
+            Action::Remove => world.remove(step),
+            Action::Move { to_other_host } => world.change_address(step, to_other_host),
+            Action::MoveAll => world.change_all_addresses(),
+            Action::Restore { from_file, lost } => world.restore(step, from_file, lost),
+            Action::Mistake { mistake, lasts_ms, obeys } => {
                 world.make(mistake, step, Duration::from_millis(lasts_ms), obeys);
             }
         }

@@ -41,7 +41,8 @@ pub enum Load {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Step {
-    pub deed: Deed,
+    #[serde(rename = "deed")]
+    pub action: Action,
     pub who: Who,
     /// A fault during the step.
     pub meanwhile: Option<Fault>,
@@ -87,7 +88,7 @@ pub enum Who {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Deed {
+pub enum Action {
     Nothing,
     RollOut,
     /// All machines lose their power, and boot again.
@@ -141,13 +142,17 @@ pub enum Lost {
 #[serde(rename_all = "snake_case")]
 pub enum Mistake {
     /// The server gets a copy of another member's data directory.
-    NeighboursFolder,
+    #[serde(rename = "neighbours_folder")]
+    PeersDirectory,
     /// The server gets the data directory with its id from another cluster of the same name.
-    StrangersFolder,
-    OldCopy,
+    #[serde(rename = "strangers_folder")]
+    ForeignDirectory,
+    #[serde(rename = "old_copy")]
+    StaleCopy,
     /// A server with a stale data directory and a server that was down form a majority, while the
     /// third server is stopped.
-    OldCopyWithoutWitness,
+    #[serde(rename = "old_copy_without_witness")]
+    StaleMajority,
     /// After a power cut, `count` servers start without their volumes. If `first`, they start
     /// before the others.
     LateVolumes {
@@ -167,7 +172,8 @@ pub enum Mistake {
         restarts: bool,
     },
     /// The operator removes a healthy server while another one is dead, or has a full disk.
-    RemoveBesideBroken {
+    #[serde(rename = "remove_beside_broken")]
+    RemoveWhileDegraded {
         is_full: bool,
     },
     /// A server is added through a leader that is cut off, so the change is lost, and the other
@@ -219,22 +225,26 @@ impl Plan {
         let history = match servers {
             _ if random_bool(0.3) => vec![],
             // Afterwards, neither the options nor the logs of these servers list the members.
-            3.. if random_bool(0.2) => vec![Deed::ReplaceInPlace { count: servers as usize }],
-            1 => vec![Deed::Add { edits_options }, Deed::Add { edits_options }, Deed::ReplaceDisk],
-            _ => vec![Deed::ReplaceMachine { is_dead }],
+            3.. if random_bool(0.2) => vec![Action::ReplaceInPlace { count: servers as usize }],
+            1 => vec![
+                Action::Add { edits_options },
+                Action::Add { edits_options },
+                Action::ReplaceDisk,
+            ],
+            _ => vec![Action::ReplaceMachine { is_dead }],
         };
-        let later = (0..random_range(3..=6)).map(|_| Deed::generate());
-        let step = |deed| Step {
-            deed,
+        let later = (0..random_range(3..=6)).map(|_| Action::generate());
+        let step = |action| Step {
+            action,
             who: Who::generate(),
-            meanwhile: match deed {
-                Deed::Mistake { mistake, .. } if !mistake.bears_faults() => None,
-                _ => (deed == Deed::Nothing || random_bool(0.5)).then(Fault::generate),
+            meanwhile: match action {
+                Action::Mistake { mistake, .. } if !mistake.tolerates_faults() => None,
+                _ => (action == Action::Nothing || random_bool(0.5)).then(Fault::generate),
             },
             is_rough: random_bool(0.5),
-            outage: random_bool(0.25).then(|| match deed {
+            outage: random_bool(0.25).then(|| match action {
                 // An empty server that is alone after the outage might bootstrap a second cluster.
-                Deed::ReplaceDisk | Deed::Mistake { .. } => Outage::WhenReady,
+                Action::ReplaceDisk | Action::Mistake { .. } => Outage::WhenReady,
                 _ => one_of(&[Outage::Immediate, Outage::WhenReady]),
             }),
         };
@@ -267,38 +277,38 @@ impl Who {
 impl Mistake {
     /// Whether the step may also have a fault: the mistake can be repaired in spite of one, and
     /// does not depend on a particular order of events.
-    pub fn bears_faults(self) -> bool {
-        use Mistake::{Cleanup, LateVolumes, LostChange, OldCopyWithoutWitness};
-        !matches!(self, Cleanup | LateVolumes { .. } | LostChange | OldCopyWithoutWitness)
+    pub fn tolerates_faults(self) -> bool {
+        use Mistake::{Cleanup, LateVolumes, LostChange, StaleMajority};
+        !matches!(self, Cleanup | LateVolumes { .. } | LostChange | StaleMajority)
     }
 }
 
-impl Deed {
-    fn generate() -> Deed {
+impl Action {
+    fn generate() -> Action {
         let (yes, other) = (random_bool(0.5), random_bool(0.5));
         if random_bool(0.5) {
             let lost = one_of(&[Lost::None, Lost::LeftOut, Lost::Replaced]);
             return one_of(&[
-                Deed::Nothing,
-                Deed::RollOut,
-                Deed::PowerCut,
-                Deed::ReplaceDisk,
-                Deed::ReplaceDisk,
-                Deed::ReplaceMachine { is_dead: yes },
-                Deed::ReplaceInPlace { count: random_range(1..=3) },
-                Deed::Add { edits_options: yes },
-                Deed::Remove,
-                Deed::Move { to_other_host: yes },
-                Deed::MoveAll,
-                Deed::Restore { from_file: yes, lost },
-                Deed::Restore { from_file: yes, lost },
+                Action::Nothing,
+                Action::RollOut,
+                Action::PowerCut,
+                Action::ReplaceDisk,
+                Action::ReplaceDisk,
+                Action::ReplaceMachine { is_dead: yes },
+                Action::ReplaceInPlace { count: random_range(1..=3) },
+                Action::Add { edits_options: yes },
+                Action::Remove,
+                Action::Move { to_other_host: yes },
+                Action::MoveAll,
+                Action::Restore { from_file: yes, lost },
+                Action::Restore { from_file: yes, lost },
             ]);
         }
         let mistake = one_of(&[
-            Mistake::NeighboursFolder,
-            Mistake::StrangersFolder,
-            Mistake::OldCopy,
-            Mistake::OldCopyWithoutWitness,
+            Mistake::PeersDirectory,
+            Mistake::ForeignDirectory,
+            Mistake::StaleCopy,
+            Mistake::StaleMajority,
             Mistake::LateVolumes { count: random_range(1..=3), first: yes },
             Mistake::LateVolumes { count: 2, first: true },
             Mistake::RestoreOnOne { from_file: yes },
@@ -307,14 +317,14 @@ impl Deed {
             Mistake::MistypedMove,
             Mistake::MistypedAdd,
             Mistake::FullDisk { free: one_of(&[0, 4_000, 40_000]), restarts: yes },
-            Mistake::RemoveBesideBroken { is_full: yes },
+            Mistake::RemoveWhileDegraded { is_full: yes },
             Mistake::LostChange,
             Mistake::Remove(one_of(&[Removal::Unmounted, Removal::Deleted, Removal::Emptied])),
             Mistake::CopiedId,
             Mistake::Cleanup,
             Mistake::RestartOnSlowDisks,
         ]);
-        Deed::Mistake { mistake, lasts_ms: one_of(&[500, 4_000, 12_000]), obeys: other }
+        Action::Mistake { mistake, lasts_ms: one_of(&[500, 4_000, 12_000]), obeys: other }
     }
 }
 
@@ -344,7 +354,7 @@ impl Fault {
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} on {:?}", self.deed, self.who)?;
+        write!(f, "{:?} on {:?}", self.action, self.who)?;
         f.write_str(if self.is_rough { " (rough)" } else { "" })?;
         self.meanwhile.map_or(Ok(()), |fault| write!(f, ", meanwhile {fault}"))?;
         self.outage.map_or(Ok(()), |outage| write!(f, ", then a power cut ({outage:?})"))

@@ -16,20 +16,20 @@ use super::settle::SERVE_LIMIT;
 use super::world::World;
 
 /// The largest cluster of a run.
-pub const MOST_MEMBERS: usize = 5;
+pub const MAX_MEMBERS: usize = 5;
 
 /// The timeout for a command, allowing for the fault in its step.
 const COMMAND_LIMIT: Duration = Duration::from_secs(60);
 
 /// The time within which a new leader has written its first entries.
-const PROMPT: Duration = Duration::from_secs(2);
+const FIRST_ENTRIES_TIME: Duration = Duration::from_secs(2);
 
 /// The longest time until a removed server has exited.
-const FAREWELL_LIMIT: Duration = Duration::from_secs(20);
+const REMOVAL_LIMIT: Duration = Duration::from_secs(20);
 
 pub struct Backup {
     /// A copy of a data directory, or a directory with a backup file.
-    folder: SimFolder,
+    dir: SimFolder,
     is_file: bool,
     /// The counts that were acknowledged before the backup.
     least: Counts,
@@ -38,16 +38,16 @@ pub struct Backup {
 impl World {
     /// "Set up three machines", with any number of servers. They start within a few seconds of each
     /// other.
-    pub fn found(&mut self, servers: u32, fault: Option<Fault>) {
+    pub fn bootstrap(&mut self, servers: u32, fault: Option<Fault>) {
         self.note("bootstraps the cluster");
-        self.witness.begin_cluster();
+        self.inspector.begin_cluster();
         let machines: Vec<usize> = (1..=servers).map(|id| self.add_machine(id)).collect();
         machines.iter().for_each(|at| self.machines[*at].is_member = true);
         self.plan(fault);
         self.start_as_cluster(&machines);
         self.settle();
         self.start_clients();
-        self.must_store("after the bootstrap");
+        self.must_accept_write("after the bootstrap");
     }
 
     /// Lists these machines in `[cluster]` of each, and starts them in any order.
@@ -126,7 +126,7 @@ impl World {
         // If no server reaches it, an empty server that lists only itself bootstraps a second
         // cluster.
         let is_long = |fault: Fault| fault.lasts_ms > 1_000 || self.members().len() == 2;
-        let may_be_alone = step.meanwhile.is_some_and(is_long) && self.may_found(&[at]);
+        let may_be_alone = step.meanwhile.is_some_and(is_long) && self.may_bootstrap(&[at]);
         if self.members().len() > 1 && !may_be_alone {
             self.empty_the_disk(at);
         }
@@ -134,7 +134,7 @@ impl World {
 
     /// Whether these servers can bootstrap a cluster if their data directories are empty and no
     /// other server calls them.
-    pub fn may_found(&self, empty: &[usize]) -> bool {
+    pub fn may_bootstrap(&self, empty: &[usize]) -> bool {
         let founders = || empty.iter().map(|at| &self.machines[*at]).filter(|it| !it.joins);
         founders().any(|machine| {
             let present = founders().filter(|it| machine.listed.contains_key(&it.id)).count();
@@ -173,14 +173,14 @@ impl World {
         let is_done = |list: &str| is_voter(list, &server) && !is_listed(list, id);
         self.member(&asked, &format!("replace {id} {server}"), &is_done);
         if !is_dead {
-            self.await_farewell(old);
+            self.await_removal(old);
         }
     }
 
     /// "Add servers".
     pub fn add(&mut self, edits_options: bool) {
         let members = self.members();
-        if members.len() < MOST_MEMBERS {
+        if members.len() < MAX_MEMBERS {
             let (new, server) = self.new_machine(&members);
             self.admit(new, &server, &members);
             let listed = self.addresses();
@@ -213,13 +213,13 @@ impl World {
             let id = self.machines[old].id;
             self.machines[old].is_member = false;
             self.member(&asked, &format!("remove {id}"), &|list| !is_listed(list, id));
-            self.await_farewell(old);
+            self.await_removal(old);
         }
     }
 
-    pub fn await_farewell(&mut self, old: usize) {
-        self.outlast_faults();
-        let deadline = labrt::now() + FAREWELL_LIMIT;
+    pub fn await_removal(&mut self, old: usize) {
+        self.await_end_of_faults();
+        let deadline = labrt::now() + REMOVAL_LIMIT;
         while self.machines[old].exit.as_ref().is_none_or(|exit| exit.code != 3) {
             if labrt::now() > deadline {
                 let name = self.machines[old].name.clone();
@@ -275,7 +275,8 @@ impl World {
         self.readdress_all();
         if self.is_rough {
             let first = self.members()[0];
-            let (before, until) = (self.machines[first].identity("roster"), labrt::now() + PROMPT);
+            let (before, until) =
+                (self.machines[first].identity("roster"), labrt::now() + FIRST_ENTRIES_TIME);
             while self.machines[first].identity("roster") == before && labrt::now() < until {
                 self.pass(Duration::from_millis(20));
             }
@@ -288,7 +289,7 @@ impl World {
     /// Checks that the log has every member's current address. A wrong one could otherwise go
     /// unnoticed until a restart, because running servers also learn addresses from handshakes.
     fn must_list_addresses(&mut self) {
-        self.pass(PROMPT);
+        self.pass(FIRST_ENTRIES_TIME);
         let job = self.start_member(&self.members(), "list");
         let list = self.wait_for(&job.result, COMMAND_LIMIT).map(|exit| exit.text);
         let list = list.unwrap_or_default();
@@ -315,7 +316,7 @@ impl World {
                 let job =
                     Job::start(node, &self.net, machine.host, move || program.members(&options));
                 let has_succeeded = self.has_succeeded(&job, "members");
-                self.machines[*at].folder = self.machines[*at].folder.after_power_cut();
+                self.machines[*at].dir = self.machines[*at].dir.after_power_cut();
                 if has_succeeded {
                     break;
                 }
@@ -359,7 +360,7 @@ impl World {
             breach("procedures work", &format!("`{command}` failed: {text}"));
         }
         log::info!(target: "operator", "`{command}` has failed: {text}");
-        self.outlast_faults();
+        self.await_end_of_faults();
         self.pass(Duration::from_secs(6)); // until broken connections have ended
         self.has_fault = false;
         false
@@ -372,29 +373,29 @@ impl World {
         if !from_file || self.program != Program::Kvd {
             self.await_readiness(at); // so it has what was acknowledged
             self.stop_cleanly(at);
-            let folder = self.machines[at].folder.after_kill();
+            let dir = self.machines[at].dir.after_kill();
             self.start(at);
-            return Backup { folder, is_file: false, least };
+            return Backup { dir, is_file: false, least };
         }
         loop {
-            let (servers, program, folder) = (self.addresses(), self.program, SimFolder::new());
-            let filled = folder.clone();
+            let (servers, program, dir) = (self.addresses(), self.program, SimFolder::new());
+            let filled = dir.clone();
             let job = self.command(move || {
                 let keep = |bytes| filled.put(BACKUP_FILE, bytes);
                 Exit::of(program.back_up(servers).map(keep).map(|()| String::new()), 1)
             });
             if self.has_succeeded(&job, "kvd backup") {
-                return Backup { folder, is_file: true, least };
+                return Backup { dir, is_file: true, least };
             }
         }
     }
 
     /// Runs the command `restore` on a stopped machine, into an empty data directory.
     pub fn run_restore(&mut self, at: usize, backup: &Backup) {
-        self.machines[at].folder = empty_volume(self.machines[at].id);
+        self.machines[at].dir = empty_volume(self.machines[at].id);
         loop {
             let (node, program) = (self.node_of(at), self.program);
-            backup.folder.after_kill().mount(&node, BACKUP);
+            backup.dir.after_kill().mount(&node, BACKUP);
             let (options, host) = (self.machines[at].options(), self.machines[at].host);
             let from = match backup.is_file {
                 true => Path::new(BACKUP).join(BACKUP_FILE),
@@ -403,10 +404,10 @@ impl World {
             let job = Job::start(node, &self.net, host, move || program.restore(&from, &options));
             let has_succeeded = self.has_succeeded(&job, "restore");
             let machine = &mut self.machines[at];
-            machine.folder = machine.folder.after_power_cut();
+            machine.dir = machine.dir.after_power_cut();
             // The command may have been interrupted after its last write, when the restore was
             // complete.
-            let is_whole = machine.folder.read("restoring").is_none()
+            let is_whole = machine.dir.read("restoring").is_none()
                 && machine.identity("id") != serde_json::Value::Null;
             if has_succeeded || is_whole {
                 return;
@@ -422,7 +423,7 @@ impl World {
         let is_lost = lost != Lost::None && self.members().len() > 2;
         if is_lost {
             self.switch_off(at);
-            (self.machines[at].is_member, self.machines[at].right_since) = (false, None);
+            (self.machines[at].is_member, self.machines[at].correct_since) = (false, None);
             if lost == Lost::Replaced {
                 let new = self.add_machine(self.machines[at].id);
                 self.machines[new].is_member = true;
@@ -440,11 +441,10 @@ impl World {
 
     /// Restores all servers from the data directory of machine `at`, which is the remedy if most
     /// disks are lost.
-    pub fn restore_from_folder_of(&mut self, at: usize) {
+    pub fn restore_from_directory_of(&mut self, at: usize) {
         self.members().into_iter().for_each(|at| self.stop(at));
-        let (folder, least) =
-            (self.machines[at].folder.after_kill(), self.board.lock().acknowledged);
-        self.restore_all(&Backup { folder, is_file: false, least });
+        let (dir, least) = (self.machines[at].dir.after_kill(), self.board.lock().acknowledged);
+        self.restore_all(&Backup { dir, is_file: false, least });
     }
 
     fn restore_all(&mut self, backup: &Backup) {
@@ -454,9 +454,9 @@ impl World {
         members.iter().for_each(|at| self.stop(*at));
         for machine in &mut self.machines {
             if machine.is_member && machine.has_its_data() {
-                self.former_folders.push((machine.id, machine.folder.after_kill()));
+                self.former_dirs.push((machine.id, machine.dir.after_kill()));
             }
-            machine.right_since = machine.is_member.then(labrt::now);
+            machine.correct_since = machine.is_member.then(labrt::now);
         }
         let listed = self.addresses();
         // A rough operator gives `--cluster` to `restore` only, and leaves `join` in the files.
@@ -466,8 +466,8 @@ impl World {
             (self.machines[*at].listed, self.machines[*at].joins) = (listed.clone(), false);
             self.run_restore(*at, backup);
         }
-        self.witness.begin_cluster();
-        (self.founders, self.heard) = (None, Vec::new());
+        self.inspector.begin_cluster();
+        (self.founders, self.pending_advice) = (None, Vec::new());
         self.start_as_cluster(&members);
         joining.into_iter().for_each(|at| self.machines[at].joins = true);
         self.board.lock().outdated.clear(); // former members might answer for the old cluster

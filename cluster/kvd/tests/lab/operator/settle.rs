@@ -22,20 +22,20 @@ pub const SERVE_LIMIT: Duration = Duration::from_secs(20);
 
 /// The limit for a server's tasks, which detects leaks. It needs four for each peer, two for each
 /// client, and a dozen of its own.
-const MOST_TASKS: usize = 70;
+const MAX_TASKS: usize = 70;
 
 /// The interval at which the operator polls.
-const LOOK_INTERVAL: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 impl World {
     /// Waits until all members are ready, and checks that they are one cluster.
     pub fn settle(&mut self) {
-        self.outlast_faults();
+        self.await_end_of_faults();
         self.board.lock().announce(self.addresses());
         while let Some(at) = self.members().into_iter().find(|at| self.readiness(*at).is_err()) {
             self.await_readiness(at);
         }
-        self.heard.clear();
+        self.pending_advice.clear();
         self.check_one_cluster();
     }
 
@@ -47,8 +47,8 @@ impl World {
                 let (name, limit) = (self.machines[at].name.clone(), READY_LIMIT.as_secs());
                 breach("liveness", &format!("{name} is not ready after {limit} s: {reason}"));
             }
-            self.pass(LOOK_INTERVAL);
-            self.obey();
+            self.pass(POLL_INTERVAL);
+            self.follow_advice();
         }
     }
 
@@ -60,15 +60,15 @@ impl World {
             if founders != *first {
                 breach("one cluster", &format!("{name} has the founders {founders}, not {first}"));
             }
-            let life = machine.life.as_ref();
-            let tasks = life.map_or(0, |life| life.job.node.live_tasks());
-            if tasks > MOST_TASKS {
+            let running = machine.running.as_ref();
+            let tasks = running.map_or(0, |running| running.job.node.live_tasks());
+            if tasks > MAX_TASKS {
                 breach(
                     "healthy servers keep running",
                     &format!("{name} leaks tasks: it has {tasks}"),
                 );
             }
-            let number = life.and_then(|life| self.witness.number_of(&life.job.node));
+            let number = running.and_then(|running| self.inspector.number_of(&running.job.node));
             if let Some(number) = number.filter(|number| !numbers.insert(*number)) {
                 breach(
                     "one cluster",
@@ -79,8 +79,8 @@ impl World {
     }
 
     /// Follows the advice that the servers have logged since the last call.
-    pub fn obey(&mut self) {
-        for (from, advice) in std::mem::take(&mut self.heard) {
+    pub fn follow_advice(&mut self) {
+        for (from, advice) in std::mem::take(&mut self.pending_advice) {
             if !self.machines[from].is_member {
                 continue; // nobody reads the log of a machine that should be off
             }
@@ -88,7 +88,7 @@ impl World {
             log::info!(target: "operator", "follows the advice of {name}: {advice}");
             match advice {
                 Advice::Start(_) if self.remaining().is_some() => {
-                    return self.bring_back_or_restore(&name);
+                    return self.undo_or_restore(&name);
                 }
                 Advice::Start(ids) if ids.iter().any(|id| self.member_with(*id).is_none()) => {
                     self.start_members(&ids);
@@ -102,18 +102,18 @@ impl World {
                 Advice::Refill(id) => {
                     // Several servers may give the same advice, so empty the disk only if it is
                     // still wrong.
-                    let is_wrong = |at: &usize| self.machines[*at].right_since.is_none();
+                    let is_wrong = |at: &usize| self.machines[*at].correct_since.is_none();
                     if let Some(at) = self.member_with(id).filter(is_wrong) {
                         self.empty_the_disk(at);
                     }
                 }
-                Advice::Restore => return self.bring_back_or_restore(&name),
+                Advice::Restore => return self.undo_or_restore(&name),
                 Advice::MakeRoom(ids) => {
                     for at in ids.into_iter().filter_map(|id| self.member_with(id)) {
-                        self.machines[at].folder.set_free_bytes(u64::MAX);
+                        self.machines[at].dir.set_free_bytes(u64::MAX);
                     }
                 }
-                Advice::Choose(..) => self.take_back(),
+                Advice::Choose(..) => self.undo_mistake(),
                 Advice::Wait | Advice::Retire => {}
                 other => panic!("the operator does not know the advice {other:?}"),
             }
@@ -149,8 +149,8 @@ impl World {
         // second.
         self.pass(Duration::from_millis(labrt::random_range(0..4_000)));
         let machine = &mut self.machines[at];
-        (machine.folder, machine.aside) = (empty_volume(machine.id), None);
-        machine.right_since = Some(labrt::now());
+        (machine.dir, machine.aside) = (empty_volume(machine.id), None);
+        machine.correct_since = Some(labrt::now());
         self.start(at);
     }
 
@@ -163,12 +163,12 @@ impl World {
         members.first().copied().filter(|_| self.founders.is_some() && members.len() <= count / 2)
     }
 
-    fn bring_back_or_restore(&mut self, adviser: &str) {
+    fn undo_or_restore(&mut self, adviser: &str) {
         if self.members().iter().any(|at| self.machines[*at].aside.is_some()) {
-            return self.take_back();
+            return self.undo_mistake();
         }
         match self.remaining() {
-            Some(at) => self.restore_from_folder_of(at),
+            Some(at) => self.restore_from_directory_of(at),
             None => breach(
                 "harmless advice",
                 &format!("{adviser} advises a restore, although no data is lost"),
@@ -178,10 +178,10 @@ impl World {
 
     /// Gives all members their correct data directories and free disk space, starts them, and
     /// switches other machines off.
-    pub fn take_back(&mut self) {
+    pub fn undo_mistake(&mut self) {
         self.note("undoes the mistake");
         for at in 0..self.machines.len() {
-            self.machines[at].folder.set_free_bytes(u64::MAX);
+            self.machines[at].dir.set_free_bytes(u64::MAX);
             if !self.machines[at].is_member {
                 self.stop(at);
             }
@@ -189,14 +189,14 @@ impl World {
         for at in self.members() {
             if let Some(own) = self.machines[at].aside.take() {
                 self.exchange(at, own);
-                self.machines[at].right_since = Some(labrt::now());
+                self.machines[at].correct_since = Some(labrt::now());
             }
         }
         // Wait a moment, because a server may be about to exit over a handshake that it has already
         // received.
-        self.pass(LOOK_INTERVAL);
-        self.set_doubt(false);
-        self.heard.clear();
+        self.pass(POLL_INTERVAL);
+        self.set_may_fork(false);
+        self.pending_advice.clear();
         self.members().into_iter().for_each(|at| self.start(at));
     }
 
@@ -223,7 +223,7 @@ impl World {
     }
 
     fn must_answer_with(&mut self, list: List, request: Request, rule: &'static str, when: &str) {
-        self.outlast_faults();
+        self.await_end_of_faults();
         let clients = self.clients.clone().expect("the clients have started");
         let job = self.command(move || clients.call(list, request));
         if self.wait_for(&job.result, SERVE_LIMIT).is_none() {
@@ -234,19 +234,19 @@ impl World {
     }
 
     /// Checks that the cluster accepts a write.
-    pub fn must_store(&mut self, when: &str) {
+    pub fn must_accept_write(&mut self, when: &str) {
         let write =
             self.clients.as_ref().expect("the clients have started").next_write(OPERATORS_KEY);
         self.must_answer(write, "a majority serves", when);
     }
 
-    /// [`must_store`](World::must_store), or a read if the run has only readers.
+    /// [`must_accept_write`](World::must_accept_write), or a read if the run has only readers.
     pub fn must_serve(&mut self, when: &str) {
         match self.load {
             Load::Readers => {
                 self.must_answer(Request::Read { key: OPERATORS_KEY }, "a majority serves", when);
             }
-            Load::None | Load::ReadersAndWriters => self.must_store(when),
+            Load::None | Load::ReadersAndWriters => self.must_accept_write(when),
         }
     }
 
@@ -256,7 +256,7 @@ impl World {
         for key in 0..self.program.keys() {
             self.must_answer(Request::Read { key }, "liveness", "at the end");
         }
-        self.must_store("at the end");
+        self.must_accept_write("at the end");
         self.end_clients();
         (0..self.machines.len()).for_each(|at| self.switch_off(at));
     }

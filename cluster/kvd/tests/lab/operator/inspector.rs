@@ -14,7 +14,7 @@ const NUMBERS: usize = 32;
 
 /// Clones are handles to the same inspector. Nodes are named by their ids.
 #[derive(Clone, Default)]
-pub struct Witness(Arc<Mutex<Seen>>);
+pub struct Inspector(Arc<Mutex<Seen>>);
 
 #[derive(Default)]
 struct Seen {
@@ -29,11 +29,11 @@ struct Seen {
     advice: Vec<(u64, Advice)>,
 }
 
-impl Witness {
+impl Inspector {
     /// Observes all servers of this run.
-    pub fn of_run() -> Witness {
-        let witness = Witness::default();
-        let (listening, watching) = (witness.clone(), witness.clone());
+    pub fn of_run() -> Inspector {
+        let inspector = Inspector::default();
+        let (listening, watching) = (inspector.clone(), inspector.clone());
         advice::observe(move |advice| {
             let node = Node::current().id();
             listening.0.lock().advice.push((node, advice.clone()));
@@ -47,7 +47,7 @@ impl Witness {
             }
             Box::new(watching.clone())
         });
-        witness
+        inspector
     }
 
     /// Call this when a cluster is bootstrapped or restored.
@@ -80,7 +80,7 @@ fn checker() -> Arc<Checker> {
     Checker::of_run().expect("the run is simulated")
 }
 
-impl Observer for Witness {
+impl Observer for Inspector {
     fn step(&mut self, step: &Step<'_>) {
         if step.node.is_leader() {
             self.0.lock().leader = Some(step.home.id());

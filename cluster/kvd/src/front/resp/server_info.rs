@@ -1,8 +1,8 @@
 //! Information about the server and the cluster, in the formats of Redis 7.0: HELLO, INFO, CONFIG
 //! GET and CLUSTER. Fields about features of Redis that kvd lacks are left out.
 
+use super::command_table::wrong_number;
 use super::glob;
-use super::shapes::wrong_number;
 use super::writer::Writer;
 use crate::front::protocol::Context;
 use crate::router::Leader;

@@ -57,7 +57,7 @@ pub(super) fn has_log(dir: &Path) -> bool {
 
 /// Refuses an empty directory that lies directly above or below a server's data, because `--data`
 /// is then probably wrong. If all servers made that mistake, they would bootstrap an empty cluster.
-pub(super) fn check_place(dir: &Path) -> Result<(), Unfit> {
+pub(super) fn check_location(dir: &Path) -> Result<(), Unfit> {
     if files::mounted(dir).is_some() {
         return Ok(());
     }

@@ -10,7 +10,7 @@ use rsm::exactly_once::Service;
 use serde::{Deserialize, Serialize};
 
 /// The environment variable with the arguments of a service's process, one per line.
-const ARGUMENTS: &str = "FRAME_TEST_ARGUMENTS";
+const ARGUMENTS: &str = "DAEMON_TEST_ARGUMENTS";
 
 /// The longest wait for a start, an election or a change.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -3,19 +3,19 @@
 
 use tester::lab_test;
 
-use super::plan::Deed::{self, Add, Remove, ReplaceDisk, ReplaceMachine, Restore, RollOut};
+use super::plan::Action::{self, Add, Remove, ReplaceDisk, ReplaceMachine, Restore, RollOut};
 use super::plan::{Fault, FaultKind, Load, Lost, Mistake, Outage, Plan, Removal, Step, Who};
 use super::program::Program;
 use super::{options, run};
 
 const FIRST: Who = Who::Nth(0);
 
-fn on(who: Who, deed: Deed) -> Step {
-    Step { deed, who, meanwhile: None, is_rough: false, outage: None }
+fn on(who: Who, action: Action) -> Step {
+    Step { action, who, meanwhile: None, is_rough: false, outage: None }
 }
 
 fn wrong(who: Who, mistake: Mistake) -> Step {
-    on(who, Deed::Mistake { mistake, lasts_ms: 4_000, obeys: true })
+    on(who, Action::Mistake { mistake, lasts_ms: 4_000, obeys: true })
 }
 
 fn roughly(step: Step) -> Step {
@@ -37,7 +37,7 @@ fn directories_change_under_running_servers() {
 }
 
 #[test]
-fn slow_disks_and_a_cleanup_job_cost_no_data() {
+fn slow_disks_and_a_cleanup_job_lose_no_data() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
         let slow = wrong(Who::Leader, Mistake::RestartOnSlowDisks);
         Plan::of(seed, 3, vec![roughly(slow), slow, wrong(FIRST, Mistake::Cleanup)])
@@ -48,7 +48,7 @@ fn slow_disks_and_a_cleanup_job_cost_no_data() {
 #[test]
 fn machines_replaced_in_place_survive_a_power_cut_and_a_restore() {
     lab_test!(options(), || run(Program::Tally, |seed| {
-        let replace = on(FIRST, Deed::ReplaceInPlace { count: 3 });
+        let replace = on(FIRST, Action::ReplaceInPlace { count: 3 });
         let steps = vec![
             Step { outage: Some(Outage::WhenReady), ..replace },
             roughly(on(FIRST, Restore { from_file: false, lost: Lost::None })),
@@ -58,22 +58,22 @@ fn machines_replaced_in_place_survive_a_power_cut_and_a_restore() {
 }
 
 #[test]
-fn crashes_and_a_copied_id_cost_no_data() {
+fn crashes_and_a_copied_id_lose_no_data() {
     lab_test!(options(), || run(Program::Jobs, |seed| {
-        let mistakes = [Mistake::CopiedId, Mistake::OldCopyWithoutWitness];
+        let mistakes = [Mistake::CopiedId, Mistake::StaleMajority];
         Plan::of(seed, 3, mistakes.map(|mistake| roughly(wrong(Who::Leader, mistake))).into())
     }));
 }
 
 #[test]
-fn strangers_end_no_healthy_server() {
+fn foreign_servers_make_no_healthy_server_exit() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
         let steps = vec![
             on(FIRST, ReplaceMachine { is_dead: true }),
             wrong(FIRST, Mistake::RestoreOnOne { from_file: false }),
             on(Who::Nth(2), Restore { from_file: true, lost: Lost::Replaced }),
-            wrong(Who::Leader, Mistake::StrangersFolder),
-            wrong(Who::Leader, Mistake::NeighboursFolder),
+            wrong(Who::Leader, Mistake::ForeignDirectory),
+            wrong(Who::Leader, Mistake::PeersDirectory),
             wrong(FIRST, Mistake::RetiredBoot),
         ];
         Plan::of(seed, 3, steps)
@@ -84,7 +84,7 @@ fn strangers_end_no_healthy_server() {
 fn the_last_copy_of_a_write_is_kept() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
         let late = Mistake::LateVolumes { count: 2, first: true };
-        let mistakes = [late, Mistake::OldCopy, Mistake::OldCopyWithoutWitness];
+        let mistakes = [late, Mistake::StaleCopy, Mistake::StaleMajority];
         Plan::of(seed, 3, mistakes.map(|mistake| wrong(FIRST, mistake)).into())
     }));
 }
@@ -94,7 +94,7 @@ fn the_last_copy_of_a_write_is_kept() {
 #[test]
 fn no_snapshot_replaces_the_last_copy_of_a_write() {
     lab_test!(options(), || run(Program::Tally, |seed| {
-        let step = |who| roughly(wrong(who, Mistake::OldCopyWithoutWitness));
+        let step = |who| roughly(wrong(who, Mistake::StaleMajority));
         let steps = [Who::Leader, FIRST, Who::Nth(1)].map(step).into();
         Plan { load: Load::None, ..Plan::of(seed, 3, steps) }
     }));
@@ -105,13 +105,16 @@ fn no_snapshot_replaces_the_last_copy_of_a_write() {
 fn a_service_grows_from_one_server_and_shrinks_again() {
     lab_test!(options(), || run(Program::Service, |seed| {
         let grow = Add { edits_options: false };
-        let deeds = [grow, grow, ReplaceDisk, ReplaceDisk, RollOut, Remove, ReplaceDisk, Remove];
-        Plan { load: Load::Readers, ..Plan::of(seed, 1, deeds.map(|deed| on(FIRST, deed)).into()) }
+        let actions = [grow, grow, ReplaceDisk, ReplaceDisk, RollOut, Remove, ReplaceDisk, Remove];
+        Plan {
+            load: Load::Readers,
+            ..Plan::of(seed, 1, actions.map(|action| on(FIRST, action)).into())
+        }
     }));
 }
 
 #[test]
-fn wrong_changes_of_a_quiet_cluster_are_taken_back() {
+fn mistaken_changes_of_an_idle_cluster_are_undone() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
         let steps = vec![
             wrong(Who::Leader, Mistake::FullDisk { free: 0, restarts: false }),
@@ -119,12 +122,12 @@ fn wrong_changes_of_a_quiet_cluster_are_taken_back() {
             wrong(Who::Leader, Mistake::LostChange),
             // This server has only `join` in its options.
             wrong(Who::Nth(4), Mistake::MistypedMove),
-            on(Who::Leader, Deed::Move { to_other_host: true }),
-            on(FIRST, Deed::MoveAll),
-            on(FIRST, Deed::PowerCut),
+            on(Who::Leader, Action::Move { to_other_host: true }),
+            on(FIRST, Action::MoveAll),
+            on(FIRST, Action::PowerCut),
             on(FIRST, Remove),
             on(FIRST, Remove),
-            wrong(FIRST, Mistake::RemoveBesideBroken { is_full: true }),
+            wrong(FIRST, Mistake::RemoveWhileDegraded { is_full: true }),
         ];
         Plan { load: Load::None, ..Plan::of(seed, 3, steps) }
     }));
@@ -134,7 +137,7 @@ fn wrong_changes_of_a_quiet_cluster_are_taken_back() {
 #[test]
 fn all_addresses_change_twice_in_a_row() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
-        let change = roughly(on(FIRST, Deed::MoveAll));
+        let change = roughly(on(FIRST, Action::MoveAll));
         let steps =
             vec![on(FIRST, ReplaceMachine { is_dead: true }), change, change, change, change];
         Plan { load: Load::None, ..Plan::of(seed, 3, steps) }
@@ -146,7 +149,7 @@ fn all_addresses_change_twice_in_a_row() {
 fn two_servers_wait_for_disk_space() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
         let mistake = Mistake::FullDisk { free: 0, restarts: true };
-        let full = on(Who::Leader, Deed::Mistake { mistake, lasts_ms: 20_000, obeys: false });
+        let full = on(Who::Leader, Action::Mistake { mistake, lasts_ms: 20_000, obeys: false });
         Plan::of(seed, 2, vec![full])
     }));
 }
