@@ -4,7 +4,7 @@
 # the sentence for docs/CLIENTS.md.
 # Usage: cluster/compare.sh "1 16 64" SECONDS
 #
-# KVD_BIN, GRPC_BIN: folders with kvd and kv, and with kvd-clients; default: they are built
+# KVD_BIN, GRPC_BIN: directories with kvd and kv, and with kvd-clients; default: build them
 # KVD_PORT: the first of ten ports; default: 7111
 set -euo pipefail
 cd "$(dirname "$0")/.."

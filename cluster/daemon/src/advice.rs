@@ -78,8 +78,8 @@ const RESTORE: &str = "stop all servers, and restore the data directory of a sur
 
 /// Added to [`Advice::Start`] if the cluster is known to have had data. It is separate because a
 /// new cluster also waits for missing servers, and must not suggest a restore.
-pub(crate) const IF_LOST: &str = "If most servers have lost their data permanently, stop all servers, and restore the data \
-     directory of a surviving one on all of them";
+pub(crate) const IF_LOST: &str = "If most servers have lost their data permanently, stop all \
+     servers, and restore the data directory of a surviving one on all of them";
 
 impl fmt::Display for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -165,10 +165,7 @@ impl Group {
         let mut leader_seen_at = self.leader_seen_at.lock();
         if raft.inspect(|node| node.leader().is_some()) {
             *leader_seen_at = Some(labrt::now());
-        } else if leader_seen_at
-            .take_if(|leader_seen_at| leader_seen_at.elapsed() > NO_LEADER_WARNING)
-            .is_some()
-        {
+        } else if leader_seen_at.take_if(|time| time.elapsed() > NO_LEADER_WARNING).is_some() {
             let reason = self.why_no_leader(raft);
             log::warn!(target: "server", "no server leads: {reason}");
             self.loopback_warning.iter().for_each(|it| log::warn!(target: "server", "{it}"));

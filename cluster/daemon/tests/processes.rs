@@ -65,7 +65,7 @@ fn succeeds(words: &[&str]) -> String {
 
 fn start() -> Servers {
     let launch = |servers: &Servers| (1..=3).for_each(|id| run(servers, id));
-    let servers = Servers::start("frame", TIMEOUT, launch);
+    let servers = Servers::start("daemon", TIMEOUT, launch);
     (1..=3).for_each(|id| wait_until_ready(monitoring(&servers, id), TIMEOUT));
     servers
 }

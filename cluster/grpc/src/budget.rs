@@ -55,7 +55,7 @@ struct Taken {
 }
 
 impl Share {
-    /// The present size, in bytes.
+    /// The current size, in bytes.
     pub fn bytes(&self) -> usize {
         self.0.bytes.load(Relaxed)
     }

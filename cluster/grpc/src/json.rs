@@ -324,7 +324,7 @@ macro_rules! oneofs {
                 let mut found = None;
                 $(if let Some(value) = $crate::json::Field::take($name, from)? {
                     if found.replace($choice::$variant(value)).is_some() {
-                        return Err(format!("{} cannot be combined with the field before it", $name));
+                        return Err(format!("{} conflicts with the field before it", $name));
                     }
                 })*
                 Ok(found)

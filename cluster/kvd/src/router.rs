@@ -230,10 +230,10 @@ impl Router {
             clients.into_iter().map(|reads| (reads.txns, reads.then)).unzip();
         let txns = Arc::new(txns);
         let (began, router, in_log) = (labrt::now(), self.clone(), Arc::clone(&txns));
-        let look = move |store: &Store| {
+        let read_all = move |store: &Store| {
             txns.iter().map(|txns| read_some(store, txns)).collect::<Vec<Vec<Outcome>>>()
         };
-        self.rsm.read_then(MAJORITY_TIMEOUT, look, move |result| {
+        self.rsm.read_then(MAJORITY_TIMEOUT, read_all, move |result| {
             let replies: Vec<Vec<Outcome>> = match result {
                 Ok(replies) => replies,
                 // This happens on a new leader that has committed nothing yet.

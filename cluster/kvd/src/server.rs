@@ -152,7 +152,7 @@ impl Running for Server {
     }
 
     fn metrics(&self) -> String {
-        self.service.metrics(0) // with a front end, that serves the page
+        self.service.metrics(0) // a front end would serve its own page, with its clients
     }
 
     fn front(

@@ -11,8 +11,9 @@ pub(crate) struct Direction {
 }
 
 impl Direction {
-    /// Emits an event of the call with this id. Both sides use the same number for the call: four
-    /// bits for each process and 40 for the id, so that a web page can represent it exactly.
+    /// Emits an event for the call with this id. Both sides derive the same number for the call,
+    /// from four bits of each server's id and 40 bits of the call's id. That is small enough for
+    /// the timeline's JavaScript to represent exactly.
     pub(crate) fn emit(self, id: u64, what: impl FnOnce() -> rpc::What) {
         events::emit(|| {
             let direction = (u64::from(self.from % 16) << 4) | u64::from(self.to % 16);

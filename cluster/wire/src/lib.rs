@@ -149,7 +149,7 @@ impl Endpoint {
     }
 
     /// Like [`start`](Endpoint::start), with a handshake: before their first call, two servers
-    /// exchange the facts that `introduction` provides, and either can then refuse the other.
+    /// exchange the data that `introduction` provides, and either can then refuse the other.
     pub fn introduced(
         options: Options,
         introduction: Arc<dyn Introduction>,

@@ -275,7 +275,7 @@ impl Link {
         }
     }
 
-    /// Exchanges facts with the other server, as described in [`introduction`].
+    /// Exchanges handshakes with the other server, as described in [`introduction`].
     fn introduce(
         &self,
         stream: &mut Stream,
@@ -308,18 +308,18 @@ impl Link {
         }
     }
 
-    /// Sends the facts of this server again, if there is a connection.
+    /// Sends this server's handshake again, if there is a connection.
     pub(crate) fn introduce_again(&self, introduction: &dyn Introduction) {
         if self.is_connected() {
             let (service, method) = introduction::NAMES;
             let body = with_names(introduction.facts(self.to, None), service, method);
             let outbox = self.outbox();
-            // If the queue is full, the next connection begins with the facts.
+            // If the queue is full, the next connection begins with a handshake anyway.
             let _ = outbox.push(Message { kind: Kind::Request, call: introduction::CALL, body });
         }
     }
 
-    /// Handles the answer to facts that were sent again.
+    /// Handles the answer to a handshake that was sent again.
     fn introduced_again(&self, kind: Kind, facts: &[u8]) -> Result<(), CloseReason> {
         let Some(shared) = self.shared.upgrade() else { return Ok(()) };
         match &shared.introduction {

@@ -73,7 +73,7 @@ impl Shared {
         }
     }
 
-    /// Sends the facts of this server to the others again, if they have changed.
+    /// Sends this server's handshake to the others again, if it has changed.
     pub(crate) fn introduce_again(&self) {
         if let Some(introduction) = &self.introduction
             && introduction.has_changed()

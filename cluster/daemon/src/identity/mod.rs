@@ -484,7 +484,7 @@ impl Identity {
         let decision = decide(situation, caller);
         let has_joined = stored.is_new && !decision.save.is_new;
         if let Some(mut file) = file.filter(|_| has_joined) {
-            // Raft must save nothing before the file records the cluster.
+            // Write the file now, because it must record the cluster before Raft saves anything.
             decision.save.write(&self.directory).map_err(|problem| Objection {
                 must_exit: false,
                 finding: format!("{problem:#}"),

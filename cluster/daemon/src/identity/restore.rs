@@ -31,7 +31,7 @@ pub fn is_empty(dir: &Path) -> bool {
 /// the file.
 pub fn of_older_build(config: &Config) -> Option<Persister> {
     let dir = config.data.as_ref().filter(|dir| !has_file(dir, FILE))?;
-    wal::read(dir).ok() // new, in use or damaged: the start says so
+    wal::read(dir).ok() // if it is in use or damaged, opening it later reports that
 }
 
 /// Checks that `disk`, which was read from `dir`, is the log that belongs to its `identity.json`,

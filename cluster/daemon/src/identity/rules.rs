@@ -580,7 +580,7 @@ fn compare_numbers(me: &Stored, peer: &Handshake, is_certain: bool) -> Result<()
         return Ok(());
     }
     let finding = format!(
-        "the membership has changed, and the data directory of server {} contradicts it",
+        "the data directory of server {} does not match the cluster's current membership",
         older.id
     );
     let must_exit = is_certain && older.id == me.id && peer.changes() > own_changes;

@@ -263,7 +263,8 @@ fn print_status(
 
 /// Prints a range. Returns whether it contains any key.
 fn get(client: &mut Client, mut range: Value, with_key: bool) -> anyhow::Result<bool> {
-    // With a limit, kvd returns a range that is too large for one answer in parts.
+    // Set a limit, so that kvd splits a range that is too large for one answer instead of rejecting
+    // it.
     range["limit"] = i64::MAX.to_string().into();
     let (mut revisions, mut found) = (BTreeSet::new(), false);
     loop {

@@ -157,7 +157,7 @@ impl Connection {
                         if self.is_over_limit && !self.monitoring {
                             context.service.stats.refused.add(1);
                         }
-                        return NextStep::Continue; // with a context that contains this
+                        return NextStep::Continue; // the next turn's context has the new flag
                     }
                     Ok(next_step) => return next_step,
                     Err(_) => return NextStep::Close,

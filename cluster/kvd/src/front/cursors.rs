@@ -46,7 +46,7 @@ impl Positions {
 
 impl Default for Cursors {
     fn default() -> Cursors {
-        // JavaScript's numbers are exact up to 2^53.
+        // Keep cursors below 2^53, the limit up to which JavaScript's numbers are exact.
         let last = (1 << 32) + (labrt::random_u64() >> 12);
         Cursors(Mutex::new(Known { last, fresh: Positions::default(), used: Positions::default() }))
     }

@@ -22,7 +22,7 @@ pub(crate) struct Queries {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-#[serde(rename = "Seen")] // the name is part of the RPC's fingerprint
+#[serde(rename = "Seen")] // as in earlier releases
 pub(crate) enum QueryResult {
     /// The outcomes of the first queries, at least one. The remaining ones would have exceeded
     /// `max_weight`.

@@ -22,7 +22,8 @@ fn a_server_under_nohup_outlives_its_terminal() {
         servers.spawn(1, Command::new("nohup").arg(KVD).args(servers.options(1, 1)));
     });
     servers.signal(1, "HUP");
-    // A new server needs an election first, which takes far longer than an exit.
+    // A server that exits on SIGHUP would never become ready, because its first election takes far
+    // longer than an exit.
     wait_until_ready(servers.addresses[1], TIMEOUT);
     assert!(!servers.log(1).contains("stopping"));
     servers.signal(1, "TERM");

@@ -369,7 +369,7 @@ fn all_servers_move_at_once() {
     servers.wait_for("the members are listed at their new addresses", is_written);
 }
 
-/// Most servers are lost for good, after the members have changed. A new cluster starts from the
+/// Most servers are permanently lost, after the members have changed. A new cluster starts from the
 /// data directory of the remaining server, and its members can change, too.
 #[test]
 fn a_new_cluster_starts_from_a_remaining_directory() {

@@ -128,7 +128,7 @@ fn etcdctl_is_answered() {
     answered(&["lease", "grant", "10"], "does not support etcdserverpb.Lease/LeaseGrant");
     answered(&["compaction", "1"], "does not support etcdserverpb.KV/Compact");
     answered(&["get", "foo", "--rev", "1"], "required revision has been compacted");
-    // Comparisons, then two branches, each followed by an empty line.
+    // `etcdctl txn` reads the comparisons and the two branches, each ending with an empty line.
     let script = "val(\"foo\") = \"new\"\n\nput foo newest\nget foo\n\nget foo\n\n";
     let mut txn = Command::new("etcdctl")
         .args(["--endpoints", &other, "txn"])

@@ -484,8 +484,8 @@ fn search(world: World, max_faults: u8, faults: &[fn(u32) -> Step]) {
 fn running(mut world: World) -> World {
     let members = world.members.clone();
     for step in world.regular_steps() {
-        if matches!(step, Step::Connect(from, to) if members.contains(&from) && members.contains(&to))
-        {
+        let is_member = |id: u32| members.contains(&id);
+        if matches!(step, Step::Connect(from, to) if is_member(from) && is_member(to)) {
             world.take(step);
         }
     }

@@ -162,7 +162,7 @@ impl Progress {
                 return match httparse::parse_headers(&rest[line..], &mut trailers) {
                     Ok(Status::Complete((end, _))) => Ok(Some(self.chunked_bytes + line + end)),
                     Ok(Status::Partial) => incomplete(),
-                    Err(problem) => Err(bad(format!("after the last chunk: {problem}"))),
+                    Err(problem) => Err(bad(format!("invalid trailer: {problem}"))),
                 };
             }
             let Some(chunk) = rest.get(line..line + length as usize + 2) else { return Ok(None) };

@@ -4,7 +4,7 @@
 //! Cluster, the leader is the master of all slots, and the others are its replicas.
 //!
 //! ```text
-//!   input ─▶ words ─┬─ a command of the connection, or after MULTI ─▶ session ─▶ answered at once
+//!   input ─▶ words ─┬─ a command of the connection, or after MULTI ─▶ session ─▶ answered now
 //!                   └─ a command of the store ─▶ with those after it ─▶ batch ─▶ answered later
 //! ```
 //! A batch has only reads or only writes, so each command sees the effects of the earlier ones.

@@ -230,7 +230,7 @@ impl World {
         self.start(new);
         self.pass(HANDSHAKE_TIME / 2);
         self.stop(at);
-        self.pass(2 * HANDSHAKE_TIME); // until the connections of a machine without power have ended
+        self.pass(2 * HANDSHAKE_TIME); // until connections to a dead machine have timed out
         self.start(at);
     }
 

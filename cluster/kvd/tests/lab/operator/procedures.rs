@@ -361,7 +361,7 @@ impl World {
         }
         log::info!(target: "operator", "`{command}` has failed: {text}");
         self.await_end_of_faults();
-        self.pass(Duration::from_secs(6)); // until broken connections have ended
+        self.pass(Duration::from_secs(6)); // until broken connections have timed out
         self.has_fault = false;
         false
     }

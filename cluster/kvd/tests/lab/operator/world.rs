@@ -400,7 +400,7 @@ impl World {
             (&self.machines[from], |id| self.member_with(id).map(|at| &self.machines[at]));
         let harm = match advice {
             Advice::Refill(id) => match member(id).filter(|member| member.has_its_data()) {
-                Some(member) if !member.is_established() => return, // it is about an earlier directory
+                Some(member) if !member.is_established() => return, // about an older directory
                 member => {
                     member.map(|it| format!("discarding the correct data directory of {}", it.name))
                 }
