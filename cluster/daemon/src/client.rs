@@ -65,7 +65,8 @@ impl<M: Service> Client<M> {
         servers: &str,
         certs: Option<&Path>,
     ) -> anyhow::Result<Client<M>> {
-        let servers = servers.parse().with_context(|| format!("the servers {servers:?}"))?;
+        let servers =
+            servers.parse().with_context(|| format!("invalid list of servers {servers:?}"))?;
         Client::start(options(name, &servers, certs)?)
     }
 
@@ -167,7 +168,8 @@ impl Servers {
     }
 }
 
-/// A clerk has a fixed list of ends. Each leads to the member at its position, if there is one.
+/// A clerk has a fixed list of client ends, so each one is a slot that forwards calls to whichever
+/// member is currently at its position, if any.
 struct Slot {
     servers: Arc<Servers>,
     index: usize,

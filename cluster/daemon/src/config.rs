@@ -83,7 +83,7 @@ pub struct ServerOptions {
     /// [default: 4096, or fewer if the limit for open files or for threads is too low]
     #[arg(long, value_name = "NUMBER")]
     pub max_clients: Option<usize>,
-    /// Only accepted here. The log starts earlier, with [`logs::Form::chosen`].
+    /// Accepted here but not used: logging starts earlier, with [`logs::Form::chosen`].
     #[arg(skip)]
     #[serde(rename = "log")]
     pub(crate) log_in_file: Option<logs::Form>,
@@ -198,21 +198,21 @@ impl Settings {
         }
         ensure!(
             settings.tls.is_none() || !settings.insecure,
-            "--tls and --insecure exclude each other"
+            "--tls and --insecure cannot be used together"
         );
-        let tls = settings.tls.map(|folder| certs::load(&folder, &server_name(id)));
+        let tls = settings.tls.map(|dir| certs::load(&dir, &server_name(id)));
         let (tls, name) = (tls.transpose()?, server_name(id));
         ensure!(
             tls.as_ref().is_none_or(|tls| tls.has_name(&name)),
             "the certificate in {name}.pem belongs to another server: it lacks the name {name}"
         );
         let data = match (settings.data, settings.unsafe_memory) {
-            (Some(_), true) => bail!("--unsafe-memory and --data exclude each other"),
+            (Some(_), true) => bail!("--unsafe-memory and --data cannot be used together"),
             (None, false) => bail!("--data is required: the data directory of this server"),
             (data, _) => data,
         };
         let log_bytes = settings.log_bytes.unwrap_or(64 << 20);
-        ensure!(log_bytes >= 10_000, "--log-bytes {log_bytes} is too small: at least 10000");
+        ensure!(log_bytes >= 10_000, "--log-bytes {log_bytes} is too small: the minimum is 10000");
         let name = settings.name.unwrap_or_else(|| service.to_owned());
         Ok(Config { id, members, name, data, listen, log_bytes, tls, record: settings.record })
     }
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn other_machines_are_let_in_only_on_request() {
+    fn a_public_address_needs_tls_or_insecure() {
         assert!(settings("127.0.0.1:1").complete("kv").is_ok());
         let refused = settings("0.0.0.0:1").complete("kv").unwrap_err().to_string();
         assert!(refused.contains("--insecure"), "{refused}");
@@ -263,7 +263,7 @@ mod tests {
     fn members_are_checked() {
         let error = |text: &str| format!("{:#}", text.parse::<Members>().unwrap_err());
         assert!(error("1:7001").contains("1=host:port"));
-        assert!(error("0=a:1").contains("begin with 1"));
+        assert!(error("0=a:1").contains("start at 1"));
         assert!(error("1=a:1,1=b:1").contains("twice"));
         assert!(error("1=a").contains("no port"));
         assert!(error("1=a:1;2=b:1").contains("host:port") && error("1=a:70000").contains("65535"));

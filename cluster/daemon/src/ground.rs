@@ -102,9 +102,9 @@ pub(crate) fn open_site_within(
 ) -> anyhow::Result<Site> {
     // This comes first, so that starting the same server twice fails here.
     let (directory, persister) = identity::open_data(config, after_sync)?;
-    if let Some(folder) = &config.record {
-        recording::start(folder, config.id)
-            .with_context(|| format!("cannot create a recording in {}", folder.display()))?;
+    if let Some(dir) = &config.record {
+        recording::start(dir, config.id)
+            .with_context(|| format!("cannot create a recording in {}", dir.display()))?;
     }
     let listener = bind(&config.listen)?;
     for warning in [certs::warning(config), address::loopback_warning(config)].iter().flatten() {
@@ -137,7 +137,7 @@ pub(crate) fn open_site_within(
     let me = peers.iter().position(|peer| peer.id == config.id);
     let options = rsm::Options {
         peers: peers.iter().map(|peer| endpoint.end(peer.id)).collect(),
-        me: me.context("the id is not a member's")?,
+        me: me.context("--id is not the id of a member")?,
         persister,
         max_raft_state: Some(config.log_bytes),
         tuning: raft::Tuning::default(),

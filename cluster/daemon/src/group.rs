@@ -30,10 +30,10 @@ const MOVE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a removed server keeps its connections. It gets no heartbeats, so by then it has
 /// stopped forwarding requests, and has received the answers to those that it did forward.
-const FAREWELL: Duration = Duration::from_secs(1);
+const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 
-/// After this time without a leader, the log says why, and what to do.
-const LEADERLESS: Duration = Duration::from_secs(10);
+/// After this time without a leader, the server logs the likely reason and what to do.
+const NO_LEADER_WARNING: Duration = Duration::from_secs(10);
 
 /// The members of a cluster, as a server knows them.
 pub struct Group {
@@ -55,7 +55,7 @@ pub struct Group {
     /// See [`address::loopback_warning`].
     loopback_warning: Option<String>,
     /// When this server last knew a leader. `None` once it has logged that there is none.
-    led: Mutex<Option<Instant>>,
+    leader_seen_at: Mutex<Option<Instant>>,
 }
 
 impl fmt::Debug for Group {
@@ -65,7 +65,7 @@ impl fmt::Debug for Group {
 }
 
 impl Group {
-    /// `first`: the number of members at the beginning of the log.
+    /// `first` is the number of members at the beginning of the log.
     pub(crate) fn new(
         config: &Config,
         endpoint: wire::Endpoint,
@@ -85,7 +85,7 @@ impl Group {
             disk: OnceLock::new(),
             certificate_expires: config.tls.as_ref().map(certs::expires),
             loopback_warning: address::loopback_warning(config),
-            led: Mutex::new(Some(labrt::now())),
+            leader_seen_at: Mutex::new(Some(labrt::now())),
         })
     }
 
@@ -112,7 +112,8 @@ impl Group {
     /// Connects to the members in `list`, and returns them with their current addresses.
     fn connect(&self, list: &[Member]) -> Arc<Vec<Peer>> {
         let mut peers = Peer::all(list);
-        // The first members do not come from the log, so their addresses are current.
+        // The initial members come from the options, not from the log, so their addresses are
+        // current.
         if let Some(identity) = self.identity.as_ref().filter(|_| list != self.first) {
             identity.stored.lock().locate(&mut peers);
         }
@@ -136,7 +137,7 @@ impl Group {
         }
         Err(Unfit(format!(
             "the data directory has lost its file identity.json, which records the changes of the \
-             members. Copy the directory again, or else: {}",
+             members. Copy the directory again if you can. Otherwise: {}",
             Advice::Refill(self.id).give()
         )))
     }
@@ -161,12 +162,12 @@ impl Group {
             self.finish_moves(identity, raft);
         }
         self.follow(raft);
-        let mut led = self.led.lock();
+        let mut leader_seen_at = self.leader_seen_at.lock();
         if raft.inspect(|node| node.leader().is_some()) {
-            *led = Some(labrt::now());
-        } else if led.take_if(|led| led.elapsed() > LEADERLESS).is_some() {
-            let lack = self.lack(raft);
-            log::warn!(target: "server", "no server leads: {lack}");
+            *leader_seen_at = Some(labrt::now());
+        } else if leader_seen_at.take_if(|time| time.elapsed() > NO_LEADER_WARNING).is_some() {
+            let reason = self.why_no_leader(raft);
+            log::warn!(target: "server", "no server leads: {reason}");
             self.loopback_warning.iter().for_each(|it| log::warn!(target: "server", "{it}"));
         }
     }
@@ -182,7 +183,7 @@ impl Group {
     }
 
     /// The likely reason why there is no leader, with advice.
-    fn lack(&self, raft: &Raft) -> String {
+    fn why_no_leader(&self, raft: &Raft) -> String {
         if let Some(objection) = self.identity.as_ref().and_then(|identity| identity.waits_for()) {
             return objection.give();
         }
@@ -205,7 +206,7 @@ impl Group {
         } else if 2 * empty >= reports.len() && empty < reports.len() {
             format!("too few servers have data. {}", Advice::Restore.give())
         } else {
-            "all servers answer. Look at their logs: is a disk or the network slow?".to_owned()
+            "all servers answer. Check their logs for a slow disk or a slow network".to_owned()
         }
     }
 
@@ -264,9 +265,9 @@ impl Group {
                 peers.iter().filter(|peer| peer.is_member()).map(ToString::to_string).collect();
             log::info!(target: "server", "the members are {}", members.join(","));
         }
-        // They will reconnect, and learn from the handshake that they were removed.
+        // The removed servers will reconnect, and learn of their removal from the handshake.
         let endpoint = self.endpoint.clone();
-        labrt::later(FAREWELL, move || {
+        labrt::later(REMOVAL_GRACE, move || {
             let former = peers.iter().filter(|peer| !peer.is_member());
             former.for_each(|peer| endpoint.disconnect(peer.id));
         });

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 struct Sum<const IS_TIMED: bool>(u64, LogTime);
 
 impl<const IS_TIMED: bool> StateMachine for Sum<IS_TIMED> {
-    /// The amount, and padding.
+    /// The amount to add, and padding that makes the log grow.
     type Request = (u64, String);
     type Reply = u64;
 
@@ -131,7 +131,10 @@ impl Cluster {
 
     /// Waits until the command on machine `id` exits.
     fn exit(&mut self, id: u8) -> Exit {
-        let exit = self.servers[&id].exit.recv_timeout(Duration::from_secs(60)).expect("it exits");
+        let exit = self.servers[&id]
+            .exit
+            .recv_timeout(Duration::from_secs(60))
+            .expect("the command must exit");
         self.kill(id);
         exit
     }
@@ -199,7 +202,7 @@ fn wait<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
             None => labrt::sleep(Duration::from_millis(100)),
         }
     }
-    panic!("waited in vain for {what}");
+    panic!("timed out waiting for {what}");
 }
 
 fn wait_for_page(id: u8, path: &str, text: &str) {
@@ -325,7 +328,7 @@ fn stray_files_hinder_neither_a_join_nor_a_restore() {
 fn a_ready_server_has_saved_every_acknowledged_write() {
     simulate(PLAIN, |cluster| {
         cluster.start(&[1, 2, 3], "");
-        // A slow disk.
+        // Simulate a slow disk.
         sim::set_stalls(Some(Stalls::new("labrt/src/disk", 3, Duration::from_millis(400))));
         for (round, id) in (0..30).zip([1, 2, 3].into_iter().cycle()) {
             let text = format!("write-{round:02}");
@@ -491,7 +494,7 @@ fn an_incomplete_copy_is_not_restored() {
 }
 
 #[test]
-fn a_timed_machine_bootstraps_no_cluster_without_time() {
+fn a_timed_machine_started_as_plain_refuses_to_bootstrap() {
     simulate(TIMED_AS_PLAIN, |cluster| {
         cluster.serve(1, &format!("--cluster {}", list(&[1])));
         let Exit { code, text, .. } = cluster.exit(1);
@@ -507,8 +510,8 @@ fn a_timed_machine_bootstraps_no_cluster_without_time() {
     });
 }
 
-/// With `SKIPS`, a sum that cannot be stored while it is 0, because serde then leaves the field out.
-/// Both forms have the same fingerprint.
+/// With `SKIPS`, this sum cannot be stored while it is 0, because serde then leaves the field out.
+/// It has the same fingerprint with and without `SKIPS`.
 #[derive(Default, Serialize, Deserialize)]
 struct Flawed<const SKIPS: bool>(#[serde(skip_serializing_if = "skips::<SKIPS>")] u64, u8);
 
@@ -531,7 +534,7 @@ impl<const SKIPS: bool> Service for Flawed<SKIPS> {
 }
 
 #[test]
-fn a_flawed_type_bootstraps_no_cluster_but_can_replace_a_disk() {
+fn a_flawed_type_prevents_a_bootstrap_but_not_a_disk_replacement() {
     fn program<const SKIPS: bool>(line: &str, process: &Process) -> Exit {
         App::plain(Flawed::<SKIPS>::default()).run(words(line), process)
     }

@@ -4,9 +4,9 @@
 //! before it allocates. Three quarters of the budget are for large shares and one quarter is for
 //! small ones, so clients that do not read their large answers cannot stop small requests.
 //!
-//! A share may grow while the *other* shares of its class are within their part. So the share that
-//! grew last can always grow again, requests never wait for each other in a circle, and each part
-//! is exceeded by at most one share.
+//! A share may grow as long as the *other* shares of its class, large or small, are within that
+//! class's part of the budget. So the share that grew last can always grow again, requests never
+//! deadlock waiting for each other, and each part is exceeded by at most one share.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -55,13 +55,13 @@ struct Taken {
 }
 
 impl Share {
-    /// The present size, in bytes.
+    /// The current size, in bytes.
     pub fn bytes(&self) -> usize {
         self.0.bytes.load(Relaxed)
     }
 
     /// Enlarges the share to at least `bytes`. Returns `false`, and changes nothing, if the budget
-    /// has no room.
+    /// is exhausted.
     #[must_use]
     pub fn grow_to(&self, bytes: usize) -> bool {
         let before = self.bytes();
@@ -71,15 +71,15 @@ impl Share {
         let (from, to) = (self.0.budget.part(before), self.0.budget.part(bytes));
         let own = if std::ptr::eq(from, to) { before } else { 0 };
         let add = |used: usize| (used.saturating_sub(own) <= to.limit).then_some(used + bytes);
-        let has_room = to.used.fetch_update(Relaxed, Relaxed, add).is_ok();
-        if has_room {
+        let fits = to.used.fetch_update(Relaxed, Relaxed, add).is_ok();
+        if fits {
             self.0.replace(bytes);
         }
-        has_room
+        fits
     }
 
-    /// Sets the size to that of memory which is already allocated, even if that exceeds the
-    /// budget.
+    /// Sets the size unconditionally, even beyond the budget. Use it for memory that is already
+    /// allocated.
     pub fn set(&self, bytes: usize) {
         if bytes != self.bytes() {
             self.0.budget.part(bytes).used.fetch_add(bytes, Relaxed);
@@ -89,7 +89,8 @@ impl Share {
 }
 
 impl Taken {
-    /// Returns the previous size to the budget, which already counts the new one.
+    /// Records the new size, and returns the previous one to the budget. The caller has already
+    /// charged the new size to it.
     fn replace(&self, bytes: usize) {
         let before = self.bytes.swap(bytes, Relaxed);
         self.budget.part(before).used.fetch_sub(before, Relaxed);
@@ -113,11 +114,11 @@ mod tests {
         assert!(first.grow_to(2 << 20) && last.grow_to(10 << 20));
         assert!(!late.grow_to(1 << 20) && !first.grow_to(3 << 20));
         assert_eq!((late.bytes(), first.bytes()), (0, 2 << 20));
-        assert!(last.grow_to(20 << 20), "it must be able to finish");
+        assert!(last.grow_to(20 << 20), "the share that grew last can always grow");
         assert!(small.grow_to(SMALL_BYTES), "small shares have their own part");
         let clone = last.clone();
         drop(last);
-        assert!(!late.grow_to(1 << 20), "a handle is left");
+        assert!(!late.grow_to(1 << 20), "a clone still holds the share");
         clone.set(1000);
         assert!(late.grow_to(1 << 20));
         drop((first, clone, late, small));

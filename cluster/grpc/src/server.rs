@@ -1,4 +1,4 @@
-//! Connections: TLS, HTTP/2, and their end.
+//! Accepts connections, serves them with TLS and HTTP/2, and shuts them down.
 
 use std::convert::Infallible;
 use std::future::{Future as _, poll_fn};
@@ -38,10 +38,10 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 pub struct Server<B> {
     backend: Arc<B>,
     runtime: Handle,
-    /// Dropping it ends the thread.
+    /// Dropping this sender stops the server's thread.
     _stop: oneshot::Sender<Infallible>,
-    /// Each open connection has a receiver. A change asks it to end.
-    farewell: watch::Sender<()>,
+    /// Each open connection has a receiver. Sending a value asks them all to shut down.
+    shutdown: watch::Sender<()>,
     calls: Arc<AtomicUsize>,
     limits: Limits,
 }
@@ -63,15 +63,15 @@ impl<B: Backend> Server<B> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel::<Infallible>();
-        // Connections end with the runtime.
+        // Dropping the runtime closes all connections.
         let run = move || drop(runtime.block_on(stopped));
         std::thread::Builder::new().name("grpc".to_owned()).spawn(run)?;
-        let (backend, farewell) = (Arc::new(backend), watch::Sender::new(()));
+        let (backend, shutdown) = (Arc::new(backend), watch::Sender::new(()));
         Ok(Server {
             backend,
             runtime: handle,
             _stop: stop,
-            farewell,
+            shutdown,
             calls: Arc::default(),
             limits,
         })
@@ -93,10 +93,10 @@ impl<B: Backend> Server<B> {
             is_trusted: true,
             progress: Arc::new(Progress::new(&self.calls)),
         };
-        let farewell = self.farewell.subscribe();
+        let shutdown = self.shutdown.subscribe();
         self.runtime.spawn(async move {
-            if let Err(problem) = greet(stream, tls, caller, farewell).await {
-                log::info!(target: "grpc", "a connection has ended: {problem}");
+            if let Err(problem) = greet(stream, tls, caller, shutdown).await {
+                log::info!(target: "grpc", "a connection was closed: {problem}");
             }
         });
         Ok(())
@@ -104,7 +104,7 @@ impl<B: Backend> Server<B> {
 
     /// Open connections.
     pub fn connections(&self) -> usize {
-        self.farewell.receiver_count()
+        self.shutdown.receiver_count()
     }
 
     /// The number of calls whose answer has not been sent yet.
@@ -112,10 +112,10 @@ impl<B: Backend> Server<B> {
         self.calls.load(Ordering::Relaxed)
     }
 
-    /// Asks the present clients to send further calls elsewhere (GOAWAY). Each connection ends
-    /// after its open calls.
+    /// Asks the connected clients to send further calls elsewhere (GOAWAY). Each connection is
+    /// closed once its open calls have finished.
     pub fn send_away(&self) {
-        self.farewell.send_replace(());
+        self.shutdown.send_replace(());
     }
 }
 
@@ -123,20 +123,20 @@ async fn greet<B: Backend>(
     stream: TcpStream,
     tls: Option<Arc<ServerConfig>>,
     caller: Caller<B>,
-    farewell: watch::Receiver<()>,
+    shutdown: watch::Receiver<()>,
 ) -> Result<(), Error> {
     let stream = tokio::net::TcpStream::from_std(stream)?;
-    let Some(tls) = tls else { return serve(stream, caller, farewell).await };
+    let Some(tls) = tls else { return serve(stream, caller, shutdown).await };
     let stream = TlsAcceptor::from(tls).accept(stream);
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, stream).await??;
     let is_trusted = stream.get_ref().1.peer_certificates().is_some();
-    serve(stream, Caller { is_trusted, ..caller }, farewell).await
+    serve(stream, Caller { is_trusted, ..caller }, shutdown).await
 }
 
 async fn serve<B: Backend>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     caller: Caller<B>,
-    mut farewell: watch::Receiver<()>,
+    mut shutdown: watch::Receiver<()>,
 ) -> Result<(), Error> {
     let mut http = http2::Builder::new(TokioExecutor::new());
     http.timer(TokioTimer::new())
@@ -150,10 +150,10 @@ async fn serve<B: Backend>(
     });
     let mut connection = pin!(http.serve_connection(TokioIo::new(stream), answer));
     let mut is_stuck = pin!(caller.progress.until_stuck(caller.limits.timeout));
-    let mut is_sent_away = pin!(farewell.changed());
+    let mut is_shutting_down = pin!(shutdown.changed());
     let mut is_ending = false;
     poll_fn(|task| {
-        if !is_ending && is_sent_away.as_mut().poll(task).is_ready() {
+        if !is_ending && is_shutting_down.as_mut().poll(task).is_ready() {
             is_ending = true;
             connection.as_mut().graceful_shutdown();
         }

@@ -31,13 +31,13 @@ pub struct Settings {
     /// A file with a token. With --tls, clients that send the token need no certificate
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
-    /// In place of --cluster, one or several members of a running cluster that has added this
-    /// server
+    /// Instead of --cluster, one or more members of a running cluster that adds this server
     #[arg(long, value_name = "ADDRESSES")]
     pub join: Option<String>,
 }
 
-/// The content of the TOML file: [`Settings`], to which no field can be added, and newer options.
+/// The content of the TOML file: the fields of [`Settings`], and newer options, which cannot be
+/// added to that public struct.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 struct File {
@@ -70,7 +70,7 @@ impl Settings {
     pub fn client(self) -> anyhow::Result<wire::Options> {
         let server = self.with_file()?.server;
         // On a server's machine, the data directory has the current members.
-        let known = server.data.as_deref().and_then(|folder| identity::members(folder).ok()?);
+        let known = server.data.as_deref().and_then(|dir| identity::members(dir).ok()?);
         let saved = || identity::addresses(server.data.as_deref()?).ok()?;
         let written = || {
             server
@@ -80,10 +80,10 @@ impl Settings {
                 .context("--cluster is required, such as 1=host:port,2=…")
         };
         let members = known.map_or_else(written, |peers| Ok(present(&peers)))?;
-        let tls = server.tls.map(|folder| {
+        let tls = server.tls.map(|dir| {
             // On a server's machine, the server's certificate can be used instead of a client's.
-            let own = server.id.filter(|_| !certs::identity(&folder, "client").0.exists());
-            certs::load(&folder, &own.map_or_else(|| "client".to_owned(), server_name))
+            let own = server.id.filter(|_| !certs::identity(&dir, "client").0.exists());
+            certs::load(&dir, &own.map_or_else(|| "client".to_owned(), server_name))
         });
         let name = server.name.unwrap_or_else(|| NAME.to_owned());
         let members = members.iter().map(|(id, at)| (*id, for_servers(at).to_owned())).collect();
@@ -163,7 +163,7 @@ pub(crate) fn access(
 ) -> anyhow::Result<Option<Access>> {
     ensure!(
         token.is_none() || server.tls.is_some(),
-        "--token-file needs --tls: anybody could read the token"
+        "--token-file needs --tls, because otherwise anybody could read the token"
     );
     server.tls.as_ref().map(|tls| Access::new(tls, token)).transpose()
 }

@@ -7,8 +7,8 @@
 //! No task blocks: a closure answers the caller when the outcome is known. Clients' reads take the
 //! same path through the module `queries`, which also limits the memory of their replies.
 //!
-//! The two servers may run different builds. An older leader gets the transaction in the definition
-//! that it knows, and an older caller likewise gets the reply in its own.
+//! The two servers may run different builds, whose types differ. A transaction is then encoded in
+//! the older leader's version of its type, and a reply in the older caller's version.
 
 mod queries;
 
@@ -22,10 +22,10 @@ use labrt::Instant;
 use rsm::{ReadError, Rsm, SubmitError};
 use serde::{Deserialize, Serialize};
 
-use crate::limit::{AskRoom, Space};
+use crate::limit::{AskCapacity, Space};
 use crate::stats::Stats;
 use crate::store::{self, Compare, Op, Rejected, Reply, Store, Txn};
-pub(crate) use queries::{Queries, Seen, ThenSeen};
+pub(crate) use queries::{Queries, QueryCallback, QueryResult};
 
 /// How long this server waits for a majority. This is longer than an election.
 const MAJORITY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -184,11 +184,11 @@ impl Router {
     pub fn service(&self) -> Service {
         let (router, space) = (self.clone(), Arc::clone(&self.space));
         let first = FIRST_OUTCOME.parse().expect("eight hexadecimal digits");
-        let room = move |()| match space.room.load(Ordering::Relaxed) {
+        let capacity = move |()| match space.capacity.load(Ordering::Relaxed) {
             0 => u64::MAX,
-            room => room,
+            capacity => capacity,
         };
-        let service = Service::new(Forward::SERVICE).method::<AskRoom>(room);
+        let service = Service::new(Forward::SERVICE).method::<AskCapacity>(capacity);
         self.with_queries(service).deferred_method::<Forward>(move |call, caller| {
             let Forwarded { compares, then, otherwise, outcome: known } = call;
             let respond = move |outcome| caller.respond_as(&outcome, known.unwrap_or(first));
@@ -206,7 +206,7 @@ impl Router {
             return self.read_together(vec![Reads::one(txn, then)]);
         }
         let checked = store::check(&txn).map_err(Failure::from);
-        if let Err(problem) = checked.and_then(|()| self.check_room(&txn)) {
+        if let Err(problem) = checked.and_then(|()| self.check_disk_space(&txn)) {
             return then(Err(problem));
         }
         let (began, stats) = (labrt::now(), Arc::clone(&self.stats));
@@ -218,7 +218,7 @@ impl Router {
     }
 
     /// Rejects a transaction if there is not enough free disk space for it.
-    fn check_room(&self, txn: &Txn) -> Result<(), Failure> {
+    fn check_disk_space(&self, txn: &Txn) -> Result<(), Failure> {
         let obstacle = self.space.limit.lock().as_ref().and_then(|it| it.obstacle(txn, &self.rsm));
         obstacle.map_or(Ok(()), |text| Err(Failure::NotYet(text)))
     }
@@ -230,11 +230,11 @@ impl Router {
             clients.into_iter().map(|reads| (reads.txns, reads.then)).unzip();
         let txns = Arc::new(txns);
         let (began, router, in_log) = (labrt::now(), self.clone(), Arc::clone(&txns));
-        let look = move |store: &Store| {
+        let read_all = move |store: &Store| {
             txns.iter().map(|txns| read_some(store, txns)).collect::<Vec<Vec<Outcome>>>()
         };
-        self.rsm.read_then(MAJORITY_TIMEOUT, look, move |seen| {
-            let replies: Vec<Vec<Outcome>> = match seen {
+        self.rsm.read_then(MAJORITY_TIMEOUT, read_all, move |result| {
+            let replies: Vec<Vec<Outcome>> = match result {
                 Ok(replies) => replies,
                 // This happens on a new leader that has committed nothing yet.
                 Err(ReadError::NothingCommitted) => {
@@ -329,7 +329,7 @@ impl Router {
         }
     }
 
-    /// Whether there is time left to look for a leader, and this server still runs.
+    /// Whether there is time left to search for a leader, and this server is still running.
     fn may_search(&self, until: Instant) -> bool {
         labrt::now() < until && !self.rsm.raft().state().is_stopped()
     }

@@ -13,7 +13,7 @@ use crate::records;
 pub enum OpenError {
     #[error("{folder} is in use by another process")]
     Locked { folder: String },
-    #[error("cannot {action} {file}: {error}{}", way_out(error))]
+    #[error("cannot {action} {file}: {error}{}", remedy(error))]
     Io {
         action: &'static str,
         file: String,
@@ -28,12 +28,13 @@ pub enum OpenError {
     )]
     Damaged { file: String, offset: u64, problem: String },
     /// The directory was written by a newer build.
-    #[error("{file} has format version {version}, this build knows version {VERSION}: use a newer one", VERSION = records::VERSION)]
+    #[error("{file} has format version {version}, this build knows version {VERSION}: use a newer \
+         build", VERSION = records::VERSION)]
     UnknownVersion { file: String, version: u32 },
 }
 
 /// An operator may have started the server as root before.
-fn way_out(error: &io::Error) -> &'static str {
+fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
             ". Give the directory and its files to the user of the server (chown -R)"

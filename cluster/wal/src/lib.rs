@@ -13,7 +13,7 @@
 //! [`open`] reads everything once. It removes an unfinished last write, and makes this durable
 //! before anything is added. For any other damage it returns an error with file and byte, and
 //! leaves the directory unchanged. After a failed call nothing more is written, and the server must
-//! stop. With [`Options::waits_for_room`], a full disk is no failure.
+//! stop. With [`Options::waits_for_room`], a full disk pauses writes instead of failing them.
 //!
 //! The directory is opened once, so a volume that is later mounted at its path is never touched. A
 //! write also fails if the path no longer leads to the directory, or if the log file was deleted,
@@ -75,11 +75,11 @@ const LOCK: &str = "lock";
 /// Bytes of the disk that entries and snapshots leave free, for votes and other small files.
 const RESERVE: u64 = 64 << 10;
 
-/// The free bytes that any other write needs.
-const LEAST: u64 = 8 << 10;
+/// The free bytes that a write without entries or a snapshot needs.
+const MIN_FREE_BYTES: u64 = 8 << 10;
 
 /// The interval at which a paused write checks for free disk space.
-const ROOM_CHECK: Duration = Duration::from_millis(100);
+const DISK_SPACE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Free bytes on the disk with this directory. `u64::MAX` if the system does not know.
 pub fn free_bytes(dir: &Path) -> u64 {
@@ -165,7 +165,8 @@ pub fn open_watched(
     Ok(Persister::on(Box::new(wal), content))
 }
 
-/// The state of the log, its end unless it is empty, and its snapshot.
+/// The state of the log, the end of its last file (`None` if there is no log yet), and its
+/// snapshot.
 type Loaded = (State, Option<End>, Option<StoredSnapshot>);
 
 /// Reads log and snapshot, and changes nothing. Calls `visit` for each record of the log.
@@ -254,7 +255,8 @@ fn repair(
         }
         file = Some(last);
     }
-    // This comes before files are removed: the name of the file that replaces them may be new.
+    // Sync the directory before removing files, because the file that replaces them may not have a
+    // durable name yet.
     if options.sync {
         sync_directory(folder)?;
     }
@@ -301,10 +303,10 @@ impl Wal {
         if self.waits_for_room { self.folder.free_bytes() } else { u64::MAX }
     }
 
-    fn wait_for_room(&self, write: &Write) {
+    fn wait_for_disk_space(&self, write: &Write) {
         let entries: usize = write.append.iter().map(|entry| entry.len()).sum();
         let bytes = entries + write.snapshot.as_ref().map_or(0, |snapshot| snapshot.data.len());
-        let needed = if bytes == 0 { LEAST } else { RESERVE + bytes as u64 };
+        let needed = if bytes == 0 { MIN_FREE_BYTES } else { RESERVE + bytes as u64 };
         let must_wait = || self.free_bytes() < needed && self.log.lock().failed.is_none();
         if must_wait() {
             let at = self.folder.describe();
@@ -313,7 +315,7 @@ impl Wal {
                 "{at}: the disk is full: writes are paused until disk space is freed"
             );
             while must_wait() {
-                labrt::sleep(ROOM_CHECK);
+                labrt::sleep(DISK_SPACE_POLL_INTERVAL);
             }
         }
     }
@@ -321,7 +323,7 @@ impl Wal {
 
 impl Medium for Wal {
     fn write(&self, write: &Write) -> Result<(), WriteError> {
-        self.wait_for_room(write);
+        self.wait_for_disk_space(write);
         let Some(stored) = &write.snapshot else {
             return self.log.lock().write(write, write.erase_snapshot.then_some(0));
         };
@@ -360,7 +362,7 @@ impl Medium for Wal {
             }
             match snapshots::load(&*self.folder, number) {
                 Ok(snapshot) => return Some(snapshot),
-                // It was replaced in the meantime.
+                // A newer snapshot has replaced it in the meantime, so try again.
                 Err(_) if self.log.lock().snapshot != number => {}
                 Err(problem) => {
                     ::log::error!(target: "wal", "{}: {problem}", self.folder.describe());

@@ -1,9 +1,9 @@
 //! Reading the log: from the oldest file to the end of the newest.
 //!
-//! The log ends with the last file, or with an unfinished write of a crash. A write is unfinished
-//! if some of its sectors are empty and everything from its first sector on belongs to it. It has
-//! never returned, so the server has promised nothing on it. Anything else that cannot be read is
-//! damage. It is reported, and the directory stays unchanged.
+//! The log ends with the last file, or with a write that a crash has left unfinished. A write is
+//! unfinished if some of its sectors are empty and everything from its first sector on belongs to
+//! it. Such a write never returned, so the server has acknowledged nothing that depends on it.
+//! Anything else that cannot be read is damage. It is reported, and the directory stays unchanged.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -42,8 +42,8 @@ pub(crate) struct State {
 /// Records which file has which entries.
 #[derive(Default)]
 pub(crate) struct Places {
-    /// File, and the number of its first valid entry. The entries of a file end where those of the
-    /// next one begin.
+    /// For each file, its number and the number of its first valid entry. The entries of a file end
+    /// where those of the next one begin.
     runs: VecDeque<(u64, u64)>,
 }
 
@@ -88,13 +88,15 @@ impl State {
             Record::State { first, next, snapshot, header } => {
                 let now = (self.first, self.next(), self.snapshot, self.header.as_slice());
                 if (first, next, snapshot, header) != now {
-                    return Err("the file does not continue the one before".into());
+                    return Err("the file is not the continuation of the previous log file".into());
                 }
             }
             Record::Header(header) => self.header = header.to_vec(),
             Record::Cut(next) => {
                 if next < self.first || next > self.next() {
-                    return Err(format!("entries are cut from {next} on, which is not there"));
+                    return Err(format!(
+                        "a record truncates the log at entry {next}, which is outside the log"
+                    ));
                 }
                 let keep = next.saturating_sub(self.held);
                 self.entries.truncate(keep as usize);
@@ -103,7 +105,9 @@ impl State {
             }
             Record::Trim(first) => {
                 if first < self.first || first > self.next() {
-                    return Err(format!("entries are trimmed up to {first}, which is not there"));
+                    return Err(format!(
+                        "a record compacts the log up to entry {first}, which is outside the log"
+                    ));
                 }
                 let gone = first.saturating_sub(self.held);
                 self.entries.drain(..gone as usize);
@@ -111,10 +115,13 @@ impl State {
                 self.first = first;
                 self.places.trim(first, self.next());
             }
-            // Read in one piece.
+            // A record that was read has its whole body in the first part.
             Record::Append(number, [body, _]) => {
                 if number != self.next() {
-                    return Err(format!("entry {number} follows on {}", self.next()));
+                    return Err(format!(
+                        "found entry {number}, but expected entry {}",
+                        self.next()
+                    ));
                 }
                 self.entries.push_back(body.into());
                 self.places.append(file, number);
@@ -156,7 +163,8 @@ pub(crate) fn replay(
     Ok(Some((state, end)))
 }
 
-/// The numbers after the last gap. A power cut can bring back some of the removed files before it.
+/// The file numbers after the last gap. Files before a gap were removed, and a power cut has
+/// brought them back.
 pub(crate) fn consecutive(numbers: &[u64]) -> &[u64] {
     let gap = numbers.windows(2).rposition(|pair| pair[0] + 1 != pair[1]);
     &numbers[gap.map_or(0, |gap| gap + 1)..]
@@ -242,10 +250,10 @@ impl LogFile<'_> {
     fn begin(&self) -> Result<Option<Position>, OpenError> {
         let first = self.sector(0);
         if first.len() < SECTOR || first.iter().all(|&byte| byte == 0) {
-            // If this can be the beginning of a write, no write in this file has ever returned.
+            // If this can be an unfinished first write, no write to this file has ever returned.
             return match self.before.or((self.number == 1).then_some(Position::START)) {
                 Some(position) => self.unfinished(position, 0).map(|()| None),
-                None => Err(self.damaged(0, "the file has no beginning")),
+                None => Err(self.damaged(0, "the file header is missing")),
             };
         }
         let header = FileHeader::read(first).map_err(|version| match version {
@@ -253,12 +261,13 @@ impl LogFile<'_> {
             Some(version) => OpenError::UnknownVersion { file: self.name.to_owned(), version },
         })?;
         if header.number != self.number {
-            let problem = format!("the file is number {}: it was renamed", header.number);
+            let problem =
+                format!("the file was renamed: its header has the number {}", header.number);
             return Err(self.damaged(0, &problem));
         }
         match self.before {
             Some(before) if before != header.at => {
-                Err(self.damaged(0, "the file does not continue the one before"))
+                Err(self.damaged(0, "the file is not the continuation of the previous log file"))
             }
             _ => Ok(Some(header.at)),
         }
@@ -271,13 +280,13 @@ impl LogFile<'_> {
             _ if first.len() < SECTOR => return self.unfinished(position, offset).map(|()| None),
             Sector::Empty => return self.unfinished(position, offset).map(|()| None),
             Sector::Wrong => return Err(self.damaged(offset, "checksum mismatch")),
-            Sector::Sound => {}
+            Sector::Valid => {}
         }
         let records = records::extent(first, offset == 0);
         let count = records.end.div_ceil(sectors::PAYLOAD);
         for place in 1..count {
             let sector = self.sector(offset + place * SECTOR);
-            if sector.len() < SECTOR || position.judge(place, sector) != Sector::Sound {
+            if sector.len() < SECTOR || position.judge(place, sector) != Sector::Valid {
                 return self.unfinished(position, offset).map(|()| None);
             }
         }
@@ -294,7 +303,9 @@ impl LogFile<'_> {
             }
         }
         if !self.last {
-            return Err(self.damaged(offset, "the file ends early, and others follow"));
+            return Err(
+                self.damaged(offset, "the file is truncated, although it is not the last one")
+            );
         }
         Ok(())
     }

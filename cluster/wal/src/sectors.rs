@@ -29,7 +29,7 @@ const MARK: u8 = 0xA5;
 pub(crate) struct Position {
     /// The number of groups before it.
     pub(crate) group: u64,
-    /// The running checksum over these.
+    /// The running checksum over those groups.
     pub(crate) chain: u32,
 }
 
@@ -52,7 +52,7 @@ impl Position {
         front[8..].copy_from_slice(&(place as u32).to_le_bytes());
         hasher.update(&front);
         hasher.update(payload);
-        // 0 is for sectors that were never written.
+        // Avoid the checksum 0, which is reserved for sectors that were never written.
         match hasher.finalize() {
             0 => u32::MAX,
             checksum => checksum,
@@ -66,13 +66,13 @@ impl Position {
         }
         let Some((payload, end)) = sector.split_at_checked(PAYLOAD) else { return Sector::Wrong };
         let sum = self.checksum(place, payload).to_le_bytes();
-        if end == [MARK, sum[0], sum[1], sum[2], sum[3]] { Sector::Sound } else { Sector::Wrong }
+        if end == [MARK, sum[0], sum[1], sum[2], sum[3]] { Sector::Valid } else { Sector::Wrong }
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Sector {
-    Sound,
+    Valid,
     /// It was never written, or a power cut has lost it.
     Empty,
     /// It is neither valid nor empty.
@@ -119,7 +119,7 @@ impl Builder {
     }
 }
 
-/// Appends the payload of sound sectors to `payload`.
+/// Appends the payload of valid sectors to `payload`.
 pub(crate) fn strip(sectors: &[u8], payload: &mut Vec<u8>) {
     for sector in sectors.chunks_exact(SECTOR) {
         payload.extend_from_slice(&sector[..PAYLOAD]);

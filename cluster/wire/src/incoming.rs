@@ -82,7 +82,7 @@ fn serve(shared: &Arc<Shared>, id: u64, tcp: net::Stream) {
     reader.set_timeout(connection::IDLE_TIMEOUT);
     let ended = run_connection(shared, id, from, flags, &stream, reader);
     if let (true, Some(ended)) = (from != CLIENT, ended) {
-        info!(target: "wire", "the connection of server {from} has ended: {ended}");
+        info!(target: "wire", "the connection from server {from} was closed: {ended}");
     }
 }
 
@@ -208,7 +208,7 @@ fn run_connection(
         }
     };
     let load = Arc::new(Load::default());
-    // For a server, its first request decides whether we serve it.
+    // A client is always served. For a server, its first request decides whether it is.
     let mut is_served = (from == CLIENT).then_some(true);
     let mut route = (from == CLIENT).then(Route::default);
     // The peer is evidently up, so reconnect to it without waiting for the back-off.

@@ -92,7 +92,7 @@ use shared::Shared;
 pub enum Error {
     #[error("the name of the cluster has {0} bytes: at most {MAX_CLUSTER_NAME} are allowed")]
     ClusterName(usize),
-    #[error("no server may have the id {CLIENT}: count from 1")]
+    #[error("the id {CLIENT} is reserved for clients: server ids start at 1")]
     ReservedId,
     #[error("server {0} is not one of the members")]
     NotAMember(u32),
@@ -127,7 +127,7 @@ const DEADLINE_CHECK_MIN: Duration = Duration::from_millis(50);
 const DEADLINE_CHECK_MAX: Duration = Duration::from_secs(1);
 
 /// How often to check whether this server's [`Introduction`] has changed and must be sent again.
-const FACTS_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const HANDSHAKE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Endpoint {
     /// Starts connecting to the other members in the background, and returns immediately.
@@ -149,7 +149,7 @@ impl Endpoint {
     }
 
     /// Like [`start`](Endpoint::start), with a handshake: before their first call, two servers
-    /// exchange the facts that `introduction` provides, and either can then refuse the other.
+    /// exchange the data that `introduction` provides, and either can then refuse the other.
     pub fn introduced(
         options: Options,
         introduction: Arc<dyn Introduction>,
@@ -216,7 +216,7 @@ impl Endpoint {
                 while let Some(shared) = weak.upgrade().filter(|it| !it.incoming.is_stopped()) {
                     shared.introduce_again();
                     drop(shared);
-                    labrt::sleep(FACTS_POLL_INTERVAL);
+                    labrt::sleep(HANDSHAKE_POLL_INTERVAL);
                 }
             })?;
         }
@@ -253,7 +253,9 @@ impl Endpoint {
             let link = Link::new(options, Arc::downgrade(&self.shared), *id, address.clone());
             match link.start(node) {
                 Ok(()) => drop(links.insert(*id, LinkHandle::new(link))),
-                Err(problem) => log::error!(target: "wire", "no thread for server {id}: {problem}"),
+                Err(problem) => {
+                    log::error!(target: "wire", "cannot start a thread for server {id}: {problem}")
+                }
             }
         }
         drop(links);

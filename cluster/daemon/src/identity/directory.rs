@@ -15,11 +15,12 @@ use labrt::Persister;
 use labrt::files::{self, Folder};
 
 use super::Unfit;
-use super::place::{cannot, check_place, has_log, is_data, is_log, make_private};
+use super::filesystem::{cannot, check_location, has_log, is_data, is_log, make_private};
 use super::restore::check_restored;
 use crate::config::Config;
 
-/// The sizes of a log file: a quarter of the log, so that the directory is not much larger.
+/// The limits for the size of one log file. Within them, a file is a quarter of `log-bytes`, so
+/// that the directory is not much larger than the log.
 const FILE_BYTES: RangeInclusive<usize> = 64 << 10..=64 << 20;
 
 /// A data directory, held by its handle.
@@ -73,7 +74,7 @@ impl DataDir {
         after_sync: wal::AfterSync,
     ) -> anyhow::Result<(DataDir, Persister)> {
         check_restored(path)?;
-        check_place(path)?;
+        check_location(path)?;
         let directory = DataDir::create(path)?;
         let file_bytes = (log_bytes / 4).clamp(*FILE_BYTES.start(), *FILE_BYTES.end()) as u64;
         let options =
@@ -112,7 +113,8 @@ impl DataDir {
     pub(super) fn check(&self) -> Result<(), String> {
         self.files.check_path().map_err(|problem| problem.to_string())?;
         let lacks_log = || self.files.list().is_ok_and(|names| !names.iter().any(|it| is_log(it)));
-        // A listing is not atomic, so one alone can miss both files when the log starts a new one.
+        // List twice, because a listing is not atomic: while the log moves to a new file, a single
+        // one can miss both the old file and the new one.
         match (0..2).all(|_| lacks_log()) {
             true => Err("its log was deleted".to_owned()),
             false => Ok(()),
@@ -130,9 +132,9 @@ impl DataDir {
         match has_log(&self.path) || !had_data {
             true => anyhow!("{finding}. Restart the server to use the directory that is there now"),
             false => anyhow!(Unfit(format!(
-                "{finding}. Mount it or move it back, then start the server. If the data is lost \
-                 for good and most other servers have theirs, start the server with an empty \
-                 directory, and it recovers from the leader"
+                "{finding}. Mount it or move it back, then start the server. If the data is \
+                 permanently lost and most other servers have theirs, start the server with an \
+                 empty directory, and it recovers from the leader"
             ))),
         }
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 
 use super::directory::DataDir;
-use super::place::{give_to_owner_of, is_log};
+use super::filesystem::{give_to_owner_of, is_log};
 use super::stored::{Roster, Stored};
 use super::{Removed, check_owner, is_empty, list, majority};
 use crate::config::Config;
@@ -31,7 +31,8 @@ pub(super) fn is_one_step(old: &[u32], new: &[u32]) -> bool {
 /// If acknowledged writes could be lost. The error says what to do instead, and nothing has
 /// changed.
 pub fn change_members(config: &Config) -> anyhow::Result<String> {
-    let dir = config.data.as_deref().context("the command needs --data")?;
+    let dir =
+        config.data.as_deref().context("--data is required: the data directory of this server")?;
     if is_empty(dir) {
         return Ok(format!(
             "server {} is new: start it, and it receives the data from the others",
@@ -48,7 +49,8 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
         Stored { addresses: config.members.clone(), ..stored }.write(&directory)?;
         give_to_owner_of(dir, dir)
     };
-    // Unchanged addresses count, too: the log may have changes that this server has not saved yet.
+    // Record unchanged addresses too, because the log may have changes that this server has not
+    // saved yet.
     let moves_from = |known: &BTreeMap<u32, String>| {
         let pair =
             |(id, new): (&u32, &String)| (*id, (known.get(id).unwrap_or(new).clone(), new.clone()));
@@ -56,15 +58,16 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
     };
     if let Some(roster) = &stored.roster {
         let known = present(&roster.peers);
-        // This server may not have saved the last change yet, so some may be missing in --cluster.
+        // The roster may lack the last removal, so --cluster may list fewer members than it does.
         ensure!(
             config.members.keys().all(|id| known.contains_key(id)),
-            "the members of this cluster change while it serves: use the command `member`. This \
-             command only gives the members {} other addresses",
+            "this cluster's membership has been changed online, so use the command `member` to \
+             add or remove servers. The command `members` can only change the addresses of the \
+             members {}",
             list(&stored.members)
         );
         save(Stored { moved: moves_from(&known), ..stored })?;
-        return Ok("the members have these addresses now".to_owned());
+        return Ok("the addresses of the members have been updated".to_owned());
     }
     let (old, new) = (&stored.members, config.members.keys().copied().collect::<Vec<_>>());
     if *old == new {
@@ -86,9 +89,9 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
     );
     ensure!(
         !stored.is_changed && raft::offline::is_settled(&persister)?,
-        "this server has no entry since its cluster got the members {}: start all servers with \
-         these first, until /readyz answers 200. If the others have changed since, start this one \
-         with an empty data directory",
+        "this server has stored no log entry since the members became {}: first start all servers \
+         with these members, and wait until /readyz answers 200. If the other servers have \
+         changed their members again since, start this one with an empty data directory",
         list(old)
     );
     let text = format!("the members were {}, and are {} now", list(old), list(&new));
@@ -124,8 +127,8 @@ pub(crate) enum DirectoryState {
     Empty,
     /// The directory was restored with these members, which have not bootstrapped yet.
     Restored(Vec<u32>),
-    /// The directory belongs to a cluster. Earlier releases save no id, and the first one no
-    /// members. `index`: see [`Roster::index`].
+    /// The directory belongs to a cluster. Earlier releases do not save `cluster_id`, and the first
+    /// release does not save `members` either. For `index`, see [`Roster::index`].
     InCluster { cluster_id: Option<u64>, members: Option<Vec<u32>>, index: u64 },
 }
 
@@ -156,7 +159,7 @@ pub(crate) fn last_address(dir: &Path) -> anyhow::Result<Option<String>> {
 pub fn locate(dir: &Path, peers: &mut [Peer]) -> anyhow::Result<()> {
     let moved = Stored::read(dir)?.map(|stored| stored.moved).unwrap_or_default();
     for peer in peers {
-        // Any other address is from a `member move` that this server has missed.
+        // Any other address comes from a later `member move`, which this server has missed.
         if let Some((_, new)) = moved.get(&peer.id).filter(|(old, _)| *old == peer.address) {
             peer.address.clone_from(new);
         }

@@ -44,14 +44,14 @@ enum Command {
     /// Prints the value of a key, or of all keys with this prefix
     Get {
         key: String,
-        /// KEY is a prefix: print all keys that begin with it, one a line
+        /// Treat KEY as a prefix: print all keys that begin with it, one per line
         #[arg(long)]
         prefix: bool,
     },
     /// Deletes a key, or all keys with this prefix
     Del {
         key: String,
-        /// All keys that begin with KEY
+        /// Treat KEY as a prefix: delete all keys that begin with it
         #[arg(long)]
         prefix: bool,
     },
@@ -64,7 +64,7 @@ enum Command {
         /// "put KEY VALUE", "get KEY" or "del KEY"
         #[arg(long = "then", value_name = "OPERATION")]
         then: Vec<String>,
-        /// The same, if a comparison does not hold
+        /// An operation to execute instead if any comparison is false
         #[arg(long = "else", value_name = "OPERATION")]
         otherwise: Vec<String>,
     },
@@ -94,7 +94,7 @@ enum Command {
     Leader,
     /// Prints the state of each server
     Status,
-    /// Measures Puts or Gets
+    /// Measures the throughput and latency of Puts or Gets
     Bench {
         #[arg(long, default_value_t = 64)]
         clients: usize,
@@ -103,7 +103,7 @@ enum Command {
         /// Read instead of write
         #[arg(long)]
         reads: bool,
-        /// Bytes of a value
+        /// Size of each value in bytes
         #[arg(long, default_value_t = 16)]
         size: usize,
     },
@@ -130,13 +130,13 @@ fn is_closed(problem: &anyhow::Error) -> bool {
 fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let Arguments { servers, tls, token_file, command } = arguments;
     if let Some(server) = servers.iter().find(|server| !server.contains(':')) {
-        bail!("--servers {server}: write host:port");
+        bail!("--servers {server}: expected host:port");
     }
     let certs = tls.clone();
-    let credentials = tls.map(|folder| Credentials::load(&folder, token_file.as_deref()));
+    let credentials = tls.map(|dir| Credentials::load(&dir, token_file.as_deref()));
     let credentials = credentials.transpose()?;
-    let new_client = |servers: Vec<String>, patience| {
-        Client::new(servers, patience).with_credentials(credentials.clone())
+    let new_client = |servers: Vec<String>, timeout| {
+        Client::new(servers, timeout).with_credentials(credentials.clone())
     };
     let status = |server: &str| {
         let mut client = new_client(vec![server.to_owned()], Duration::from_secs(1));
@@ -182,7 +182,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
                     return Ok(ExitCode::SUCCESS);
                 }
             }
-            eprintln!("kv: none of these servers leads");
+            eprintln!("kv: none of these servers is the leader");
             return Ok(ExitCode::FAILURE);
         }
         Command::Status => print_status(&servers, status)?,
@@ -263,7 +263,8 @@ fn print_status(
 
 /// Prints a range. Returns whether it contains any key.
 fn get(client: &mut Client, mut range: Value, with_key: bool) -> anyhow::Result<bool> {
-    // With a limit, kvd returns a range that is too large for one answer in parts.
+    // Set a limit, so that kvd splits a range that is too large for one answer instead of rejecting
+    // it.
     range["limit"] = i64::MAX.to_string().into();
     let (mut revisions, mut found) = (BTreeSet::new(), false);
     loop {
@@ -278,7 +279,7 @@ fn get(client: &mut Client, mut range: Value, with_key: bool) -> anyhow::Result<
         range["key"] = base64([bytes(&last["key"]), vec![0]].concat()); // the first key after it
     }
     if revisions.len() > 1 {
-        eprintln!("kv: the store was changed between the parts of this answer");
+        eprintln!("kv: the store changed while this range was being read in several parts");
     }
     Ok(found)
 }
@@ -314,21 +315,21 @@ fn print_entry(entry: &Value, with_key: bool) -> io::Result<()> {
 fn compare(text: &str) -> anyhow::Result<Value> {
     let words: Vec<&str> = text.split_whitespace().collect();
     let [target, key, relation, operand] = words[..] else {
-        bail!("{text:?}: write it as \"version KEY = 0\"");
+        bail!("{text:?}: expected a comparison such as \"version KEY = 0\"");
     };
     let result = match relation {
         "=" => "EQUAL",
         "!=" => "NOT_EQUAL",
         "<" => "LESS",
         ">" => "GREATER",
-        other => bail!("{other:?} is none of =, !=, <, >"),
+        other => bail!("unknown operator {other:?}: expected =, !=, < or >"),
     };
     let mut compare =
         json!({ "key": base64(key), "result": result, "target": target.to_uppercase() });
     let name = match target {
         "version" | "value" => target.to_owned(),
         "create" | "mod" => format!("{target}_revision"),
-        other => bail!("{other:?} is none of version, create, mod, value"),
+        other => bail!("unknown field {other:?}: expected version, create, mod or value"),
     };
     compare[name] = if target == "value" {
         base64(operand)
@@ -347,6 +348,6 @@ fn operation(text: &str) -> anyhow::Result<Value> {
         }
         ["get", key] => Ok(json!({ "request_range": { "key": base64(key) } })),
         ["del", key] => Ok(json!({ "request_delete_range": { "key": base64(key) } })),
-        _ => bail!("{text:?}: write it as \"put KEY VALUE\", \"get KEY\" or \"del KEY\""),
+        _ => bail!("{text:?}: expected \"put KEY VALUE\", \"get KEY\" or \"del KEY\""),
     }
 }

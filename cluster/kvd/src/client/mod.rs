@@ -24,7 +24,7 @@ use wire::tls::{TlsError, client_config};
 /// The reason why a call has no answer.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Nothing happened: try again, or elsewhere.
+    /// The request had no effect. Retry it, at this server or another one.
     #[error("{0}")]
     Unavailable(String),
     /// The server has rejected the request. Nothing has changed. Do not repeat the request.
@@ -44,7 +44,7 @@ pub struct Client {
     servers: Vec<String>,
     at: usize,
     connection: Option<Connection>,
-    patience: Duration,
+    timeout: Duration,
     credentials: Option<Credentials>,
 }
 
@@ -62,21 +62,21 @@ impl Credentials {
     ///
     /// # Errors
     /// If a file is unusable. The message names the file.
-    pub fn load(folder: &Path, token: Option<&Path>) -> anyhow::Result<Credentials> {
+    pub fn load(dir: &Path, token: Option<&Path>) -> anyhow::Result<Credentials> {
         let read = |path: &Path| {
             let text = std::fs::read_to_string(path)
                 .with_context(|| format!("cannot read {}", path.display()))?;
             anyhow::Ok(text.trim().to_owned())
         };
-        let known = Credentials::of(folder, Some("client").filter(|_| token.is_none()))?;
+        let known = Credentials::of(dir, Some("client").filter(|_| token.is_none()))?;
         Ok(Credentials { token: token.map(read).transpose()?, ..known })
     }
 
     /// Loads the credentials from the directory, with the certificate `name` or without one.
-    pub(crate) fn of(folder: &Path, name: Option<&str>) -> Result<Credentials, TlsError> {
-        let own = name.map(|name| certs::identity(folder, name));
+    pub(crate) fn of(dir: &Path, name: Option<&str>) -> Result<Credentials, TlsError> {
+        let own = name.map(|name| certs::identity(dir, name));
         let own = own.as_ref().map(|(certificate, key)| (certificate.as_path(), key.as_path()));
-        let tls = client_config(&certs::authority(folder), own)?;
+        let tls = client_config(&certs::authority(dir), own)?;
         Ok(Credentials { tls, token: None })
     }
 }
@@ -93,9 +93,9 @@ trait Stream: Read + Write + Send + Sync + Debug {}
 impl<T: Read + Write + Send + Sync + Debug> Stream for T {}
 
 impl Client {
-    /// A client of these servers (`host:port`). `patience` is the timeout for an answer.
-    pub fn new(servers: Vec<String>, patience: Duration) -> Client {
-        Client { servers, at: 0, connection: None, patience, credentials: None }
+    /// A client of these servers (`host:port`), which waits at most `timeout` for an answer.
+    pub fn new(servers: Vec<String>, timeout: Duration) -> Client {
+        Client { servers, at: 0, connection: None, timeout, credentials: None }
     }
 
     /// Uses TLS from the next connection on.
@@ -124,7 +124,7 @@ impl Client {
             let is_sent = probed.is_ok();
             outcome = probed.and_then(|()| self.call_here(path, body));
             match &outcome {
-                // For example, only this server's certificate has expired.
+                // Try the next server: for example, only this one's certificate may have expired.
                 _ if !is_sent => {}
                 Err(Error::Unavailable(_)) => {}
                 Err(Error::Unknown(_)) if !writes => {}
@@ -145,9 +145,9 @@ impl Client {
         }
         let ask = || {
             let mut connection = self.connect()?;
-            connection.tcp.set_read_timeout(Some(PROBE_TIMEOUT.min(self.patience)))?;
+            connection.tcp.set_read_timeout(Some(PROBE_TIMEOUT.min(self.timeout)))?;
             let answer = connection.ask("GET /health HTTP/1.1\r\nHost: kvd\r\n\r\n")?;
-            connection.tcp.set_read_timeout(Some(self.patience))?;
+            connection.tcp.set_read_timeout(Some(self.timeout))?;
             io::Result::Ok((connection, answer))
         };
         match ask() {
@@ -220,7 +220,7 @@ impl Client {
     }
 
     fn connect(&self) -> io::Result<Connection> {
-        let tcp = connect(self.server(), self.patience)?;
+        let tcp = connect(self.server(), self.timeout)?;
         let copy = tcp.try_clone()?;
         let Some(credentials) = &self.credentials else {
             return Ok(Connection { tcp, stream: BufReader::new(Box::new(copy)) });
@@ -249,14 +249,14 @@ fn rustls_error(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
 
-fn connect(server: &str, patience: Duration) -> io::Result<TcpStream> {
+fn connect(server: &str, timeout: Duration) -> io::Result<TcpStream> {
     let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in server.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, patience) {
+        match TcpStream::connect_timeout(&address, timeout) {
             Ok(stream) => {
                 stream.set_nodelay(true)?;
-                stream.set_read_timeout(Some(patience))?;
-                stream.set_write_timeout(Some(patience))?;
+                stream.set_read_timeout(Some(timeout))?;
+                stream.set_write_timeout(Some(timeout))?;
                 return Ok(stream);
             }
             Err(error) => last = error,
@@ -292,7 +292,7 @@ impl Connection {
         self.stream.get_mut().flush()?;
         let status = self.line()?;
         let status = status.strip_prefix("http/1.").and_then(|rest| rest.get(2..5)?.parse().ok());
-        let status = status.ok_or_else(|| bad("this is not HTTP"))?;
+        let status = status.ok_or_else(|| bad("the response is not HTTP"))?;
         let (mut length, mut closes, mut is_chunked) = (None, false, false);
         while let Some((name, value)) = self.line()?.split_once(':') {
             match (name, value.trim()) {
@@ -304,13 +304,13 @@ impl Connection {
         }
         let mut body = Vec::new();
         if !is_chunked {
-            self.read(length.ok_or_else(|| bad("an answer without Content-Length"))?, &mut body)?;
+            self.read(length.ok_or_else(|| bad("the response has no Content-Length"))?, &mut body)?;
             return Ok(Answer { status, body, closes });
         }
         // Servers written in Go send long responses in chunks, each preceded by its length.
         loop {
             let length = u64::from_str_radix(&self.line()?, 16);
-            let length = length.map_err(|_| bad("a damaged length in an answer"))?;
+            let length = length.map_err(|_| bad("the response has an invalid chunk length"))?;
             self.read(length, &mut body)?;
             self.line()?;
             if length == 0 {

@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 
 use crate::store::Bytes;
 
-/// How many positions of each kind a server keeps, and the limit for the bytes in their keys.
+/// The maximum number of positions in each of the two tables, and the maximum size of their keys in
+/// bytes.
 const MAX_POSITIONS: usize = 10_000;
 const MAX_BYTES: usize = 4 << 20;
 
@@ -45,7 +46,7 @@ impl Positions {
 
 impl Default for Cursors {
     fn default() -> Cursors {
-        // JavaScript's numbers are exact up to 2^53.
+        // Keep cursors below 2^53, the limit up to which JavaScript's numbers are exact.
         let last = (1 << 32) + (labrt::random_u64() >> 12);
         Cursors(Mutex::new(Known { last, fresh: Positions::default(), used: Positions::default() }))
     }

@@ -49,7 +49,8 @@ fn a_log_in_json_ends_with_the_reason_in_json() {
     assert!(line["level"] == "error" && log.contains("--cluster"), "{log}");
 }
 
-/// Each refused connection is logged with the name of its cluster, so a thousand fill the pipe.
+/// Each refused connection is logged with its cluster's name, so a thousand of them fill the log's
+/// pipe.
 #[test]
 fn a_server_whose_log_is_not_read_keeps_serving() {
     let mut kvd = start("--id 1 --cluster 1=127.0.0.1:0 --unsafe-memory");
@@ -57,8 +58,8 @@ fn a_server_whose_log_is_not_read_keeps_serving() {
     let options = wire::Options::new("x".repeat(64), wire::CLIENT, [(1, address.clone())].into());
     for _ in 0..20 {
         let start = |_| wire::Endpoint::start(options.clone()).unwrap();
-        for stranger in (0..50).map(start).collect::<Vec<_>>() {
-            wait_for("a refusal", || stranger.peers()[0].problem.clone()?.find("refused: cluster"));
+        for foreign in (0..50).map(start).collect::<Vec<_>>() {
+            wait_for("a refusal", || foreign.peers()[0].problem.clone()?.find("refused: cluster"));
         }
     }
     let mut client = Client::new(vec![address], Duration::from_secs(10));

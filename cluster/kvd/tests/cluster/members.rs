@@ -20,7 +20,8 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Servers {
     pub rig: rig::Servers,
-    /// One end of a connection. Its port accepts no connections, and no other test can bind it.
+    /// One end of an open connection. Its port accepts no connections, and no other test can bind
+    /// it.
     dead_end: (TcpListener, TcpStream),
 }
 
@@ -160,7 +161,7 @@ fn members_are_changed_by_commands() {
     Client::new(servers.all(), TIMEOUT).call("/v3/kv/put", &put).unwrap();
     let four = servers.server(4);
     assert!(servers.refused(&["promote", "4"]).contains("server 4 is not a member"));
-    // It waits until it is added.
+    // Server 4 waits until it is added.
     servers.run(4);
     servers.wait_until("server 4 waits", || servers.log(4).contains("not a member yet"));
     let listed = servers.member(&["add", &four]);
@@ -178,9 +179,9 @@ fn members_are_changed_by_commands() {
     let reason = format!("server {leader} was removed from this cluster");
     assert!(servers.log(leader).contains(&reason), "{}", servers.log(leader));
     servers.run(leader);
-    assert_eq!(servers.exit_code(leader), Some(3), "it must not start again");
+    assert_eq!(servers.exit_code(leader), Some(3), "systemd must not restart it");
     let back = servers.server(leader);
-    assert!(servers.refused(&["add", &back]).contains("no id is used again"));
+    assert!(servers.refused(&["add", &back]).contains("ids are never reused"));
 
     // Server 4 has another address from its next start on.
     servers.kill(4);
@@ -196,14 +197,14 @@ fn members_are_changed_by_commands() {
     };
     assert_eq!(servers.wait_for("server 4 answers at its new address", count), 1);
     let address = format!("4={}", servers.addresses[4]);
-    servers.wait_until("server 4 knows it", || servers.log(4).contains(&address));
+    servers.wait_until("server 4 logs its new address", || servers.log(4).contains(&address));
 
     // The old options do not list server 4, and still list the removed server.
     let others: Vec<usize> = (1..=3).filter(|id| *id != leader).collect();
     others.iter().chain([&4]).for_each(|id| servers.kill(*id));
     [others[0], others[1], 4].into_iter().for_each(|id| servers.run(id));
     servers.leader();
-    // Each of the three is needed when another one is down.
+    // Stop each of the three in turn, to check that the other two are both voters.
     for down in [others[0], others[1], 4] {
         servers.kill(down);
         // Nobody leads for a moment if the leader is down.
@@ -259,11 +260,11 @@ fn a_directory_without_its_identity_is_refused_after_changes() {
     assert!(text.contains("has lost its file identity.json"), "{text}");
 }
 
-/// Clients use the server that is removed. Once the others refuse it, they learn that nothing
-/// happened, and can ask another server. Only the outcome of requests that are in progress during
-/// the removal or at an election is unknown.
+/// Clients are using a server while it is removed. Once the others refuse that server, its clients
+/// are told that their requests had no effect, so they can retry elsewhere. An outcome may be
+/// unknown only for requests that are in progress during the removal or an election.
 #[test]
-fn a_removed_server_sends_its_clients_away() {
+fn a_removed_server_tells_its_clients_to_retry_elsewhere() {
     let servers = Servers::start();
     let old = servers.leader() % 3 + 1;
     let term = servers.term();
@@ -310,7 +311,7 @@ fn a_server_is_replaced_by_two_concurrent_commands() {
         let mut command = servers.command(&["replace", "3", &servers.server(new)]);
         let process = command.stderr(log).spawn().unwrap();
         // The new server has not started, so the command waits.
-        servers.wait_until("it is added", || servers.ids().contains(&new.to_string()));
+        servers.wait_until("the new server is added", || servers.ids().contains(&new.to_string()));
         process
     });
     servers.run(4);
@@ -350,7 +351,7 @@ fn all_servers_move_at_once() {
         let log = servers.log(id);
         log.rsplit_once("the members are").is_some_and(|(_, last)| !last.contains(",4="))
     };
-    servers.wait_until("all have saved it", || (1..=3).all(has_saved));
+    servers.wait_until("all servers have saved the removal", || (1..=3).all(has_saved));
     (1..=3).for_each(|id| servers.kill(id));
     servers.rig.addresses.rotate_right(5);
     let members: Vec<String> = (1..=3).map(|id| servers.server(id)).collect();
@@ -368,7 +369,7 @@ fn all_servers_move_at_once() {
     servers.wait_for("the members are listed at their new addresses", is_written);
 }
 
-/// Most servers are lost for good, after the members have changed. A new cluster starts from the
+/// Most servers are permanently lost, after the members have changed. A new cluster starts from the
 /// data directory of the remaining server, and its members can change, too.
 #[test]
 fn a_new_cluster_starts_from_a_remaining_directory() {
@@ -379,9 +380,9 @@ fn a_new_cluster_starts_from_a_remaining_directory() {
     let put = json!({ "key": base64("a"), "value": base64("1") });
     Client::new(servers.all(), TIMEOUT).call("/v3/kv/put", &put).unwrap();
     servers.kill(2);
-    let way_out =
+    let advises_restore =
         || servers.log(1).contains("restore the data directory of a surviving one").then_some(());
-    servers.wait_for("server 1 names the way out", way_out);
+    servers.wait_for("server 1 advises a restore", advises_restore);
     servers.kill(1);
     let backup = servers.folder.join("backup");
     std::fs::rename(servers.folder.join("1"), &backup).unwrap();
@@ -459,8 +460,8 @@ fn a_dead_server_is_replaced_under_load() {
     );
     assert!(longest < Duration::from_secs(1), "{longest:?} without a write");
     assert_eq!(servers.ids(), ["1", "2", "4"]);
-    // Repeated once more, the command has nothing to do. The cluster now tolerates the failure of
-    // another server.
+    // If it is repeated once more, the command has nothing to do. The cluster now tolerates the
+    // failure of another server.
     servers.member(&["replace", "3", &new]);
     servers.kill(servers.leader());
     servers.leader();
@@ -498,7 +499,7 @@ fn acknowledged_writes_survive_changes_of_members() {
             labrt::sleep(Duration::from_millis(random_range(0..800)));
             servers.run(leader);
             let Output { status, stderr, .. } = change.join().unwrap();
-            // The outcome may be unknown. Then the change is repeated.
+            // If the outcome is unknown, repeat the change.
             if !status.success() && !servers.ids().is_empty() {
                 let text = String::from_utf8_lossy(&stderr).into_owned();
                 let again = servers.command(&step).output().unwrap();
@@ -520,14 +521,14 @@ fn acknowledged_writes_survive_changes_of_members() {
         if let Err(problem) = judge(&history) {
             panic!("run {run}: {problem}");
         }
-        assert!(enough, "run {run}: hardly anything was executed");
+        assert!(enough, "run {run}: too few operations were answered");
     }
     println!("{runs} runs, {operations} operations, {unknown} with an unknown outcome");
 }
 
 /// A server of an older build would not understand the entry with the members.
 #[test]
-fn an_older_build_is_named() {
+fn a_membership_change_reports_an_older_build() {
     let servers = Servers::start();
     // Before the first write, an older build would have to lead.
     let put = json!({ "key": base64("a"), "value": base64("1") });

@@ -23,12 +23,12 @@ use crate::{clients, judge};
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Machines {
-    /// Part of all names and addresses.
+    /// The N in the names and addresses of this test's network.
     number: u32,
     servers: rig::Servers,
 }
 
-/// Runs a command of words without spaces.
+/// Runs a command whose arguments contain no spaces.
 fn run(line: &str) -> Result<(), String> {
     let mut words = line.split(' ');
     let output = Command::new(words.next().unwrap()).args(words).output();
@@ -132,6 +132,6 @@ fn lost_packets_lose_no_writes() {
     }
     machines.wait_for_leader(&all);
     labrt::sleep(Duration::from_secs(1));
-    assert!(load.wait_for_answers(), "hardly anything was executed");
+    assert!(load.wait_for_answers(), "too few operations were answered");
     judge(&load.finish()).unwrap();
 }

@@ -1,7 +1,8 @@
 //! The schedules of the simulation, executed on real processes.
 //!
-//! Signals kill and stop servers, the links hold messages, and the [disturbed](crate::disturbed)
-//! program disturbs disks. Faults that real processes cannot have are skipped.
+//! Signals kill and pause servers, proxies hold back messages, and [a test
+//! server](crate::disturbed) injects disk faults. Faults that cannot be injected into real
+//! processes are skipped.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -56,7 +57,7 @@ pub fn generate(seed: u64, kinds: &[&str]) -> Schedule {
             "deaf" => FaultKind::Deaf { who },
             "hanging-disk" => FaultKind::HangingDisk { who },
             "slow-server" => FaultKind::SlowServer { who, delay_ms: 40 },
-            // The smaller side.
+            // List the minority side of the partition.
             "partition" if servers == 5 => FaultKind::Partition { one: vec![server, next] },
             "partition" => FaultKind::Partition { one: vec![server] },
             "flap" => FaultKind::Flap { who, period_ms: 250 },
@@ -64,7 +65,7 @@ pub fn generate(seed: u64, kinds: &[&str]) -> Schedule {
             "slow-link" => FaultKind::SlowLink { from: server, to: next, latency_ms: 40 },
             "empty-disk" => FaultKind::EmptyDisk { who },
             "links" => FaultKind::Links { messages: Messages { loss: 10, ..Messages::default() } },
-            other => panic!("{other:?} is none of {KINDS:?}"),
+            other => panic!("{other:?} is not one of {KINDS:?}"),
         };
         let lasts_ms = 700 + mixed / 8 % 1500;
         faults.push(Fault { at_ms, lasts_ms, kind });
@@ -162,7 +163,8 @@ fn leader_soon(cluster: &Cluster) -> Option<usize> {
     }
 }
 
-/// Begins a fault of servers. Returns whether real processes can have this fault.
+/// Injects a fault into the servers `who`. Returns `false` if that is impossible with real
+/// processes.
 fn begin(kind: &FaultKind, who: &[usize], cluster: &Cluster) -> bool {
     for &server in who {
         match *kind {
@@ -171,7 +173,8 @@ fn begin(kind: &FaultKind, who: &[usize], cluster: &Cluster) -> bool {
             | FaultKind::CrashInWrite { .. } => cluster.kill(server),
             FaultKind::EmptyDisk { .. } => {
                 cluster.kill(server);
-                std::fs::remove_dir_all(cluster.folder(server)).expect("nobody uses the folder");
+                std::fs::remove_dir_all(cluster.data_dir(server))
+                    .expect("the directory is not in use");
             }
             FaultKind::Pause { .. } => cluster.signal(server, "STOP"),
             FaultKind::SlowDisk { write_us, up_to_us, .. } => {
@@ -201,7 +204,7 @@ fn begin(kind: &FaultKind, who: &[usize], cluster: &Cluster) -> bool {
             | FaultKind::LongDelays
     );
     if !is_known {
-        println!("left out, as real processes cannot have it: {}", name(kind));
+        println!("skipped, because it cannot be injected into real processes: {}", name(kind));
     }
     is_known
 }
@@ -254,8 +257,8 @@ fn set_links(active: &[Active], cluster: &Cluster) {
         for to in all.clone().filter(|to| *to != from) {
             let cut = |from, to| active.iter().any(|fault| cuts(fault, from, to));
             cluster.link(from, to).set(Conditions {
-                cut_forth: cut(from, to),
-                cut_back: cut(to, from),
+                cut_from_caller: cut(from, to),
+                cut_to_caller: cut(to, from),
                 delay: active.iter().map(|fault| delay(fault, from, to)).sum(),
                 per_kib: active.iter().map(|fault| per_kib(fault, from, to)).sum(),
             });

@@ -96,7 +96,7 @@ fn an_empty_key_is_refused() {
     assert_eq!(bytes(&deleted["prev_kvs"][0]["key"]), b"k");
 }
 
-/// Go programs read the header of each answer without a check.
+/// Go programs read the header of each response without checking that it is present.
 #[test]
 fn each_answer_within_a_transaction_has_the_revision_at_its_step() {
     let server = Server::start(Limits::default());
@@ -160,7 +160,7 @@ fn ranges_are_sorted_and_filtered() {
         range.as_object_mut().unwrap().extend(choice.as_object().unwrap().clone());
         let answer = client.call("/v3/kv/range", &range).unwrap();
         assert_eq!(keys(&answer).concat(), expected, "{choice}");
-        assert_eq!(number(&answer["count"]), 3, "the count has no limit");
+        assert_eq!(number(&answer["count"]), 3, "the count ignores the limit");
         // A transaction that writes takes a different code path.
         let write = json!({ "request_delete_range": { "key": base64("none"), "prev_kv": true } });
         let txn = json!({ "success": [write, { "request_range": range }] });

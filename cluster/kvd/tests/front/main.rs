@@ -123,8 +123,8 @@ fn silent_connections_are_closed_in_favour_of_new_ones() {
     let mut peer = server.connect();
     peer.write_all(&wire::MAGIC).unwrap();
     let began = labrt::now();
-    assert_eq!(until_closed(&mut peer), "", "wire waits for a hello, and then gives up");
-    assert!(began.elapsed() > Duration::from_secs(1), "it was refused at once");
+    assert_eq!(until_closed(&mut peer), "", "wire closes the connection if no hello arrives");
+    assert!(began.elapsed() > Duration::from_secs(1), "the peer was refused immediately");
     assert_eq!(until_closed(&mut silent[0]), "");
 }
 
@@ -138,7 +138,7 @@ fn a_slow_request_closes_its_connection() {
     let mut slow = server.connect();
     let began = labrt::now();
     while slow.write_all(b"*").is_ok() {
-        assert!(began.elapsed() < Duration::from_secs(10), "it is served for ever");
+        assert!(began.elapsed() < Duration::from_secs(10), "the slow client was not disconnected");
         labrt::sleep(Duration::from_millis(100));
     }
     assert!(began.elapsed() >= patience);
@@ -180,7 +180,7 @@ fn silent_clients_get_tcp_keepalive_probes() {
     let is_ours = |columns: &Vec<&str>| columns[1].ends_with(&from) && columns[2].ends_with(&to);
     let mut lines = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let columns = lines.find(is_ours).expect("the connection is there");
-    // The timer 02 is that of keepalive, in ticks of 10 ms.
+    // In this table, timer 02 is the keepalive timer. It counts in ticks of 10 ms.
     let ticks = columns[5].strip_prefix("02:").map(|time| u64::from_str_radix(time, 16).unwrap());
     assert!(ticks.is_some_and(|ticks| (28_000..=30_000).contains(&ticks)), "{columns:?}");
 }
@@ -226,9 +226,10 @@ fn a_request_beyond_the_memory_budget_is_refused() {
     }
 }
 
-/// The client's window stays closed, so its answers would hold their memory for ever.
+/// The client never opens its HTTP/2 window, so its answers would otherwise hold their memory
+/// forever.
 #[test]
-fn a_client_of_grpc_that_does_not_read_is_disconnected() {
+fn a_grpc_client_that_does_not_read_is_disconnected() {
     let server = Server::start(Limits { patience: Duration::from_secs(1), ..Limits::default() });
     let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$99999\r\n{}\r\nQUIT\r\n", "x".repeat(99_999));
     assert_eq!(server.ask(set), "+OK\r\n+OK\r\n");
@@ -261,13 +262,16 @@ fn answers_that_nobody_reads_are_limited() {
     let began = labrt::now();
     // Two connections stay: that of the writer, and the one that sends this request.
     while server.clients() > 2 {
-        assert!(began.elapsed() < Duration::from_secs(60), "some are not given up");
+        assert!(began.elapsed() < Duration::from_secs(60), "some clients were not disconnected");
         labrt::sleep(Duration::from_millis(100));
     }
     for stream in &mut greedy {
         let mut answer = Vec::new();
         let _ = stream.read_to_end(&mut answer); // some connections are reset
-        assert!(answer.len() < 7_000_000, "it was not given up");
+        assert!(
+            answer.len() < 7_000_000,
+            "the client got its whole answer instead of being disconnected"
+        );
     }
     assert!(server.serves());
 }

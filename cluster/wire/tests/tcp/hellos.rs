@@ -1,4 +1,5 @@
-//! The hello: false identities are refused by name, and its flags select the form of replies.
+//! The hello: a false identity is refused with the reason, and the hello's flags select the format
+//! of replies.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -56,12 +57,13 @@ fn a_false_identity_is_refused_by_name() {
     refused(VERSION, 2, 3, "test", "a call for server 3, but this is server 1");
     refused(VERSION, 7, 1, "test", "server 7 is not another member");
     refused(VERSION, 1, 1, "test", "server 1 is not another member");
-    super::wait_for("the end of all", || endpoint.incoming_connections() == 0);
+    super::wait_for("all connections to close", || endpoint.incoming_connections() == 0);
     let welcome = introduce(address, VERSION, 2, 1, "test");
     assert!(!welcome.is_empty() && !welcome.contains("server"), "{welcome:?}");
 }
 
-/// Rejects the made-up value 1, so early builds left whatever follows it out of a fingerprint.
+/// A type that rejects the value 1, which labgob makes up in order to trace it. Early builds
+/// therefore left everything after it out of a fingerprint.
 #[derive(Serialize, Deserialize)]
 #[serde(try_from = "u8")]
 struct Even(u8);

@@ -1,4 +1,4 @@
-//! Servers exchange facts before their first call, and each can refuse the other.
+//! Servers exchange a handshake before their first call, and each can refuse the other.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use wire::{Endpoint, Introduction, Options, Verdict};
 
 use super::{Echo, local_listener, on_both, test_server, wait_for};
 
-/// Accepts peers with the same fact. A server whose fact is smaller than its peer's must stop.
+/// A handshake that consists of one number. Peers with the same number are accepted, and a server
+/// whose number is smaller than its peer's must stop.
 #[derive(Clone)]
 struct Fact(Arc<AtomicU8>);
 
@@ -41,7 +42,7 @@ impl Introduction for Fact {
     }
 }
 
-/// Starts two servers with these facts. `None` stands for a build without introductions.
+/// Starts two servers with these handshakes. `None` stands for an older build that has none.
 fn pair(facts: [Option<Fact>; 2]) -> [Endpoint; 2] {
     let listeners = [local_listener(), local_listener()];
     let members: BTreeMap<u32, String> =
@@ -70,17 +71,17 @@ fn equal_servers_and_older_builds_talk() {
     on_both(|| {
         for facts in [[Some(5), Some(5)], [Some(5), None], [None, Some(5)]] {
             let [one, two] = pair(facts.map(|fact| fact.map(Fact::new)));
-            wait_for("an answer of server 2", || answers(&one, 2));
-            wait_for("an answer of server 1", || answers(&two, 1));
+            wait_for("an answer from server 2", || answers(&one, 2));
+            wait_for("an answer from server 1", || answers(&two, 1));
         }
     });
 }
 
 #[test]
-fn an_unfit_server_stops_without_a_call() {
+fn a_server_that_must_leave_stops_without_a_call() {
     on_both(|| {
         let [old, new] = pair([4, 5].map(|fact| Some(Fact::new(fact))));
-        wait_for("the end of server 1", || old.unfit().is_some());
+        wait_for("server 1 to stop", || old.unfit().is_some());
         assert_eq!(old.unfit().unwrap(), "server 2 is larger");
         assert_eq!(new.unfit(), None);
         assert!(!answers(&old, 2) && !answers(&new, 1));
@@ -88,22 +89,23 @@ fn an_unfit_server_stops_without_a_call() {
 }
 
 #[test]
-fn changed_facts_are_judged_on_the_open_connection() {
+fn a_changed_handshake_is_checked_on_the_open_connection() {
     on_both(|| {
         let facts = [5, 5].map(Fact::new);
         let [one, two] = pair(facts.clone().map(Some));
-        wait_for("an answer of server 2", || answers(&one, 2));
+        wait_for("an answer from server 2", || answers(&one, 2));
         facts[0].0.store(4, Ordering::Release);
-        wait_for("the end of server 1", || one.unfit().is_some());
+        wait_for("server 1 to stop", || one.unfit().is_some());
         assert_eq!(one.unfit().unwrap(), "server 2 is larger");
         assert_eq!((two.unfit(), one.peers()[0].connects), (None, 1));
     });
 }
 
-/// Before its first answer, a server also asks the members in its log. Later members do not
-/// interrupt it. The new ones in this test accept a connection, and are silent for a second.
+/// Before it serves its first request, a server waits for a handshake with each member in its log.
+/// Members that are added later do not pause it again. The new members in this test accept a
+/// connection, but stay silent for a second.
 #[test]
-fn only_the_first_members_are_asked_before_an_answer() {
+fn only_the_initial_members_delay_the_first_request() {
     on_both(|| {
         let began = labrt::now();
         let [(first, one), (second, two), (_third, three), (_fourth, four)] =
@@ -121,10 +123,10 @@ fn only_the_first_members_are_asked_before_an_answer() {
         assert!(!answers(&two, 1), "server 1 has not opened its log yet");
         one.set_members(&members(3));
         one.serve(test_server());
-        wait_for("an answer of server 1", || answers(&two, 1));
+        wait_for("an answer from server 1", || answers(&two, 1));
         assert!(began.elapsed() >= Duration::from_secs(1), "server 3 was not asked");
         one.set_members(&members(4));
-        assert!(answers(&two, 1), "server 4 interrupts server 1");
+        assert!(answers(&two, 1), "adding server 4 must not pause server 1");
     });
 }
 
@@ -152,6 +154,6 @@ fn a_server_is_found_at_its_advertised_address() {
         };
         let one_knows = start(1, first, one.to_string(), "127.0.0.1:1");
         let _two = start(2, second, two.to_string(), &one.to_string());
-        wait_for("an answer of server 2", || answers(&one_knows, 2));
+        wait_for("an answer from server 2", || answers(&one_knows, 2));
     });
 }

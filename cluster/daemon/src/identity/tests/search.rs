@@ -1,16 +1,18 @@
-//! Tries `identity::rules` in all orders of handshakes, crashes and mistakes of an operator.
+//! An exhaustive search that tests `identity::rules` in all orders of handshakes, crashes and
+//! operator mistakes.
 //!
-//! Raft is a model here: a majority of servers that admit each other commits, and so begins a
-//! *history*, or passes its own on to an empty server. In each state:
+//! Raft is reduced to a simple model. A majority of servers that admit each other can commit, which
+//! either begins a *history* (a sequence of committed entries, represented by a number) or copies
+//! an existing one to an empty server. The search checks these properties in each state:
 //!
-//! 1. No server admits one with another history, or with its own number in Raft.
+//! 1. No server admits a peer that has a different history, or the same number in Raft.
 //! 2. A foreign cluster changes nothing in a directory, and a foreign minority makes no server
 //!    exit.
 //! 3. No server is told to start empty while it has the only copy of a history, and none is told
 //!    that it was removed unless it was.
-//! 4. If the operator now takes all mistakes back and obeys each advice, all members serve.
+//! 4. If the operator now undoes all mistakes and follows all advice, all members serve again.
 //!
-//! `SEARCH_FAULTS=3` allows more faults in a run than the usual one or two.
+//! Set `SEARCH_FAULTS=3` to allow more faults in a run than the usual one or two.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -22,8 +24,9 @@ use crate::identity::rules::{Caller, Disk, Handshake, Situation, decide, handsha
 use crate::identity::stored::{Epoch, Founders, Roster, Stored};
 use crate::peer::{Peer, Role, present};
 
-/// The history of the operator's cluster, of another cluster, and of a restored directory on which
-/// nothing is committed yet. Later histories have higher numbers.
+/// The numbers of three histories: that of the operator's cluster, that of another cluster, and
+/// that of a restored directory which has committed nothing yet. Later histories get higher
+/// numbers.
 const OWN: u8 = 1;
 const FOREIGN: u8 = 2;
 const BACKUP: u8 = 3;
@@ -40,13 +43,13 @@ struct Machine {
     /// The ids in `--cluster`.
     options: Vec<u32>,
     dir: Directory,
-    /// The right directory, while a mistake has put another one in its place.
+    /// The server's own directory, while a mistake has put another one in its place.
     aside: Option<Directory>,
     pending: BTreeMap<u32, Handshake>,
     offer: Founders,
     has_waited: bool,
     admitted: BTreeSet<u32>,
-    /// It has exited, and waits for the operator.
+    /// The server has exited, and waits for the operator.
     has_exited: bool,
     must_recover: bool,
 }
@@ -54,24 +57,25 @@ struct Machine {
 #[derive(Clone, Copy, Debug)]
 enum Step {
     /// The first server calls the second one.
-    Meet(u32, u32),
+    Connect(u32, u32),
     Wait(u32),
-    /// This server leads, if it can.
+    /// This server commits as the leader, if a majority is connected to it.
     Commit(u32),
     /// A handshake whose answer is lost.
-    HalfMeet(u32, u32),
+    LoseAnswer(u32, u32),
     Crash(u32),
     /// The volume is not mounted.
     Empty(u32),
-    /// The directory comes from a cluster that has removed all the other ids.
+    /// The server gets a directory from another cluster, which has removed all the other ids.
     Foreign(u32),
-    /// A backup is restored on this machine. Its list has removed the ids that the options lack.
+    /// A backup is restored on this machine only. Its roster marks every id that the machine's
+    /// options lack as removed.
     Restore(u32),
 }
 
 #[derive(Clone)]
 struct World {
-    /// With the hash of each machine.
+    /// The machines by id, each with its cached hash.
     machines: BTreeMap<u32, (u64, Rc<Machine>)>,
     founding: Founding,
     /// The members of the operator's cluster.
@@ -93,20 +97,20 @@ fn epoch(dir: u64) -> Epoch {
     epoch
 }
 
-/// `number` takes the place of the directory's random number.
+/// An empty or restored directory. `number` stands in for its random id.
 fn new_dir(id: u32, members: &[u32], number: u64, origin: Option<u64>) -> Directory {
     let stored = Stored { epoch: epoch(number), ..Stored::new("test", id, members, origin) };
     Directory { stored, history: origin.map(|_| BACKUP) }
 }
 
-/// The servers 1 to `last`, of which all but `members` are removed.
+/// A roster of the servers 1 to `last`, in which all but `members` are removed.
 fn roster(last: u32, members: &[u32]) -> Roster {
     let role = |id| if members.contains(&id) { Role::Voter } else { Role::Removed };
     let peer = |id| Peer { number: id - 1, id, address: String::new(), role: role(id) };
     Roster { first: 0, peers: (1..=last).map(peer).collect(), index: 0 }
 }
 
-/// The directory of a server that has served with `founders` and `members`.
+/// The directory of a server that has served in the cluster which `founders` bootstrapped.
 fn used_dir(id: u32, history: u8, founders: &[u32], roster: Option<Roster>) -> Directory {
     let number = |id: &u32| u64::from(history) * 10 + u64::from(*id);
     let listed = roster.as_ref().map(|roster| present(&roster.peers).into_keys().collect());
@@ -125,7 +129,8 @@ fn used_dir(id: u32, history: u8, founders: &[u32], roster: Option<Roster>) -> D
 
 impl Machine {
     fn start(options: Vec<u32>, mut dir: Directory, aside: Option<Directory>) -> Machine {
-        // The same epoch again, as on a full disk: a random one would make all states differ.
+        // Keep the epoch, as a server with a full disk does. A random new one would make all states
+        // differ.
         let epoch = dir.stored.epoch;
         dir.stored.begin(dir.disk());
         dir.stored.epoch = epoch;
@@ -153,7 +158,7 @@ impl Directory {
         }
     }
 
-    /// Whether the two have committed different things.
+    /// Whether the two directories have committed different histories.
     fn conflicts_with(&self, other: &Directory) -> bool {
         let committed = |dir: &Directory| dir.history.filter(|history| *history != BACKUP);
         committed(self).zip(committed(other)).is_some_and(|(one, other)| one != other)
@@ -161,7 +166,7 @@ impl Directory {
 }
 
 impl World {
-    /// `dirs`: each with the ids in the options of its machine.
+    /// `dirs` has each machine's directory, together with the ids in its `--cluster`.
     fn new(members: &[u32], dirs: Vec<(&[u32], Directory)>) -> World {
         let mut world = World {
             machines: BTreeMap::new(),
@@ -200,7 +205,7 @@ impl World {
         assert!(holds, "{what}, after {:?}", self.steps);
     }
 
-    /// Ends the connections of a server.
+    /// Closes the connections of a server.
     fn disconnect(&mut self, id: u32) {
         for other in self.ids() {
             if self.get(other).admitted.contains(&id) {
@@ -224,8 +229,9 @@ impl World {
         Handshake { refusal, ..handshake(&dir.stored, dir.disk(), self.founding, offer) }
     }
 
-    /// Lets server `id` decide, as `Identity` does. Returns the handshake with which it answers.
-    /// `is_reached`: `theirs` answer a call of server `id`.
+    /// Applies the rules on server `id`, as `Identity` does, and returns the handshake with which
+    /// it answers. `is_reached` is true if `theirs` is the answer to a call that server `id` has
+    /// made.
     fn decide(&mut self, id: u32, theirs: Option<Handshake>, is_reached: bool) -> Handshake {
         let mut machine = self.get(id).clone();
         let caller = theirs.map(|handshake| {
@@ -244,26 +250,32 @@ impl World {
         };
         let decision = decide(situation, caller);
         let objection = decision.ruling.err();
-        let end = objection.as_ref().filter(|it| it.must_exit).map(|it| it.advice.clone());
+        let exit_advice = objection.as_ref().filter(|it| it.must_exit).map(|it| it.advice.clone());
         if let Some(caller) = caller {
             let other = &self.get(caller.id).dir;
             if machine.dir.conflicts_with(other) {
-                self.check(objection.is_some(), "another history is admitted");
+                self.check(objection.is_some(), "a server with a different history was admitted");
                 self.check(decision.save == *stored, "a foreign cluster has changed a directory");
                 let voters = stored.voters();
                 let foreign = machine.pending.keys().filter(|id| voters.contains(id)).count();
                 self.check(
-                    end.is_none() || foreign >= majority(voters.len()),
-                    "a minority makes a server exit",
+                    exit_advice.is_none() || foreign >= majority(voters.len()),
+                    "a foreign minority made a server exit",
                 );
             }
-            let is_twice = decision.save.number(id) == other.stored.number(caller.id);
-            self.check(objection.is_some() || !is_twice, "two servers have one number");
+            let has_same_number = decision.save.number(id) == other.stored.number(caller.id);
+            self.check(
+                objection.is_some() || !has_same_number,
+                "two servers have the same number in Raft",
+            );
         }
         let has_copy = |other: &u32| *other != id && self.get(*other).dir.history == *history;
-        match &end {
+        match &exit_advice {
             Some(Advice::Refill(_)) => {
-                self.check(self.ids().iter().any(has_copy), "the last copy is to be given up");
+                self.check(
+                    self.ids().iter().any(has_copy),
+                    "the advice would discard the last copy",
+                );
             }
             Some(Advice::Retire) => {
                 self.check(!self.members.contains(&id), "a member is told that it was removed")
@@ -278,17 +290,17 @@ impl World {
                 machine.pending.remove(&from);
             }
         }
-        // Handshakes that the rules do not read again would only make equal states differ.
+        // Drop what the rules never read again, so that equivalent states compare as equal.
         machine.pending.values_mut().for_each(|handshake| handshake.refusal = None);
         if !machine.dir.stored.is_new {
             machine.pending.retain(|_, handshake| !handshake.stored.is_new);
             machine.has_waited = false;
         }
-        machine.has_exited = end.is_some();
-        machine.must_recover = matches!(end, Some(Advice::Refill(_)));
+        machine.has_exited = exit_advice.is_some();
+        machine.must_recover = matches!(exit_advice, Some(Advice::Refill(_)));
         self.set(machine);
         let answer = self.handshake(id, objection.map(|_| String::new()));
-        match end {
+        match exit_advice {
             Some(Advice::Restart(_)) => self.restart(id, None), // systemd does that
             Some(_) => self.disconnect(id),
             None => {}
@@ -296,7 +308,7 @@ impl World {
         answer
     }
 
-    /// The running voters that this server admits, and that admit it. It is one of them.
+    /// This server and the running voters with which it has a mutually admitted connection.
     fn connected(&self, id: u32) -> Vec<u32> {
         let own = self.get(id);
         let is_mutual = |other: &u32| {
@@ -340,7 +352,7 @@ impl World {
         let number = |id: u32| 100 * u64::from(self.faults + 1) + u64::from(id);
         let options = |id: u32| &self.get(id).options;
         let (id, dir) = match step {
-            Step::Meet(from, to) => {
+            Step::Connect(from, to) => {
                 let answer = self.decide(to, Some(self.handshake(from, None)), false);
                 self.decide(from, Some(answer), true);
                 return;
@@ -351,7 +363,7 @@ impl World {
                 return;
             }
             Step::Commit(id) => return self.commit(id),
-            Step::HalfMeet(from, to) => {
+            Step::LoseAnswer(from, to) => {
                 self.decide(to, Some(self.handshake(from, None)), false);
                 self.faults += 1;
                 return;
@@ -373,12 +385,12 @@ impl World {
         self.restart(id, dir);
     }
 
-    /// The steps that are no faults.
+    /// The possible next steps, except for faults and waits.
     fn regular_steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
         for id in self.ids().into_iter().filter(|id| !self.get(*id).has_exited) {
             let called = self.ids().into_iter().filter(|to| self.can_call(id, *to));
-            steps.extend(called.map(|to| Step::Meet(id, to)));
+            steps.extend(called.map(|to| Step::Connect(id, to)));
             steps.push(Step::Commit(id));
         }
         steps
@@ -389,8 +401,8 @@ impl World {
         self.ids().into_iter().filter(waits).map(Step::Wait).collect()
     }
 
-    /// Takes the mistakes back, obeys each advice, and checks that all members serve.
-    fn settle(mut self) {
+    /// Undoes all mistakes, follows all advice, and checks that all members serve again.
+    fn check_recovery(mut self) {
         for id in self.members.clone() {
             let Machine { dir, aside, .. } = self.get(id);
             let right = aside.clone().filter(|_| dir.history != Some(OWN));
@@ -399,14 +411,14 @@ impl World {
         for round in 0..6 {
             for step in self.regular_steps() {
                 match step {
-                    Step::Meet(from, to) if !self.can_call(from, to) => {}
+                    Step::Connect(from, to) if !self.can_call(from, to) => {}
                     step => self.take(step),
                 }
             }
             let first = self.members[0];
             let history = self.get(first).dir.history;
-            let is_filled = |id: &u32| history.is_some() && self.get(*id).dir.history == history;
-            if self.connected(first) == self.members && self.members.iter().all(is_filled) {
+            let has_history = |id: &u32| history.is_some() && self.get(*id).dir.history == history;
+            if self.connected(first) == self.members && self.members.iter().all(has_history) {
                 return;
             }
             for id in self.members.clone() {
@@ -420,8 +432,9 @@ impl World {
         self.check(false, "the members do not all serve again");
     }
 
-    /// Visits all states with at most `most` of these faults. Returns their number.
-    fn search(self, most: u8, faults: &[fn(u32) -> Step]) -> usize {
+    /// Visits all states that can be reached with at most `max_faults` of these faults. Returns
+    /// their number.
+    fn search(self, max_faults: u8, faults: &[fn(u32) -> Step]) -> usize {
         let key = |world: &World| {
             let machines: Vec<u64> = world.machines.values().map(|(hash, _)| *hash).collect();
             hash((machines, world.faults))
@@ -429,14 +442,14 @@ impl World {
         let (mut seen, mut open) = (BTreeSet::from([key(&self)]), vec![self]);
         while let Some(world) = open.pop() {
             let mut steps = world.regular_steps();
-            if world.faults < most {
-                let half = |step: &Step| match *step {
-                    Step::Meet(from, to) => Some(Step::HalfMeet(from, to)),
+            if world.faults < max_faults {
+                let lose_answer = |step: &Step| match *step {
+                    Step::Connect(from, to) => Some(Step::LoseAnswer(from, to)),
                     _ => None,
                 };
                 let is_anyone_new = world.ids().iter().any(|id| world.get(*id).dir.stored.is_new);
-                let halves: Vec<Step> = steps.iter().filter_map(half).collect();
-                steps.extend(halves.into_iter().filter(|_| is_anyone_new));
+                let lost_answers: Vec<Step> = steps.iter().filter_map(lose_answer).collect();
+                steps.extend(lost_answers.into_iter().filter(|_| is_anyone_new));
                 steps.extend(
                     faults.iter().flat_map(|fault| world.members.iter().copied().map(fault)),
                 );
@@ -448,7 +461,7 @@ impl World {
                     open.push(next);
                 }
             }
-            world.settle();
+            world.check_recovery();
         }
         seen.len()
     }
@@ -458,20 +471,21 @@ const MISTAKES: [fn(u32) -> Step; 4] = [Step::Crash, Step::Empty, Step::Foreign,
 
 const THREE: &[u32] = &[1, 2, 3];
 
-/// `most`: the number of faults in a run.
-fn search(world: World, most: u8, faults: &[fn(u32) -> Step]) {
-    let most = std::env::var("SEARCH_FAULTS").map_or(most, |text| text.parse().expect("a number"));
-    let states = world.search(most, faults);
+/// Searches from `world`, with at most `max_faults` faults in a run.
+fn search(world: World, max_faults: u8, faults: &[fn(u32) -> Step]) {
+    let max_faults =
+        std::env::var("SEARCH_FAULTS").map_or(max_faults, |text| text.parse().expect("a number"));
+    let states = world.search(max_faults, faults);
     println!("{states} states");
-    assert!(states > 100, "only {states} states: the servers do not meet");
+    assert!(states > 100, "only {states} states: the servers do not connect");
 }
 
-/// Lets all servers of a running cluster meet, so that the search begins with one state.
+/// Connects all members of a running cluster, so that the search begins from a settled state.
 fn running(mut world: World) -> World {
     let members = world.members.clone();
     for step in world.regular_steps() {
-        if matches!(step, Step::Meet(from, to) if members.contains(&from) && members.contains(&to))
-        {
+        let is_member = |id: u32| members.contains(&id);
+        if matches!(step, Step::Connect(from, to) if is_member(from) && is_member(to)) {
             world.take(step);
         }
     }
@@ -529,7 +543,7 @@ fn mistakes_after_a_replacement() {
     search(running(World::new(NOW, dirs)), 1, &MISTAKES);
 }
 
-/// Whether server 1 has a cluster after these steps.
+/// Whether server 1 belongs to a cluster after these steps.
 fn bootstraps(mut world: World, steps: &[Step]) -> bool {
     steps.iter().for_each(|step| world.take(*step));
     !world.get(1).dir.stored.is_new
@@ -537,11 +551,11 @@ fn bootstraps(mut world: World, steps: &[Step]) -> bool {
 
 #[test]
 fn a_server_with_data_prevents_a_bootstrap() {
-    use Step::{Empty, Meet, Wait};
+    use Step::{Connect, Empty, Wait};
     assert!(bootstraps(grown_from_one(), &[Empty(1), Wait(1)]));
-    assert!(!bootstraps(grown_from_one(), &[Empty(1), Meet(2, 1), Wait(1)]));
-    let late = [Empty(1), Empty(2), Meet(1, 2), Wait(1), Meet(1, 2)];
+    assert!(!bootstraps(grown_from_one(), &[Empty(1), Connect(2, 1), Wait(1)]));
+    let late = [Empty(1), Empty(2), Connect(1, 2), Wait(1), Connect(1, 2)];
     assert!(bootstraps(three(), &late));
-    assert!(!bootstraps(three(), &[&late[..2], &[Meet(3, 1)], &late[2..]].concat()));
+    assert!(!bootstraps(three(), &[&late[..2], &[Connect(3, 1)], &late[2..]].concat()));
     assert!(!bootstraps(World { founding: Founding::All, ..three() }, &late), "--wait-for-all");
 }

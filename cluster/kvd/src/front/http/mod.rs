@@ -3,8 +3,8 @@
 //! | request | answer |
 //! |---|---|
 //! | `GET /livez` | 200 while the server runs |
-//! | `GET /readyz`, `GET /health` | 200 if the server has the leader's entries, and room |
-//! | `GET /metrics` | counts and times for Prometheus |
+//! | `GET /readyz`, `GET /health` | 200 if the server is ready, as docs/CLUSTER.md defines it |
+//! | `GET /metrics` | counters and latencies for Prometheus |
 //! | `GET /version` | the version of etcd's API |
 //! | `POST /v3/…`, `POST /v3beta/…` | the calls of [`etcd`](super::etcd), as JSON |
 //!
@@ -41,7 +41,8 @@ struct Form {
 /// The form of an answer that closes the connection, because the next request cannot be located.
 const LAST: Form = Form { closes: true, is_head: false, is_old: false };
 
-/// Parses and serves the next request. `monitoring`: only monitoring is served.
+/// Parses and serves the next request. If `monitoring` is true, only monitoring requests are
+/// allowed.
 pub(super) fn parse(
     input: &[u8],
     monitoring: bool,
@@ -68,8 +69,8 @@ pub(super) fn parse(
 /// The answer to a request, or `None` if it will be sent later.
 fn serve(head: &Head<'_>, body: &[u8], monitoring: bool, context: &Context<'_>) -> Option<Output> {
     context.service.stats.http.add(1);
-    let closes = context.is_crowded
-        || context.ends
+    let closes = context.is_over_limit
+        || context.is_stopping
         || head.has("connection", "close")
         || head.is_old && !head.has("connection", "keep-alive");
     let form = Form { closes, is_head: head.method == "HEAD", is_old: head.is_old };
@@ -100,10 +101,12 @@ fn serve(head: &Head<'_>, body: &[u8], monitoring: bool, context: &Context<'_>) 
             call(path, body, form, context);
             return None;
         }
-        _ if context.is_crowded => {
+        _ if context.is_over_limit => {
             problem(&Status::unavailable("kvd: max number of clients reached"), form)
         }
-        _ => text("404 Not Found", "there are /livez, /readyz, /metrics, /version, /v3/kv/…\n"),
+        _ => {
+            text("404 Not Found", "not found: try /livez, /readyz, /metrics, /version, /v3/kv/…\n")
+        }
     })
 }
 
@@ -149,13 +152,13 @@ fn refuse_watch(head: &Head<'_>, form: Form) -> Output {
     Output { bytes: text.into(), close: true, used: 0 }
 }
 
-/// The last answer to a client whose request cannot be served.
+/// A response that refuses a request and closes the connection.
 pub(super) fn refuse(status: &str, text: &str) -> Output {
     response(status, "text/plain", format!("{text}\n").as_bytes(), LAST)
 }
 
-/// The last answer to a client whose request does not fit into the memory budget.
-pub(super) fn no_room() -> Output {
+/// A response that closes the connection because the request exceeds the memory budget.
+pub(super) fn out_of_memory() -> Output {
     problem(&grpc::no_room(), LAST)
 }
 

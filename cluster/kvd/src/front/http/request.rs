@@ -48,8 +48,11 @@ pub(in crate::front) struct Progress {
 }
 
 impl<'a> Head<'a> {
-    pub(super) fn parse(input: &'a [u8], room: &'a mut [Header<'a>]) -> Result<Head<'a>, Missing> {
-        let mut request = httparse::Request::new(room);
+    pub(super) fn parse(
+        input: &'a [u8],
+        headers_buffer: &'a mut [Header<'a>],
+    ) -> Result<Head<'a>, Missing> {
+        let mut request = httparse::Request::new(headers_buffer);
         let bytes = match request.parse(input) {
             Ok(Status::Complete(bytes)) => bytes,
             Ok(Status::Partial) if input.len() <= MAX_HEAD => return Err(Missing::Bytes),
@@ -112,9 +115,9 @@ impl<'a> Head<'a> {
         match self.list("transfer-encoding").count() {
             0 => Ok(false),
             // A proxy might disagree about where the request ends.
-            _ if self.is_old || self.all("content-length").next().is_some() => {
-                Err(bad("Transfer-Encoding needs HTTP/1.1, and excludes Content-Length"))
-            }
+            _ if self.is_old || self.all("content-length").next().is_some() => Err(bad(
+                "Transfer-Encoding needs HTTP/1.1, and cannot be combined with Content-Length",
+            )),
             1 if self.has("transfer-encoding", "chunked") => Ok(true),
             _ => {
                 let text = "kvd supports only the Transfer-Encoding chunked".to_owned();
@@ -135,7 +138,7 @@ impl<'a> Head<'a> {
 }
 
 impl Progress {
-    /// Its memory, in bytes.
+    /// The memory that the partial request uses, in bytes.
     pub(in crate::front) fn held(&self) -> usize {
         self.chunks.capacity()
     }
@@ -159,7 +162,7 @@ impl Progress {
                 return match httparse::parse_headers(&rest[line..], &mut trailers) {
                     Ok(Status::Complete((end, _))) => Ok(Some(self.chunked_bytes + line + end)),
                     Ok(Status::Partial) => incomplete(),
-                    Err(problem) => Err(bad(format!("after the last chunk: {problem}"))),
+                    Err(problem) => Err(bad(format!("invalid trailer: {problem}"))),
                 };
             }
             let Some(chunk) = rest.get(line..line + length as usize + 2) else { return Ok(None) };

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::command_table::wrong_number;
 use super::glob;
-use super::shapes::wrong_number;
 use super::writer::Writer;
 use crate::front::cursors::Cursors;
 use crate::store::{
@@ -28,7 +28,7 @@ impl Watched {
         self.0.lock().1
     }
 
-    /// Ends the watch.
+    /// Stops watching the keys, and returns their comparisons.
     pub(super) fn take(&self) -> Vec<Compare> {
         std::mem::take(&mut *self.0.lock()).0
     }
@@ -77,7 +77,7 @@ pub(super) fn one(key: &[u8]) -> Keys {
     if key.is_empty() { Keys::Span(key.clone(), key) } else { Keys::One(key) }
 }
 
-/// Translates a command of the store. `words`: the words after its name. The error is a text for
+/// Translates a command that needs the store. `words` are its arguments. The error is a message for
 /// the client.
 pub(super) fn step(name: &str, words: &[&[u8]], cursors: &Arc<Cursors>) -> Result<Step, String> {
     let key = || Bytes::from(words[0]);
@@ -147,13 +147,14 @@ fn set(words: &[&[u8]]) -> Result<Step, String> {
             other => {
                 let option = other[..other.len().min(40)].escape_ascii();
                 return Err(format!(
-                    "SET does not know the option {option}: only NX, XX and GET. No key expires"
+                    "SET does not support the option {option}, only NX, XX and GET. Keys never \
+                     expire"
                 ));
             }
         }
     }
     if only_new && only_old {
-        return Err("syntax error: NX and XX exclude each other".to_owned());
+        return Err("syntax error: NX and XX cannot be used together".to_owned());
     }
     let (key, value) = (Bytes::from(words[0]), words[1].into());
     let compares = match (only_new, only_old) {

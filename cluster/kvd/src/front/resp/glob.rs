@@ -1,4 +1,4 @@
-//! The patterns of KEYS and SCAN: `*`, `?`, `[a-c]`, `[^a]` and `\` before a letter.
+//! The glob patterns of KEYS and SCAN: `*`, `?`, `[a-c]`, `[^a]`, and `\` to escape a character.
 
 /// Whether the whole text matches. The time is at most proportional to the product of both lengths.
 pub(super) fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
@@ -83,7 +83,10 @@ mod tests {
             assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), expected, "{pattern} {text}");
         }
         let slow = ["*a".repeat(50), "b".to_owned()].concat();
-        assert!(!matches(slow.as_bytes(), "a".repeat(2000).as_bytes()), "and it ends");
+        assert!(
+            !matches(slow.as_bytes(), "a".repeat(2000).as_bytes()),
+            "matching must not take exponential time"
+        );
         assert_eq!(prefix(b"user:*"), b"user:");
     }
 }

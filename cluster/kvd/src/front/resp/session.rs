@@ -1,9 +1,9 @@
 //! The state of a connection, and the commands that use it.
 
-use super::about;
-use super::batch::{Misled, STEP_BYTES};
+use super::batch::{STEP_BYTES, WrongLeaderFlag};
+use super::command_table::{self, Kind, wrong_number};
 use super::commands::{Form, Step, Watched, one, step};
-use super::shapes::{self, Kind, wrong_number};
+use super::server_info;
 use super::transaction::Queue;
 use super::writer::Writer;
 use crate::front::protocol::Context;
@@ -14,9 +14,9 @@ const MAX_NAME: usize = 1024;
 
 #[derive(Default)]
 pub(in crate::front) struct Session {
-    /// After `HELLO 3`.
+    /// Whether the client has switched to version 3 of the protocol, with `HELLO 3`.
     pub(super) is_v3: bool,
-    pub(super) misled: Misled,
+    pub(super) wrong_leader: WrongLeaderFlag,
     name: String,
     library: String,
     library_version: String,
@@ -42,8 +42,8 @@ impl Session {
         self.queue.as_ref().map_or(0, |queue| queue.bytes) + self.watched.bytes()
     }
 
-    /// Executes a command of the connection, adds a command to a transaction, or translates a
-    /// command of the store. `words`: the words after its name.
+    /// Executes a command that concerns only the connection, queues a command in a transaction, or
+    /// translates a command for the store. `words` are its arguments.
     pub(super) fn execute(
         &mut self,
         name: &str,
@@ -65,7 +65,7 @@ impl Session {
         output: &mut Writer,
         context: &Context<'_>,
     ) -> Result<Effect, String> {
-        let kind = shapes::check(name, words.len() + 1)?;
+        let kind = command_table::check(name, words.len() + 1)?;
         let is_for_store = kind.is_some_and(|kind| kind != Kind::Connection);
         let is_queueing = self.queue.is_some();
         match name {
@@ -134,7 +134,7 @@ impl Session {
         self.queue.get_or_insert_default().add(step, bytes, context.limits.request_bytes)
     }
 
-    /// `name`: EXEC or DISCARD.
+    /// Handles EXEC or DISCARD, as `name` says.
     fn end_transaction(&mut self, name: &str, output: &mut Writer) -> Result<Effect, String> {
         let queue = self.queue.take().ok_or_else(|| format!("{name} without MULTI"))?;
         let watched = self.watched.take();
@@ -160,14 +160,14 @@ impl Session {
             ("PING", []) => output.line("+PONG"),
             ("PING" | "ECHO", [word]) => output.bulk(word),
             ("PING", _) => return Err(wrong_number(name)),
-            ("INFO", _) => output.text(&about::info(words, context)),
-            ("CLUSTER", _) => about::cluster(output, words, context.service)?,
-            ("COMMAND", _) => shapes::command(output, words)?,
+            ("INFO", _) => output.text(&server_info::info(words, context)),
+            ("CLUSTER", _) => server_info::cluster(output, words, context.service)?,
+            ("COMMAND", _) => command_table::command(output, words)?,
             ("CLIENT", _) => self.client(words, output, context)?,
             ("CONFIG", [what, patterns @ ..]) if what.eq_ignore_ascii_case(b"GET") => {
-                about::config(output, patterns, context)?;
+                server_info::config(output, patterns, context)?;
             }
-            ("CONFIG", _) => return Err("CONFIG knows GET alone: see kvd --help".to_owned()),
+            ("CONFIG", _) => return Err("CONFIG supports only GET: see kvd --help".to_owned()),
             // Every server answers reads in any case.
             ("READONLY" | "READWRITE", _) => output.line("+OK"),
             ("UNWATCH", _) => {
@@ -176,7 +176,7 @@ impl Session {
             }
             ("SELECT", [word]) => match number(word) {
                 Some(0) => output.line("+OK"),
-                Some(_) => return Err("there is one database, 0".to_owned()),
+                Some(_) => return Err("only database 0 exists".to_owned()),
                 None => return Err("value is not an integer or out of range".to_owned()),
             },
             _ => {
@@ -210,9 +210,8 @@ impl Session {
                         if self.is_v3 { 3 } else { 2 }
                     )),
                     _ => {
-                        return Err(
-                            "CLIENT knows ID, INFO, GETNAME, SETNAME and SETINFO".to_owned()
-                        );
+                        return Err("CLIENT supports only ID, INFO, GETNAME, SETNAME and SETINFO"
+                            .to_owned());
                     }
                 }
                 return Ok(());
@@ -257,7 +256,7 @@ impl Session {
         }
         self.name = name.unwrap_or_else(|| std::mem::take(&mut self.name));
         (self.is_v3, output.is_v3) = (is_v3, is_v3);
-        about::hello(output, context);
+        server_info::hello(output, context);
         Ok(())
     }
 }

@@ -16,7 +16,7 @@ use super::program::{Addresses, DATA, Program};
 /// The host of the operator and the clients. No fault cuts it off.
 pub const OPERATOR: u8 = 200;
 
-/// A machine that moves gets a host that differs by this number.
+/// A machine that moves to another address flips this bit of its host number.
 pub const MOVED: u8 = 64;
 
 /// Servers remember another server's handshake for 5 s, so their advice may be this much out of
@@ -32,7 +32,7 @@ pub fn ip(host: u8) -> IpAddr {
     [10, 0, 0, host].into()
 }
 
-/// A new volume for server `id`. Those of even ids come with a file that is not the server's.
+/// A new volume for server `id`. For even ids, it already contains an unrelated file.
 pub fn empty_volume(id: u32) -> SimFolder {
     let volume = SimFolder::new();
     if id.is_multiple_of(2) {
@@ -71,8 +71,8 @@ pub fn kill(net: &SimNet, node: &Node) {
     node.crash().expect("the run is simulated");
 }
 
-/// One process of a server.
-pub struct Life {
+/// A server's process, from one start until it exits or is killed.
+pub struct ServerProcess {
     pub job: Job<Exit>,
     pub process: Process,
 }
@@ -88,15 +88,16 @@ pub struct Machine {
     pub joins: bool,
     /// Whether `--listen` names the machine's own address, as in a container.
     pub listens: bool,
-    pub folder: SimFolder,
-    /// Since when the data directory is the right one for this server in the current cluster, or is
-    /// meant to become it. `None` for a wrong directory.
-    pub right_since: Option<Instant>,
+    pub dir: SimFolder,
+    /// Since when the machine has had the correct data directory for this server of the current
+    /// cluster, which includes an empty one that is yet to recover. `None` while it has a wrong
+    /// one.
+    pub correct_since: Option<Instant>,
     /// The server's own data directory, while a wrong one is mounted.
     pub aside: Option<SimFolder>,
-    /// Whether the operator counts it among the servers of the present cluster.
+    /// Whether the operator regards it as a member of the current cluster.
     pub is_member: bool,
-    pub life: Option<Life>,
+    pub running: Option<ServerProcess>,
     /// When systemd starts the server next.
     pub starts_at: Option<Instant>,
     /// The result of the last process, if it exited by itself.
@@ -108,7 +109,7 @@ pub struct Machine {
 impl Machine {
     /// A machine with an empty data directory, whose server is not a member yet.
     pub fn new(id: u32, host: u8, is_first_with_id: bool) -> Machine {
-        // The page draws a call between the nodes that have wire's names for its servers.
+        // Use wire's name for the server, so that the timeline can draw calls between the nodes.
         let name = wire::tls::server_name(id);
         let machine = Machine {
             id,
@@ -118,11 +119,11 @@ impl Machine {
             listed: Addresses::new(),
             joins: false,
             listens: false,
-            folder: empty_volume(id),
-            right_since: Some(labrt::now()),
+            dir: empty_volume(id),
+            correct_since: Some(labrt::now()),
             aside: None,
             is_member: false,
-            life: None,
+            running: None,
             starts_at: None,
             exit: None,
             exited_at: None,
@@ -153,7 +154,7 @@ impl Machine {
     pub fn node(&self) -> Node {
         let node = Node::new(self.name.as_str());
         node.restart_clock();
-        self.folder.mount(&node, DATA);
+        self.dir.mount(&node, DATA);
         node
     }
 
@@ -169,36 +170,37 @@ impl Machine {
             move || program.serve(&options, &process)
         };
         let job = Job::start(node, net, self.host, serve);
-        (self.life, self.starts_at, self.exit) = (Some(Life { job, process }), None, None);
+        (self.running, self.starts_at, self.exit) =
+            (Some(ServerProcess { job, process }), None, None);
     }
 
     /// Kills the server's process. Returns whether there was one.
     pub fn kill(&mut self, net: &SimNet) -> bool {
-        let Some(Life { job, .. }) = self.life.take() else { return false };
+        let Some(ServerProcess { job, .. }) = self.running.take() else { return false };
         kill(net, &job.node);
-        self.folder = self.folder.after_kill();
+        self.dir = self.dir.after_kill();
         true
     }
 
-    /// The machine loses its power. Returns whether the server ran.
+    /// Cuts the machine's power. Returns whether the server was running.
     pub fn cut_power(&mut self, net: &SimNet) -> bool {
-        if let Some(life) = &self.life {
+        if let Some(running) = &self.running {
             events::emit(|| Event::Crashed { node: self.name.clone() });
-            net.vanish(&life.job.node);
+            net.vanish(&running.job.node);
         }
         let has_run = self.kill(net);
-        self.folder = self.folder.after_power_cut();
+        self.dir = self.dir.after_power_cut();
         has_run
     }
 
-    /// Does what systemd does if the process has exited. Returns the result of the process.
+    /// If the process has exited, schedules its restart as systemd would, and returns its result.
     pub fn reap(&mut self, net: &SimNet) -> Option<Exit> {
-        let job = &self.life.as_ref().filter(|life| life.job.node.is_crashed())?.job;
+        let job = &self.running.as_ref().filter(|running| running.job.node.is_crashed())?.job;
         self.exit = job.result.try_recv().ok();
         self.exited_at = self.exit.is_some().then(labrt::now);
         match &self.exit {
             Some(Exit { code, text, .. }) => {
-                log::info!(target: "operator", "{} has ended with code {code}: {text}", self.name);
+                log::info!(target: "operator", "{} exited with code {code}: {text}", self.name);
                 events::emit(|| Event::ShutDown { node: self.name.clone() });
                 self.kill(net)
             }
@@ -211,18 +213,18 @@ impl Machine {
 
     /// A field of `identity.json` in the data directory.
     pub fn identity(&self, field: &str) -> serde_json::Value {
-        let text = self.folder.read("identity.json").unwrap_or_default();
+        let text = self.dir.read("identity.json").unwrap_or_default();
         serde_json::from_slice::<serde_json::Value>(&text).unwrap_or_default()[field].clone()
     }
 
     /// Whether the server has had its data for so long that no other server remembers an earlier
     /// directory of it.
-    pub fn is_sound(&self) -> bool {
-        self.right_since.is_some_and(|since| since.elapsed() > OUT_OF_DATE) && self.has_its_data()
+    pub fn is_established(&self) -> bool {
+        self.correct_since.is_some_and(|since| since.elapsed() > OUT_OF_DATE) && self.has_its_data()
     }
 
     /// Whether the data directory is the server's own, and already belongs to the cluster.
     pub fn has_its_data(&self) -> bool {
-        self.right_since.is_some() && self.identity("is_new") == false
+        self.correct_since.is_some() && self.identity("is_new") == false
     }
 }

@@ -1,35 +1,36 @@
-//! Whole servers in the simulation, with an operator among the faults.
+//! Tests complete servers in the simulator, with a simulated operator who maintains the cluster and
+//! makes mistakes.
 //!
 //! ```text
 //!   seed ─▶ Plan ─▶ operator ─▶ command lines ─▶ kvd, tally, jobs, or a test service
-//!                      ▲                              │ simulated folders and connections
+//!                      ▲                              │ simulated directories and connections
 //!                      └────── advice, exit codes, /readyz ┘
 //! ```
 //! The operator follows the procedures of docs/CLUSTER.md, makes the usual mistakes, undoes them,
-//! and follows the servers' advice. Only `Choose` uses the knowledge of which data is the right
-//! one. After each step, all members must become ready again.
+//! and follows the servers' advice. It uses its knowledge of which directory is correct only when
+//! the advice is `Choose`. After each step, all members must become ready again.
 //!
-//! The operator is not careful. In half of the steps, it crashes servers instead of stopping them
-//! and mounts volumes under running ones, and any step may end with a power cut. Some clients are
-//! never told about new members.
+//! The operator is not careful. In half of the steps, called *rough*, it crashes servers instead of
+//! stopping them and mounts volumes under running ones, and any step may end with a power cut. Some
+//! clients are never told about new members.
 //!
 //! | name in the report | rule |
 //! |---|---|
 //! | those of raftcheck; not linearizable; exactly once | each cluster is a correct Raft and a correct store; a restore begins a new one |
-//! | one cluster | all members have the same founders, for good, and different numbers in Raft |
-//! | healthy servers go on | a member with its right folder does not end, unless most members are strangers, and leaks no tasks |
-//! | a majority serves | a healthy majority answers during a mistake elsewhere, and during a roll-out |
-//! | harmless advice | no advice gives up a member's right folder, or a cluster that has lost nothing |
-//! | a misfit is named | a server with a wrong folder or a full disk is not ready; a wrong folder gets advice or an error |
+//! | one cluster | all members always have the same founders (the servers that bootstrapped the cluster), and different numbers in Raft |
+//! | healthy servers keep running | a member with its correct data directory leaks no tasks, and does not exit unless most members belong to another cluster |
+//! | a majority serves | a healthy majority answers during a mistake on other servers, and during a rolling upgrade |
+//! | harmless advice | no server advises discarding a member's correct data directory, or restoring a cluster that has lost nothing |
+//! | problems are reported | a server with a wrong data directory or a full disk is not ready; a wrong directory also leads to advice in a log, or to an exit |
 //! | a displaced server exits | a server whose data directory is mounted over, unmounted or deleted exits within 3 s, leaves the new directory alone, and is not restarted on an empty one |
 //! | ready means voting | a server that was added but not promoted is not ready |
 //! | outdated lists work | a client is served as long as its list has one current member |
-//! | procedures work | without faults, the manual's commands succeed; a removed server ends; a restore has what its backup had |
-//! | liveness | with mistakes taken back and advice obeyed, all members become ready |
+//! | procedures work | without faults, the manual's commands succeed; a removed server exits; a restored cluster has all writes of its backup |
+//! | liveness | once the mistakes are undone and the advice is followed, all members become ready |
 //!
-//! In the manual's "Failures that servers cannot detect", a second cluster may answer. The plan
-//! decides whether such a case is possible, never a server. Clients then ignore all answers until
-//! the mistake is undone.
+//! In the cases that the manual lists under "Failures that servers cannot detect", a second cluster
+//! may answer. The test works out from the plan whether that is possible, and never trusts a server
+//! on this. Clients then ignore all answers until the mistake is undone.
 //!
 //! # Left out
 //! TLS, host names, kvd's client protocols, signals, file ownership, and earlier releases. The
@@ -37,27 +38,27 @@
 
 mod clients;
 mod directories;
+mod inspector;
 mod machines;
 mod mistakes;
 mod plan;
 mod procedures;
 mod program;
 mod report;
-mod scenes;
+mod scenarios;
 mod settle;
-mod witness;
 mod world;
 
 use std::time::Duration;
 
 use tester::{Cluster, ClusterOptions, TestOptions, lab_test};
 
-use plan::{Deed, Outage, Plan};
+use inspector::Inspector;
+use plan::{Action, Outage, Plan};
 use program::Program;
-use witness::Witness;
 use world::World;
 
-/// The virtual time of a run. Each wait has a shorter limit of its own.
+/// The limit for a run, in virtual time. Each wait has a shorter limit of its own.
 const TIME_LIMIT: Duration = Duration::from_secs(3600);
 
 #[test]
@@ -84,33 +85,34 @@ fn options() -> TestOptions {
     TestOptions::default().time_limit(TIME_LIMIT)
 }
 
-/// `generate` makes the plan of a seed.
+/// Runs one plan against `program`. `generate` creates the plan from the seed.
 fn run(program: Program, generate: fn(u64) -> Plan) {
     if !labrt::is_simulated() {
-        tester::inconclusive("machines and their folders exist only in the simulation");
+        tester::inconclusive("the operator's machines exist only in the simulation");
     }
     let plan = report::plan(generate);
-    // The witness names the cluster of each Raft before the checks of `Cluster` ask for it.
-    let witness = Witness::of_run();
+    // Create the inspector first: it must assign each Raft to a cluster before the checks of
+    // `Cluster` see that Raft.
+    let inspector = Inspector::of_run();
     let cluster = Cluster::new(ClusterOptions::new(0).time_limit(TIME_LIMIT), |_| Vec::new());
     cluster.begin(&format!("Test: {} with an operator", program.name()));
-    let mut world = World::new(cluster.clone(), witness, program, &plan);
-    world.found(plan.servers, plan.at_first);
+    let mut world = World::new(cluster.clone(), inspector, program, &plan);
+    world.bootstrap(plan.servers, plan.at_first);
     for step in &plan.steps {
         world.begin(step);
-        match step.deed {
-            Deed::Nothing => {}
-            Deed::RollOut => world.roll_out(),
-            Deed::PowerCut => world.power_cut(),
-            Deed::ReplaceDisk => world.replace_disk(step),
-            Deed::ReplaceMachine { is_dead } => world.replace_machine(step, is_dead),
-            Deed::ReplaceInPlace { count } => world.replace_in_place(step, count),
-            Deed::Add { edits_options } => world.add(edits_options),
-            Deed::Remove => world.remove(step),
-            Deed::Move { to_other_host } => world.change_address(step, to_other_host),
-            Deed::MoveAll => world.change_all_addresses(),
-            Deed::Restore { from_file, lost } => world.restore(step, from_file, lost),
-            Deed::Mistake { mistake, lasts_ms, obeys } => {
+        match step.action {
+            Action::Nothing => {}
+            Action::RollOut => world.roll_out(),
+            Action::PowerCut => world.power_cut(),
+            Action::ReplaceDisk => world.replace_disk(step),
+            Action::ReplaceMachine { is_dead } => world.replace_machine(step, is_dead),
+            Action::ReplaceInPlace { count } => world.replace_in_place(step, count),
+            Action::Add { edits_options } => world.add(edits_options),
+            Action::Remove => world.remove(step),
+            Action::Move { to_other_host } => world.change_address(step, to_other_host),
+            Action::MoveAll => world.change_all_addresses(),
+            Action::Restore { from_file, lost } => world.restore(step, from_file, lost),
+            Action::Mistake { mistake, lasts_ms, obeys } => {
                 world.make(mistake, step, Duration::from_millis(lasts_ms), obeys);
             }
         }

@@ -1,4 +1,5 @@
-//! What the operator does in one run. A seed generates the plan, and a file repeats it.
+//! What the operator does in one run. The plan is generated from the seed, or read from a file in
+//! order to repeat a failure.
 //!
 //! A step that makes no sense for the cluster at that moment is skipped, such as the removal of the
 //! only server. So any part of a plan is also a plan, and a failing plan can be shrunk.
@@ -19,7 +20,7 @@ pub struct Plan {
     #[serde(default)]
     pub fails: String,
     pub seed: u64,
-    /// The number of servers at the beginning, from 1.
+    /// The number of servers at the beginning, at least 1.
     pub servers: u32,
     /// Whether the servers have the option `wait-for-all`.
     pub waits_for_all: bool,
@@ -29,7 +30,7 @@ pub struct Plan {
     pub steps: Vec<Step>,
 }
 
-/// The clients besides the operator.
+/// Which clients run in addition to the operator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Load {
@@ -40,7 +41,8 @@ pub enum Load {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Step {
-    pub deed: Deed,
+    #[serde(rename = "deed")]
+    pub action: Action,
     pub who: Who,
     /// A fault during the step.
     pub meanwhile: Option<Fault>,
@@ -75,7 +77,7 @@ pub enum Removal {
     Emptied,
 }
 
-/// One of the present members.
+/// Selects one of the current members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Who {
@@ -86,7 +88,7 @@ pub enum Who {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Deed {
+pub enum Action {
     Nothing,
     RollOut,
     /// All machines lose their power, and boot again.
@@ -100,7 +102,8 @@ pub enum Deed {
     ReplaceInPlace {
         count: usize,
     },
-    /// `edits_options`: a server that lists only itself gets `join` afterwards, as the manual says.
+    /// Adds a server. If `edits_options`, a first server that lists only itself is then switched to
+    /// `join`, as the manual says.
     Add {
         edits_options: bool,
     },
@@ -139,14 +142,19 @@ pub enum Lost {
 #[serde(rename_all = "snake_case")]
 pub enum Mistake {
     /// The server gets a copy of another member's data directory.
-    NeighboursFolder,
+    #[serde(rename = "neighbours_folder")]
+    PeersDirectory,
     /// The server gets the data directory with its id from another cluster of the same name.
-    StrangersFolder,
-    OldCopy,
+    #[serde(rename = "strangers_folder")]
+    ForeignDirectory,
+    #[serde(rename = "old_copy")]
+    StaleCopy,
     /// A server with a stale data directory and a server that was down form a majority, while the
     /// third server is stopped.
-    OldCopyWithoutWitness,
-    /// After a power cut, `count` servers start without their volumes. `first`: before the others.
+    #[serde(rename = "old_copy_without_witness")]
+    StaleMajority,
+    /// After a power cut, `count` servers start without their volumes. If `first`, they start
+    /// before the others.
     LateVolumes {
         count: usize,
         first: bool,
@@ -158,16 +166,18 @@ pub enum Mistake {
     RetiredBoot,
     MistypedMove,
     MistypedAdd,
-    /// The disk has only this many free bytes. `restarts`: the server restarts meanwhile.
+    /// The disk has only `free` bytes left. If `restarts`, the server is restarted meanwhile.
     FullDisk {
         free: u64,
         restarts: bool,
     },
-    /// A healthy server is to be removed while another one is dead, or has a full disk.
-    RemoveBesideBroken {
+    /// The operator removes a healthy server while another one is dead, or has a full disk.
+    #[serde(rename = "remove_beside_broken")]
+    RemoveWhileDegraded {
         is_full: bool,
     },
-    /// A server joins through a leader that is cut off, and another one is added first.
+    /// A server is added through a leader that is cut off, so the change is lost, and the other
+    /// servers add a different one in its place.
     LostChange,
     Remove(Removal),
     /// A new machine has the id of a member, which then restarts.
@@ -182,7 +192,7 @@ pub enum Mistake {
 pub struct Fault {
     pub kind: FaultKind,
     pub who: Who,
-    /// Since the beginning of the step.
+    /// The start of the fault, counted from the beginning of the step.
     pub at_ms: u64,
     pub lasts_ms: u64,
 }
@@ -207,30 +217,34 @@ pub enum FaultKind {
 }
 
 impl Plan {
-    /// Draws from the random numbers of the run.
+    /// Generates a plan from the run's random numbers.
     pub fn generate(seed: u64) -> Plan {
         let servers = one_of(&[1, 1, 2, 3, 3, 3, 3, 5]);
         // Most past bugs appeared only in a cluster whose members had changed.
         let (edits_options, is_dead) = (random_bool(0.3), random_bool(0.5));
         let history = match servers {
             _ if random_bool(0.3) => vec![],
-            // These servers know their members from neither their options nor their logs.
-            3.. if random_bool(0.2) => vec![Deed::ReplaceInPlace { count: servers as usize }],
-            1 => vec![Deed::Add { edits_options }, Deed::Add { edits_options }, Deed::ReplaceDisk],
-            _ => vec![Deed::ReplaceMachine { is_dead }],
+            // Afterwards, neither the options nor the logs of these servers list the members.
+            3.. if random_bool(0.2) => vec![Action::ReplaceInPlace { count: servers as usize }],
+            1 => vec![
+                Action::Add { edits_options },
+                Action::Add { edits_options },
+                Action::ReplaceDisk,
+            ],
+            _ => vec![Action::ReplaceMachine { is_dead }],
         };
-        let later = (0..random_range(3..=6)).map(|_| Deed::generate());
-        let step = |deed| Step {
-            deed,
+        let later = (0..random_range(3..=6)).map(|_| Action::generate());
+        let step = |action| Step {
+            action,
             who: Who::generate(),
-            meanwhile: match deed {
-                Deed::Mistake { mistake, .. } if !mistake.bears_faults() => None,
-                _ => (deed == Deed::Nothing || random_bool(0.5)).then(Fault::generate),
+            meanwhile: match action {
+                Action::Mistake { mistake, .. } if !mistake.tolerates_faults() => None,
+                _ => (action == Action::Nothing || random_bool(0.5)).then(Fault::generate),
             },
             is_rough: random_bool(0.5),
-            outage: random_bool(0.25).then(|| match deed {
+            outage: random_bool(0.25).then(|| match action {
                 // An empty server that is alone after the outage might bootstrap a second cluster.
-                Deed::ReplaceDisk | Deed::Mistake { .. } => Outage::WhenReady,
+                Action::ReplaceDisk | Action::Mistake { .. } => Outage::WhenReady,
                 _ => one_of(&[Outage::Immediate, Outage::WhenReady]),
             }),
         };
@@ -261,40 +275,40 @@ impl Who {
 }
 
 impl Mistake {
-    /// Whether the mistake can be repaired in spite of a fault, and does not depend on a particular
-    /// order of events.
-    pub fn bears_faults(self) -> bool {
-        use Mistake::{Cleanup, LateVolumes, LostChange, OldCopyWithoutWitness};
-        !matches!(self, Cleanup | LateVolumes { .. } | LostChange | OldCopyWithoutWitness)
+    /// Whether the step may also have a fault: the mistake can be repaired in spite of one, and
+    /// does not depend on a particular order of events.
+    pub fn tolerates_faults(self) -> bool {
+        use Mistake::{Cleanup, LateVolumes, LostChange, StaleMajority};
+        !matches!(self, Cleanup | LateVolumes { .. } | LostChange | StaleMajority)
     }
 }
 
-impl Deed {
-    fn generate() -> Deed {
+impl Action {
+    fn generate() -> Action {
         let (yes, other) = (random_bool(0.5), random_bool(0.5));
         if random_bool(0.5) {
             let lost = one_of(&[Lost::None, Lost::LeftOut, Lost::Replaced]);
             return one_of(&[
-                Deed::Nothing,
-                Deed::RollOut,
-                Deed::PowerCut,
-                Deed::ReplaceDisk,
-                Deed::ReplaceDisk,
-                Deed::ReplaceMachine { is_dead: yes },
-                Deed::ReplaceInPlace { count: random_range(1..=3) },
-                Deed::Add { edits_options: yes },
-                Deed::Remove,
-                Deed::Move { to_other_host: yes },
-                Deed::MoveAll,
-                Deed::Restore { from_file: yes, lost },
-                Deed::Restore { from_file: yes, lost },
+                Action::Nothing,
+                Action::RollOut,
+                Action::PowerCut,
+                Action::ReplaceDisk,
+                Action::ReplaceDisk,
+                Action::ReplaceMachine { is_dead: yes },
+                Action::ReplaceInPlace { count: random_range(1..=3) },
+                Action::Add { edits_options: yes },
+                Action::Remove,
+                Action::Move { to_other_host: yes },
+                Action::MoveAll,
+                Action::Restore { from_file: yes, lost },
+                Action::Restore { from_file: yes, lost },
             ]);
         }
         let mistake = one_of(&[
-            Mistake::NeighboursFolder,
-            Mistake::StrangersFolder,
-            Mistake::OldCopy,
-            Mistake::OldCopyWithoutWitness,
+            Mistake::PeersDirectory,
+            Mistake::ForeignDirectory,
+            Mistake::StaleCopy,
+            Mistake::StaleMajority,
             Mistake::LateVolumes { count: random_range(1..=3), first: yes },
             Mistake::LateVolumes { count: 2, first: true },
             Mistake::RestoreOnOne { from_file: yes },
@@ -303,14 +317,14 @@ impl Deed {
             Mistake::MistypedMove,
             Mistake::MistypedAdd,
             Mistake::FullDisk { free: one_of(&[0, 4_000, 40_000]), restarts: yes },
-            Mistake::RemoveBesideBroken { is_full: yes },
+            Mistake::RemoveWhileDegraded { is_full: yes },
             Mistake::LostChange,
             Mistake::Remove(one_of(&[Removal::Unmounted, Removal::Deleted, Removal::Emptied])),
             Mistake::CopiedId,
             Mistake::Cleanup,
             Mistake::RestartOnSlowDisks,
         ]);
-        Deed::Mistake { mistake, lasts_ms: one_of(&[500, 4_000, 12_000]), obeys: other }
+        Action::Mistake { mistake, lasts_ms: one_of(&[500, 4_000, 12_000]), obeys: other }
     }
 }
 
@@ -340,8 +354,8 @@ impl Fault {
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} on {:?}", self.deed, self.who)?;
-        f.write_str(if self.is_rough { ", roughly" } else { "" })?;
+        write!(f, "{:?} on {:?}", self.action, self.who)?;
+        f.write_str(if self.is_rough { " (rough)" } else { "" })?;
         self.meanwhile.map_or(Ok(()), |fault| write!(f, ", meanwhile {fault}"))?;
         self.outage.map_or(Ok(()), |outage| write!(f, ", then a power cut ({outage:?})"))
     }
@@ -358,7 +372,7 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let option = if self.waits_for_all { " with wait-for-all" } else { "" };
         write!(f, "{} servers{option}; clients: {:?}", self.servers, self.load)?;
-        self.at_first.map_or(Ok(()), |fault| write!(f, "; at first {fault}"))?;
+        self.at_first.map_or(Ok(()), |fault| write!(f, "; during the bootstrap {fault}"))?;
         self.steps.iter().try_for_each(|step| write!(f, "\n  {step}"))
     }
 }

@@ -1,5 +1,5 @@
-//! The plan of a run, and its part of the report: a failing plan is shown, shrunk, and written
-//! next to the log.
+//! Chooses the plan of a run. If the run fails, the plan is added to the report, shrunk, and
+//! written next to the log.
 
 use runner::{FailedRun, Label, Shrinkable, current, fatal};
 
@@ -12,9 +12,11 @@ pub fn plan(generate: fn(u64) -> Plan) -> Plan {
     // is given.
     let generated = generate(run.seed().unwrap_or_default());
     let plan = match run.input().map(|text| serde_json::from_str::<Plan>(&text)) {
-        Some(Ok(given)) if !(1..=5).contains(&given.servers) => fatal!("a plan has 1 to 5 servers"),
+        Some(Ok(given)) if !(1..=5).contains(&given.servers) => {
+            fatal!("a plan must have 1 to 5 servers")
+        }
         Some(Ok(given)) => given,
-        Some(Err(error)) => fatal!("not a plan of the operator: {error}"),
+        Some(Err(error)) => fatal!("the input is not a valid plan for the operator: {error}"),
         None => generated,
     };
     let failing = plan.clone();
@@ -56,7 +58,8 @@ impl Shrinkable for Plan {
     }
 }
 
-/// The plans that lack one thing each, beginning with those that lack a late step.
+/// All plans that have one step, fault or kind of client less, beginning with those that lack a
+/// late step.
 fn smaller_plans(plan: &Plan) -> Vec<Plan> {
     let changed = |change: &dyn Fn(&mut Plan)| {
         let mut smaller = plan.clone();

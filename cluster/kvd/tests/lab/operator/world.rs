@@ -19,10 +19,10 @@ use parking_lot::Mutex;
 use tester::{Cluster, FAULT_ROW, Kind};
 
 use super::clients::{Board, Clients};
+use super::inspector::Inspector;
 use super::machines::{Job, MOVED, Machine, OPERATOR, ip, kill};
 use super::plan::{Fault, FaultKind, Load, Plan, Step, Who};
 use super::program::{Addresses, Program, ask_readiness};
-use super::witness::Witness;
 
 /// The interval at which systemd and the faults act.
 const TICK: Duration = Duration::from_millis(50);
@@ -39,10 +39,11 @@ const USUAL_DELAY: Range<Duration> = Duration::from_micros(100)..Duration::from_
 /// The longest delay of a packet in a slow network, and of a slow task.
 const SLOW: Duration = Duration::from_millis(400);
 
-/// The row of the operator on the page.
+/// The operator's lane on the timeline.
 const OPERATOR_ROW: &str = "$ Operator";
 
-/// Makes each change of a file take 125 to 250 ms. A write to the log and its sync are two.
+/// Makes each change of a file take 125 to 250 ms. A write to the log and its sync count as two
+/// changes.
 pub fn slow_down_disks() {
     labrt::sim::set_stalls(Some(Stalls::new("labrt/src/files", 1, Duration::from_millis(250))));
 }
@@ -50,14 +51,14 @@ pub fn slow_down_disks() {
 enum Planned {
     Begin(Fault),
     Heal,
-    /// Ends the fault on the page.
+    /// Marks the end of the fault on the timeline.
     Over,
     Resume(Node),
 }
 
 pub struct World {
     pub cluster: Cluster,
-    pub witness: Witness,
+    pub inspector: Inspector,
     pub net: SimNet,
     pub program: Program,
     pub load: Load,
@@ -69,10 +70,10 @@ pub struct World {
     /// The servers that bootstrapped the current cluster, once it has been ready.
     pub founders: Option<serde_json::Value>,
     /// The data directories of clusters from before a restore, with the ids of their servers.
-    pub former_folders: Vec<(u32, SimFolder)>,
-    /// The advice that the operator has not obeyed yet, with the machine that gave it.
-    pub heard: Vec<(usize, Advice)>,
-    /// Whether the present step has a fault, so that commands may fail.
+    pub former_dirs: Vec<(u32, SimFolder)>,
+    /// The advice that the operator has not followed yet, with the machine that gave it.
+    pub pending_advice: Vec<(usize, Advice)>,
+    /// Whether the current step has a fault, so that commands may fail.
     pub has_fault: bool,
     /// See [`Step::is_rough`].
     pub is_rough: bool,
@@ -84,17 +85,17 @@ pub struct World {
     crash_in_next_start: Option<u64>,
     /// The machine of each node that has run a server.
     homes: Vec<(u64, usize)>,
-    /// Asks `/readyz`.
+    /// The node that polls `/readyz`.
     monitor: Node,
 }
 
 impl World {
-    pub fn new(cluster: Cluster, witness: Witness, program: Program, plan: &Plan) -> World {
+    pub fn new(cluster: Cluster, inspector: Inspector, program: Program, plan: &Plan) -> World {
         let (net, monitor) = (SimNet::new(), Node::new("operator"));
         net.attach(&monitor, ip(OPERATOR));
         World {
             cluster,
-            witness,
+            inspector,
             net,
             program,
             load: plan.load,
@@ -103,8 +104,8 @@ impl World {
             board: Arc::default(),
             clients: None,
             founders: None,
-            former_folders: Vec::new(),
-            heard: Vec::new(),
+            former_dirs: Vec::new(),
+            pending_advice: Vec::new(),
             has_fault: false,
             is_rough: false,
             may_lack_address: None,
@@ -122,7 +123,7 @@ impl World {
         self.machines.len() - 1
     }
 
-    /// The present members, by id.
+    /// The positions of the current members, in the order of their ids.
     pub fn members(&self) -> Vec<usize> {
         let mut members: Vec<usize> = (0..self.machines.len()).collect();
         members.retain(|at| self.machines[*at].is_member);
@@ -145,8 +146,8 @@ impl World {
     pub fn choose(&self, who: Who) -> usize {
         let members = self.members();
         let leads = |at: &&usize| {
-            let life = self.machines[**at].life.as_ref();
-            life.is_some_and(|life| self.witness.has_led_last(&life.job.node))
+            let running = self.machines[**at].running.as_ref();
+            running.is_some_and(|running| self.inspector.has_led_last(&running.job.node))
         };
         match who {
             Who::Leader => *members.iter().find(leads).unwrap_or(&members[0]),
@@ -154,19 +155,19 @@ impl World {
         }
     }
 
-    /// The members besides `at`.
+    /// The members other than `at`.
     pub fn others(&self, at: usize) -> Vec<usize> {
         self.members().into_iter().filter(|other| *other != at).collect()
     }
 
-    /// Shows a step on the page, and plans its fault.
+    /// Shows a step on the timeline, and schedules its fault.
     pub fn begin(&mut self, step: &Step) {
         self.note(&step.to_string());
         (self.is_rough, self.may_lack_address) = (step.is_rough, None);
         self.plan(step.meanwhile);
     }
 
-    /// Shows what the operator does, in the log and on the page.
+    /// Shows what the operator does, in the log and on the timeline.
     pub fn note(&self, text: &str) {
         log::info!(target: "operator", "{text}");
         self.cluster.annotations().point_of(Kind::Info, OPERATOR_ROW, text, "");
@@ -188,7 +189,7 @@ impl World {
     }
 
     /// Waits until the planned faults are over.
-    pub fn outlast_faults(&mut self) {
+    pub fn await_end_of_faults(&mut self) {
         let is_down = |machine: &Machine| machine.starts_at.is_some() && machine.exit.is_none();
         while !self.planned.is_empty() || self.machines.iter().any(is_down) {
             self.pass(TICK);
@@ -207,17 +208,17 @@ impl World {
 
     /// `systemctl start`.
     pub fn start(&mut self, at: usize) {
-        if self.machines[at].life.is_none() {
+        if self.machines[at].running.is_none() {
             let node = self.node_of(at);
-            if self.machines[at].right_since.is_some() {
-                self.witness.expect(&node);
+            if self.machines[at].correct_since.is_some() {
+                self.inspector.expect(&node);
             }
             self.homes.push((node.id(), at));
             self.machines[at].start(node, &self.net, self.program, self.waits_for_all);
         }
     }
 
-    /// Stops a server. A rough operator uses `kill -9` or the power switch.
+    /// Stops a server. In a rough step, the operator uses `kill -9` or the power switch.
     pub fn stop(&mut self, at: usize) {
         match self.is_rough {
             false => return self.stop_cleanly(at),
@@ -229,9 +230,9 @@ impl World {
 
     /// `systemctl stop`.
     pub fn stop_cleanly(&mut self, at: usize) {
-        if let Some(life) = &self.machines[at].life {
+        if let Some(running) = &self.machines[at].running {
             let (process, node, net) =
-                (life.process.clone(), life.job.node.clone(), self.net.clone());
+                (running.process.clone(), running.job.node.clone(), self.net.clone());
             node.resume().expect("the run is simulated");
             node.spawn_detached("signal", move || {
                 if !process.stop() {
@@ -242,7 +243,7 @@ impl World {
             while !node.is_crashed() {
                 if labrt::now() > deadline {
                     let name = self.machines[at].name.clone();
-                    breach("procedures work", &format!("{name} does not end after SIGTERM"));
+                    breach("procedures work", &format!("{name} did not exit after SIGTERM"));
                 }
                 self.pass(TICK);
             }
@@ -261,7 +262,7 @@ impl World {
     /// Cuts the links between these machines and all others.
     pub fn cut_off(&self, side: &[usize]) {
         let hosts: Vec<u8> = side.iter().map(|at| self.machines[*at].host).collect();
-        // The next two machines may be added meanwhile.
+        // Include two more hosts, because machines may be added while the links are cut.
         let all = (1..=self.machines.len() as u8 + 2).flat_map(|host| [host, host + MOVED]);
         for other in all.filter(|other| !hosts.contains(other)) {
             hosts.iter().for_each(|host| self.net.cut(ip(*host), ip(other)));
@@ -295,9 +296,9 @@ impl World {
     /// What `/readyz` of a server answers.
     pub fn readiness(&mut self, at: usize) -> Result<(), String> {
         let machine = &self.machines[at];
-        if machine.life.is_none() {
-            let end = machine.exit.as_ref().map(|exit| format!("it has ended: {}", exit.text));
-            return Err(end.unwrap_or_else(|| "it does not run".to_owned()));
+        if machine.running.is_none() {
+            let end = machine.exit.as_ref().map(|exit| format!("it has exited: {}", exit.text));
+            return Err(end.unwrap_or_else(|| "it is not running".to_owned()));
         }
         let ((answer, answered), address) = (channel::bounded(1), machine.metrics());
         self.monitor.spawn_detached("readyz", move || {
@@ -306,21 +307,21 @@ impl World {
         self.wait_for(&answered, READY_LIMIT).unwrap_or_else(|| Err("no answer".to_owned()))
     }
 
-    /// Whether most members have had their right data directories for so long that no server
+    /// Whether most members have had their correct data directories for so long that no server
     /// remembers another one.
-    pub fn is_majority_right(&self) -> bool {
+    pub fn is_majority_established(&self) -> bool {
         let members = self.members();
-        members.iter().filter(|at| self.machines[**at].is_sound()).count() > members.len() / 2
+        members.iter().filter(|at| self.machines[**at].is_established()).count() > members.len() / 2
     }
 
-    /// Whether a second cluster may answer at present.
-    pub fn is_in_doubt(&self) -> bool {
-        self.board.lock().doubts % 2 == 1
+    /// Whether a second cluster may currently exist and answer clients.
+    pub fn may_have_forked(&self) -> bool {
+        self.board.lock().fork_epoch % 2 == 1
     }
 
-    pub fn set_doubt(&mut self, doubt: bool) {
-        let has_changed = doubt != self.is_in_doubt();
-        self.board.lock().doubts += u64::from(has_changed);
+    pub fn set_may_fork(&mut self, may_fork: bool) {
+        let has_changed = may_fork != self.may_have_forked();
+        self.board.lock().fork_epoch += u64::from(has_changed);
     }
 
     fn tick(&mut self) {
@@ -338,10 +339,10 @@ impl World {
                 Planned::Resume(node) => node.resume().expect("the run is simulated"),
             }
         }
-        for (node, advice) in self.witness.take_advice() {
+        for (node, advice) in self.inspector.take_advice() {
             let home = self.homes.iter().rfind(|(other, _)| *other == node);
             if let Some(&(_, at)) = home.filter(|_| advice != Advice::Wait) {
-                self.hear(at, advice);
+                self.record_advice(at, advice);
             }
         }
         for at in 0..self.machines.len() {
@@ -361,7 +362,7 @@ impl World {
         self.cluster.annotations().continuous(Kind::Fault, FAULT_ROW, &text, "");
         self.plan_at(lasts_ms, Planned::Over);
         let machine = &mut self.machines[at];
-        match (kind, machine.life.as_ref().map(|life| life.job.node.clone())) {
+        match (kind, machine.running.as_ref().map(|running| running.job.node.clone())) {
             (FaultKind::CutOff, _) => {
                 self.cut_off(&[at]);
                 self.plan_at(lasts_ms, Planned::Heal);
@@ -393,30 +394,35 @@ impl World {
         }
     }
 
-    /// Keeps a piece of advice for the operator, unless it would do harm.
-    fn hear(&mut self, from: usize, advice: Advice) {
+    /// Keeps a piece of advice for the operator. Fails the run if following it would do harm.
+    fn record_advice(&mut self, from: usize, advice: Advice) {
         let (adviser, member) =
             (&self.machines[from], |id| self.member_with(id).map(|at| &self.machines[at]));
         let harm = match advice {
             Advice::Refill(id) => match member(id).filter(|member| member.has_its_data()) {
-                Some(member) if !member.is_sound() => return, // it is about an earlier directory
-                member => member.map(|it| format!("to give up the right folder of {}", it.name)),
+                Some(member) if !member.is_established() => return, // about an older directory
+                member => {
+                    member.map(|it| format!("discarding the correct data directory of {}", it.name))
+                }
             },
-            Advice::Restore if adviser.is_member && self.founders.is_some() => {
-                self.is_majority_right().then(|| "a restore, and nothing is lost".to_owned())
-            }
-            // The text first describes how to go on with the second history.
-            Advice::Choose(first, _) if adviser.is_sound() && self.is_majority_right() => {
+            Advice::Restore if adviser.is_member && self.founders.is_some() => self
+                .is_majority_established()
+                .then(|| "a restore, although no data is lost".to_owned()),
+            // The message first describes how to keep the second history, which means giving up the
+            // first.
+            Advice::Choose(first, _)
+                if adviser.is_established() && self.is_majority_established() =>
+            {
                 (first.server == adviser.id)
-                    .then(|| "first of all to give up its own data".to_owned())
+                    .then(|| "discarding its own data as the first choice".to_owned())
             }
             _ => None,
         };
         if let Some(harm) = harm {
             breach("harmless advice", &format!("{} advises {harm}", adviser.name));
         }
-        if !self.heard.contains(&(from, advice.clone())) {
-            self.heard.push((from, advice));
+        if !self.pending_advice.contains(&(from, advice.clone())) {
+            self.pending_advice.push((from, advice));
         }
     }
 
@@ -428,14 +434,17 @@ impl World {
         let lacks_address = exit.code == 1
             && self.may_lack_address == Some(at)
             && exit.text.starts_with("cannot listen at");
-        let is_outvoted = exit.code == 2 && self.is_in_doubt() && !self.is_majority_right();
+        let is_outvoted =
+            exit.code == 2 && self.may_have_forked() && !self.is_majority_established();
         if machine.is_member
-            && machine.right_since.is_some()
+            && machine.correct_since.is_some()
             && !(is_asked || is_restart || lacks_address || is_outvoted)
         {
             let (name, Exit { code, text, .. }) = (machine.name.clone(), exit);
-            let detail = format!("{name} has its right folder, and ends with code {code}: {text}");
-            breach("healthy servers go on", &detail);
+            let detail = format!(
+                "{name} has its correct data directory, but exited with code {code}: {text}"
+            );
+            breach("healthy servers keep running", &detail);
         }
     }
 }

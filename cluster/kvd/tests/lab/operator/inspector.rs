@@ -12,15 +12,16 @@ use raftcheck::{Checker, GroupId};
 /// An upper bound for the server numbers that Raft assigns in one cluster during a run.
 const NUMBERS: usize = 32;
 
-/// Clones are handles to the same witness. Nodes are named by their ids.
+/// Clones are handles to the same inspector. Nodes are named by their ids.
 #[derive(Clone, Default)]
-pub struct Witness(Arc<Mutex<Seen>>);
+pub struct Inspector(Arc<Mutex<Seen>>);
 
 #[derive(Default)]
 struct Seen {
-    /// The present cluster, for raftcheck.
+    /// The current cluster, for raftcheck.
     group: Option<GroupId>,
-    /// The processes that may take part in a cluster. The others have wrong data directories.
+    /// The cluster of each process that may take part in one. Processes with a wrong data directory
+    /// are not listed.
     groups: BTreeMap<u64, GroupId>,
     numbers: BTreeMap<u64, usize>,
     /// The last process that has taken a step as a leader.
@@ -28,11 +29,11 @@ struct Seen {
     advice: Vec<(u64, Advice)>,
 }
 
-impl Witness {
+impl Inspector {
     /// Observes all servers of this run.
-    pub fn of_run() -> Witness {
-        let witness = Witness::default();
-        let (listening, watching) = (witness.clone(), witness.clone());
+    pub fn of_run() -> Inspector {
+        let inspector = Inspector::default();
+        let (listening, watching) = (inspector.clone(), inspector.clone());
         advice::observe(move |advice| {
             let node = Node::current().id();
             listening.0.lock().advice.push((node, advice.clone()));
@@ -46,18 +47,18 @@ impl Witness {
             }
             Box::new(watching.clone())
         });
-        witness
+        inspector
     }
 
-    /// A cluster is bootstrapped or restored.
+    /// Call this when a cluster is bootstrapped or restored.
     pub fn begin_cluster(&self) {
         self.0.lock().group = Some(checker().add_group("the cluster", NUMBERS));
     }
 
-    /// The Raft that starts on `node` belongs to the present cluster.
+    /// Records that the Raft which starts on `node` belongs to the current cluster.
     pub fn expect(&self, node: &Node) {
         let mut seen = self.0.lock();
-        let group = seen.group.expect("a cluster has begun");
+        let group = seen.group.expect("a cluster was bootstrapped");
         seen.groups.insert(node.id(), group);
     }
 
@@ -79,7 +80,7 @@ fn checker() -> Arc<Checker> {
     Checker::of_run().expect("the run is simulated")
 }
 
-impl Observer for Witness {
+impl Observer for Inspector {
     fn step(&mut self, step: &Step<'_>) {
         if step.node.is_leader() {
             self.0.lock().leader = Some(step.home.id());

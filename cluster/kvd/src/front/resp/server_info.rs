@@ -1,8 +1,8 @@
 //! Information about the server and the cluster, in the formats of Redis 7.0: HELLO, INFO, CONFIG
 //! GET and CLUSTER. Fields about features of Redis that kvd lacks are left out.
 
+use super::command_table::wrong_number;
 use super::glob;
-use super::shapes::wrong_number;
 use super::writer::Writer;
 use crate::front::protocol::Context;
 use crate::router::Leader;
@@ -152,7 +152,11 @@ pub(super) fn cluster(to: &mut Writer, words: &[&[u8]], service: &Service) -> Re
         (b"SLOTS" | b"SHARDS", []) if serving.is_empty() => to.list(0),
         (b"SLOTS", []) => slots(to, &serving),
         (b"SHARDS", []) => shards(to, &serving),
-        _ => return Err("CLUSTER knows SLOTS, SHARDS, NODES, INFO, MYID and KEYSLOT".to_owned()),
+        _ => {
+            return Err(
+                "CLUSTER supports only SLOTS, SHARDS, NODES, INFO, MYID and KEYSLOT".to_owned()
+            );
+        }
     }
     Ok(())
 }
@@ -169,7 +173,8 @@ fn cluster_info(is_served: bool, nodes: usize, term: u64) -> String {
     )
 }
 
-/// A line of CLUSTER NODES. `first`: the leader, if there is one.
+/// A line of CLUSTER NODES. `first` is the first node of the list, which is the leader if there is
+/// one.
 fn line(node: &Node, first: &Node, service: &Service) -> String {
     let (host, port) = host_and_port(&node.member.address);
     let myself = if node.member.id == service.id { "myself," } else { "" };
