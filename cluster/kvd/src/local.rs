@@ -24,6 +24,9 @@ pub struct Local {
     /// The port of the first server; the others use the next two
     #[arg(long, default_value_t = 7001)]
     pub port: u16,
+    /// Record elections, messages and log positions in this directory, for `cargo lab page DIR`
+    #[arg(long, value_name = "DIR")]
+    pub record: Option<PathBuf>,
 }
 
 const SERVERS: u16 = 3;
@@ -59,7 +62,7 @@ impl Drop for Servers {
 /// # Errors
 /// If a server cannot start. The message includes the last lines of its log.
 pub fn run(options: &Local) -> anyhow::Result<()> {
-    let Local { dir, port } = options;
+    let Local { dir, port, record } = options;
     ensure!(
         *port <= u16::MAX - (SERVERS - 1),
         "--port {port} is too high: the next two ports are needed too"
@@ -83,7 +86,8 @@ pub fn run(options: &Local) -> anyhow::Result<()> {
     let log_of = |id: usize| dir.join(format!("{id}.log"));
     let mut servers = Servers(Vec::new());
     for id in 1..=addresses.len() {
-        servers.0.push(start(id, &members, &dir.join(id.to_string()), &log_of(id))?);
+        let data = dir.join(id.to_string());
+        servers.0.push(start(id, &members, &data, record.as_deref(), &log_of(id))?);
     }
     let leader = loop {
         if let Some(leader) = addresses.iter().find(|address| leads(address)) {
@@ -123,7 +127,13 @@ pub fn run(options: &Local) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn start(id: usize, members: &str, data: &Path, log: &Path) -> anyhow::Result<Child> {
+fn start(
+    id: usize,
+    members: &str,
+    data: &Path,
+    record: Option<&Path>,
+    log: &Path,
+) -> anyhow::Result<Child> {
     let log: File = OpenOptions::new()
         .create(true)
         .append(true)
@@ -131,6 +141,9 @@ fn start(id: usize, members: &str, data: &Path, log: &Path) -> anyhow::Result<Ch
         .with_context(|| format!("cannot open {}", log.display()))?;
     let mut server = Command::new(std::env::current_exe()?);
     server.args(["--id", &id.to_string(), "--cluster", members, "--data"]).arg(data);
+    if let Some(record) = record {
+        server.arg("--record").arg(record);
+    }
     server.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
     server.spawn().context("cannot start a server")
 }
