@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn changes_that_do_not_count_are_listed() {
-        let root = std::env::temp_dir().join(format!("lab-check-{}", std::process::id()));
+        let temporary = tempfile::tempdir().unwrap();
+        let root = temporary.path();
         let write = |name: &str, text: &str| {
             fs::create_dir_all(root.join(name).parent().unwrap()).unwrap();
             fs::write(root.join(name), text).unwrap();
@@ -120,7 +121,6 @@ mod tests {
              the grader ignores your changes to raft/src/lib.rs and 1 more"
         );
         assert!(!check(&root).unwrap());
-        fs::remove_dir_all(&root).unwrap();
         assert!(check(&root).is_err());
     }
 }

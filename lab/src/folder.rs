@@ -145,12 +145,9 @@ mod tests {
     /// Kubernetes pods all have process id 1, so a file name based on it would collide.
     #[test]
     fn two_machines_never_write_the_same_new_file() {
-        let folder = std::env::temp_dir().join(format!("lab-new-files-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path();
         let [one, other] = [(), ()].map(|()| new_file(&folder, ".part-1").unwrap());
         assert_ne!(one, other);
-        fs::remove_file(one).unwrap();
-        fs::remove_file(other).unwrap();
-        fs::remove_dir(folder).unwrap();
     }
 }

@@ -87,14 +87,14 @@ mod tests {
 
     #[test]
     fn a_key_must_come_from_a_file_and_be_long_enough() {
-        let path = std::env::temp_dir().join(format!("lab-key-{}", std::process::id()));
+        let temporary = tempfile::tempdir().unwrap();
+        let path = temporary.path().join("key");
         let read = |key: &str| {
             std::fs::write(&path, key).unwrap();
             Key::read(&format!("@{}", path.display()))
         };
         assert_eq!(read("0123456789abcdef\n").unwrap().0, b"0123456789abcdef");
         assert!(read("0123").is_err());
-        std::fs::remove_file(&path).unwrap();
         assert!(Key::read("0123456789abcdef").is_err());
     }
 }

@@ -201,15 +201,14 @@ mod tests {
     #[test]
     fn a_template_with_crlf_gives_the_same_service() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let copy = std::env::temp_dir().join(format!("lab-crlf-{}", std::process::id()));
+        let temporary = tempfile::tempdir().unwrap();
+        let copy = temporary.path();
         for (path, _) in template(&root, false).unwrap() {
             let path = Path::new("services/tally").join(path);
             let text = read_text(&root.join(&path)).unwrap().replace('\n', "\r\n");
             fs::create_dir_all(copy.join(&path).parent().unwrap()).unwrap();
             fs::write(copy.join(path), text).unwrap();
         }
-        let from_copy = template(&copy, true);
-        fs::remove_dir_all(copy).unwrap();
-        assert_eq!(from_copy.unwrap(), template(&root, true).unwrap());
+        assert_eq!(template(copy, true).unwrap(), template(&root, true).unwrap());
     }
 }

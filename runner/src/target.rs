@@ -83,24 +83,23 @@ mod tests {
 
     #[test]
     fn programs_for_any_platform_have_one_target_folder() {
-        let folder = std::env::temp_dir().join(format!("runner-target-{}", std::process::id()));
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path();
         let platform = folder.join("platform");
         fs::create_dir_all(&platform).unwrap();
-        for marked in [&folder, &platform] {
+        for marked in [folder, &platform] {
             fs::write(marked.join("CACHEDIR.TAG"), "").unwrap();
         }
-        assert_eq!(target_of(&folder.join("debug/deps/lab")), Some(folder.clone()));
-        assert_eq!(target_of(&platform.join("debug/deps/lab")), Some(folder.clone()));
+        assert_eq!(target_of(&folder.join("debug/deps/lab")), Some(folder.to_owned()));
+        assert_eq!(target_of(&platform.join("debug/deps/lab")), Some(folder.to_owned()));
         assert_eq!(target_of(Path::new("/bin/lab")), None);
-        fs::remove_dir_all(folder).unwrap();
     }
 
     #[test]
     fn a_target_folder_that_cargo_did_not_create_is_found() {
-        let folder = std::env::temp_dir().join(format!("runner-volume-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path();
         fs::write(folder.join(".rustc_info.json"), "{}").unwrap();
-        assert_eq!(target_of(&folder.join("debug/deps/lab")), Some(folder.clone()));
-        fs::remove_dir_all(folder).unwrap();
+        assert_eq!(target_of(&folder.join("debug/deps/lab")), Some(folder.to_owned()));
     }
 }

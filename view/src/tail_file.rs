@@ -96,8 +96,8 @@ mod tests {
     use super::TailFile;
 
     fn write(name: &str, half: u64, lines: u64) -> String {
-        let folder = std::env::temp_dir().join(format!("tail_file-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path();
         let path = folder.join(name);
         let mut file = TailFile::create(&path, half).unwrap();
         for number in 0..lines {

@@ -234,8 +234,8 @@ mod tests {
     }
 
     fn written(name: &str, half: u64, events: &[Record]) -> (String, u64, Vec<Record>) {
-        let folder = std::env::temp_dir().join(format!("view-{name}-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path();
         let writer = Writer::with_half(&folder, half).unwrap();
         events.iter().for_each(|record| writer.record(record));
         writer.finish().unwrap();
@@ -243,7 +243,6 @@ mod tests {
         let records = Records::open(&folder.join(TRACE_FILE)).unwrap();
         let cut = records.cut();
         let records = records.map(Result::unwrap).collect();
-        std::fs::remove_dir_all(&folder).unwrap();
         (text, cut, records)
     }
 

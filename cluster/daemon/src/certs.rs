@@ -16,7 +16,6 @@ use rcgen::{
 
 use wire::tls::{Tls, TlsError};
 
-use crate::config::Config;
 use crate::members::{Members, for_clients, for_servers};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -156,23 +155,7 @@ fn hosts(address: &str) -> [&str; 2] {
     })
 }
 
-/// Why others would reject the certificate of this server, and what to do about it.
-pub(crate) fn warning(config: &Config) -> Option<String> {
-    const RENEW: &str = "remove it from the directory of the authority, and run `certs` again";
-    let tls = config.tls.as_ref()?;
-    if let Some(problem) = problem(tls) {
-        return Some(format!(
-            "peers and clients will reject the certificate of this server: {problem}. Check the \
-             clock of this machine. If it is right, {RENEW}"
-        ));
-    }
-    let host = missing_name(tls, config.members.get(&config.id)?)?;
-    Some(format!(
-        "the certificate of this server lacks its address {host}, so clients reject it: {RENEW}"
-    ))
-}
-
-fn missing_name<'a>(tls: &Tls, address: &'a str) -> Option<&'a str> {
+pub(crate) fn missing_name<'a>(tls: &Tls, address: &'a str) -> Option<&'a str> {
     hosts(address).into_iter().find(|host| !tls.has_name(host))
 }
 
@@ -188,7 +171,7 @@ pub(crate) fn expires(tls: &Tls) -> Duration {
 }
 
 /// Why others would reject this certificate now.
-fn problem(tls: &Tls) -> Option<String> {
+pub(crate) fn problem(tls: &Tls) -> Option<String> {
     tls.problem(today())
 }
 
@@ -215,11 +198,11 @@ mod tests {
 
     #[test]
     fn a_certificate_has_the_addresses_of_its_server() {
-        let dir = std::env::temp_dir().join(format!("certs-test-{}", std::process::id()));
+        let temporary = tempfile::tempdir().unwrap();
+        let dir = temporary.path();
         let address = "10.0.0.1:7001/kv1.example.com:7001";
         create(&dir, &format!("1={address}").parse().unwrap(), 1).unwrap();
         let tls = load(&dir, "server-1").unwrap();
-        std::fs::remove_dir_all(dir).unwrap();
         assert_eq!(missing_name(&tls, address), None);
         assert_eq!(missing_name(&tls, "10.0.0.9:7001"), Some("10.0.0.9"));
         assert_eq!(missing_name(&tls, "10.0.0.1:7001/kv9:7001"), Some("kv9"));
@@ -227,7 +210,8 @@ mod tests {
 
     #[test]
     fn a_certificate_and_its_key_are_renewed_together() {
-        let dir = std::env::temp_dir().join(format!("certs-test-pair-{}", std::process::id()));
+        let temporary = tempfile::tempdir().unwrap();
+        let dir = temporary.path();
         let create = || create(&dir, &"1=a:1,2=b:1,3=c:1,4=d:1".parse().unwrap(), 1).unwrap();
         create();
         let kept = std::fs::read(dir.join("server-4.pem")).unwrap();
@@ -240,21 +224,19 @@ mod tests {
             assert_eq!(problem(&load(&dir, &format!("server-{id}")).unwrap()), None, "{id}");
         }
         assert_eq!(std::fs::read(dir.join("server-4.pem")).unwrap(), kept);
-        std::fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
     fn a_wrong_clock_and_another_authority_are_noticed() {
-        let dirs = ["one", "other"].map(|name| {
-            let name = format!("certs-test-{name}-{}", std::process::id());
-            let dir = std::env::temp_dir().join(name);
-            create(&dir, &"1=localhost:1".parse().unwrap(), 1).unwrap();
+        let dirs = [(), ()].map(|()| {
+            let dir = tempfile::tempdir().unwrap();
+            create(dir.path(), &"1=localhost:1".parse().unwrap(), 1).unwrap();
             dir
         });
-        let tls = load(&dirs[0], "server-1").unwrap();
-        std::fs::copy(authority(&dirs[1]), authority(&dirs[0])).unwrap();
-        let foreign = load(&dirs[0], "server-1").unwrap();
-        dirs.iter().for_each(|dir| std::fs::remove_dir_all(dir).unwrap());
+        let (own, other) = (dirs[0].path(), dirs[1].path());
+        let tls = load(own, "server-1").unwrap();
+        std::fs::copy(authority(other), authority(own)).unwrap();
+        let foreign = load(own, "server-1").unwrap();
         assert_eq!(problem(&tls), None);
         assert!(tls.problem(today() - 10 * DAY).unwrap().contains("not valid yet"));
         assert!(tls.problem(today() + 10 * DAY).unwrap().contains("expired"));

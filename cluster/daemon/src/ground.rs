@@ -12,7 +12,7 @@ use crate::advice::Advice;
 use crate::config::{Config, Founding, for_servers};
 use crate::group::{Group, present};
 use crate::identity::{self, Identity, Roster};
-use crate::{address, certs, recording};
+use crate::{recording, warnings};
 
 /// The longest time for a snapshot to arrive and to be saved.
 const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(120);
@@ -107,7 +107,7 @@ pub(crate) fn open_site_within(
             .with_context(|| format!("cannot create a recording in {}", dir.display()))?;
     }
     let listener = bind(&config.listen)?;
-    for warning in [certs::warning(config), address::loopback_warning(config)].iter().flatten() {
+    for warning in [warnings::certificate(config), warnings::loopback(config)].iter().flatten() {
         log::warn!(target: "server", "{warning}");
     }
     for method in ["Raft.InstallSnapshot", "Raft.InstallSnapshotAndMembers"] {

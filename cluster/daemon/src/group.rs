@@ -23,7 +23,7 @@ use crate::config::{Config, for_servers};
 use crate::identity::{Identity, Unfit, has_data};
 pub use crate::peer::{Peer, Role, changes, present};
 use crate::report::{self, Report};
-use crate::{address, certs};
+use crate::{certs, warnings};
 
 /// The longest wait for a new address to be committed.
 const MOVE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -52,7 +52,7 @@ pub struct Group {
     pub(crate) disk: OnceLock<Persister>,
     /// The time since 1970 at which this server's certificate expires. `None` without TLS.
     pub(crate) certificate_expires: Option<Duration>,
-    /// See [`address::loopback_warning`].
+    /// See [`warnings::loopback`].
     loopback_warning: Option<String>,
     /// When this server last knew a leader. `None` once it has logged that there is none.
     leader_seen_at: Mutex<Option<Instant>>,
@@ -84,7 +84,7 @@ impl Group {
             committed: Mutex::default(),
             disk: OnceLock::new(),
             certificate_expires: config.tls.as_ref().map(certs::expires),
-            loopback_warning: address::loopback_warning(config),
+            loopback_warning: warnings::loopback(config),
             leader_seen_at: Mutex::new(Some(labrt::now())),
         })
     }

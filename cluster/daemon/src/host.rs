@@ -25,12 +25,12 @@ use crate::config::{Config, Founding, Members, ServerOptions, Settings, resolve}
 use crate::exit::Exit;
 use crate::ground::{Site, bind, open_site_within};
 use crate::group::{Group, Role};
-use crate::health::Readiness;
 use crate::identity::{cannot_start, of_older_build};
 use crate::join::find_cluster;
 use crate::probes::Probes;
 use crate::process::{Process, end_at_panics};
 use crate::repair::Repair;
+pub use crate::running::{Front, Running};
 use crate::snapshot;
 use crate::watch::{finish, watch};
 
@@ -99,62 +99,6 @@ pub trait Program: Sized {
         options: rsm::Options,
         directory: Directory,
     ) -> Result<(Self::Running, Vec<labrpc::Service>), rsm::Error>;
-}
-
-/// A [`Program`] that has started.
-pub trait Running: Send + Sync + 'static {
-    type Machine: StateMachine;
-
-    /// How long a new cluster keeps its log empty unless a client writes. A server that starts
-    /// while the log is still empty votes immediately, without recovering from the leader first.
-    const LATE_STARTS: Duration = Duration::ZERO;
-
-    fn rsm(&self) -> &Rsm<Self::Machine>;
-
-    /// Proposes a log entry that changes nothing, if this server leads. Must not block.
-    fn write_empty_entry(&self);
-
-    /// Does the program's own periodic work. Called every 100 ms.
-    fn tick(&self) {}
-
-    /// Called on the leader after each tick. If its disk is full, returns the servers that have
-    /// enough space, by Raft's number, each with a rank; the highest one becomes the leader.
-    fn successors(&self) -> BTreeMap<u32, u64>;
-
-    /// Answers `/readyz`: asks how far the leader has got, and calls [`Group::await_ready`].
-    fn check_ready(&self, then: Readiness);
-
-    /// The page `/metrics`, which should begin with [`Group::metrics`].
-    fn metrics(&self) -> String;
-
-    /// Takes over the server's port, and the one in `--metrics`. With the default, `None`, the
-    /// framework serves RPCs on the first port and monitoring on the second.
-    ///
-    /// # Errors
-    /// If the system refuses a resource.
-    fn front(&self, _port: &Listener, _metrics: Option<&Listener>) -> io::Result<Option<Front>> {
-        Ok(None)
-    }
-}
-
-/// The front end of a program with its own client protocols. It passes the connections of other
-/// servers to [`wire::Endpoint::accept`].
-pub struct Front {
-    run: Box<dyn FnOnce() -> io::Result<()>>,
-    stop: Box<dyn Fn() + Send + Sync>,
-    add_port: Box<dyn Fn(TcpListener) + Send>,
-}
-
-impl Front {
-    /// `run` serves clients until `stop` is called or Raft stops. `add_port` receives another
-    /// listener when the server's address changes.
-    pub fn new(
-        run: impl FnOnce() -> io::Result<()> + 'static,
-        stop: impl Fn() + Send + Sync + 'static,
-        add_port: impl Fn(TcpListener) + Send + 'static,
-    ) -> Front {
-        Front { run: Box::new(run), stop: Box::new(stop), add_port: Box::new(add_port) }
-    }
 }
 
 /// Runs a server of `program` until it is stopped or cannot continue. `options` must already

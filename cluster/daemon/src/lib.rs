@@ -51,9 +51,11 @@ mod process;
 mod recording;
 mod repair;
 mod report;
+mod running;
 #[doc(hidden)]
 pub mod snapshot;
 mod threads;
+mod warnings;
 mod watch;
 
 pub use app::App;

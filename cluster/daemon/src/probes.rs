@@ -8,7 +8,7 @@ use std::time::Duration;
 use labrt::net::{Acceptor, Listener, Stream};
 use labrt::{channel, oneshot};
 
-use crate::host::Running;
+use crate::running::Running;
 
 /// The number of HTTP requests that are answered at the same time. Further ones wait.
 const WORKERS: usize = 4;

@@ -10,7 +10,7 @@ use labrt::Instant;
 use log::{info, warn};
 
 use crate::group::Group;
-use crate::host::Running;
+use crate::running::Running;
 use crate::snapshot;
 
 /// The pause between two attempts. One fails if the cluster has no leader, or if the disk is full.

@@ -13,8 +13,8 @@ use labrpc::{CallError, Method};
 
 use crate::changes::RETRY_INTERVAL;
 use crate::group::present;
-use crate::host::Running;
 use crate::member_command::with_all_members;
+use crate::running::Running;
 
 /// The command fails if a server does not answer for this long.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -89,7 +89,8 @@ mod tests {
 
     #[test]
     fn an_edit_in_the_generated_copy_is_never_lost() {
-        let root = std::env::temp_dir().join(format!("linked-solutions-{}", std::process::id()));
+        let temporary = tempfile::tempdir().unwrap();
+        let root = temporary.path();
         let (original, link) = (root.join("solutions/a.rs"), root.join("target/solutions/a.rs"));
         crate::write([("solutions/a.rs", "first")], &root).unwrap();
         let write = || {
@@ -106,6 +107,5 @@ mod tests {
         fs::File::open(&original).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         assert!(write().unwrap_err().to_string().contains("is no longer a link"));
         assert_eq!(fs::read_to_string(&link).unwrap(), "third");
-        fs::remove_dir_all(root).unwrap();
     }
 }

@@ -90,7 +90,8 @@ mod tests {
 
     #[test]
     fn a_marked_copy_in_the_same_target_folder_hides_no_change() {
-        let folder = std::env::temp_dir().join(format!("lab-marked-{}", std::process::id()));
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path();
         let (target, copy) = (folder.join("target"), folder.join("target/copy"));
         write_workspace(&folder);
         let builds = |folder: &Path| {
@@ -103,9 +104,7 @@ mod tests {
         mark_versions(&copy, "copy").unwrap();
         assert!(builds(&copy));
         fs::write(folder.join("one/src/lib.rs"), "this is no code").unwrap();
-        let changed = builds(&folder);
-        fs::remove_dir_all(&folder).unwrap();
-        assert!(!changed, "cargo did not notice the change");
+        assert!(!builds(folder), "cargo did not notice the change");
     }
 
     #[test]

@@ -7,14 +7,12 @@ use super::{command, text};
 /// The profile that a command asks cargo for. A shell stands in for cargo, so `cargo test …` runs
 /// the script `test`, which prints its arguments.
 fn profile_of(arguments: &[&str], variables: &[(&str, &str)]) -> String {
-    let name = format!("lab-profile-{}-{}", std::process::id(), arguments.concat());
-    let folder = std::env::temp_dir().join(name);
-    fs::create_dir_all(&folder).unwrap();
+    let temporary = tempfile::tempdir().unwrap();
+    let folder = temporary.path();
     fs::write(folder.join("test"), "echo \"$@\" >&2; exit 1").unwrap();
     let mut lab = command(true, arguments);
     lab.current_dir(&folder).env("CARGO", "/bin/sh").envs(variables.iter().copied());
     let said = text(&lab.env("LAB_RUNS", &folder).output().unwrap());
-    fs::remove_dir_all(&folder).unwrap();
     let (_, rest) = said.split_once("--no-run --profile ").unwrap_or_else(|| panic!("{said}"));
     rest.split(' ').next().unwrap().to_owned()
 }

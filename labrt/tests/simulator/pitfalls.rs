@@ -326,8 +326,8 @@ fn a_stack_overflow_names_task_and_node() {
 #[test]
 fn a_build_that_aborts_on_panic_is_refused() {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../src/sim/unwind_check.rs");
-    let out = std::env::temp_dir().join(format!("labrt-unwind-check-{}", std::process::id()));
-    std::fs::create_dir_all(&out).unwrap();
+    let temporary = tempfile::tempdir().unwrap();
+    let out = temporary.path();
     let compile = |panic: &str| {
         let rustc = std::env::var("RUSTC").unwrap_or_else(|_| "rustc".into());
         Command::new(rustc)
@@ -338,7 +338,6 @@ fn a_build_that_aborts_on_panic_is_refused() {
             .unwrap()
     };
     let (refused, accepted) = (compile("abort"), compile("unwind"));
-    std::fs::remove_dir_all(&out).unwrap();
     let text = String::from_utf8_lossy(&refused.stderr);
     assert!(!refused.status.success() && text.contains("build with panic = \"unwind\""), "{text}");
     assert!(accepted.status.success(), "{}", String::from_utf8_lossy(&accepted.stderr));

@@ -8,8 +8,8 @@ use labrt::Instant;
 use serde::{Deserialize, Serialize};
 
 use super::Raft;
-use super::methods::ListMembers;
 use super::apply_effects::Cause;
+use super::methods::ListMembers;
 use super::reads::Ended;
 use super::shared::State;
 use crate::consensus::{ChangeRejected, Event, Member, MemberKind, Members, Node, Servers};

@@ -78,7 +78,8 @@ fn bad_values_are_clear_errors() {
 /// Found before anything runs, not after.
 #[test]
 fn outputs_that_cannot_be_written() {
-    let file = std::env::temp_dir().join(format!("runner-file-{}", std::process::id()));
+    let temporary = tempfile::tempdir().unwrap();
+    let file = temporary.path().join("file");
     std::fs::write(&file, "").unwrap();
     let below = file.join("x").display().to_string();
     for variable in ["LAB_SUMMARY", "LAB_HISTORY"] {
@@ -88,5 +89,4 @@ fn outputs_that_cannot_be_written() {
     }
     let sound = settings(&[("LAB_SUMMARY", file.to_str().unwrap())]).unwrap();
     assert_eq!(sound.check_outputs(), Ok(()));
-    std::fs::remove_file(&file).unwrap();
 }

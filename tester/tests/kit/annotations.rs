@@ -123,10 +123,10 @@ fn json_lines_can_be_read_back() {
         let notes = Annotations::new();
         notes.info("title", "");
         notes.point_of(Kind::Failure, "row \"x\"", "line\nbreak", "more");
-        let path = std::env::temp_dir().join(format!("notes-{}.jsonl", std::process::id()));
+        let temporary = tempfile::tempdir().unwrap();
+        let path = temporary.path().join("notes.jsonl");
         notes.write_json_lines(&path).unwrap();
         let text = std::fs::read_to_string(&path).unwrap();
-        std::fs::remove_file(&path).unwrap();
         let read: Vec<Annotation> =
             text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert_eq!(read, notes.items());

@@ -96,10 +96,10 @@ fn a_history_in_a_file_is_the_same_history() {
             harness.check_get(&clerk, "x", value, version);
         }
         assert_eq!(harness.put(&clerk, "x", "late", Version::ZERO), Err(Error::Version));
-        let path = std::env::temp_dir().join(format!("history-{}.jsonl", std::process::id()));
+        let temporary = tempfile::tempdir().unwrap();
+        let path = temporary.path().join("history.jsonl");
         harness.log().write_json_lines(&path).unwrap();
         let read = Op::read_json_lines(&path).unwrap();
-        std::fs::remove_file(&path).unwrap();
         assert_eq!(read, harness.log().ops());
         harness.cleanup();
     });
@@ -107,7 +107,8 @@ fn a_history_in_a_file_is_the_same_history() {
 
 #[test]
 fn bad_history_files_name_the_line() {
-    let path = std::env::temp_dir().join(format!("bad-history-{}.jsonl", std::process::id()));
+    let temporary = tempfile::tempdir().unwrap();
+    let path = temporary.path().join("history.jsonl");
     let error = |line: &str| {
         let good = r#"{"client":1,"op":"put","key":"k","value":"v","version":0,"err":"OK","call":1,"return":2,"new":3}"#;
         std::fs::write(&path, format!("{good}\n\n{line}\n")).unwrap();
@@ -119,7 +120,6 @@ fn bad_history_files_name_the_line() {
         error(r#"{"client":1,"op":"get","key":"k","call":5,"return":4}"#)
             .contains("before its call")
     );
-    std::fs::remove_file(&path).unwrap();
 }
 
 /// The course's workload on a network that loses messages. The counted puts agree with the final

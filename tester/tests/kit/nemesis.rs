@@ -51,7 +51,8 @@ fn what_no_run_can_follow_is_refused() {
     assert!(refusal(&with(3, flap)).contains("0 ms"));
     let crash = with(4, crash);
     assert_eq!(Schedule::from_json(&crash).unwrap().faults.len(), 1);
-    let path = std::env::temp_dir().join(format!("no-schedule-{}.json", std::process::id()));
+    let temporary = tempfile::tempdir().unwrap();
+    let path = temporary.path().join("missing.json");
     let mut settings = Settings::default();
     settings.input = Some(path);
     let judgement = judge(&settings, || {});

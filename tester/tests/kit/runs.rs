@@ -62,8 +62,8 @@ fn the_same_body_on_threads() {
 
 #[test]
 fn summaries_and_histories_are_written_on_request() {
-    let folder = std::env::temp_dir().join(format!("lab-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).unwrap();
+    let temporary = tempfile::tempdir().unwrap();
+    let folder = temporary.path();
     let mut settings = Settings::default();
     settings.summary = Some(folder.join("summary.jsonl"));
     settings.history = Some(folder.join("histories"));
@@ -85,5 +85,4 @@ fn summaries_and_histories_are_written_on_request() {
     let history = history.unwrap();
     assert!(history.len() > 100);
     assert_eq!(tester::kv::judge_history(&history), tester::kv::Legality::Legal);
-    std::fs::remove_dir_all(&folder).unwrap();
 }

@@ -15,8 +15,9 @@ use labrt::Persister;
 use labrt::files::{self, Folder};
 
 use super::Unfit;
-use super::filesystem::{cannot, check_location, has_log, is_data, is_log, make_private};
-use super::restore::check_restored;
+use super::filesystem::{
+    cannot, check_location, check_restored, has_log, is_data, is_log, make_private,
+};
 use crate::config::Config;
 
 /// The limits for the size of one log file. Within them, a file is a quarter of `log-bytes`, so

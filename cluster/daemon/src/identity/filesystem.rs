@@ -9,7 +9,8 @@ use anyhow::Context as _;
 use labrt::files;
 
 use super::Unfit;
-use super::stored::FILE;
+
+pub(super) const FILE: &str = "identity.json";
 
 /// A marker file that exists while `restore` is filling the data directory.
 pub(super) const RESTORING: &str = "restoring";
@@ -121,4 +122,13 @@ pub(super) fn make_private(dir: &Path) {
 /// The context for the error of a file operation.
 pub(super) fn cannot(action: &str, path: &Path) -> String {
     format!("cannot {action} {}", path.display())
+}
+
+/// Refuses a directory in which `restore` was interrupted.
+pub(super) fn check_restored(dir: &Path) -> Result<(), Unfit> {
+    let at = dir.display();
+    match has_file(dir, RESTORING) {
+        true => Err(Unfit(format!("{at}: the command `restore` was interrupted: repeat it"))),
+        false => Ok(()),
+    }
 }

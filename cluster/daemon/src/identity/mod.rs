@@ -85,15 +85,16 @@ use crate::peer::{Peer, changes, present};
 
 use directory::DataDir;
 pub(crate) use directory::open_data;
+use filesystem::FILE;
 pub(crate) use members::{DirectoryState, directory_state, last_address};
 pub use members::{addresses, change_members, join, locate, members};
 pub(crate) use restore::restore_changed;
 pub use restore::{
     Backup, check_end, describe, digest, is_empty, of_older_build, restore, restore_with,
 };
-use rules::{Caller, Disk, Handshake, Objection, Situation, decide, majority};
+use rules::{Caller, Handshake, Objection, Situation, decide, majority};
 pub(crate) use stored::Roster;
-use stored::{FILE, Founders, Stored};
+use stored::{Disk, Founders, Stored};
 use terms::Terms;
 
 /// The data directory belongs to another server, cluster or build. Restarting does not help.

@@ -10,9 +10,10 @@ use raft::SavedHeader;
 use raft::consensus::Member;
 
 use super::directory::DataDir;
-use super::filesystem::{RESTORING, cannot, give_to_owner_of, has_file, is_data, names};
-use super::rules::Disk;
-use super::stored::{FILE, Roster, Stored};
+use super::filesystem::{
+    FILE, RESTORING, cannot, check_restored, give_to_owner_of, has_file, is_data, names,
+};
+use super::stored::{Disk, Roster, Stored};
 use super::{Unfit, has_data, list, summary};
 use crate::config::Config;
 use crate::peer::{Peer, Role};
@@ -67,15 +68,6 @@ fn check_leftovers(dir: &Path, end: u64) -> anyhow::Result<()> {
         dir.display(),
         file.name
     ))))
-}
-
-/// Refuses a directory in which `restore` was interrupted.
-pub(super) fn check_restored(dir: &Path) -> Result<(), Unfit> {
-    let at = dir.display();
-    match has_file(dir, RESTORING) {
-        true => Err(Unfit(format!("{at}: the command `restore` was interrupted: repeat it"))),
-        false => Ok(()),
-    }
 }
 
 /// The owner of a data directory, such as `server 3 of the cluster "kvd" (1, 2, 3): `. Empty if the

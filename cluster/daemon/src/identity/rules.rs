@@ -32,7 +32,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::stored::{Founders, Roster, Stored};
+use super::stored::{Disk, Founders, Roster, Stored};
 use crate::advice::{Advice, History, IF_LOST, list};
 use crate::config::Founding;
 use crate::peer::changes;
@@ -60,17 +60,6 @@ pub(super) struct Handshake {
     /// Set by the receiver if another server with the same id was connected when this arrived.
     #[serde(skip)]
     pub(super) is_duplicate: bool,
-}
-
-/// What the rules need to know about a disk.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Disk {
-    /// See [`has_data`](super::has_data).
-    pub(super) has_data: bool,
-    /// Raft has saved neither a vote nor an entry.
-    pub(super) is_blank: bool,
-    pub(super) term: u64,
-    pub(super) last: u64,
 }
 
 /// The input of [`decide`].

@@ -9,14 +9,11 @@ use labrt::Persister;
 use serde::{Deserialize, Serialize};
 
 use super::directory::DataDir;
-use super::filesystem::cannot;
-use super::rules::Disk;
+use super::filesystem::{FILE, cannot};
 use super::terms::Terms;
 use super::{Unfit, digest, last_entry};
 use crate::advice::Advice;
 use crate::peer::{Peer, Role, present};
-
-pub(super) const FILE: &str = "identity.json";
 
 /// The temporary file in which the next content is written before it is renamed.
 const TEMPORARY: &str = "identity.tmp";
@@ -143,6 +140,17 @@ impl Epoch {
         };
         Epoch { number: self.number.max(least), ..self }
     }
+}
+
+/// What the rules need to know about a disk.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Disk {
+    /// See [`has_data`](super::has_data).
+    pub(super) has_data: bool,
+    /// Raft has saved neither a vote nor an entry.
+    pub(super) is_blank: bool,
+    pub(super) term: u64,
+    pub(super) last: u64,
 }
 
 impl Stored {

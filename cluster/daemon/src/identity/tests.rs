@@ -9,9 +9,9 @@ use labrt::{Persister, Write};
 use wire::{Introduction as _, Verdict};
 
 use super::directory::DataDir;
+use super::filesystem::FILE;
 use super::members::is_one_step;
-use super::rules::Disk;
-use super::stored::{FILE, Stored};
+use super::stored::{Disk, Stored};
 use super::{Identity, Unfit, has_data, members};
 use crate::advice::Advice;
 use crate::config::{Founding, Members, Settings};
@@ -33,15 +33,13 @@ fn members_change_in_small_steps() {
 
 /// Servers 1 to 3. Each has a real directory for `identity.json`, and keeps its log in memory.
 struct Group {
-    dir: PathBuf,
+    dir: tempfile::TempDir,
     servers: Vec<Identity>,
 }
 
 impl Group {
-    fn new(name: &str) -> Group {
-        let name = format!("identity-{name}-{}", std::process::id());
-        let dir = std::env::temp_dir().join(name);
-        let mut group = Group { dir, servers: Vec::new() };
+    fn new() -> Group {
+        let mut group = Group { dir: tempfile::tempdir().unwrap(), servers: Vec::new() };
         for id in 1..=3 {
             std::fs::create_dir_all(group.at(id)).unwrap();
             std::fs::write(group.at(id).join("log-in-memory"), "").unwrap();
@@ -51,7 +49,7 @@ impl Group {
     }
 
     fn at(&self, id: u32) -> PathBuf {
-        self.dir.join(id.to_string())
+        self.dir.path().join(id.to_string())
     }
 
     fn open(&self, id: u32, persister: &Persister) -> Identity {
@@ -107,12 +105,6 @@ impl Group {
     }
 }
 
-impl Drop for Group {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.dir); // nobody needs it
-    }
-}
-
 /// Server `one` connects to `other`. Returns the verdicts of `other` and of `one`.
 fn connect(one: &Identity, other: &Identity) -> [Verdict; 2] {
     let ids = [one, other].map(|server| server.stored.lock().id);
@@ -132,7 +124,7 @@ fn admitted(verdicts: &[Verdict; 2]) -> bool {
 /// No sequence of restarts, crashes, new epochs and new disks may lock a server out.
 #[test]
 fn servers_of_one_cluster_always_admit_each_other() {
-    let mut group = Group::new("fit");
+    let mut group = Group::new();
     group.connect_all();
     (1..=3).for_each(|id| group.give_data(id));
     for step in 0..600 {
@@ -162,7 +154,7 @@ fn servers_of_one_cluster_always_admit_each_other() {
 
 #[test]
 fn stale_and_replaced_directories_are_refused() {
-    let mut group = Group::new("old");
+    let mut group = Group::new();
     group.connect_all();
     (1..=3).for_each(|id| group.give_data(id));
     let copy = std::fs::read(group.at(3).join(FILE)).unwrap();
@@ -191,7 +183,7 @@ fn stale_and_replaced_directories_are_refused() {
 /// The copy is detected even though the server has not been restarted since it was made.
 #[test]
 fn a_copy_of_a_running_server_becomes_stale() {
-    let group = Group::new("running");
+    let group = Group::new();
     group.connect_all();
     (1..=3).for_each(|id| group.give_data(id));
     let server = &group.servers[2];
@@ -209,7 +201,7 @@ fn a_copy_of_a_running_server_becomes_stale() {
 
 #[test]
 fn directories_of_two_clusters_refuse_each_other() {
-    let (group, other) = (Group::new("one"), Group::new("other"));
+    let (group, other) = (Group::new(), Group::new());
     for group in [&group, &other] {
         group.connect_all();
         (1..=3).for_each(|id| group.give_data(id));
@@ -225,7 +217,7 @@ fn directories_of_two_clusters_refuse_each_other() {
 /// then goes down for longer than its handshake is remembered.
 #[test]
 fn a_server_that_has_heard_from_one_with_data_never_bootstraps() {
-    let mut group = Group::new("met-data");
+    let mut group = Group::new();
     group.connect_all();
     (1..=3).for_each(|id| group.give_data(id));
     group.connect_all();
@@ -243,7 +235,7 @@ fn a_server_that_has_heard_from_one_with_data_never_bootstraps() {
 /// The other cluster has removed its own server 1, which must not affect ours.
 #[test]
 fn a_foreign_cluster_removes_nobody() {
-    let (group, other) = (Group::new("own"), Group::new("foreign"));
+    let (group, other) = (Group::new(), Group::new());
     for group in [&group, &other] {
         group.connect_all();
         (1..=3).for_each(|id| group.give_data(id));
@@ -261,7 +253,7 @@ fn a_foreign_cluster_removes_nobody() {
 /// of address. The older address must not replace the saved one.
 #[test]
 fn an_older_address_never_replaces_the_saved_one() {
-    let group = Group::new("moved");
+    let group = Group::new();
     group.connect_all();
     let at =
         |port: u32| Peer::first(&format!("1=a:{port},2=b:1,3=c:1").parse::<Members>().unwrap().0);
@@ -272,7 +264,7 @@ fn an_older_address_never_replaces_the_saved_one() {
 
 #[test]
 fn a_retired_machine_does_not_count_while_its_successor_is_connected() {
-    let (group, other) = (Group::new("successor"), Group::new("former"));
+    let (group, other) = (Group::new(), Group::new());
     for group in [&group, &other] {
         group.connect_all();
         (1..=3).for_each(|id| group.give_data(id));
@@ -288,7 +280,7 @@ fn a_retired_machine_does_not_count_while_its_successor_is_connected() {
 /// Two servers have two connections, so a later handshake can overtake an earlier one.
 #[test]
 fn a_reordered_handshake_is_not_stale() {
-    let group = Group::new("overtaken");
+    let group = Group::new();
     group.connect_all();
     let (one, two) = (&group.servers[0], &group.servers[1]);
     let (earlier, refusing) = (one.facts(2, None), one.facts(2, Some("not now")));
@@ -317,7 +309,7 @@ fn a_restored_directory_that_was_never_used_is_new_again() {
 
 #[test]
 fn a_contradicted_server_does_not_start_again() {
-    let group = Group::new("contradicted");
+    let group = Group::new();
     group.connect_all();
     group.give_data(1);
     group.servers[0].finish(Some(1));
@@ -329,7 +321,7 @@ fn a_contradicted_server_does_not_start_again() {
 /// Servers 2 and 3 have lost entries 6 to 9. Their leader would send server 1 a snapshot.
 #[test]
 fn a_server_stops_before_a_snapshot_replaces_its_committed_entries() {
-    let group = Group::new("overwritten");
+    let group = Group::new();
     group.connect_all();
     (1..=3).for_each(|id| group.give_data(id));
     let [one, two, _] = &group.servers[..] else { unreachable!() };
@@ -344,7 +336,7 @@ fn a_server_stops_before_a_snapshot_replaces_its_committed_entries() {
 /// Server 3 learns from server 1 who led term 7, but server 2 has also led that term.
 #[test]
 fn servers_with_different_leaders_in_one_term_refuse_each_other() {
-    let group = Group::new("twice");
+    let group = Group::new();
     group.connect_all();
     (1..=3).for_each(|id| group.give_data(id));
     let [one, two, three] = &group.servers[..] else { unreachable!() };
@@ -360,7 +352,7 @@ fn servers_with_different_leaders_in_one_term_refuse_each_other() {
 /// Server 1 has been waiting for a long time when the first server with data starts.
 #[test]
 fn an_empty_server_gives_no_advice_on_first_contact() {
-    let mut group = Group::new("contact");
+    let mut group = Group::new();
     group.connect_all();
     (1..=3).for_each(|id| group.give_data(id));
     group.wipe_disk(1);
@@ -398,7 +390,7 @@ fn only_a_later_move_overrides_the_command_members() {
 /// Every write of the file fails here, because a directory has the name of the temporary file.
 #[test]
 fn a_server_that_cannot_write_keeps_its_epoch() {
-    let mut group = Group::new("full");
+    let mut group = Group::new();
     group.connect_all();
     (1..=3).for_each(|id| group.give_data(id));
     std::fs::create_dir(group.at(1).join("identity.tmp")).unwrap();
@@ -411,7 +403,7 @@ fn a_server_that_cannot_write_keeps_its_epoch() {
 /// The previous release drops the founders when it writes the file, and sends none.
 #[test]
 fn directories_survive_a_downgrade_and_an_upgrade() {
-    let mut group = Group::new("back");
+    let mut group = Group::new();
     group.connect_all();
     (1..=3).for_each(|id| group.give_data(id));
     let cluster_id = group.servers[0].stored.lock().cluster_id();
@@ -433,7 +425,7 @@ fn directories_survive_a_downgrade_and_an_upgrade() {
 /// Heartbeats queue behind a handshake, so the handshake must not wait for a write of the file.
 #[test]
 fn a_later_epoch_is_accepted_while_the_file_is_being_written() {
-    let group = Group::new("slow");
+    let group = Group::new();
     group.connect_all();
     (1..=3).for_each(|id| group.give_data(id));
     let [one, two] = [&group.servers[0], &group.servers[1]];
@@ -450,7 +442,7 @@ fn a_later_epoch_is_accepted_while_the_file_is_being_written() {
 /// real server 3.
 #[test]
 fn a_copied_id_does_not_make_the_real_directory_stale() {
-    let (mut group, mut elsewhere) = (Group::new("real-id"), Group::new("copied-id"));
+    let (mut group, mut elsewhere) = (Group::new(), Group::new());
     group.connect_all();
     (1..=3).for_each(|id| group.give_data(id));
     group.connect_all();
@@ -468,7 +460,7 @@ fn a_copied_id_does_not_make_the_real_directory_stale() {
 
 #[test]
 fn the_commit_index_survives_a_crash() {
-    let mut group = Group::new("commit");
+    let mut group = Group::new();
     group.connect_all();
     group.give_data(1);
     (0..3).for_each(|_| group.append(1));
@@ -481,7 +473,7 @@ fn the_commit_index_survives_a_crash() {
 /// The volume was mounted after the server had found the directory empty, but before it joined.
 #[test]
 fn joining_never_overwrites_an_identity() {
-    let group = Group::new("join");
+    let group = Group::new();
     group.connect_all();
     let before = std::fs::read(group.at(1).join(FILE)).unwrap();
     let peers = Peer::first(&"1=a:1,2=b:1".parse::<Members>().unwrap().0);
@@ -493,7 +485,7 @@ fn joining_never_overwrites_an_identity() {
 /// after a power cut.
 #[test]
 fn a_directory_of_an_earlier_release_starts_if_join_lists_the_others() {
-    let group = Group::new("earlier");
+    let group = Group::new();
     group.connect_all();
     let ports: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
     let all: BTreeMap<u32, String> =

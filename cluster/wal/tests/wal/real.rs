@@ -10,26 +10,10 @@ use wal::{OpenError, Options};
 
 use crate::{after, held, random_write};
 
-/// A directory that is removed at the end of the test.
-struct Directory(PathBuf);
-
-impl Directory {
-    fn new(name: &str) -> Directory {
-        let path = std::env::temp_dir().join(format!("wal-{name}-{}", std::process::id()));
-        Directory(path)
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
-
 #[test]
 fn files_keep_what_was_written() {
-    let directory = Directory::new("keep");
-    let path = directory.0.join("deep/data");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("deep/data");
     let open = || wal::open(&path, Options { file_bytes: 4096, ..Options::default() });
     let mut expected = held(&Persister::new());
     for _ in 0..5 {
@@ -49,17 +33,18 @@ fn files_keep_what_was_written() {
 
 #[test]
 fn inspection_creates_no_directory() {
-    let directory = Directory::new("look");
-    assert!(matches!(wal::check(&directory.0), Err(OpenError::Io { .. })));
-    assert!(!directory.0.exists());
+    let directory = tempfile::tempdir().unwrap();
+    let missing = directory.path().join("missing");
+    assert!(matches!(wal::check(&missing), Err(OpenError::Io { .. })));
+    assert!(!missing.exists());
 }
 
 #[test]
 fn every_sync_is_reported() {
-    let directory = Directory::new("syncs");
+    let directory = tempfile::tempdir().unwrap();
     let (tell, syncs) = labrt::channel::unbounded();
     let after_sync = wal::AfterSync::new(move |took| tell.send(took).unwrap());
-    let disk = wal::open(&directory.0, Options { after_sync, ..Options::default() }).unwrap();
+    let disk = wal::open(directory.path(), Options { after_sync, ..Options::default() }).unwrap();
     for _ in 0..3 {
         disk.write(Write { append: vec![b"entry"[..].into()], ..Write::default() }).unwrap();
     }
@@ -83,8 +68,9 @@ fn entry() -> Write {
 fn a_directory_that_takes_over_the_path_is_left_alone() {
     let snapshot = StoredSnapshot { meta: Vec::new(), data: Arc::new(vec![1]) };
     for write in [entry(), Write { snapshot: Some(snapshot), drop_front: 1, ..entry() }] {
-        let directory = Directory::new("swapped");
-        let [path, volume, hidden] = ["data", "volume", "hidden"].map(|it| directory.0.join(it));
+        let directory = tempfile::tempdir().unwrap();
+        let [path, volume, hidden] =
+            ["data", "volume", "hidden"].map(|it| directory.path().join(it));
         wal::open(&volume, Options::default()).unwrap().write(entry()).unwrap();
         let disk = wal::open(&path, Options { file_bytes: 1, ..Options::default() }).unwrap();
         disk.write(entry()).unwrap();
@@ -110,8 +96,8 @@ fn no_write_succeeds_that_the_next_start_would_miss() {
     for (number, change) in changes.into_iter().enumerate() {
         // The write goes to the open file, or begins a new one.
         for file_bytes in [u64::MAX, 1] {
-            let directory = Directory::new("gone");
-            let path = directory.0.join("data");
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join("data");
             let disk = wal::open(&path, Options { file_bytes, ..Options::default() }).unwrap();
             disk.write(entry()).unwrap();
             change(&path);

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use rcgen::{
@@ -17,22 +16,21 @@ use super::{Echo, local_listener, test_server, wait_for};
 /// Signs certificates, and keeps them in a directory.
 struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
-    folder: PathBuf,
+    folder: tempfile::TempDir,
 }
 
 impl Authority {
     fn new() -> Authority {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let folder = std::env::temp_dir().join(format!("wire-{}-{number}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
+        let folder = tempfile::tempdir().unwrap();
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         // Authorities are looked up by their names.
         params.distinguished_name.push(DnType::CommonName, format!("authority {number}"));
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
-        std::fs::write(folder.join("ca"), issuer.pem()).unwrap();
+        std::fs::write(folder.path().join("ca"), issuer.pem()).unwrap();
         Authority { issuer, folder }
     }
 
@@ -42,20 +40,15 @@ impl Authority {
         params.not_after = date_time_ymd(until, 1, 1);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        let (certificate_file, key_file) = (self.folder.join("own"), self.folder.join("key"));
+        let (certificate_file, key_file) =
+            (self.folder.path().join("own"), self.folder.path().join("key"));
         std::fs::write(&certificate_file, certificate.pem()).unwrap();
         std::fs::write(&key_file, key.serialize_pem()).unwrap();
-        Tls::load(&trusted.folder.join("ca"), &certificate_file, &key_file).unwrap()
+        Tls::load(&trusted.folder.path().join("ca"), &certificate_file, &key_file).unwrap()
     }
 
     fn own(&self, name: &str) -> Tls {
         self.certify(name, 4000, self)
-    }
-}
-
-impl Drop for Authority {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.folder); // nobody needs it
     }
 }
 

@@ -142,7 +142,8 @@ fn a_call_outlasts_a_long_outage_kv3a() {
             let text = format!("clerk A calls {what}, with a deadline in {limit:?}");
             stage.tell(began, &[&a.node()], text);
             let (seconds, requests) = (took.as_secs_f64(), a.sent_since(began).len());
-            let outcome = format!("returns {result:?} after {seconds:.1} s and {requests} requests");
+            let outcome =
+                format!("returns {result:?} after {seconds:.1} s and {requests} requests");
             stage.tell(run_time(), &[&a.node()], format!("the call {outcome}"));
             let observed = format!("{what} had {limit:?} while no server was up, and {outcome}");
             stage.fail(Finding::new("a call retries until its deadline", observed));

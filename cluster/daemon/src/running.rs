@@ -1,0 +1,69 @@
+//! What the framework needs from a program once it has started.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::TcpListener;
+use std::time::Duration;
+
+use labrt::net::Listener;
+use rsm::{Rsm, StateMachine};
+
+#[cfg(doc)]
+use crate::group::Group;
+use crate::health::Readiness;
+
+/// A [`Program`](crate::host::Program) that has started.
+pub trait Running: Send + Sync + 'static {
+    type Machine: StateMachine;
+
+    /// How long a new cluster keeps its log empty unless a client writes. A server that starts
+    /// while the log is still empty votes immediately, without recovering from the leader first.
+    const LATE_STARTS: Duration = Duration::ZERO;
+
+    fn rsm(&self) -> &Rsm<Self::Machine>;
+
+    /// Proposes a log entry that changes nothing, if this server leads. Must not block.
+    fn write_empty_entry(&self);
+
+    /// Does the program's own periodic work. Called every 100 ms.
+    fn tick(&self) {}
+
+    /// Called on the leader after each tick. If its disk is full, returns the servers that have
+    /// enough space, by Raft's number, each with a rank; the highest one becomes the leader.
+    fn successors(&self) -> BTreeMap<u32, u64>;
+
+    /// Answers `/readyz`: asks how far the leader has got, and calls [`Group::await_ready`].
+    fn check_ready(&self, then: Readiness);
+
+    /// The page `/metrics`, which should begin with [`Group::metrics`].
+    fn metrics(&self) -> String;
+
+    /// Takes over the server's port, and the one in `--metrics`. With the default, `None`, the
+    /// framework serves RPCs on the first port and monitoring on the second.
+    ///
+    /// # Errors
+    /// If the system refuses a resource.
+    fn front(&self, _port: &Listener, _metrics: Option<&Listener>) -> io::Result<Option<Front>> {
+        Ok(None)
+    }
+}
+
+/// The front end of a program with its own client protocols. It passes the connections of other
+/// servers to [`wire::Endpoint::accept`].
+pub struct Front {
+    pub(crate) run: Box<dyn FnOnce() -> io::Result<()>>,
+    pub(crate) stop: Box<dyn Fn() + Send + Sync>,
+    pub(crate) add_port: Box<dyn Fn(TcpListener) + Send>,
+}
+
+impl Front {
+    /// `run` serves clients until `stop` is called or Raft stops. `add_port` receives another
+    /// listener when the server's address changes.
+    pub fn new(
+        run: impl FnOnce() -> io::Result<()> + 'static,
+        stop: impl Fn() + Send + Sync + 'static,
+        add_port: impl Fn(TcpListener) + Send + 'static,
+    ) -> Front {
+        Front { run: Box::new(run), stop: Box::new(stop), add_port: Box::new(add_port) }
+    }
+}
