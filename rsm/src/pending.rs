@@ -19,7 +19,7 @@ use crate::operation::OperationId;
 /// Called once, with the reply or an error.
 pub(crate) type Then<R> = Box<dyn FnOnce(Result<R, SubmitError>) + Send>;
 
-/// Called when the index of the read has been executed, or when this server was shut down.
+/// Called once the index for which a read waits has been executed, or when this server shuts down.
 type Reader = Box<dyn FnOnce(Result<(), ReadError>) + Send>;
 
 /// The callers that wait on this server.
@@ -35,7 +35,7 @@ pub(crate) struct Pending<R> {
     term: Term,
     /// The reads that are waiting for an index to be executed.
     readers: BTreeMap<Index, Vec<Reader>>,
-    /// The server is stopped. Never reset.
+    /// Whether the server has stopped. Never reset.
     closed: bool,
 }
 

@@ -24,11 +24,11 @@ pub(crate) struct Activity {
 
 #[derive(Default)]
 struct Server {
-    /// The terms in which it has started an election, with the virtual times.
+    /// The terms in which the server has started an election, each with its virtual start time.
     elections: Vec<(u64, Duration)>,
     /// The term in which it is a candidate, and since when.
     candidate: Option<(u64, Duration)>,
-    /// The term that it leads now.
+    /// The term in which it is currently the leader.
     leads: Option<u64>,
     /// When it last led, and in which term.
     led: Option<(Duration, u64)>,
@@ -82,7 +82,7 @@ impl Activity {
         });
     }
 
-    /// Records that the commit index of a server moves.
+    /// Records that a server's commit index has advanced.
     pub(crate) fn commits(&self, name: &str) {
         self.update(name, |server| server.committed = Some(now()));
     }
@@ -209,7 +209,7 @@ fn elections_text(elections: &[(usize, u64, Duration)]) -> String {
     text
 }
 
-/// Virtual time, not the server's own clock, which may be wrong.
+/// Returns the virtual time. The server's own clock is not used, because it may be wrong.
 pub(crate) fn now() -> Duration {
     labrt::sim::task_context().map_or(Duration::ZERO, |task| task.time)
 }

@@ -13,12 +13,13 @@ use parking_lot::Mutex;
 pub use view::annotation::{Annotation, Kind};
 
 pub const CHECKER_ROW: &str = "$ Checker";
-/// Row of the faults of group 0. Other groups have `$ Failure <gid>`.
+/// The timeline row for the faults of group 0. Other groups use `$ Failure <gid>`.
 pub const FAULT_ROW: &str = "$ Failure";
-/// Row of the notes of the test.
+/// The timeline row for the test's own notes.
 pub const TEST_ROW: &str = "$ Test Info";
 
-/// Gap between two items of a row, in ns: viewers show touching items as overlapping.
+/// The gap between two items of a row, in ns. Without it, viewers would show adjacent items as
+/// overlapping.
 const GAP_NS: u64 = 1000;
 
 /// The recorder of one cluster.
@@ -30,11 +31,11 @@ pub struct Annotations {
 #[derive(Debug, Default)]
 struct State {
     items: Vec<Annotation>,
-    /// Per row, the item that has not ended yet.
+    /// For each row, the item that has not ended yet.
     running: BTreeMap<String, Annotation>,
-    /// Start in ns and description of the current check.
+    /// The start time in ns and the description of the current check.
     check: Option<(u64, String)>,
-    /// By group.
+    /// The current faults of each group.
     faults: BTreeMap<u64, FaultState>,
     finalized: bool,
 }
@@ -61,7 +62,7 @@ impl Annotations {
         self.point_of(Kind::User, tag, text, details);
     }
 
-    /// Notes an event of this kind at the present time, in the row `tag`.
+    /// Records an event of this kind at the current time, in the row `tag`.
     pub fn point_of(&self, kind: Kind, tag: &str, text: &str, details: &str) {
         self.push(kind, tag, now(), None, text, details);
     }
@@ -71,7 +72,7 @@ impl Annotations {
         self.interval_of(Kind::User, tag, start, text, details);
     }
 
-    /// An interval from `start` to now.
+    /// Records an interval of this kind from `start` to now.
     pub fn interval_of(
         &self,
         kind: Kind,
@@ -88,8 +89,8 @@ impl Annotations {
         self.state.lock().items.push(item);
     }
 
-    /// An item that lasts until [`continuous_end`](Annotations::continuous_end) or until the next
-    /// item of its row.
+    /// Starts an item that lasts until [`continuous_end`](Annotations::continuous_end) or until the
+    /// next item of its row.
     pub fn continuous(&self, kind: Kind, tag: &str, text: &str, details: &str) {
         self.state.lock().continuous(kind, tag, text, details);
     }
@@ -105,12 +106,12 @@ impl Annotations {
         self.info(&format!("{name} ({servers} servers)"), "");
     }
 
-    /// A point on the test's row.
+    /// Records a point in time on the test's row.
     pub fn info(&self, text: &str, details: &str) {
         self.point_of(Kind::Info, TEST_ROW, text, details);
     }
 
-    /// An interval from `start` to now on the test's row.
+    /// Records an interval from `start` to now on the test's row.
     pub fn info_interval(&self, start: labrt::Instant, text: &str, details: &str) {
         self.interval_of(Kind::Info, TEST_ROW, start, text, details);
     }
@@ -249,7 +250,8 @@ fn bracket(servers: &[usize]) -> String {
 }
 
 impl FaultState {
-    /// `partition = [2] [0 1] / crash = [3 4]`; `None` if the group has no faults.
+    /// Formats the faults as `partition = [2] [0 1] / crash = [3 4]`. Returns `None` if the group
+    /// has none.
     fn text(&self) -> Option<String> {
         let of = |wanted: fn(bool, bool) -> bool| -> Vec<usize> {
             let states = self.connected.iter().zip(&self.crashed).enumerate();

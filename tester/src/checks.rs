@@ -15,8 +15,8 @@ use crate::inside::{self, Judge, Viewer};
 use crate::invariants;
 use crate::polled::{BlockedPolls, POLL_INTERVAL, Reelections, SLOW, SavedLog};
 
-/// A term that a server has reported for this long must survive a restart. For a shorter time, a
-/// task may be delayed between changing the term and saving it.
+/// A term that a server has reported for this long must survive a restart. A newer term need not,
+/// because a task may be delayed between changing the term and saving it.
 const SAVED_AFTER: Duration = Duration::from_millis(200);
 
 /// Checks one incarnation of a server, from its start to its crash or shutdown, without access to
@@ -72,7 +72,7 @@ impl ServiceChecks {
         self.server.applied_snapshot(index);
     }
 
-    /// Emits the applied index, unless the Raft shows it.
+    /// Emits the applied index, unless the Raft reports that index itself.
     fn emit_applied(&self, index: u64) {
         let Some(viewing) = &self.viewing else { return };
         if let Some((_, viewer)) = &mut *viewing.shown.lock() {

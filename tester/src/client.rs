@@ -34,7 +34,8 @@ struct Inner {
     reach: Mutex<Reach>,
 }
 
-/// Locked briefly, and never during a call to the network, which may wait.
+/// The client's connections. They are locked only briefly, and never during a call to the network,
+/// which may block.
 struct Reach {
     /// The client end for each server, with the end's name.
     ends: BTreeMap<ServerName, (String, ClientEnd)>,
@@ -158,8 +159,8 @@ impl Client {
             must(network.delete_end(name.as_str()));
             return result;
         }
-        // The list is checked only after the client end was added. A task that changes the list in
-        // the meantime therefore finds the client end, too.
+        // Check the allowed servers only after adding the client end, so that a task that changes
+        // the list in the meantime also finds the new client end.
         let (allowed, faults) = {
             let reach = self.inner.reach.lock();
             (reach.allows(server), reach.faults.clone())

@@ -47,7 +47,7 @@ struct Inner {
     run: Arc<Run>,
     annotations: Arc<Annotations>,
     options: ClusterOptions,
-    /// Start of the time limit: the time at which all servers were running.
+    /// The time at which all servers were first running. The time limit counts from here.
     start: Instant,
     ops: AtomicU64,
     cleaned: AtomicBool,
@@ -63,7 +63,8 @@ impl Inner {
     }
 }
 
-/// A failure ends a simulated run before the clean-up.
+/// Reports the traffic if the clean-up has not run, which happens when a failure ends a simulated
+/// run early.
 impl Drop for Inner {
     fn drop(&mut self) {
         if !*self.cleaned.get_mut() {
@@ -79,7 +80,7 @@ struct State {
     clients: BTreeMap<u64, Client>,
     /// Faults of the links of all clients, including clients that are created later.
     client_links: LinkFaults,
-    /// Clients made so far.
+    /// The number of clients created so far.
     client_numbers: u64,
     begun: Instant,
     begun_wall: Stopwatch,
@@ -101,7 +102,7 @@ impl Cluster {
         Cluster::with_starter(options, Arc::new(starter))
     }
 
-    /// [`new`](Cluster::new), compiled once for all tests.
+    /// The non-generic part of [`new`](Cluster::new), which is compiled only once for all tests.
     fn with_starter(options: ClusterOptions, starter: Starter) -> Cluster {
         invariants::check_run();
         let network = Network::new();
@@ -413,8 +414,8 @@ impl Cluster {
         }
     }
 
-    /// The tasks of a killed server must exit. A task that remains keeps its memory forever, and on
-    /// threads its thread.
+    /// Checks that the tasks of killed servers have exited. A task that keeps running holds on to
+    /// its memory forever and, on threads, to its OS thread.
     #[track_caller]
     fn check_leaks(&self, groups: &[Group]) {
         if !labrt::is_simulated() {

@@ -4,14 +4,14 @@
 use labrpc::LinkFaults;
 use labrt::events::{self, Fault};
 
-/// Emits that the whole network, or its replies, are in this state from now on. `None` is the
-/// normal state.
+/// Emits an event saying that the whole network, or its replies, are in this state from now on.
+/// `None` is the normal state.
 pub(crate) fn network(name: &str, state: Option<&str>) {
     let state = || state.map(str::to_owned);
     events::emit(|| Fault::Condition { name: name.to_owned(), nodes: Vec::new(), state: state() });
 }
 
-/// Emits that the calls from one server to another have these faults from now on.
+/// Emits an event saying that calls from one server to another have these faults from now on.
 pub(crate) fn link(from: &str, to: &str, faults: &LinkFaults) {
     events::emit(|| {
         let LinkFaults {

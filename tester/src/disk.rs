@@ -1,4 +1,4 @@
-//! The disk of one server, and its content at the next start.
+//! The disk of one server, and what it will contain when the server next starts.
 //!
 //! By default a server's state is in memory. With `LAB_DISK=files` the crate `wal` keeps it in
 //! simulated files, so every test of a cluster also tests the code that writes files. When a server
@@ -12,14 +12,14 @@ use labrt::{Persister, TornWrite};
 
 use crate::fatal;
 
-/// The storage of the servers' state.
+/// Where the servers store their state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum DiskKind {
     /// In memory: a write takes no time and is durable.
     #[default]
     Memory,
-    /// In simulated files, by the crate `wal`.
+    /// In simulated files, which the crate `wal` writes.
     Files,
 }
 
@@ -34,7 +34,7 @@ impl DiskKind {
     }
 }
 
-/// Small files, so that the labs often begin a new log file.
+/// The size of a log file. It is small, so that the labs often start a new file.
 const FILE_BYTES: u64 = 64 * 1024;
 
 /// A server's disk. Clones are handles to the same one.

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 /// The longest description of a command, in characters.
 const LENGTH: usize = 80;
 
-/// The bytes of labgob's fingerprint and length before a short value.
+/// The number of bytes that labgob writes before a short value, for its fingerprint and length.
 const FRAME_HEADER: usize = 5;
 
 type Describe = fn(&[u8]) -> Option<String>;
@@ -29,7 +29,7 @@ pub fn describe_commands<C: Serialize + DeserializeOwned + std::fmt::Debug + 'st
     }
 }
 
-/// The event that a log now consists of these terms and commands, from index `first` on.
+/// Builds the event saying that a log now holds these terms and commands, from index `first` on.
 pub(crate) fn changed<'a>(first: u64, entries: impl Iterator<Item = (u64, &'a [u8])>) -> What {
     let describe = labrt::sim::local::<Describer>().and_then(|describer| *describer.0.lock());
     let entry = |(term, command)| {

@@ -1,4 +1,4 @@
-//! Servers with one group number: start, shut down, crash, restart, connect, cut off.
+//! A group of servers, which a test can start, shut down, crash, restart, connect and disconnect.
 //!
 //! ```text
 //!   start_server(i)      fresh ends (all cut), a copy of the saved disk
@@ -42,7 +42,7 @@ struct Inner {
     names: Vec<String>,
     /// The group's identity in the invariant checker, in a simulation.
     checked_as: Option<GroupId>,
-    /// Checks the samples of the servers' logs, in a run that takes them.
+    /// Checks the samples of the servers' logs, if this run takes samples.
     judge: Option<Arc<Judge>>,
     starter: Starter,
     annotations: Arc<Annotations>,
@@ -55,31 +55,32 @@ struct Inner {
 struct Servers {
     slots: Vec<Incarnation>,
     connected: Vec<bool>,
-    /// Whether [`Group::partition`] has set the connections. The flags do not show them.
+    /// Whether the connections were set by [`Group::partition`], in which case the servers'
+    /// connection flags do not describe them.
     partitioned: bool,
     /// The number of starts of each server, including those in an earlier group with this number.
     /// Names of client ends are never reused.
     lives: Vec<u64>,
-    /// The number of faults for which each server is absent from its group.
+    /// For each server, the number of active faults that remove it from its group.
     absences: Vec<usize>,
-    /// The nodes of earlier starts, as long as they have tasks.
+    /// The nodes of earlier incarnations, kept for as long as they have tasks.
     past: Vec<Node>,
-    /// False until all servers were started for the first time.
+    /// False until all servers have been started for the first time.
     annotated: bool,
     /// Whether a server has had a snapshot on its disk when it started.
     has_started_from_snapshot: bool,
-    /// Faults of links, by caller and callee. They stay when the servers restart.
+    /// The faults of each link, keyed by caller and callee. They persist when the servers restart.
     links: BTreeMap<(usize, usize), LinkFaults>,
 }
 
 impl Servers {
-    /// Sets the flag of `i` and connects it with every connected server in `to`.
+    /// Marks server `i` as connected, and connects it to every connected server in `to`.
     fn connect(&mut self, network: &Network, i: usize, to: &[usize]) {
         self.connected[i] = true;
         self.enable(network, i, to, true, |servers, j| servers.connected[j]);
     }
 
-    /// Clears the flag of `i` and cuts it off from the servers in `from`.
+    /// Marks server `i` as disconnected, and cuts it off from the servers in `from`.
     fn disconnect(&mut self, network: &Network, i: usize, from: &[usize]) {
         self.connected[i] = false;
         self.enable(network, i, from, false, |_, _| true);
@@ -363,7 +364,7 @@ impl Group {
         self.inner.servers.lock().slots[i].hosted.is_some()
     }
 
-    /// The largest number of starts of one server.
+    /// The largest number of times that any one server has been started.
     pub(crate) fn lives(&self) -> u64 {
         self.inner.servers.lock().lives.iter().copied().max().unwrap_or(0)
     }
@@ -460,8 +461,9 @@ impl Group {
         }
     }
 
-    /// Two sides for [`partition`](Group::partition). The first ⌊n/2⌋+1 servers other than `leader`
-    /// are the majority. `leader` is the last server of the smaller side.
+    /// Splits the servers into two sides for [`partition`](Group::partition). The first ⌊n/2⌋+1
+    /// servers other than `leader` form the majority, and `leader` is the last server of the
+    /// smaller side.
     #[track_caller]
     pub fn make_partition(&self, leader: usize) -> (Vec<usize>, Vec<usize>) {
         self.check(leader);
@@ -483,7 +485,7 @@ impl Group {
         self.inner.servers.lock().connected.clone()
     }
 
-    /// Brings the fault row up to date.
+    /// Updates the group's fault row on the timeline.
     fn annotate(&self) {
         let (connected, crashed) = {
             let servers = self.inner.servers.lock();
@@ -547,8 +549,8 @@ impl Group {
         self.largest(Persister::snapshot_size)
     }
 
-    /// Fails the test if a saved snapshot has more than `limit` bytes. The story of the failure
-    /// shows whether the snapshots have kept growing.
+    /// Fails the test if a saved snapshot has more than `limit` bytes. The failure report shows
+    /// whether the snapshots have kept growing.
     #[track_caller]
     pub fn check_snapshot_size(&self, limit: usize) {
         let size = self.snapshot_size();

@@ -54,8 +54,8 @@ use runner::{Highlight, Stopwatch, current, fatal};
 use crate::cluster::Cluster;
 use crate::recording::{self, Contradiction, Recorder};
 
-/// Wall-clock time of a check inside a run. The search never lets other tasks run, and a simulated
-/// task that runs for 10 s of CPU time without a switch counts as an endless loop.
+/// The wall-clock limit for a check inside a run. The search never lets other tasks run, and a
+/// simulated task that runs for 10 s of CPU time without a switch counts as an endless loop.
 const TIME: Duration = Duration::from_secs(8);
 
 /// The recorded operations on a cluster. Clones are handles to the same history.
@@ -68,7 +68,7 @@ pub struct History<M: Model> {
     ops: Arc<Mutex<Ops<M>>>,
 }
 
-/// Never held across a call to the service.
+/// The recorded operations. Their lock is never held across a call to the service.
 struct Ops<M: Model> {
     list: Vec<Op<M>>,
     recorder: Recorder,
@@ -76,7 +76,8 @@ struct Ops<M: Model> {
 
 struct Op<M: Model> {
     client: i64,
-    /// The call has returned an error, so the operation may still take effect at any time.
+    /// Whether the call has returned an error, so that the operation may still take effect at any
+    /// time.
     is_abandoned: bool,
     call: u64,
     input: M::Input,
@@ -104,7 +105,8 @@ where
         history
     }
 
-    /// Registers the files of a failed or replayed run: one for people, and one for the page.
+    /// Arranges for two files to be written after a failed or replayed run: one for people to read,
+    /// and one for the page.
     fn write_after_run(&self) {
         // The cluster belongs to the run, but the files are written after the run. So the closures
         // must not hold the cluster.
@@ -237,7 +239,8 @@ where
         Some((at, output)) => {
             Operation::new(op.client, op.call, op.input.clone(), *at, output.clone())
         }
-        // The client continues, so the operation that may never return gets a client of its own.
+        // The client goes on to make other calls, so an operation that may never return is assigned
+        // to a separate client.
         None if op.is_abandoned => Operation::pending(-1 - place, op.call, op.input.clone()),
         None => Operation::pending(op.client, op.call, op.input.clone()),
     };

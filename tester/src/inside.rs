@@ -58,7 +58,7 @@ impl Inside {
     }
 }
 
-/// The checker for the inside views of one group.
+/// Checks the invariants on the samples of one group.
 pub(crate) struct Judge {
     checker: Checker,
     group: GroupId,
@@ -90,7 +90,7 @@ pub(crate) struct Viewer {
     status: Option<Status>,
     inside: Option<Inside>,
     snapshot: Option<Arc<Vec<u8>>>,
-    /// The progress in the apply channel that was emitted last.
+    /// The most recently emitted progress of the service through the apply channel.
     received: Option<Received>,
     /// The highest commit index so far.
     commit: u64,
@@ -117,13 +117,14 @@ impl Viewer {
         }
     }
 
-    /// Whether any sample has obtained the term and the role. None does while `Raft::state` blocks.
+    /// Whether any sample has obtained the term and the role, which is impossible while
+    /// `Raft::state` blocks.
     pub(crate) fn sees_role(&self) -> bool {
         self.status.is_some()
     }
 
-    /// Emits the progress of the service in the apply channel, if it is new, and unless the Raft
-    /// shows its own applied index.
+    /// Emits how far the service has read the apply channel. Does nothing if that has not changed,
+    /// or if the Raft reports its own applied index.
     pub(crate) fn show_received(&mut self, received: Received) {
         // A count is less informative than the index of a message.
         let is_numbered = |it: Received| matches!(it, Received::Number(_));
@@ -243,7 +244,7 @@ fn snapshot_on(disk: &Persister) -> Option<Arc<Vec<u8>>> {
     disk.stored_snapshot().map(|snapshot| snapshot.data).filter(|data| !data.is_empty())
 }
 
-/// The role in an event.
+/// Converts a role to the type that events use.
 pub(crate) fn role(role: Role) -> events::raft::Role {
     match role {
         Role::Follower | Role::Stopped => events::raft::Role::Follower,
@@ -252,12 +253,12 @@ pub(crate) fn role(role: Role) -> events::raft::Role {
     }
 }
 
-/// A state of a server, for the checker.
+/// One sampled state of a server, as the invariant checker sees it.
 #[derive(Clone, Copy)]
 struct Sample<'a> {
     status: Status,
     inside: &'a Inside,
-    /// The highest index that the server has had in its log as committed, or in its snapshot.
+    /// The highest index that the server has ever held as committed, in its log or in its snapshot.
     commit: u64,
 }
 
@@ -314,7 +315,8 @@ mod tests {
 
     use super::*;
 
-    /// Server, term, role, the end of the snapshot, the terms of the entries, the commit index.
+    /// A sampled state: the server, its term, its role, the last index of its snapshot, the terms
+    /// of its entries, and its commit index.
     type Shown = (usize, u64, Role, u64, &'static [u64], u64);
 
     /// The report of a run that fails after its servers have shown these states.
@@ -326,7 +328,7 @@ mod tests {
         let mut settings = Settings::default();
         settings.seed = Some(1);
         let body = move || {
-            // Only the second run has a judge, but both must take the same path.
+            // Only the repeated run has a `Judge`, but both runs must take the same path.
             let names = ["a", "b", "c"].map(str::to_owned);
             let nodes = names.clone().map(labrt::Node::new);
             let mut viewers = Judge::of(0, &names).map(|judge| {
@@ -397,8 +399,7 @@ mod tests {
         assert!(report[0].contains("(seed 1): no agreement"), "{report:?}");
     }
 
-    /// The incarnation of a server whose Raft has no `inside`, and whose service takes two
-    /// commands.
+    /// Samples a server whose Raft has no `inside`, and whose service receives two commands.
     #[test]
     fn the_apply_channel_gives_the_applied_index_or_a_count() {
         let seen = |is_numbered: bool| {

@@ -59,7 +59,8 @@ pub(crate) fn assign(node: &labrt::Node, group: GroupId, me: usize, disk: &labrt
     wire.began(node, checker.at(node).unwrap_or_default(), disk.clone());
 }
 
-/// The log and the indexes of a Raft that does not show its steps. Ours shows them.
+/// Returns the log and the indexes of a Raft that does not report its steps. Ours reports them, so
+/// it needs no samples.
 pub(crate) fn inside(_raft: &raft::Raft) -> Option<Inside> {
     None
 }
@@ -72,8 +73,8 @@ struct Life {
     /// The last header that was read from the disk, with its decoded content.
     header: Vec<u8>,
     saved: SavedHeader,
-    /// The entries with members in the log, and the last one of the snapshot, at its last index
-    /// (§6).
+    /// The membership entries in the log (§6). The snapshot's latest one is stored under the
+    /// snapshot's last index.
     members: BTreeMap<Index, Command>,
 }
 
@@ -183,8 +184,8 @@ impl Observer for Life {
     }
 }
 
-/// Checks that a vote or a pre-vote goes to a log that is up to date (§5.4.1). The rule is written
-/// out again, so that a mistake in the server's own comparison shows.
+/// Checks that a vote or a pre-vote goes to a candidate whose log is up to date (§5.4.1). The rule
+/// is implemented again here, so that a mistake in the server's own comparison is detected.
 fn check_vote(step: &Step<'_>) {
     let (Some(Reply::Vote(reply)), Some(request)) = (&step.effects.reply, step.request) else {
         return;
@@ -218,8 +219,8 @@ fn check_batch(step: &Step<'_>, entries: &[Entry]) {
     }
 }
 
-/// The log position that the answer of a step acknowledges: the term of the leader, and the last
-/// entry that is equal in both logs, with its term.
+/// What the reply of a step acknowledges: the leader's term, and the index and term of the last
+/// entry on which both logs agree.
 fn acknowledged(step: &Step<'_>) -> Option<(u64, u64, u64)> {
     let request = step.request?;
     let matched = match step.effects.reply.as_ref()? {
@@ -233,8 +234,8 @@ fn acknowledged(step: &Step<'_>) -> Option<(u64, u64, u64)> {
 }
 
 impl Life {
-    /// Checks that a snapshot has the last members up to its last entry (§7), not earlier or later
-    /// ones.
+    /// Checks that a snapshot records the membership that was in force at its last entry (§7),
+    /// rather than an earlier or a later one.
     fn check_members(&mut self, step: &Step<'_>, own_snapshot: bool) {
         let (node, save) = (step.node, &step.effects.save);
         let end = node.base().index;
@@ -277,7 +278,8 @@ impl Life {
         self.server.holds(step.node, saved);
     }
 
-    /// Checks a leader that commits. It may count its own copy only as far as its disk has it.
+    /// Checks a leader that advances its commit index. It may count its own copy of the log only up
+    /// to the last entry on its disk.
     fn check_own_copy(&mut self, step: &Step<'_>) {
         let records = self.read_header(step.persister);
         let (on_disk, counted) = (self.saved.base.index + records, step.node.durable_last());

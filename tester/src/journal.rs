@@ -1,4 +1,4 @@
-//! What a test has seen its clients do, kept for the story of a failure.
+//! A record of what a test has seen its clients do, kept for the failure report.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -20,7 +20,8 @@ pub(crate) const SLOW: Duration = Duration::from_millis(150);
 pub(crate) struct BlockedPolls(usize);
 
 impl BlockedPolls {
-    /// The run fails at this count. A few can be innocent, because the node may have been paused.
+    /// The run fails at this count. A few slow calls are tolerated, because the node may have been
+    /// paused.
     const LIMIT: usize = 5;
 
     pub(crate) fn count(&mut self, server: &str, took: Duration) {
@@ -55,7 +56,8 @@ pub(crate) struct SavedLog {
 }
 
 impl SavedLog {
-    /// If the saved state changes by fewer bytes than this, only the vote may have changed.
+    /// A change in the saved state of fewer bytes than this may be just a vote, rather than an
+    /// entry.
     const ENTRY: usize = 16;
 
     /// Records a size in bytes that was read just before `term`.

@@ -41,7 +41,7 @@ impl Recorder {
     }
 }
 
-/// Operations that no order explains, whatever the other operations did.
+/// Operations that cannot be put in any legal order, whatever the other operations did.
 pub(crate) struct Contradiction {
     /// Their positions in the history.
     pub(crate) ops: Vec<usize>,

@@ -1,4 +1,4 @@
-//! The lines that the course prints for a part of a test: its title, and its figures when it has
+//! The lines that the course prints for a part of a test: its title, and its statistics once it has
 //! passed.
 
 use std::time::Duration;
@@ -6,23 +6,24 @@ use std::time::Duration;
 /// The output format of an edition of the course.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Lines {
-    /// 2025: the title is followed by the kind of network, and each statistic is labelled.
+    /// The 2025 edition: the title is followed by the kind of network, and each statistic is
+    /// labelled.
     #[default]
     Labelled,
-    /// Until 2021: only the title, and statistics without labels.
+    /// The editions until 2021: the title stands alone, and the statistics have no labels.
     Bare,
 }
 
-/// The figures of the second line.
+/// The statistics in the `Passed` line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Figures {
     /// Time since the part began, on the test's clock.
     pub(crate) time: Duration,
-    /// Servers of group 0.
+    /// The number of servers in group 0.
     pub(crate) peers: usize,
-    /// RPCs since it began.
+    /// The number of RPCs since the part began.
     pub(crate) rpcs: u64,
-    /// Operations that clients have finished since it began.
+    /// The number of operations that clients have finished since the part began.
     pub(crate) ops: u64,
     /// Wall-clock time since it began, if `time` is virtual.
     pub(crate) wall: Option<Duration>,

@@ -74,7 +74,7 @@ pub struct ServerSetup {
     /// start.
     pub peers: Vec<ClientEnd>,
     pub group: u64,
-    /// Index in the group.
+    /// This server's index in the group.
     pub me: usize,
     /// The disk of the server. It is a copy of what has been saved so far, so late writes of an
     /// earlier incarnation have no effect.
@@ -156,7 +156,7 @@ pub(crate) fn tuning_of_environment() -> raft::Tuning {
 /// a new copy of the disk, and its own node.
 pub(crate) struct Incarnation {
     pub(crate) node: Node,
-    /// Names of its client ends, by the index of the server to which they lead.
+    /// The names of its client ends, indexed by the server to which they lead.
     pub(crate) ends: Vec<String>,
     pub(crate) disk: Disk,
     pub(crate) checks: ServiceChecks,

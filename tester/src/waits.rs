@@ -17,7 +17,7 @@ pub(crate) struct Waits {
 struct State {
     watched: bool,
     begun: u64,
-    /// In the order in which the waits began.
+    /// The waits in progress, in the order in which they began.
     open: BTreeMap<u64, (Instant, String)>,
 }
 

@@ -124,7 +124,7 @@ impl Life {
         self.disk.with_header(|header, records| Some((SavedHeader::read(header).ok()?, records)))
     }
 
-    /// Checks a message that shows a vote. The disk must have this vote or a later term.
+    /// Checks a message that reveals a vote. The disk must have this vote or a later term.
     fn votes(&self, term: Term, candidate: ServerId, does: &str) {
         self.server.sends(&Vote::VoteGranted { term: term.get(), candidate: candidate.get() });
         let Some((saved, _)) = self.saved() else { return };

@@ -15,7 +15,7 @@ fn a_snapshot_is_due_near_the_limit_if_it_frees_a_quarter_of_it() {
     assert!(!is_due(249, 950) && is_due(250, 950));
 }
 
-/// A thousand clients wait: their entries cannot be discarded yet.
+/// While a thousand clients are waiting, their entries cannot be discarded yet.
 #[test]
 fn a_long_uncommitted_log_does_not_cause_a_snapshot_after_every_few_commands() {
     assert!(!is_due(999, 8000) && is_due(1000, 8000));

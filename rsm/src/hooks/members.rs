@@ -9,7 +9,7 @@ impl<M: StateMachine> Rsm<M> {
     /// [`raft`](Rsm::raft).
     ///
     /// # Errors
-    /// Those of [`start`](Rsm::start).
+    /// The same as for [`start`](Rsm::start).
     pub fn start_changing(
         options: Options,
         directory: raft::Directory,

@@ -7,9 +7,10 @@
 //!    flawed one ([`labgob::check_type`]). A server that has data, or that joins a group, only logs
 //!    the flaw, because refusing would make the data inaccessible. On real machines an empty disk
 //!    does not show that the group is new, so there the server framework calls [`check_types`].
-//! 2. Real values are encoded and decoded on trial. If that fails, a request is rejected, and a
-//!    snapshot is skipped, so the log stays. A skipped snapshot fails a simulated test, because
-//!    real servers would only log it and count it while their logs grow.
+//! 2. Real values go through a trial round trip, in which they are encoded and decoded again. If
+//!    that fails, a request is rejected, and a snapshot is skipped, so the log stays. A skipped
+//!    snapshot fails a simulated test, because real servers would only log it and count it while
+//!    their logs grow.
 //!
 //! | the type | requests that are tried | snapshots that are tried |
 //! |---|---|---|
@@ -26,8 +27,9 @@ use log::error;
 use crate::exactly_once::Service;
 use crate::{Error, Options, Rsm, StateMachine, SubmitError};
 
-/// The largest value that is tried before a server's first snapshot, in encoded bytes. There is a
-/// limit because the trial pauses the machine and needs memory for a second state.
+/// The largest value, in encoded bytes, that gets a trial round trip before a server's first
+/// snapshot. There is a limit because the trial pauses the machine and needs memory for a second
+/// state.
 const FIRST_BYTES_MAX: usize = 64 << 20;
 
 /// The limit for later snapshots, and for a [copy](StateMachine::copy_to_save) of the machine,
@@ -86,7 +88,7 @@ impl UserTypes {
 pub(crate) struct ReadBack {
     user: UserTypes,
     tries_requests: bool,
-    /// The size up to which the next snapshot is tried. 0 if it is not tried at all.
+    /// The largest size at which the next snapshot gets a trial round trip. 0 if it gets none.
     next_bytes_max: AtomicUsize,
     /// The value of `next_bytes_max` after a successful snapshot.
     later_bytes_max: usize,
@@ -164,7 +166,7 @@ impl ReadBack {
             0 => Ok(()),
             _ => self.try_values(&machine.stored_values(), bytes_max),
         };
-        // Encoding can still fail, because large states are not tried.
+        // Encoding can still fail, because large states skip the trial.
         match tried.and_then(|()| encode(machine).map_err(|problem| problem.to_string())) {
             Ok(snapshot) => {
                 self.next_bytes_max.store(self.later_bytes_max, Ordering::Relaxed);

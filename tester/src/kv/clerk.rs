@@ -1,4 +1,4 @@
-//! The clerk of a service, as a test holds it.
+//! A test's handle to the clerk of a service.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,7 +30,7 @@ impl<C: ?Sized> TestClerk<C> {
         TestClerk { inner: Arc::new(Inner { clerk, client, number, busy }) }
     }
 
-    /// Begins a recorded operation. Returns the clerk's number in the history; `None` if another
+    /// Begins a recorded operation. Returns the clerk's number in the history, or `None` if another
     /// operation is in progress.
     pub(super) fn occupy(&self) -> Option<i64> {
         (!self.inner.busy.swap(true, Ordering::SeqCst)).then_some(self.inner.number)
@@ -41,7 +41,7 @@ impl<C: ?Sized> TestClerk<C> {
         self.inner.busy.store(false, Ordering::SeqCst);
     }
 
-    /// The number by which reports and histories call the clerk.
+    /// The number that identifies the clerk in reports and histories.
     #[doc(hidden)]
     pub fn number(&self) -> i64 {
         self.inner.number

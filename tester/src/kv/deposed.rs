@@ -25,8 +25,9 @@ labrt::marks! {
     }
 }
 
-/// How long clients ask a leader that is only cut off. A server may answer from its own state only
-/// after its wait for a majority has timed out, and clerks wait for up to 2 s.
+/// How long clients keep sending requests to a leader that is merely partitioned. A server might
+/// fall back on its own state only after its wait for a majority has timed out, and clerks wait for
+/// up to 2 s.
 const ASKING_TIME: Duration = Duration::from_millis(2200);
 
 /// The latency of the leader's last calls, so that their replies are in flight for a known time.
@@ -35,7 +36,8 @@ const LATENCY: Duration = Duration::from_millis(20);
 /// What happens to the leader, besides being cut off from the majority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Absence {
-    /// Nothing. A Raft with check-quorum steps down too soon for this, so use the paper's rules.
+    /// Nothing else happens. A Raft with check-quorum steps down too soon for this case, so use the
+    /// paper's rules.
     CutOff,
     /// Its clock runs at a tenth of the true rate, so a lease outlasts the election.
     SlowClock,
@@ -50,8 +52,9 @@ pub enum Absence {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DeposedLeader {
     pub absence: Absence,
-    /// Whether the old leader gets the Puts before the Gets. A server may trust its own state only
-    /// while it has no uncommitted entries, so the first request has the best chance.
+    /// Whether the old leader receives the Puts before the Gets. A server might trust its own state
+    /// only while it has no uncommitted entries, so the first request is the most likely to expose
+    /// the bug.
     pub puts_first: bool,
     /// The servers' limit for their Raft state. If there is one, both leaders take snapshots.
     pub max_raft_state: Option<usize>,
@@ -68,8 +71,9 @@ struct Question {
 }
 
 impl DeposedLeader {
-    /// Deposes the leader of `group`, asks it, heals the group and checks the history. `leads` says
-    /// whether a server believes that it leads. The group must have no faults, and serve all keys.
+    /// Deposes the leader of `group`, sends it requests, heals the group and checks the history.
+    /// `leads` says whether a server believes that it is the leader. The group must have no faults,
+    /// and must serve all keys.
     pub fn run(&self, h: &KvHarness, group: &Group, leads: impl Fn(usize) -> bool) {
         Mark::declare();
         let (clerk, questions) = (h.make_clerk(), self.questions(h));
@@ -84,7 +88,8 @@ impl DeposedLeader {
         let old = (0..group.n()).find(|&i| leads(i)).unwrap_or(0);
         let (majority, minority) = match self.absence {
             Absence::CutOff => group.make_partition(old),
-            // A follower would miss the heartbeats, and tell the old leader of a later term.
+            // Isolate the leader alone, because a follower on its side would miss the heartbeats
+            // and tell it of a later term.
             _ => ((0..group.n()).filter(|&i| i != old).collect(), vec![old]),
         };
         let mut waiting = self.leave(h, group, old, &clerk);
@@ -154,7 +159,8 @@ impl DeposedLeader {
         let mut all =
             all.map(|(name, exists, version)| (name.to_owned(), exists, version)).to_vec();
         if self.absence == Absence::Paused {
-            // These race with the old replies when the leader continues, and one must win.
+            // When the leader resumes, these requests race with the old replies. There are several,
+            // so that at least one is handled first.
             all.extend(('a'..='h').map(|letter| (format!("racing-{letter}"), false, None)));
         }
         let question = |(name, exists, version): (String, bool, Option<u64>)| Question {
@@ -166,8 +172,8 @@ impl DeposedLeader {
         all.into_iter().map(question).collect()
     }
 
-    /// Lets the leader commit a last Put, and begins its absence before the followers learn of the
-    /// commit. Returns the operations that are in progress.
+    /// Lets the leader commit one last Put, and applies its [`Absence`] before the followers learn
+    /// of the commit. Returns the operations that are in progress.
     fn leave(
         &self,
         h: &KvHarness,

@@ -12,14 +12,14 @@ use crate::cluster::GROUP_0;
 use crate::fatal;
 use crate::group::Group;
 
-/// Rounds of the scenario.
+/// The number of rounds in the scenario.
 const ROUNDS: usize = 3;
 /// The shortest time for which clients run in a round.
 const CLIENT_TIME: Duration = Duration::from_secs(1);
-/// The largest number of operations that all clients together make in a second. A run of the
-/// course's test has hundreds to some thousands.
+/// The maximum number of operations per second, for all clients together. A run of the course's
+/// test makes between hundreds and a few thousand.
 const OPS_PER_SECOND: u32 = 1000;
-/// Keys used when they are chosen at random.
+/// The number of keys when clients choose them at random.
 const RANDOM_KEYS: usize = 100;
 
 /// Parameters of a key/value test.
@@ -28,7 +28,7 @@ pub struct GenericTest {
     /// The end of the title, such as `4B basic`.
     pub part: &'static str,
     pub clients: usize,
-    /// Servers of group 0.
+    /// The number of servers in group 0.
     pub servers: usize,
     /// Whether the network delivers everything.
     pub reliable: bool,
@@ -37,15 +37,16 @@ pub struct GenericTest {
     /// The size of the Raft state, in bytes, above which a server should take a snapshot. `None`
     /// disables snapshots.
     pub max_raft_state: Option<usize>,
-    /// The largest allowed Raft state at the checks, as a multiple of `max_raft_state`; `None`: no
-    /// check.
+    /// The largest Raft state that the checks allow, as a multiple of `max_raft_state`. `None`
+    /// disables the check.
     pub slack: Option<usize>,
     /// Whether clients spread their operations over many keys.
     pub random_keys: bool,
 }
 
 impl GenericTest {
-    /// One client, five servers, a reliable network, no faults, no snapshots, one key.
+    /// Creates a test with one client, five servers and one key, on a reliable network, without
+    /// faults or snapshots.
     pub fn new(part: &'static str) -> GenericTest {
         GenericTest {
             part,

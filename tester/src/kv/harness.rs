@@ -1,4 +1,4 @@
-//! Recorded clerks, and the checks that all key/value tests use.
+//! Clerks whose operations are recorded, and the checks that all key/value tests use.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -76,7 +76,7 @@ pub struct Harness<A: Api> {
     /// The servers that clerks wait for.
     pub(super) group: Group,
     log: Arc<OpLog>,
-    /// The revision of the log that was last judged legal.
+    /// The revision of the history that was last found to be linearizable.
     pub(super) judged: Arc<AtomicUsize>,
     maker: Arc<Maker<A>>,
     random_keys: bool,
@@ -374,8 +374,8 @@ impl Harness<Versioned> {
         }
     }
 
-    /// Creates the key with a JSON value and repeats this until the answer is certain. Returns
-    /// `version` plus one for each uncertain answer.
+    /// Creates the key with a JSON value, retrying until the outcome is certain. Returns `version`
+    /// plus one for each uncertain answer.
     #[track_caller]
     pub fn put_at_least_once_json<T: Serialize>(
         &self,

@@ -23,18 +23,18 @@ pub fn full_load() -> bool {
     }
 }
 
-/// The operations that all clients of a cluster together may make, beginning at a certain time.
+/// A limit on the rate of operations of all clients of a cluster together, from a certain time on.
 #[derive(Clone, Copy)]
 pub(super) struct Budget {
     since: Instant,
-    /// The cluster's operations at that time.
+    /// The cluster's operation count at that time.
     ops: u64,
-    /// The time for one operation.
+    /// The time that the budget allots to one operation.
     each: Duration,
 }
 
 impl Budget {
-    /// `per_second` operations a second from now on; `None` with `LAB_LOAD=full`.
+    /// Allows `per_second` operations a second from now on. Returns `None` with `LAB_LOAD=full`.
     pub(super) fn new(cluster: &Cluster, per_second: u32) -> Option<Budget> {
         (!full_load()).then(|| {
             let each = Duration::from_secs(1) / per_second;
@@ -48,7 +48,8 @@ impl Budget {
         let due = self.each.saturating_mul(u32::try_from(made).unwrap_or(u32::MAX));
         let ahead = due.saturating_sub(self.since.elapsed());
         if ahead > AHEAD {
-            // The delays differ, so that any number of clients can work at the same time.
+            // The delays are random, so that any number of clients may happen to work at the same
+            // time.
             labrt::sleep(ahead.mul_f64(labrt::random_range(0.0..2.0)));
         }
     }

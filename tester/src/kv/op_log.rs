@@ -1,4 +1,4 @@
-//! The history of a test: every recorded operation with its times, and its form in files.
+//! The history of a test: every recorded operation with its times, and the file format for it.
 //!
 //! The file has one JSON object a line. Its fields are described in the README of porcupine.
 
@@ -23,7 +23,7 @@ pub enum Request {
     Put {
         key: String,
         value: String,
-        /// The version; zero if the key must be absent.
+        /// The expected version, or zero if the key must be absent.
         version: Version,
     },
     /// Replaces a value, in the service without versions.
@@ -117,9 +117,9 @@ pub struct OpLog {
 #[derive(Debug, Default)]
 struct State {
     ops: Vec<Op>,
-    /// For each key, the newest version seen, and the index of the operation that has shown it.
+    /// For each key, the newest version seen, and the index of the operation that observed it.
     versions: BTreeMap<String, (Version, usize)>,
-    /// The last text seen of each key. The next text usually begins with it.
+    /// For each key, the last value seen. The next value usually has it as a prefix.
     texts: BTreeMap<String, Text>,
     returns: usize,
     recorder: Recorder,
@@ -185,7 +185,7 @@ impl State {
     }
 }
 
-/// An answer with an older version of its key than an earlier answer.
+/// An answer that reports an older version of its key than an earlier answer did.
 pub(crate) struct Fallen {
     pub(crate) observed: String,
     /// Whether the answer has the value of the newer version.
@@ -240,7 +240,7 @@ impl OpLog {
         self.len() == 0
     }
 
-    /// Changes whenever something is recorded.
+    /// A number that changes whenever something is recorded.
     pub(crate) fn revision(&self) -> usize {
         let state = self.state.lock();
         state.ops.len() + state.returns

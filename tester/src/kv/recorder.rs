@@ -94,7 +94,7 @@ impl<A: Api> Harness<A> {
     }
 
     /// Guesses why a version has gone backwards. A snapshot alone is no reason for a hint: a lost
-    /// write could also be a skipped command, and the story of the failure shows the snapshot.
+    /// write could also be a skipped command, and the failure report shows the snapshot anyway.
     fn give_hints(&self, fallen: &Fallen) {
         let groups = self.cluster().groups();
         let has_restored = groups.iter().any(Group::has_restored_snapshot);

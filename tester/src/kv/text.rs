@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 /// plus a suffix, so all these values are stored as prefixes of one shared string.
 #[derive(Clone)]
 pub struct Text {
-    /// Only ever extended.
+    /// The shared string, which only ever grows.
     whole: Arc<Mutex<String>>,
     len: usize,
 }
@@ -20,7 +20,8 @@ impl Text {
         look(&self.whole.lock()[..self.len])
     }
 
-    /// Another text in the same string, if one of the two is a prefix of the other.
+    /// Returns `seen` as a `Text` that shares this one's string, if one of the two is a prefix of
+    /// the other.
     pub(crate) fn extended_to(&self, seen: &str) -> Option<Text> {
         let mut whole = self.whole.lock();
         if let Some(more) = seen.strip_prefix(whole.as_str()) {

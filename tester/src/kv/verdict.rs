@@ -49,8 +49,7 @@ pub fn judge_append_history(ops: &[Op]) -> Legality {
     result
 }
 
-/// The contradiction in a history, if any. The operations show which service the history belongs
-/// to.
+/// The contradiction in a history, if any. The kind of service is inferred from the operations.
 pub(crate) fn contradiction(ops: &[Op]) -> Option<Contradiction> {
     let unversioned_op = |op: &Op| {
         matches!(op.request, Request::Set { .. } | Request::Append { .. })
@@ -101,8 +100,8 @@ fn options() -> Options<'static> {
     Options { budget: recording::budget(), ..Options::default() }
 }
 
-/// An operation in the terms of a model. `None` if the operation proves nothing. An error if the
-/// model's service does not have the operation.
+/// An operation converted to a model's types. It is `None` if the operation proves nothing, and an
+/// error if the model's service has no such operation.
 type Translated<M> = Result<Option<Operation<<M as Model>::Input, <M as Model>::Output>>, String>;
 
 fn judge_with<M: Model>(
@@ -149,8 +148,9 @@ fn foreign<T>(op: &Op) -> Result<T, String> {
     Err(format!("{:?} is not an operation of this service", op.request))
 }
 
-/// The write at this index of the history, whose effect is unknown. Its client has continued, so
-/// the write becomes an operation that never returned, of a client of its own.
+/// Converts the write at this index of the history, whose effect is unknown. Its client has gone on
+/// to other calls, so the write becomes an operation that never returned and is assigned to a
+/// separate client.
 fn unanswered<I, O>(at: usize, call: u64, input: I) -> Operation<I, O> {
     let alone = i64::try_from(at).map_or(i64::MIN, |at| -1 - at);
     Operation::pending(alone, call, input)
@@ -178,8 +178,8 @@ fn versioned(at: usize, op: &Op) -> Translated<VersionedKv> {
         Answer::Failed(Error::TooLarge) => return Ok(None), // certainly not done
         Answer::Failed(Error::TimedOut) if get => return Ok(None),
         Answer::Failed(Error::TimedOut) => return Ok(Some(unanswered(at, call, input))),
-        // A clerk never returns these errors, and the model has no such answers. So the result is
-        // an answer that no operation of this kind may have.
+        // A clerk must never return these errors, and the model has no equivalent. Substitute an
+        // answer that is always illegal for this kind of operation.
         Answer::Failed(Error::WrongLeader | Error::WrongGroup) if get => Output::Done,
         Answer::Failed(Error::WrongLeader | Error::WrongGroup) => Output::value("", 0),
     };

@@ -23,10 +23,10 @@ pub fn rand_value(n: usize) -> String {
 /// The value that clients write to a contested key: the client, and the version that it replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Entry {
-    /// Number of the client.
+    /// The number of the client.
     #[serde(rename = "Id")]
     pub id: i64,
-    /// The version replaced.
+    /// The version that the Put replaced.
     #[serde(rename = "V")]
     pub version: u64,
 }
@@ -43,7 +43,7 @@ pub struct ClientResult {
 /// One element of the lists that [`KvHarness::one_client_append`] writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AppendEntry {
-    /// Number of the client.
+    /// The number of the client.
     #[serde(rename = "Id")]
     pub id: usize,
     /// The element's sequence number among the appends of its client.
@@ -161,7 +161,8 @@ impl KvHarness {
         run: impl Fn(usize, &TestClerk, &Receiver<()>) -> R + Send + Sync + 'static,
     ) -> Vec<R> {
         let (stop, done) = channel::bounded::<()>(0);
-        // Only clients hold `done`. If all of them have exited, the sender does not wait.
+        // Only the clients hold `done`, so sending a token does not block once all of them have
+        // exited.
         let clients = self.spawn_clients(n, move |number, clerk| run(number, clerk, &done));
         labrt::sleep(time);
         for _ in 0..n {

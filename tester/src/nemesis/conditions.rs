@@ -25,12 +25,12 @@ pub(super) struct ActiveFault {
 /// cluster.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Conditions {
-    /// By caller and callee. Links without an entry have no faults.
+    /// The faults of each link, keyed by caller and callee. Links without an entry have none.
     pub(super) links: BTreeMap<(usize, usize), LinkFaults>,
     /// The latency between two servers on healthy links.
     pub(super) distance: Duration,
     pub(super) clients: LinkFaults,
-    /// By server. Servers without an entry have no delay.
+    /// The delay of each server. Servers without an entry have none.
     pub(super) server_delays: BTreeMap<usize, Duration>,
     /// The shortest and the longest duration of a write, by server.
     pub(super) write_times: BTreeMap<usize, (Duration, Duration)>,
@@ -43,7 +43,7 @@ pub(super) struct Conditions {
     pub(super) unreliable: bool,
     pub(super) reordering: bool,
     pub(super) long_delays: bool,
-    /// How often and for how long all tasks are delayed; `None`: as usual.
+    /// How often and for how long all tasks are delayed. `None` keeps the usual delays.
     pub(super) pauses: Option<Pauses>,
 }
 
@@ -136,7 +136,7 @@ impl Conditions {
     }
 
     /// Whether a server can serve: its clock is about right, and its disk and its messages are not
-    /// much slower than usual. Servers that are down are not known here.
+    /// much slower than usual. This does not consider whether the server is down.
     pub(super) fn is_healthy(&self, i: usize) -> bool {
         let clock = self.clocks.get(&i).copied().unwrap_or(100);
         let write = self.write_times.get(&i).map_or(Duration::ZERO, |(_, most)| *most);
@@ -198,7 +198,7 @@ fn is_good(link: &LinkFaults, distance: Duration) -> bool {
         && link.patience.is_none_or(|patience| patience >= 10 * TOLERABLE)
 }
 
-/// Combines a fault with the faults that the link already has: the worse value counts.
+/// Combines a fault with the faults that the link already has, keeping the worse of each value.
 fn worsen(link: &mut LinkFaults, messages: Messages) {
     let probability = |percent: u8| f64::from(percent) / 100.0;
     link.loss = link.loss.max(probability(messages.loss));

@@ -1,11 +1,11 @@
-//! Generates a schedule: a pure function of a seed and of limits.
+//! Generates a schedule as a pure function of a seed and some limits.
 //!
 //! Each seed first chooses a mix: some kinds of faults are absent, others frequent. Runs that
 //! repeat a few kinds of faults find more bugs than runs in which everything happens a little.
 //!
-//! Some seeds add *lasting faults*, which stay active for most of the run, and a *leader hunt*: one
-//! leader after the other fails, about as soon as it is elected. Slow messages make votes split and
-//! replies arrive late, which hardly ever happens on a fast network.
+//! Some seeds add *lasting faults*, which stay active for most of the run, and a *leader hunt*:
+//! each new leader fails about as soon as it is elected. Slow messages make votes split and replies
+//! arrive late, which hardly ever happens on a fast network.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub struct Limits {
     pub clients: RangeInclusive<u64>,
     pub operations: RangeInclusive<u64>,
     pub duration_ms: RangeInclusive<u64>,
-    /// Number of faults, without lasting faults and leader hunts.
+    /// The number of faults, not counting lasting faults and leader hunts.
     pub faults: RangeInclusive<u64>,
     /// The longest time for which one fault may keep servers from working or from reaching each
     /// other, in ms. Without a limit, a single crash of all servers can take up most of a run, in
@@ -97,7 +97,7 @@ impl Limits {
     }
 }
 
-/// Defines the kinds of the mix, and their list.
+/// Defines the kinds of fault from which a mix is chosen, and a list of them all.
 macro_rules! kinds {
     ($($kind:ident),* $(,)?) => {
         #[derive(Clone, Copy)]
@@ -201,7 +201,8 @@ impl Schedule {
         if rng.percent(50) {
             faults.extend(rng.leader_hunt(duration_ms, servers, limits));
         }
-        // A majority that loses its disks before one of them has recovered has lost its entries.
+        // Let only one server lose its disk. If a majority lost theirs before any had recovered,
+        // committed entries would be gone.
         let emptied = faults.iter_mut().map(|fault| &mut fault.kind);
         for kind in emptied.filter(|kind| matches!(kind, FaultKind::EmptyDisk { .. })).skip(1) {
             if let FaultKind::EmptyDisk { who } = *kind {
@@ -281,7 +282,7 @@ impl Rng {
         word ^ (word >> 31)
     }
 
-    /// A number below `bound`; 0 if that is 0.
+    /// A random number below `bound`, or 0 if `bound` is 0.
     pub(super) fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
@@ -320,7 +321,7 @@ impl Rng {
         most - self.below(most / 2)
     }
 
-    /// One leader fault after the other, about one election apart.
+    /// Generates a series of leader faults, about one election apart.
     fn leader_hunt(&mut self, duration_ms: u64, servers: usize, limits: &Limits) -> Vec<Fault> {
         let kinds = [*self.one_of(&LEADER_FAULTS).unwrap_or(&Kind::Crash), Kind::Crash];
         let pause = 100 + self.below(900);
@@ -431,7 +432,7 @@ impl Rng {
             },
             Kind::SlowDisk => {
                 let who = if self.percent(20) { Target::All } else { self.target(servers) };
-                // 5 ms to 5 s for each write, or a steady time of up to 41 ms.
+                // Each write takes a random 5 ms to 5 s, or a constant time of up to 41 ms.
                 let (write_us, up_to_us) = match self.percent(25) {
                     true => (5_000, 5_000_000),
                     false => (20 * self.scaled(11), 0),

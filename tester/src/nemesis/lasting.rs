@@ -5,7 +5,7 @@ use std::fmt;
 use super::generate::Rng;
 use super::schedule::{Fault, FaultKind, Messages, Schedule, Target};
 
-/// Defines the type and its list, with a description of each kind.
+/// Defines [`Lasting`] and the list of its variants, with a description of each.
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident: $words:literal,)*) => {
         /// One way in which a cluster is degraded from the beginning to the end of a run. A
@@ -54,7 +54,7 @@ kinds! {
     HangingDisk: "a hanging disk",
     /// The disk of a server fails.
     FailedDisk: "a failed disk",
-    /// One server after the other crashes and loses its disk, the leader among them.
+    /// The servers, including the leader, take turns to crash and lose their disks.
     EmptiedDisks: "emptied disks",
     /// A server repeatedly loses power during a write.
     PowerCuts: "power cuts",

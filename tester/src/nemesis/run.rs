@@ -17,11 +17,13 @@ use crate::fatal;
 use crate::group::Group;
 use crate::oracle::{Budgets, Oracle, Situation};
 
-/// How often the nemesis checks whether an armed server has crashed.
+/// How often the nemesis checks whether a server has crashed while it is *armed*, that is, set to
+/// crash at a later switch point or write.
 const CHECK_INTERVAL: Duration = Duration::from_micros(500);
 
 /// How long the nemesis waits to learn who leads while disks are slow. Many servers hold their lock
-/// while they save, and answer late. The nemesis must not be late itself: it has faults to end.
+/// while they save, and so answer late. The nemesis cannot wait for them, because it must end other
+/// faults on time.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// Returns the current leader, if the test knows it.
@@ -56,7 +58,8 @@ impl Nemesis {
         // The rules of the paper do not guarantee availability during faults.
         let rules = cluster.tuning().rules;
         let promised = rules.pre_vote && rules.check_quorum;
-        // The oracle expects service from a majority of all servers.
+        // The oracle expects service from a majority of all servers, which does not apply if the
+        // membership changes.
         let promised = promised && !schedule.changes_members();
         let budgets = promised.then(|| Budgets::of(schedule));
         Nemesis::start_within(cluster, gid, schedule, budgets, leader)
@@ -128,7 +131,7 @@ fn report_missing_faults(schedule: &Schedule) {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Begin,
-    /// A flapping link changes.
+    /// A flapping link is cut or restored.
     Toggle,
     End,
 }
@@ -140,11 +143,12 @@ struct Run {
     leader: Leader,
     begun: Instant,
     conditions: Conditions,
-    /// By fault, with the instant at which it began. `None`: not active.
+    /// For each fault, its start time and its state, or `None` if it is not active.
     active: Vec<Option<(Instant, ActiveFault)>>,
-    /// By server: the number of active faults that keep it down.
+    /// For each server, the number of active faults that keep it down.
     down: Vec<usize>,
-    /// By server: the number of active faults whose crash happens at a later switch point or write.
+    /// For each server, the number of active faults that will crash it at a later switch point or
+    /// write.
     armed: Vec<usize>,
     /// The faults, as the oracle sees them.
     situation: Option<Arc<Mutex<Situation>>>,
@@ -170,7 +174,7 @@ impl Run {
         events::emit(|| Fault::AllEnded);
     }
 
-    /// Waits. Disconnects servers that crash in the meantime.
+    /// Waits until `moment`, and disconnects any servers that crash in the meantime.
     fn wait_until(&mut self, moment: Instant) {
         while self.armed.iter().any(|armed| *armed > 0) {
             let next = labrt::now() + CHECK_INTERVAL;
@@ -193,7 +197,7 @@ impl Run {
         }
     }
 
-    /// All changes of all faults, in the order of time.
+    /// All changes of all faults, in chronological order.
     fn steps(&self) -> Vec<(Duration, usize, Step)> {
         let mut steps = Vec::new();
         for (number, fault) in self.schedule.faults.iter().enumerate() {

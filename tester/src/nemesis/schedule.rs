@@ -31,11 +31,11 @@ pub struct Schedule {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub fails: String,
     pub seed: u64,
-    /// Servers of group 0.
+    /// The number of servers in group 0.
     pub servers: usize,
     pub clients: usize,
     pub operations: u64,
-    /// Time in which the faults happen and the clients start their operations.
+    /// The period during which the faults happen and the clients start their operations.
     pub duration_ms: u64,
     /// The latency between two servers, in ms, or 0 for a local network. Raft's timeouts must allow
     /// for it: see [`tuning`](Schedule::tuning).
@@ -51,8 +51,8 @@ pub struct Schedule {
     pub faults: Vec<Fault>,
 }
 
-/// The fields of a schedule's file that [`Schedule`] lacks. Programs construct that type field by
-/// field, so it cannot get new ones.
+/// The fields of a schedule file that [`Schedule`] lacks. They cannot be added to that type,
+/// because existing programs construct it field by field.
 #[derive(Deserialize)]
 struct Setting {
     rules: Option<Rules>,
@@ -76,10 +76,10 @@ pub(crate) fn asks_for_paper_rules() -> bool {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Placed {
-    /// In ms after the start of the schedule.
+    /// The time of the operation, in ms after the start of the schedule.
     pub at_ms: u64,
     pub server: usize,
-    /// The value to write; `None`: read.
+    /// The value to write, or `None` for a read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<u64>,
 }
@@ -116,8 +116,8 @@ pub struct Messages {
     pub loss: u8,
     /// The probability that a request arrives twice.
     pub duplicate: u8,
-    /// The probability that bits of a request are flipped, and those of its reply. The receiver
-    /// drops the message.
+    /// The probability that bits are flipped in a request, and likewise in its reply. The receiver
+    /// drops such a message.
     #[serde(skip_serializing_if = "is_zero")]
     pub corrupt: u8,
     /// The probability that a request is delayed by 200 ms to 2.2 s.
@@ -132,18 +132,19 @@ pub struct Messages {
 #[serde(tag = "kind", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum FaultKind {
-    /// Power cut; the server restarts from its disk when the fault ends. On threads, a clean
-    /// shutdown.
+    /// The server loses power, and restarts from its disk when the fault ends. On threads, it is
+    /// shut down cleanly instead.
     Crash { who: Target },
-    /// Power cut at a later switch point: in a lock, in the middle of an apply, anywhere. On
-    /// threads, a clean shutdown.
+    /// The server loses power at a later switch point, which can be anywhere: while it holds a
+    /// lock, for example, or in the middle of applying an entry. On threads, it is shut down
+    /// cleanly instead.
     CrashAtSwitch {
         who: Target,
         /// The number of the switch point, counted from 1.
         nth: u64,
     },
-    /// Power cut in a later write, which reaches the disk completely, in part, or not at all. On
-    /// threads, a clean shutdown.
+    /// The server loses power during a later write, which reaches the disk completely, in part, or
+    /// not at all. On threads, it is shut down cleanly instead.
     CrashInWrite {
         who: Target,
         /// The number of the write, counted from 1.
@@ -161,7 +162,7 @@ pub enum FaultKind {
         #[serde(default, skip_serializing_if = "is_zero")]
         up_to_us: u64,
     },
-    /// No write of a server returns until the fault ends.
+    /// The server's writes block until the fault ends.
     HangingDisk { who: Target },
     /// A later write of a server fails, and all writes after it. The server must stop. When the
     /// fault ends, it restarts from its disk.
@@ -195,7 +196,7 @@ pub enum FaultKind {
         /// A percentage of the true rate. At 50, all timeouts last twice as long.
         percent: u32,
     },
-    /// Cut off from all other servers.
+    /// The server is cut off from all other servers.
     Isolate { who: Target },
     /// The server receives from the other servers but cannot send to them.
     Mute { who: Target },
@@ -212,7 +213,7 @@ pub enum FaultKind {
     Chain,
     /// Two servers cannot reach each other.
     MissingLink { from: usize, to: usize },
-    /// Isolated for one period, connected for the next, and so on.
+    /// The server is isolated for one period, connected for the next, and so on.
     Flap { who: Target, period_ms: u64 },
     /// Messages between two servers take longer, both ways.
     SlowLink { from: usize, to: usize, latency_ms: u64 },
@@ -236,7 +237,7 @@ pub enum FaultKind {
     LongDelays,
 }
 
-/// The text is not a schedule, or no run could follow it.
+/// An error for a text that is not a schedule, or for a schedule that no run could follow.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ScheduleError {
@@ -288,7 +289,7 @@ impl Schedule {
             #[serde(flatten)]
             schedule: &'a Schedule,
         }
-        // Plain data: this cannot fail.
+        // Serializing plain data cannot fail.
         let file = File { format: Format, schedule: self };
         let mut text = serde_json::to_string_pretty(&file).unwrap_or_default();
         text.push('\n');
@@ -505,7 +506,7 @@ impl fmt::Display for Messages {
     }
 }
 
-/// A few words: `crash the leader`.
+/// Describes the fault in a few words, such as `crash the leader`.
 impl fmt::Display for FaultKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -562,7 +563,7 @@ impl fmt::Display for FaultKind {
     }
 }
 
-/// `1.204 s + 0.350 s  crash the leader`.
+/// Formats the start, the duration and the kind: `1.204 s + 0.350 s  crash the leader`.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = |ms: u64| ms as f64 / 1000.0;

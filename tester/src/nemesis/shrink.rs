@@ -34,7 +34,8 @@ impl Schedule {
         (self.faults.len(), clients, [operations, duration_ms, latency_ms, value_bytes])
     }
 
-    /// The same schedule with the times at which its faults happen: none outlasts the duration.
+    /// The same schedule with the times at which its faults really happen, so that none outlasts
+    /// the schedule.
     fn with_actual_times(&self) -> Schedule {
         let mut exact = self.clone();
         for fault in &mut exact.faults {
@@ -44,7 +45,7 @@ impl Schedule {
         exact
     }
 
-    /// The end of its last fault.
+    /// The time at which the last fault ends.
     fn end_ms(&self) -> u64 {
         let ends = self.faults.iter().map(|fault| fault.at_ms.saturating_add(fault.lasts_ms));
         ends.max().unwrap_or(0).min(self.duration_ms)
@@ -110,7 +111,8 @@ mod tests {
     use super::super::{FaultKind, Limits, Target};
     use super::*;
 
-    /// A bug that needs two faults, two clients, and time up to the second of them.
+    /// Shrinks a schedule for a bug that needs two faults, two clients, and a run that lasts until
+    /// the second fault.
     #[test]
     fn what_does_not_matter_is_removed() {
         let mut schedule = Schedule::generate(3, &Limits::default());

@@ -9,7 +9,7 @@ use crate::nemesis::schedule::{FaultKind, Schedule};
 /// The limits for one group. Rate limits apply to any one-minute window. A shorter window is
 /// allowed its proportional share, plus ten seconds' worth for bursts.
 ///
-/// Most limits have a part for an idle group and a part for the load from clients.
+/// Most limits are the sum of an allowance for an idle group and one for the load from clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Budgets {
@@ -32,12 +32,13 @@ pub struct Budgets {
     pub snapshots: u64,
     /// Unanswered RPCs that a server may have in flight to each peer.
     pub open_calls: u64,
-    /// Bytes of these RPCs, in addition to two snapshots for each peer. The server keeps them in
-    /// memory.
+    /// The total size of those unanswered RPCs, not counting two snapshots for each peer. It is
+    /// limited because the server keeps them in memory.
     pub open_bytes: u64,
-    /// Tasks of a server, in addition to `open_calls` for each peer. A server that is paused or
-    /// waits for its disk cannot answer the calls of its peers, and each call occupies a task.
-    /// Outside of the simulation, a task is a thread.
+    /// The number of tasks that a server may have, in addition to `open_calls` for each peer. The
+    /// addition is needed because a server that is paused or waits for its disk cannot answer the
+    /// calls of its peers, and each call occupies a task. Outside of the simulation, a task is a
+    /// thread.
     pub tasks: u64,
     pub log_bytes: u64,
 }
@@ -117,7 +118,7 @@ impl Budgets {
     }
 }
 
-/// The amount that a server has used of one budget.
+/// How much of one budget a server has used.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Excess {
     pub(super) name: &'static str,
@@ -126,7 +127,7 @@ pub(super) struct Excess {
 }
 
 impl Excess {
-    /// The used share in percent.
+    /// The percentage of the budget that is used.
     pub(super) fn share(&self) -> u64 {
         100 * self.used / self.allowed.max(1)
     }
@@ -148,7 +149,8 @@ impl Load {
     }
 }
 
-/// The resources of a server. The first three are sums, the others are the current state.
+/// The resource usage of a server. The first three fields are running totals, and the others are
+/// current values.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Usage {
     pub(super) calls: u64,
@@ -162,7 +164,7 @@ pub(super) struct Usage {
 }
 
 impl Usage {
-    /// The sums since an earlier moment, and the current state.
+    /// The growth of the totals since `before`, together with the current values.
     pub(super) fn since(&self, before: &Usage) -> Usage {
         Usage {
             calls: self.calls.saturating_sub(before.calls),

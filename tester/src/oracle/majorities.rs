@@ -1,15 +1,15 @@
-//! The majorities that can serve, and since when.
+//! Tracks which majorities can serve, and since when.
 
 use labrt::Instant;
 
 /// A larger group has too many majorities, so its availability is not checked.
 const MOST_SERVERS: usize = 9;
 
-/// All smallest majorities of a group. Each is tracked separately: a majority that has just become
+/// All minimal majorities of a group. Each is tracked separately: a majority that has just become
 /// healthy may need an election, even if another one was healthy until now.
 #[derive(Debug)]
 pub(super) struct Majorities {
-    /// The servers, and since when they can serve.
+    /// The servers of each majority, and the time since which it has been able to serve.
     sets: Vec<(Vec<usize>, Option<Instant>)>,
 }
 
@@ -45,8 +45,8 @@ mod tests {
         Instant::from_nanos(seconds * 1_000_000_000)
     }
 
-    /// First server 0 fails, then it returns and server 1 fails: some majority is healthy all the
-    /// time, but none for all of it except that of 2, 3 and 4.
+    /// First server 0 fails, then it returns and server 1 fails. Some majority is healthy at every
+    /// moment, but only servers 2, 3 and 4 are healthy throughout.
     #[test]
     fn the_majority_that_stays_counts() {
         let mut majorities = Majorities::new(5, at(0));

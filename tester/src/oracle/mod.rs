@@ -79,7 +79,7 @@ impl Oracle {
         Oracle { situation, stopped, task }
     }
 
-    /// Where the nemesis notes the faults.
+    /// The shared state in which the nemesis records the active faults.
     pub(crate) fn situation(&self) -> Arc<Mutex<Situation>> {
         Arc::clone(&self.situation)
     }
@@ -118,7 +118,7 @@ struct Sample {
 struct Worst {
     waited: Duration,
     elections: usize,
-    /// The largest use of each budget, by its share.
+    /// The peak usage of each budget, measured as a share of its limit.
     used: Vec<Excess>,
 }
 
@@ -151,7 +151,7 @@ impl Watch {
         self.cluster.annotations().point_of(Kind::Info, ROW, "within the budgets", &text);
     }
 
-    /// Fails the test: a budget is exceeded.
+    /// Fails the test because a budget has been exceeded.
     #[track_caller]
     fn violated(&self, budget: &str, figures: &str) -> ! {
         let faults = self.situation.lock().faults_in_force();
@@ -193,7 +193,7 @@ impl Watch {
         let window = Instant::from_nanos(now.as_nanos().saturating_sub(WINDOW.as_nanos() as u64));
         let since = since.max(window);
         let elections = Activity::of_run().elections(&self.names, since - Instant::from_nanos(0));
-        // Several candidates in one term are one election.
+        // Several candidates in the same term count as one election.
         let terms: BTreeSet<u64> = elections.iter().map(|(_, term, _)| *term).collect();
         self.worst.elections = self.worst.elections.max(terms.len());
         if terms.len() > self.budgets.elections {
@@ -253,7 +253,7 @@ impl Watch {
         let mut excess = None;
         for (i, usage) in now.servers.iter().enumerate() {
             let mut usage = usage.since(&oldest.servers[i]);
-            // After a fault of its disk, a server needs a moment to trim its log.
+            // After a disk fault, a server needs a moment to trim its log.
             if let Some(last) = self.samples.back() {
                 usage.log_bytes = usage.log_bytes.min(last.servers[i].log_bytes);
             }

@@ -10,11 +10,11 @@ use super::majorities::Majorities;
 #[derive(Debug)]
 pub(crate) struct Situation {
     majorities: Majorities,
-    /// Whether clients reach the servers.
+    /// The time since which clients have been able to reach the servers. `None` while they cannot.
     reachable: Option<Instant>,
-    /// The time since which no message is lost at random.
+    /// The time since which no message has been lost at random.
     lossless: Option<Instant>,
-    /// By fault: its start and its name.
+    /// The number, the start time and the name of each active fault.
     faults: Vec<(usize, Instant, String)>,
     /// The times at which faults began and ended.
     changes: Vec<Instant>,

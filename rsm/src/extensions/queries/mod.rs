@@ -101,8 +101,8 @@ pub trait Queries: Service {
     /// them do.
     ///
     /// Override this if clients compete for something, such as the jobs in a queue. The clients
-    /// that came first are woken. Each of them counts against the number until its next request is
-    /// executed, or for 250 ms if it sends none. One job thus wakes one worker, and a second one
+    /// that came first are woken. A woken client uses up one of these places until its next request
+    /// is executed, or for 250 ms if it sends none. One job thus wakes one worker, and a second one
     /// only if the first has died.
     fn waiters_to_wake(query: &Self::Query, answer: &Self::Answer) -> usize {
         let _ = (query, answer);
@@ -197,7 +197,7 @@ impl<M: Queries> Clerk<M> {
     /// Like [`query_until`](Clerk::query_until), with a deadline that is `timeout` from now.
     ///
     /// # Errors
-    /// Those of [`query_until`](Clerk::query_until).
+    /// The same as for [`query_until`](Clerk::query_until).
     pub fn query_within(
         &self,
         timeout: Duration,
@@ -230,7 +230,7 @@ impl<M: Queries> Clerk<M> {
     /// Like [`wait_until`](Clerk::wait_until), with a deadline that is `timeout` from now.
     ///
     /// # Errors
-    /// Those of [`wait_until`](Clerk::wait_until).
+    /// The same as for [`wait_until`](Clerk::wait_until).
     pub fn wait_within(&self, timeout: Duration, query: M::Query) -> Result<M::Answer, CallError> {
         self.wait_until(labrt::now() + timeout, query)
     }

@@ -22,8 +22,8 @@ use crate::sessions::SessionId;
 /// How long a woken client has to send its request before another one is woken instead.
 const CLAIM_TIME: Duration = Duration::from_millis(250);
 
-/// How often, at least, the task checks that this server is still the leader and whether any waiter
-/// has timed out.
+/// The longest interval between the task's checks of whether this server is still the leader and
+/// whether any waiter has timed out.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The state that the RPC handlers share with the task.
@@ -74,7 +74,8 @@ struct Line<M: Queries> {
     /// there were waiters. For the first [`CLAIM_TIME`], no later waiter overtakes its holder.
     renewing: BTreeMap<(SessionId, u64), Instant>,
     claims: Vec<Claim>,
-    /// The last executed entry when the query was run. `None` if it must run again in any case.
+    /// The index of the last executed entry at the time when the query last ran. `None` if the
+    /// query must run again even without a new entry.
     checked_at: Option<Index>,
 }
 
@@ -86,7 +87,7 @@ struct Claim {
     until: Instant,
 }
 
-/// Waiters that have left their line, and their answer.
+/// Waiters that have been removed from their queue, with the answer to send them.
 type Released<M> = (Vec<Waiter<M>>, Answer<Option<<M as Queries>::Answer>>);
 
 impl<M: Queries> Default for Waiters<M> {

@@ -123,7 +123,7 @@ pub struct Sessions<R = ()> {
     older: BTreeMap<SessionId, Last<R>>,
 }
 
-/// The last request of a session that was executed.
+/// The most recently executed request of a session.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Last<R> {
     /// At least 1.
@@ -132,7 +132,7 @@ struct Last<R> {
     reply: Option<R>,
 }
 
-/// [`Sessions`] as they were decoded, not checked yet.
+/// [`Sessions`] that have been decoded but not yet validated.
 #[derive(Deserialize)]
 struct Saved<R> {
     window: u64,
@@ -216,7 +216,7 @@ impl<R> Sessions<R> {
         self.len() == 0
     }
 
-    /// The number of the last request of a session that was executed; 0 if the session is unknown.
+    /// The number of the session's most recently executed request; 0 if the session is unknown.
     pub(crate) fn last_number(&self, session: SessionId) -> u64 {
         self.recent.get(&session).or_else(|| self.older.get(&session)).map_or(0, |last| last.number)
     }
@@ -343,8 +343,8 @@ mod tests {
         assert_eq!(sessions.len(), 2);
     }
 
-    /// A session ends one to two windows after its last write; then its writes, new or late, are
-    /// rejected.
+    /// A session expires one to two windows after its last write. From then on, both new writes and
+    /// late copies are rejected.
     #[test]
     fn a_silent_session_ends_and_is_refused() {
         const WINDOW: u64 = 10;
@@ -352,7 +352,8 @@ mod tests {
             let mut sessions = Sessions::<()>::new(WINDOW);
             assert_eq!(sessions.admit(write(1, Stamp::ZERO, 1)), Admission::Execute);
             for number in 1..=silent {
-                // Opened late enough to be known at any time.
+                // This session is opened at the current time, so it is never too old to be
+                // accepted.
                 let _ = sessions.admit(write(2, sessions.now, number));
             }
             let late = sessions.clone().admit(write(1, Stamp::ZERO, 1));

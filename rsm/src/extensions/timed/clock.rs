@@ -47,7 +47,7 @@ impl Sub for LogTime {
     }
 }
 
-/// What a leader's stopwatch shows.
+/// One reading of a leader's stopwatch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Reading {
     /// Identifies the stopwatch by a random number. The term would not do, because a group that is
@@ -82,7 +82,7 @@ impl Stopwatch {
 pub(super) struct Clock {
     /// Never decreases.
     now: LogTime,
-    /// The reading that belongs to `now`.
+    /// The stopwatch reading that corresponds to `now`.
     last: Option<Reading>,
 }
 

@@ -67,8 +67,8 @@ pub trait Timed: Queries {
     /// rules of [`StateMachine::do_op`] hold.
     fn advance(&mut self, now: LogTime);
 
-    /// The earliest time at which [`advance`](Timed::advance) has something to do. The leader asks
-    /// 20 times a second, so keep it short.
+    /// The earliest time at which [`advance`](Timed::advance) has something to do. The leader calls
+    /// this 20 times a second, so keep it fast.
     fn next_deadline(&self) -> Option<LogTime>;
 }
 

@@ -14,7 +14,8 @@ use crate::exactly_once::handlers::{self, Backlog};
 use crate::reader::guarded;
 use crate::{Error, Options, Rsm, StateMachine, SubmitError, queries};
 
-/// How often, at least, a server checks whether it is the leader and when the next deadline is.
+/// The longest interval between a server's checks of whether it is the leader and when the next
+/// deadline is.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The shortest time between two ticks, however many deadlines there are.
@@ -44,7 +45,7 @@ impl<M: Timed> Server<M> {
     /// [`Rsm::start_changing`].
     ///
     /// # Errors
-    /// Those of [`start`](Server::start).
+    /// The same as for [`start`](Server::start).
     pub fn start_changing(
         options: Options,
         directory: raft::Directory,
@@ -65,7 +66,7 @@ impl<M: Timed> Server<M> {
     /// [`start`](Server::start).
     ///
     /// # Errors
-    /// Those of [`start`](Server::start).
+    /// The same as for [`start`](Server::start).
     pub fn check(persister: &labrt::Persister, machine: M) -> Result<M, Error> {
         let mut whole = Clocked::new(machine);
         crate::check(persister, &mut whole)?;

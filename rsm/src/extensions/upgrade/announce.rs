@@ -158,7 +158,7 @@ impl<M: StateMachine> Rsm<M> {
             // Another task has announced it already. Repeating `before` would reset the new fields.
             (Some(newest), _) if newest.is(own) => Vec::new(),
             (None, None) => before,
-            // If the check fails, this server will stop at that entry.
+            // If this build cannot execute that release, this server will stop at its entry.
             (Some(newest), Some(then)) if newest.is(then) && own.check(then).is_ok() => before,
             _ => return Err(SubmitError::WrongLeader),
         };
@@ -281,7 +281,7 @@ impl<M: StateMachine> Rsm<M> {
     fn announce_first_release(&self) -> Result<(), SubmitError> {
         let (releases, term) = (self.releases(), self.raft().state().term);
         for (id, member) in self.raft().other_members() {
-            // A member that does not answer must not stop the others.
+            // A member that does not answer must not block the rest of the group.
             if let Readiness::Older(_) = releases.ask(&member, 2 * ANSWER_TIMEOUT) {
                 let _ = self.transfer_leadership(Some(id)); // clients ask again in any case
                 return Err(SubmitError::WrongLeader);
@@ -392,7 +392,7 @@ impl<M: StateMachine> Rsm<M> {
         self.write_empty_entry_if(|_, _| true);
     }
 
-    /// `is_needed` gets the current term and that of the last entry.
+    /// `is_needed` is called with the current term and the term of the last entry.
     fn write_empty_entry_if(&self, is_needed: fn(Term, Term) -> bool) {
         if !M::ANNOUNCES {
             return;

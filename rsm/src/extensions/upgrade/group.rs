@@ -19,13 +19,13 @@ use crate::{Error, RestoreError, StateMachine};
 /// The releases of this server and of its group.
 pub(crate) struct Releases {
     pub(super) own: Release,
-    /// Whether the group has the release of this server.
+    /// Whether the group runs the same release as this server.
     is_current: AtomicBool,
     pub(super) group: labrt::Mutex<Group>,
     pub(super) waiting: Waiting,
-    /// Held from reading the last announcement until the next one is proposed. Otherwise a release
-    /// could be activated twice, or a repetition of the old release could follow the new one and
-    /// undo it.
+    /// This lock is held from reading the last announcement until the next one is proposed.
+    /// Otherwise a release could be activated twice, or a repetition of the old release could
+    /// follow the new one and undo it.
     pub(super) proposing: labrt::Mutex<()>,
     /// The earliest time for the next background attempt to announce a release. It is `NEVER` while
     /// an attempt is in progress.

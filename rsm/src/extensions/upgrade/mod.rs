@@ -70,7 +70,7 @@ impl<M: StateMachine> Shared<M> {
 /// of the disk, and leaves the state of the snapshot in `machine`.
 ///
 /// # Errors
-/// Those of [`Rsm::start`](crate::Rsm::start).
+/// The same as for [`Rsm::start`](crate::Rsm::start).
 pub fn check<M: StateMachine>(persister: &Persister, machine: &mut M) -> Result<(), Error> {
     let releases = Releases::new::<M>();
     let snapshot = raft::read_snapshot(persister).map_err(raft::Error::from)?;

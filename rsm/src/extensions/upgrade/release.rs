@@ -36,7 +36,7 @@ impl Release {
             && self.state() == other.state()
     }
 
-    /// Checks that a server of this release can execute another one.
+    /// Checks that a server built for this release can execute the release `other`.
     pub(super) fn check(&self, other: &Release) -> Result<(), Incompatible> {
         if other.version > self.version {
             let (version, known) = (other.version, self.version);
@@ -52,7 +52,7 @@ impl Release {
     }
 }
 
-/// The reason why a server cannot execute the release of the data.
+/// The reason why a server cannot execute the release that wrote the data.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Incompatible {
     #[error(

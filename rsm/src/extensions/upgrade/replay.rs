@@ -16,7 +16,8 @@ impl<M: StateMachine> Rsm<M> {
     /// and [`check`](crate::check) the original first.
     ///
     /// # Errors
-    /// Those of [`Rsm::start`], also if the resulting snapshot could not be read back.
+    /// The same as for [`Rsm::start`]. It also fails if the resulting snapshot could not be read
+    /// back.
     #[doc(hidden)]
     pub fn replay(
         disk: Persister,

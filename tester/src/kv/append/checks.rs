@@ -36,8 +36,8 @@ pub fn check_appends(client: usize, value: &str, count: usize) {
     }
 }
 
-/// The same for several clients that append to one value. `counts[i]` is the number of elements of
-/// client `i`.
+/// Like [`check_appends`], for several clients that append to one value. `counts[i]` is the number
+/// of elements of client `i`.
 #[track_caller]
 pub fn check_concurrent_appends(value: &str, counts: &[usize]) {
     for (client, &count) in counts.iter().enumerate() {

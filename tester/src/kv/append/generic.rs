@@ -12,14 +12,14 @@ use super::harness::{AppendHarness, TestClerk};
 use crate::cluster::GROUP_0;
 use crate::fatal;
 
-/// Rounds of the scenario.
+/// The number of rounds in the scenario.
 const ROUNDS: usize = 3;
 /// The shortest time for which clients run in a round.
 const CLIENT_TIME: Duration = Duration::from_secs(5);
-/// The largest number of operations that all clients together make in a second. A run of the
-/// course's test has hundreds to some thousands.
+/// The maximum number of operations per second, for all clients together. A run of the course's
+/// test makes between hundreds and a few thousand.
 const OPS_PER_SECOND: u32 = 200;
-/// Appends of the speed test.
+/// The number of Appends in the speed test.
 pub const SPEED_OPS: usize = 1000;
 /// Each Append may take a third of a heartbeat interval.
 const SPEED_LIMIT: Duration = Duration::from_nanos(33_333_333 * SPEED_OPS as u64);
@@ -74,7 +74,7 @@ impl GenericTest {
         }
     }
 
-    /// One client, which runs until it gets a stop token. Returns the number of its elements.
+    /// Runs one client until it receives a stop token. Returns the number of its elements.
     #[track_caller]
     fn append_client(
         &self,

@@ -1,4 +1,4 @@
-//! Recorded clerks of the service with Put, Append and Get.
+//! Clerks for the Put/Append/Get service whose operations are recorded in a history.
 
 use kvapi::append::Clerk;
 use labrpc::ClientEnd;
@@ -43,7 +43,7 @@ impl Harness<Unversioned> {
         Harness::with_maker(cluster, boxed, false)
     }
 
-    /// A get, recorded and counted.
+    /// Performs a Get, records it in the history and counts it.
     #[track_caller]
     pub fn get(&self, clerk: &TestClerk, key: &str) -> String {
         let request = Request::Get { key: key.to_owned() };
@@ -60,7 +60,7 @@ impl Harness<Unversioned> {
         }
     }
 
-    /// A put, recorded and counted.
+    /// Performs a Put, records it in the history and counts it.
     #[track_caller]
     pub fn put(&self, clerk: &TestClerk, key: &str, value: &str) {
         let request = Request::Set { key: key.to_owned(), value: value.to_owned() };
@@ -72,7 +72,7 @@ impl Harness<Unversioned> {
         }
     }
 
-    /// An append, recorded and counted.
+    /// Performs an Append, records it in the history and counts it.
     #[track_caller]
     pub fn append(&self, clerk: &TestClerk, key: &str, value: &str) {
         if let Err(error) = self.try_append(clerk, key, value) {
@@ -80,7 +80,8 @@ impl Harness<Unversioned> {
         }
     }
 
-    /// An append during which the service may forget the client. Recorded and counted.
+    /// Performs an Append during which the service may forget the client. It is recorded and
+    /// counted like any other.
     ///
     /// # Errors
     /// Returns the clerk's error.

@@ -90,7 +90,7 @@ impl<M: Service> Clerk<M> {
     /// Like [`call_until`](Clerk::call_until), with a deadline that is `timeout` from now.
     ///
     /// # Errors
-    /// Those of [`call_until`](Clerk::call_until).
+    /// The same as for [`call_until`](Clerk::call_until).
     pub fn call_within(
         &self,
         timeout: Duration,

@@ -57,8 +57,8 @@ pub(crate) fn service<H: Hosts<Service = M>, M: Service>(
     submit: impl Fn(Numbered<M::Request>, Caller<M>) + Send + Sync + 'static,
 ) -> labrpc::Service {
     let (opening, calling, backlog) = (rsm.clone(), rsm.clone(), Backlog::default());
-    // A new leader must catch up before it reports the time. With a time that is far behind, the
-    // new session would count as expired before its first request.
+    // A new leader must catch up before it reports the time. If it reported a time that is far
+    // behind, the new session would count as expired before its first request.
     let open = move |()| match backlog.is_executed(&opening) {
         true => Answer::Done(opening.with_machine(|state| state.hosted().sessions().now())),
         false => Answer::NotLeader,

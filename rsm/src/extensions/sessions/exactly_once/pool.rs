@@ -13,7 +13,7 @@ use crate::sessions::{Client, SessionId};
 pub(super) struct Pool {
     /// The id of session 0, which is always used if it is idle.
     pub(super) first: SessionId,
-    /// Only the caller that has the turn waits for an idle session.
+    /// Queues the callers, so that only the first one waits for an idle session.
     turns: Turns,
     idle: Mutex<BTreeMap<usize, Client>>,
     returned: Condvar,

@@ -36,7 +36,8 @@ pub(super) fn client<M: Service>() -> Client {
 /// Answers one request, with the fingerprint that its clerk can read.
 pub(crate) struct Caller<M: Service> {
     responder: Responder<Call<M>>,
-    /// The fingerprint that the clerk reads, if the reply has two.
+    /// The fingerprint that the clerk can read, if the reply's full and shallow fingerprints
+    /// differ.
     definition: Option<Fingerprint>,
 }
 

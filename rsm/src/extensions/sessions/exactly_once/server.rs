@@ -26,7 +26,7 @@ impl<M: Service> Server<M> {
     /// all servers of the group.
     ///
     /// # Errors
-    /// Those of [`start`](Server::start).
+    /// The same as for [`start`](Server::start).
     pub fn start_with_window(
         options: Options,
         machine: M,
@@ -39,7 +39,7 @@ impl<M: Service> Server<M> {
     /// [`Rsm::start_changing`].
     ///
     /// # Errors
-    /// Those of [`start`](Server::start).
+    /// The same as for [`start`](Server::start).
     pub fn start_changing(
         options: Options,
         directory: raft::Directory,
@@ -54,7 +54,7 @@ impl<M: Service> Server<M> {
     /// [`start`](Server::start).
     ///
     /// # Errors
-    /// Those of [`start`](Server::start).
+    /// The same as for [`start`](Server::start).
     pub fn check(persister: &labrt::Persister, machine: M) -> Result<M, Error> {
         let mut whole = ExactlyOnce::new(machine, SESSION_WINDOW);
         crate::check(persister, &mut whole)?;
