@@ -12,8 +12,8 @@ pub struct Budget<'a> {
     /// The maximum number of steps per partition. A step is one call of the model, or one
     /// configuration visited by the search.
     pub steps: Option<u64>,
-    /// The approximate number of bytes that the check may use. The heap memory of model states
-    /// counts as [`Model::state_bytes`](crate::Model::state_bytes) reports it.
+    /// The approximate number of bytes that the check may use. For the heap memory of model states,
+    /// it relies on [`Model::state_bytes`](crate::Model::state_bytes).
     ///
     /// With several threads, each partition first gets its share. Partitions that need more are
     /// searched again, one after the other, with the whole amount.
@@ -75,19 +75,19 @@ impl fmt::Display for Limit {
 /// The number of steps between two checks of the memory and of [`Budget::stop`].
 const INTERVAL: u64 = 512;
 
-/// The steps of one partition, and its limits.
+/// Counts the steps spent on one partition, and enforces its limits.
 #[derive(Clone)]
 pub(crate) struct Meter<'a> {
     stop: Option<&'a (dyn Fn() -> bool + Sync)>,
     steps: Cell<u64>,
     most_steps: u64,
     memory: usize,
-    /// The bytes of new states that may still be made.
+    /// How many more bytes of new states the search may create.
     copies_left: Cell<usize>,
 }
 
 impl<'a> Meter<'a> {
-    /// Earlier searches of the partition took `spent` steps.
+    /// Creates a meter for a partition on which earlier searches have already taken `spent` steps.
     pub(crate) fn new(budget: &Budget<'a>, memory: usize, spent: u64) -> Self {
         let most_steps = budget.steps.unwrap_or(u64::MAX);
         let copies_left = Cell::new(usize::MAX);
@@ -104,7 +104,7 @@ impl<'a> Meter<'a> {
         self.steps.get()
     }
 
-    /// Counts steps. From time to time, `memory` is asked for the present size in bytes.
+    /// Counts steps, and periodically calls `memory` to get the current memory use in bytes.
     #[inline]
     pub(crate) fn count(&self, more: u64, memory: impl FnOnce() -> usize) -> Result<(), Limit> {
         let before = self.steps.get();

@@ -226,7 +226,8 @@ pub(crate) fn check<M: Model>(
     Ok(Report { partitions })
 }
 
-/// The result for each partition. The plain check has none for partitions that it did not need.
+/// Returns the result for each partition. The plain check leaves out partitions that it did not
+/// need to decide.
 ///
 /// This is iterative widening: every partition first gets a narrow search, then the undecided ones
 /// a wider one, and so on. An easy violation thus ends the check, however hard the rest is.
@@ -249,8 +250,9 @@ fn solve(tasks: &[&dyn Solve], options: &Options<'_>, verbose: bool) -> Vec<Opti
 
 /// Searches the partitions in `left`. Returns whether one of them ends the check.
 ///
-/// Each thread takes the next partition until none is left or one is found that ends the check.
-/// Results behind that one are dropped, so the number of threads does not matter.
+/// Each thread takes the next partition until none is left or one is found that ends the check. The
+/// results of later partitions are dropped, so that the report does not depend on the number of
+/// threads.
 #[expect(
     clippy::disallowed_methods,
     reason = "only with Options::threads > 1, which nobody asks for inside a simulation"
@@ -356,7 +358,7 @@ fn report(
             report.verdict = Verdict::Unknown;
             report.limit = Some(limit);
         }
-        // Neither of them comes here.
+        // Both cases have been handled before this function is called.
         Ending::Narrow | Ending::WrongHint { .. } => report.verdict = Verdict::Unknown,
     }
     report

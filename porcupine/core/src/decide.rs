@@ -14,14 +14,14 @@ use crate::timeline::{NONE, Timeline};
 #[derive(Debug)]
 pub struct Interval<'a, I, O> {
     pub input: &'a I,
-    /// The answer; `None` when the operation never returned.
+    /// The answer, or `None` if the operation never returned.
     pub output: Option<&'a O>,
-    /// The answer in the whole history, even if the operation has not returned yet in the part of
-    /// the history that is checked.
+    /// The answer that the operation has in the whole history, even if it has not yet returned in
+    /// the prefix that is being checked.
     pub answer: Option<&'a O>,
-    /// Position of the call among all calls and returns of the partition.
+    /// The position of the call among all calls and returns of the partition.
     pub call: u32,
-    /// Position of the return; [`Interval::NEVER`] if there is none.
+    /// The position of the return, or [`Interval::NEVER`] if there is none.
     pub end: u32,
 }
 
@@ -30,21 +30,21 @@ impl<I, O> Interval<'_, I, O> {
     pub const NEVER: u32 = u32::MAX;
 }
 
-/// What was asked and answered, by the position of the operation in the partition.
+/// Returns the input and the output of the operation at a position in the partition.
 pub(crate) type Recorded<'a, I, O> = dyn Fn(usize) -> (&'a I, Option<&'a O>) + 'a;
 
-/// The approximate memory of a procedure for each operation, in bytes.
+/// The approximate number of bytes that a decision procedure needs for each operation.
 const BYTES: usize = 200;
 
 /// The operations of one partition of a history.
 ///
 /// Positions count the calls and returns in the order of time, and no two are equal. Operation `a`
 /// must come before operation `b` if, and only if, `a.end < b.call`. An operation that never
-/// returned may be left out. The only exception are [links](Partition::linked_intervals).
+/// returned may be left out. The only exceptions are [links](Partition::linked_intervals).
 pub struct Partition<'a, I, O> {
     recorded: &'a Recorded<'a, I, O>,
     timeline: &'a Timeline,
-    /// Events from this one on have not happened.
+    /// The length of the prefix that is being checked. Later events count as not having happened.
     events: usize,
     meter: &'a Meter<'a>,
 }
@@ -59,7 +59,7 @@ impl<I, O> fmt::Debug for Partition<'_, I, O> {
 }
 
 impl<'a, I, O> Partition<'a, I, O> {
-    /// `None` where the memory does not suffice for a procedure.
+    /// Returns `None` if the memory budget is too small for a decision procedure.
     pub(crate) fn new(
         recorded: &'a Recorded<'a, I, O>,
         timeline: &'a Timeline,
@@ -150,8 +150,8 @@ impl<'a, I, O> Partition<'a, I, O> {
         Some(intervals)
     }
 
-    /// Calls a procedure of another model. `operations` has a request and an answer of that model
-    /// for each of [`Partition::answers`]. `None` if their number differs.
+    /// Calls the decision procedure of another model. `operations` must hold that model's input and
+    /// output for each item of [`Partition::answers`]. Returns `None` if the counts differ.
     pub fn translated<J, P>(
         &self,
         operations: &[(J, Option<P>)],
@@ -163,8 +163,8 @@ impl<'a, I, O> Partition<'a, I, O> {
         fits.then(|| procedure(&Partition { recorded: &recorded, timeline, events, meter }))?
     }
 
-    /// Calls a procedure for another type of input, which is a part of this one. For models that
-    /// wrap a model.
+    /// Calls a decision procedure whose input type is a part of this one. Use it in a model that
+    /// wraps another model.
     pub fn with_part_of_input<J, R>(
         &self,
         part: impl Fn(&I) -> &J,

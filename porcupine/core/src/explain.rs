@@ -31,23 +31,25 @@ use crate::search::Detail;
 use crate::text::short_line;
 use crate::timeline::sort_by_times;
 
-/// Why a history is not linearizable. From [`explain`].
+/// The reason why a history is not linearizable, as returned by [`explain`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Explanation {
     pub partition: String,
-    /// Operations that cannot be ordered, even if the answers of all others are ignored. Positions
-    /// in the history, in the order of their calls.
+    /// Operations that cannot be ordered, even if the answers of all others are ignored. They are
+    /// given as positions in the history, in the order of their calls.
     pub operations: Vec<usize>,
     /// Other operations that write the values in question, such as a transaction that one of
-    /// `operations` sees and another one misses. Their own answers play no part. At most 8
-    /// positions in the history, in the order of their calls; only the built-in models name any.
+    /// `operations` sees and another one misses. Their own answers play no part. The list holds at
+    /// most 8 positions in the history, in the order of their calls, and only the built-in models
+    /// fill it.
     pub writers: Vec<usize>,
     /// Whether the set is known to be minimal, so that ignoring any one of its responses removes
     /// the contradiction. `false` if the budget ran out before this was established.
     pub smallest: bool,
-    /// For a long history: the set is a contradiction only together with all answers before this
-    /// time. `None` if it needs no other answers.
+    /// If this is set, the operations contradict each other only on the assumption that all answers
+    /// before this time are correct, which can happen in a long history. `None` if the
+    /// contradiction needs no other answers.
     pub given_before: Option<u64>,
     pub stuck: Stuck,
     /// The longest order up to this point (positions in the history).
@@ -55,15 +57,15 @@ pub struct Explanation {
     pub text: String,
 }
 
-/// The total steps for finding a set that needs no other answers. With nothing known about
-/// most answers, one check may take longer than the check of the history did.
+/// The total step budget for finding a set that needs no other answers. When most answers are
+/// ignored, a single check may take longer than the check of the original history did.
 const STEPS: u64 = 10_000_000;
-/// The steps for each of these checks. One that takes longer counts as "no contradiction".
+/// The step budget for each of these checks. A check that exceeds it counts as "no contradiction".
 const STEPS_EACH: u64 = 400_000;
 /// If that is not enough, only the most recent operations are loosened, in shrinking windows.
 const WINDOWS: [usize; 3] = [400, 100, 25];
 
-/// The largest number of writers that an explanation lists, and of failed ones.
+/// The maximum number of writers that an explanation lists. Failed writers have the same limit.
 const MAX_WRITERS: usize = 8;
 
 /// Finds a minimal set of contradicting operations in the first illegal partition. Returns `None`
@@ -121,8 +123,9 @@ pub fn explain_with_failed<M: Model<Input: Clone, Output: Clone>>(
     Ok(Some(explanation))
 }
 
-/// Those of the `candidates` in `all` that write a value in question, in the order of their calls.
-/// If values repeat and there are too many, the ones nearest in time to `found` are kept.
+/// Returns the `candidates` (positions in `all`) that write a value in question, in the order of
+/// their calls. If values repeat and there are too many writers, it keeps those nearest in time to
+/// `found`.
 fn find_writers<M: Model>(
     model: &M,
     found: &[&Operation<M::Input, M::Output>],
@@ -146,7 +149,7 @@ fn find_writers<M: Model>(
             _ => writers.push(at),
         }
     }
-    // The writers of all members of a large collection would explain nothing.
+    // Listing the writer of every member of a large collection would explain nothing.
     if writers.is_empty() && seen.len() <= MAX_WRITERS {
         writers = seen;
     }
@@ -163,11 +166,11 @@ struct Shrink<'a, M: Model> {
     options: Options<'a>,
     history: &'a [Operation<M::Input, M::Output>],
     part: Vec<usize>,
-    /// Numbers that no client of the history has, one for each operation in `part`. A loosened
-    /// operation never returns, so it is one of a client of its own.
+    /// Unused client numbers, one for each operation in `part`. A loosened operation never returns,
+    /// so it needs a client of its own.
     unused: Vec<i64>,
     gave_up: bool,
-    /// Steps left for all checks.
+    /// The number of steps left for all remaining checks.
     left: u64,
 }
 
@@ -185,7 +188,7 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Shrink<'a, M> {
         Shrink { model, options, history, part, unused, gave_up: false, left: STEPS }
     }
 
-    /// Whether there is a contradiction for sure if all operations but `kept` are loosened.
+    /// Whether there is definitely a contradiction when all operations except `kept` are loosened.
     fn contradicts<'k>(&mut self, kept: impl Iterator<Item = &'k usize>) -> bool {
         let mut wanted = vec![false; self.history.len()];
         kept.for_each(|at| wanted[*at] = true);
@@ -215,20 +218,21 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Shrink<'a, M> {
     fn run(&mut self, stuck: Stuck) -> (Vec<usize>, Option<u64>) {
         let history = self.history;
         let end = |at: &usize| history[*at].return_time();
-        // The search got stuck with the calls until then. Operations called later may still explain
-        // the answers of those that were open, so they stay in, loosened; but none that was called
-        // when all others had returned.
+        // Only the calls up to `stuck.time` made the search get stuck. Operations that were called
+        // later may still explain the answers of those that were open, so keep them in loosened
+        // form. Drop only those that were called after all the early ones had returned.
         let all = self.part.clone();
         let early = all.iter().copied().filter(|at| history[*at].call <= stuck.time);
         let mut list: Vec<usize> = early.collect();
         let horizon = list.iter().filter_map(end).max().unwrap_or(stuck.time);
         self.part.retain(|at| history[*at].call <= horizon);
         if !self.contradicts(list.iter()) {
-            // An informed model has used something that came later.
+            // An informed model must have relied on a later operation, so use the whole partition.
             self.part.clone_from(&all);
             list = all;
         }
-        // Closest first: the operation that is stuck, then the others by when they were answered.
+        // Sort by distance: first the operation that is stuck, then the others, latest return
+        // first.
         list.retain(|at| end(at).is_some());
         sort_by_times(&mut list, |at| {
             (u64::from(at == stuck.operation), end(&at).unwrap_or(u64::MAX))
@@ -248,13 +252,13 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Shrink<'a, M> {
         (found, given_before)
     }
 
-    /// A smallest part of `list` that contradicts `given`.
+    /// Finds a minimal subset of `list` that is contradictory together with `given`.
     fn shortest(&mut self, list: &[usize], given: &[usize]) -> Vec<usize> {
         let mut found: Vec<usize> = Vec::new();
         let mut most = list.len();
         loop {
-            // The shortest beginning of `list` that contradicts together with what was found. Small
-            // ones first: the cause is mostly near.
+            // Find the shortest prefix of `list` that is contradictory together with `found`. Try
+            // short prefixes first, because the cause is usually nearby.
             let (mut low, mut high, mut leap) = (0, most, 1);
             while low < high && self.left > 0 {
                 let middle = usize::midpoint(low, high).min(low.saturating_add(leap - 1));
@@ -265,7 +269,7 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Shrink<'a, M> {
                 }
             }
             if self.left == 0 {
-                // The rest is not shrunk.
+                // The budget has run out, so keep the rest without shrinking it.
                 self.gave_up = true;
                 found.extend(&list[..high]);
                 return found;
@@ -347,8 +351,8 @@ fn tell<M: Model>(
     text
 }
 
-/// Every way to get as far as the operation `stuck_at`, by its last state. `of` is the number of
-/// operations in the partition.
+/// Describes the orders that get as far as the operation `stuck_at`, one for each final state. `of`
+/// is the number of operations in the partition.
 fn tell_ends<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
@@ -400,7 +404,7 @@ fn end_state<M: Model>(
 
 /// Checks an explanation: its operations contradict each other, and none of them is superfluous.
 ///
-/// For tests. It needs one check more than the set has operations.
+/// This is meant for tests. It runs one check for each operation in the set, plus one.
 pub fn is_smallest<M: Model<Input: Clone, Output: Clone>>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],

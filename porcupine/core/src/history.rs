@@ -62,7 +62,7 @@ impl<I, O> Operation<I, O> {
     }
 }
 
-/// Client numbers that are not in `used`: first those above all of them.
+/// Yields client numbers that are not in `used`, starting with those above the largest used one.
 pub fn unused_clients(used: &BTreeSet<i64>) -> impl Iterator<Item = i64> {
     let next = used.last().map_or(0, |last| last.saturating_add(1).max(0));
     (next..=i64::MAX).chain(0..next).filter(|client| !used.contains(client))

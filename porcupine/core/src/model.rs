@@ -114,8 +114,8 @@ pub trait Model: Sync {
         false
     }
 
-    /// Predicts, without executing it, how an open operation behaves in `state` and all later
-    /// states.
+    /// Predicts how an open operation behaves in `state` and all later states, without executing
+    /// it.
     ///
     /// The default, [`Outlook::Unsure`], is always correct. The search relies on any other result
     /// to prune orders, so a wrong one can change the verdict.
@@ -244,12 +244,13 @@ pub enum Written {
 }
 
 impl Written {
-    /// For answers that consist of one value.
+    /// Classifies a write for answers that consist of a single value.
     pub fn if_returned(is_returned: bool) -> Written {
         if is_returned { Written::InQuestion } else { Written::Unseen }
     }
 
-    /// For answers that are collections: whether each one that should contain the value does.
+    /// Classifies a write for answers that are collections. `contained` says, for each collection
+    /// that should contain the value, whether it does.
     pub(crate) fn if_contained(contained: impl Iterator<Item = bool> + Clone) -> Written {
         match (contained.clone().any(|it| it), contained.clone().all(|it| it)) {
             (false, _) => Written::Unseen,
@@ -283,11 +284,11 @@ pub enum Outlook {
     /// The operation is legal and changes nothing here. From here on, it changes nothing wherever
     /// it is legal.
     ///
-    /// The search puts it into the order at once, like a [read-only](Model::read_only) operation
-    /// and for the same reason. An example is an `ErrMaybe` put whose version has passed.
+    /// The search linearizes it immediately, like a [read-only](Model::read_only) operation and for
+    /// the same reason. An example is an `ErrMaybe` put whose version has passed.
     Spent,
-    /// The operation is illegal from here on. The search gives up a configuration that still needs
-    /// it.
+    /// The operation is illegal from here on. The search abandons any configuration that still
+    /// needs it.
     Never,
     /// The operation is illegal here, but may become legal later.
     NotYet,

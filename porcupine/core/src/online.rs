@@ -36,9 +36,10 @@ use crate::model::{Model, Step};
 #[derive(Debug)]
 pub struct Online<M: Model> {
     model: M,
-    /// `None` if there were too many configurations: nothing is known about this part any more.
+    /// The state of each partition. It is `None` once a partition has had too many configurations,
+    /// after which nothing is known about it.
     parts: BTreeMap<String, Option<Part<M>>>,
-    /// The part of each call that is open.
+    /// The partition of each open call.
     calls: BTreeMap<u64, Called>,
     events: usize,
     most_configurations: usize,
@@ -61,19 +62,19 @@ pub struct Violation {
 struct Called {
     part: String,
     client: i64,
-    /// Position in the history of events.
+    /// The position of the call among all events.
     entry: usize,
 }
 
 #[derive(Debug)]
 enum CallEnd<O> {
     Known(O),
-    /// May take effect at any later time, or never.
+    /// The call may take effect at any later time, or never.
     Pending,
     DidNotHappen,
 }
 
-/// An operation in the configurations.
+/// An open operation that the configurations refer to.
 #[derive(Debug)]
 struct Open<I, O> {
     client: i64,
@@ -90,14 +91,14 @@ struct Configuration<S> {
     state: S,
 }
 
-/// The id of a call, with its client and input, or of a return.
+/// A buffered event: the id of a call with its client and input, or just the id for a return.
 type Waiting<I> = (u64, Option<(i64, I)>);
 
 #[derive(Debug)]
 struct Part<M: Model> {
     /// Events that wait to be checked.
     waiting: VecDeque<Waiting<M::Input>>,
-    /// The outcomes of waiting calls; `None` as long as they are not known.
+    /// The outcome of each buffered call, or `None` while it is not known.
     outcomes: BTreeMap<u64, Option<CallEnd<M::Output>>>,
     open: BTreeMap<u64, Open<M::Input, M::Output>>,
     configurations: Vec<Configuration<M::State>>,
@@ -216,7 +217,7 @@ impl<M: Model> Online<M> {
         let open: Vec<(u64, i64)> =
             self.calls.iter().map(|(id, called)| (*id, called.client)).collect();
         for (id, client) in open {
-            // Each is open, so none of these fails.
+            // All of these calls are open, so this cannot fail.
             let _ = self.unknown(client, id);
         }
         self.verdict()
@@ -246,7 +247,7 @@ impl<M: Model> Online<M> {
         let Some(called) = self.calls.remove(&id) else {
             return Err(HistoryError::UnmatchedReturn { entry, id });
         };
-        // If the call waits no more, it counts as one that never returns.
+        // A call that is no longer buffered is already being treated as one that never returns.
         if let Some(Some(part)) = self.parts.get_mut(&called.part)
             && let Some(waiting) = part.outcomes.get_mut(&id)
         {
@@ -317,13 +318,14 @@ impl<M: Model> Part<M> {
         }
     }
 
-    /// The operation with this id returns: orders up to it. Unknown if there are too many.
+    /// Handles the return of the operation with this id, by trying every order that ends with it.
+    /// The verdict is unknown if that gives more than `most` configurations.
     fn close(&mut self, model: &M, id: u64, most: usize) -> Verdict {
         let mut work = std::mem::take(&mut self.configurations);
         let mut seen: Set<Configuration<M::State>> = work.iter().cloned().collect();
         let mut kept: Set<Configuration<M::State>> = Set::default();
         while let Some(mut configuration) = work.pop() {
-            // Read-only operations at once, as far as they are legal here.
+            // Linearize the read-only operations immediately, if they are legal in this state.
             for (other, open) in self.open.iter().filter(|(_, open)| open.read_only) {
                 let step = model.step(&configuration.state, &open.input, open.output.as_ref());
                 if step == Step::Unchanged {
@@ -364,7 +366,8 @@ impl<M: Model> Part<M> {
         Verdict::Ok
     }
 
-    /// Of equal calls that never return, the first one comes first: they can be exchanged.
+    /// Whether an earlier call that never returns has the same input and is not done. Such calls
+    /// are interchangeable, so only the first one has to be tried.
     fn has_twin(
         &self,
         id: u64,

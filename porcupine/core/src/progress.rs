@@ -46,7 +46,7 @@ impl Progress {
     }
 }
 
-/// The part of one partition in a [`Progress`].
+/// One partition's share of a [`Progress`].
 #[derive(Debug)]
 pub(crate) struct Share<'a> {
     progress: Option<&'a Progress>,

@@ -27,7 +27,8 @@ struct Shared<I, O> {
 }
 
 struct Recording<I, O> {
-    /// In the order of the calls, with `None` for operations that failed without effect.
+    /// The operations in the order of their calls, with `None` for those that failed without
+    /// effect.
     operations: Vec<Option<Operation<I, O>>>,
     /// The id of the first of them.
     first: u64,
@@ -129,7 +130,7 @@ impl<I, O> Recorder<I, O> {
     }
 
     fn recording(&self) -> impl std::ops::DerefMut<Target = Recording<I, O>> + '_ {
-        // A listener that panicked has left the recording whole.
+        // Poisoning can be ignored, because a panic in a listener leaves the recording consistent.
         self.shared.recording.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

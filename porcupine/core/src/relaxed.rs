@@ -1,15 +1,15 @@
 //! Separates what an operation reads from what it writes, for the session guarantees.
 //!
-//! A transaction may do both. If no order explains it as a whole, it is still open whether its
-//! read or its write is at fault, and so which guarantee is violated. [`Relaxed`] lets a search
-//! demand just one of the two.
+//! A transaction may do both. If no order explains it as a whole, either its read or its write may
+//! be at fault, so it is unclear which guarantee is violated. [`Relaxed`] lets a search require
+//! just one of the two.
 
 use crate::model::{Model, Step};
 
-/// What is demanded of an operation.
+/// Which aspects of an operation the search must respect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Demand {
-    /// Its answer and its effect.
+    /// Its answer must be legal, and it takes effect.
     Both,
     /// Its answer must be legal; the state stays as it is.
     Answer,
@@ -17,7 +17,7 @@ pub(crate) enum Demand {
     Effect,
 }
 
-/// A model whose operations say what is demanded of them.
+/// A model in which each operation carries a [`Demand`].
 pub(crate) struct Relaxed<'a, M>(pub(crate) &'a M);
 
 impl<M: Model> Model for Relaxed<'_, M> {

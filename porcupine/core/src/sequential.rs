@@ -106,14 +106,14 @@ fn sorted<M: Model>(
     Ok((clients.into_values().collect(), part_of))
 }
 
-/// How far each client is, and the state of each partition.
+/// A point in the search: how far each client has got, and the state of each partition.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Place {
     next: Box<[usize]>,
     states: Box<[u32]>,
 }
 
-/// The search for an order that keeps the one of each client. Operations are positions in the
+/// The search for a total order that preserves each client's order. Operations are positions in the
 /// history.
 struct Orders<'a> {
     space: &'a mut dyn StateSpace,
@@ -121,7 +121,7 @@ struct Orders<'a> {
     ends: Vec<Option<u64>>,
     /// The operations of each client, in order.
     clients: Vec<Vec<usize>>,
-    /// For each client: another one, and how many of its operations must come first.
+    /// For each client, another client and the number of its operations that must come first.
     waits_for: Vec<(usize, usize)>,
 }
 
@@ -147,10 +147,11 @@ impl Orders<'_> {
     /// straight to the end.
     fn search(&mut self, parts: usize, meter: &Meter<'_>) -> Result<bool, Limit> {
         let mut seen: Set<Place> = Set::default();
-        // Places, each with the clients that were not tried there, the best one last.
+        // Each entry is a place and the clients that have not been tried there, with the most
+        // promising one last.
         let mut stack: Vec<(Place, Vec<(u64, usize)>)> = Vec::new();
         let states = vec![self.space.init(); parts].into();
-        // A place is kept twice, and with a choice for each client.
+        // Each place is stored twice, along with a choice for each client.
         let place_bytes = 32 * self.clients.len() + 8 * parts + 128;
         let mut reached = Some(Place { next: vec![0; self.clients.len()].into(), states });
         loop {
@@ -207,7 +208,8 @@ impl Orders<'_> {
         Ok(())
     }
 
-    /// The clients whose operations may come next. None if an operation must come and never can.
+    /// The clients whose operations may come next. Empty if a required operation can never become
+    /// legal.
     fn choices(&self, place: &Place) -> Vec<(u64, usize)> {
         let mut choices = Vec::new();
         for client in 0..self.clients.len() {
@@ -278,13 +280,13 @@ struct Sessions<'a, M: Model> {
     options: &'a Options<'a>,
     clients: Vec<Vec<usize>>,
     part_of: Vec<usize>,
-    /// For each operation whether it is a read that was answered.
+    /// For each operation, whether it is a read that was answered.
     reads: Vec<bool>,
-    /// For each operation whether it is such a read and also a write.
+    /// For each operation, whether it is such a read and also a write.
     mixed: Vec<bool>,
     /// The operations of each partition that may change it.
     changes: Vec<Vec<usize>>,
-    /// Steps left for all searches. To copy an operation is a step, too.
+    /// The number of steps left for all searches. Copying an operation also counts as a step.
     left: u64,
 }
 
@@ -342,8 +344,8 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Sessions<'a, M> {
             }
         }
         let found = self.explained(&needed)?;
-        // One order with several reads is more than is asked for, and mostly exists. If it does
-        // not, the reads are halved.
+        // A single order that explains several reads is more than the guarantee requires, but one
+        // usually exists. If not, check each half of the reads separately.
         if found == Verdict::Ok {
             return Ok(found);
         }
@@ -366,8 +368,9 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Sessions<'a, M> {
         if is_exact { Ok(found) } else { self.violated(found, reads, |_| Demand::Answer) }
     }
 
-    /// Confirms an illegal `verdict` of [`Sessions::explained`]: it stands only if `needed` has no
-    /// order even if just `demand` is asked of the operations that both read and write.
+    /// Confirms an illegal `verdict` of [`Sessions::explained`]. The verdict stands only if
+    /// `needed` still has no order when the operations that both read and write are relaxed to
+    /// `demand`.
     fn violated(
         &mut self,
         verdict: Verdict,
@@ -396,9 +399,10 @@ impl<'a, M: Model<Input: Clone, Output: Clone>> Sessions<'a, M> {
         Ok(if found == Verdict::Illegal { found } else { Verdict::Unknown })
     }
 
-    /// Whether these operations of one client happened in this order, each as it was answered, with
-    /// any of the other changes to the partition in between. That is a question of linearizability:
-    /// the operations follow each other, and the other changes are calls that never returned.
+    /// Whether these operations of one client can have happened in this order with their recorded
+    /// answers, with any of the other changes to the partition in between. This reduces to
+    /// linearizability, for a history in which the operations run one after another and the other
+    /// changes are calls that never returned.
     fn explained(&mut self, needed: &[usize]) -> Result<Verdict, HistoryError> {
         if needed.is_empty() {
             return Ok(Verdict::Ok);

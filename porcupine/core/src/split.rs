@@ -1,4 +1,4 @@
-//! Splits a history into one time line of calls and returns for each partition.
+//! Splits a history into one timeline of calls and returns for each partition.
 
 use std::borrow::Cow;
 
@@ -9,8 +9,8 @@ use crate::timeline::{Happening, NONE, Timeline, sort_by_times};
 
 /// Checks that `history` is valid and splits it.
 ///
-/// For equal instants there are two rules. The operations of one client keep their order. If
-/// intervals of different clients touch, they overlap.
+/// Two rules apply to equal timestamps: the operations of one client keep their order, and
+/// intervals of different clients that touch count as overlapping.
 ///
 /// ```text
 ///   client 1   ├── a ──┤── b ──┤       a before b, c before d; a and d overlap, c and b overlap
@@ -47,17 +47,18 @@ impl Times {
         Times { client: operation.client, call: operation.call, returned: operation.return_time() }
     }
 
-    /// Of two equal calls, the one that returns first comes first: a client may make its next call
+    /// The times of the call and the return, by which operations are sorted. Of two calls at the
+    /// same time, the one that returns earlier comes first, because a client may make its next call
     /// at the instant at which it received an answer.
     ///
-    /// If clients `go_on` after a call that never returned, they may do so at once.
+    /// If clients `go_on` after a call that never returned, they may do so immediately.
     pub(crate) fn interval(self, go_on: bool) -> (u64, u64) {
         (self.call, self.returned.unwrap_or(if go_on { self.call } else { u64::MAX }))
     }
 }
 
-/// The times of each position in a history. Code that needs no more is compiled once, and not for
-/// each model.
+/// Returns the times of the operation at a position in a history. Code that needs only the times is
+/// compiled once, rather than for each model.
 pub(crate) type History<'h> = &'h dyn Fn(usize) -> Times;
 
 fn split_times<'h>(
@@ -118,12 +119,12 @@ fn split_times<'h>(
     Ok(parts.into_iter().map(|part| part.timeline(history)).collect())
 }
 
-/// A time line in the making.
+/// A timeline under construction.
 struct Part<'a> {
     name: Cow<'a, str>,
     /// Positions in the history, in the order of the calls.
     operations: Vec<u32>,
-    /// Each with its operation.
+    /// The time of each return, with its operation.
     returns: Vec<(u64, u32)>,
     /// Operations that were called at the instant of their client's last return, each with the
     /// operation that returned.

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::fmt::Debug;
 
-/// The characters that [`short_line`] keeps at each end of a long text.
+/// The number of characters that [`short_line`] keeps at each end of a long text.
 const KEPT: usize = 150;
-/// The members that [`members`] shows.
+/// The number of members that [`members`] shows.
 const SHOWN: usize = 12;
 
 /// Escapes control characters and bidirectional formatting characters, so that the text stays on

@@ -1,16 +1,16 @@
-//! The calls and returns of one partition, in the order of time.
+//! The calls and returns of one partition, in chronological order.
 
-/// No position: for a return that never happens, or a slot that is not in use.
+/// A placeholder position, for a return that never happens or a slot that is not in use.
 pub(crate) const NONE: u32 = u32::MAX;
 
-/// The operations of one partition with their calls and returns, in the order of time.
+/// The operations of one partition with their calls and returns, in chronological order.
 #[derive(Debug, Default)]
 pub(crate) struct Timeline {
     /// The name that [`Model::partition`](crate::Model::partition) returns for it.
     pub(crate) name: String,
     /// Positions in the history, in the order of the calls.
     pub(crate) operations: Vec<u32>,
-    /// Calls and returns, in the order of time.
+    /// The calls and returns, in chronological order.
     pub(crate) events: Vec<Happening>,
     /// For each operation, the one of the same client that must come before it although the two
     /// overlap in `events`, or [`NONE`]. Empty if there is no such operation.
@@ -59,7 +59,7 @@ impl Happening {
     }
 }
 
-/// Sorts positions by two times each; where both are equal, by position.
+/// Sorts positions by the pair that `times` returns for each, and breaks ties by position.
 ///
 /// The sorting is compiled once, and not for each model.
 pub(crate) fn sort_by_times(positions: &mut [usize], times: impl Fn(usize) -> (u64, u64)) {

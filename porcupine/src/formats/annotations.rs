@@ -1,7 +1,7 @@
-//! Annotations: events beside the operations, as JSON lines.
+//! Reads annotations, which are events other than operations, from JSON lines.
 //!
-//! The labs' clusters write such files: there `kind` selects a colour, and faults are shaded. Other
-//! fields are ignored, because annotations do not influence the verdict.
+//! The labs' clusters write such files. In them, `kind` selects a colour, and faults are shaded.
+//! Other fields are ignored, because annotations do not influence the verdict.
 
 use std::io::BufRead;
 

@@ -6,10 +6,10 @@ use super::error::wrong;
 use super::notes::Notes;
 use super::{Error, Outcome, Problem, Record, Value};
 
-/// The answer to a change as the model gets it: nil for "done", or a boolean.
+/// Normalises the answer to an update for the model: nil for "done", or a boolean.
 ///
-/// An answer of another kind is listed as not used. It is an error if the object `may_refuse` the
-/// change and the answer may mean that it did.
+/// Any other kind of answer is noted as unused. It is an error instead if the object `may_refuse`
+/// the update and the answer could mean that it did.
 pub(super) fn change_answer<'a>(
     record: &Record,
     argument: &Value,
@@ -28,7 +28,8 @@ pub(super) fn change_answer<'a>(
     {
         return Err(wrong(what(), answer, "the same value, or none"));
     }
-    // Jepsen's `:ok` means success. A line in JSON may have nothing but its answer to say that.
+    // In Jepsen's files, `:ok` already means success. In a JSON line, the answer may be the only
+    // sign of it.
     let is_unclear = record.is_one_line() && !is_collection(answer) && !means_yes(answer);
     if (is_unclear || means_no(answer)) && may_refuse() {
         return Err(wrong(what(), answer, "true, false or none"));
@@ -77,7 +78,8 @@ pub(super) fn note_unused_fields(
     }
 }
 
-/// Lists results that the reads of a transaction have in its call, unless the answer has them, too.
+/// Notes as unused any read results that appear in a transaction's call, unless the call also
+/// serves as the answer.
 pub(super) fn note_reads_of_call(record: &Record, called: &Value, notes: &mut Notes) {
     let is_answer = match &record.outcome {
         Outcome::Ok { value, .. } => value.is_missing() || *value == record.value,
@@ -89,12 +91,12 @@ pub(super) fn note_reads_of_call(record: &Record, called: &Value, notes: &mut No
     }
 }
 
-/// Finds answers that are spelled like a written value and have another type: some databases return
-/// "1" for 1. Such an answer would contradict every call.
+/// Detects answers that are spelled like a written value but have another type, because some
+/// databases return "1" for 1. Such an answer would contradict every call.
 #[derive(Default)]
 pub(super) struct Types<'a> {
     written: Vec<&'a Value>,
-    /// Each with its line.
+    /// The answers, each with its line number.
     answers: Vec<(&'a Value, u32)>,
 }
 
@@ -155,7 +157,7 @@ pub(super) fn transaction(value: &Value) -> Result<Vec<Step<'_>>, Problem> {
         .map(|step| {
             let parts = match step.as_seq() {
                 Some([function, key, value]) => function.as_name().map(|name| (name, key, value)),
-                // Elle allows a call to leave out the result that a read does not have yet.
+                // Elle allows a call to omit the result of a read, which is not known yet.
                 Some([function, key]) => function
                     .as_name()
                     .filter(|name| is_read(name))

@@ -22,7 +22,7 @@ pub struct Rules {
     pub keys_inside: bool,
 }
 
-/// One call. If its value contained a key, the key was removed from the value.
+/// One call. If its value contained a key, the key has been split off.
 #[derive(Clone, Copy, Debug)]
 pub struct Call<'a> {
     pub process: i64,
@@ -158,7 +158,7 @@ pub fn failed_calls<M: Readable>(
 /// Which operations of a file are read.
 #[derive(Clone, Copy, PartialEq)]
 enum Part {
-    /// Those that may have happened, to a single object or to objects with keys.
+    /// Those that may have happened, on a single object. `Keyed` is the same for objects with keys.
     Single,
     Keyed,
     Failed,
@@ -224,7 +224,7 @@ fn read<M: Readable, I>(
     Ok(history)
 }
 
-/// Whether the answer in an event of its own is a pair with the key of its call.
+/// Whether the answer is a separate event whose value is a pair that repeats the key of its call.
 fn repeats_its_key(record: &Record) -> bool {
     let Outcome::Ok { value, .. } = &record.outcome else { return false };
     let keys = value.as_pair().zip(record.value.as_pair());
@@ -345,8 +345,8 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
                 _ => Ok(NIL),
             };
         }
-        // If the call has its key in the value, so has the answer, except that some answers are
-        // given without the key.
+        // If the call has its key inside the value, the answer usually does too, but some answers
+        // omit it.
         match answer.as_pair().filter(|_| self.rules.keys_inside) {
             Some((its_key, answer)) if Some(its_key) == key => Ok(answer),
             Some((its_key, _)) if self.answers_have_keys && answer != value => {
@@ -380,8 +380,8 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
         Ok(NIL)
     }
 
-    /// The request of a call. Lists a key or an argument without which the model makes the same
-    /// request.
+    /// Converts a call to the model's request. Notes a key or an argument as unused if the request
+    /// would be the same without it.
     fn input(
         &mut self,
         record: &Record,
@@ -389,7 +389,8 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
         key: Option<&Value>,
         value: &'r Value,
     ) -> Result<M::Input, Problem> {
-        // The model gets the name only of a key that is spelled like another one.
+        // Pass the key itself to the model, unless it is spelled like another key and so needs its
+        // unique name.
         let is_own = |key: &&Value| {
             **key == Value::Nil || Some(&*key.plain()) == name.as_ref().and_then(Value::as_name)
         };
@@ -397,7 +398,7 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
         let call = Call { process: record.process, function: &record.function, key, value };
         let input = self.model.input(&call)?;
         let is_same = |call: Call<'_>| self.model.input(&call).is_ok_and(|other| other == input);
-        // Nothing may stand for a value, such as the client for an owner, so `true` is tried, too.
+        // Nil may select a default, such as the client as the owner, so try `true` as well.
         if !value.is_blank()
             && is_same(Call { value: NIL, ..call })
             && is_same(Call { value: &Value::Bool(true), ..call })

@@ -1,11 +1,12 @@
-//! EDN, the notation of Clojure.
+//! A parser for EDN, Clojure's data notation.
 
 use super::{Problem, Value};
 
 /// Values nested deeper than this are rejected, so that no file can exhaust the stack.
 const DEEPEST: usize = 64;
 
-/// Reads the value with which `rest` begins. Then `rest` begins behind it, or at the mistake.
+/// Reads the value at the start of `rest`, and advances `rest` past it, or to the position of the
+/// error.
 pub(super) fn read(rest: &mut &str) -> Result<Value, Problem> {
     next(rest, DEEPEST).map_err(Problem::Syntax)
 }
@@ -49,7 +50,7 @@ fn value(rest: &mut &str, depth: usize) -> Result<Value, String> {
         "##NaN" | "##Inf" | "##-Inf" => Value::Other(word[2..].into()),
         _ if word.starts_with(':') => Value::Keyword(word[1..].into()),
         _ if word.starts_with('#') => match next(rest, depth)? {
-            // The name of a record says nothing that its fields do not.
+            // Ignore the name of a record, because its fields say everything that is needed.
             record @ Value::Map(_) => record,
             tagged => Value::Other(format!("{word} {tagged}").into()),
         },
@@ -65,7 +66,7 @@ fn take(rest: &mut &str, begin: &str) -> bool {
     rest.strip_prefix(begin).map(|behind| *rest = behind).is_some()
 }
 
-/// Skips white space, commas, comments, and values behind `#_`.
+/// Skips white space, commas, comments, and values that `#_` discards.
 fn skip_blank(rest: &mut &str, depth: usize) -> Result<(), String> {
     loop {
         *rest = rest.trim_start_matches(|c: char| c.is_whitespace() || c == ',');
@@ -117,9 +118,9 @@ fn number(word: &str) -> Option<Value> {
     let is_whole = |text: &str| text.bytes().skip(1).all(|byte| byte.is_ascii_digit());
     let is_decimal = |text: &str| text.parse::<f64>().is_ok();
     Some(Value::Other(match word.parse::<f64>() {
-        // More than 64 bits.
+        // An integer that does not fit into 64 bits.
         _ if is_whole(whole) => whole.into(),
-        // 42.0 is not 42.
+        // Keep the decimal point, because 42.0 and 42 are different values.
         Ok(number) => format!("{number:?}").into(),
         Err(_) if word.strip_suffix('M').is_some_and(is_decimal) => word.into(),
         // Fractions, and the addresses of objects.
@@ -131,7 +132,7 @@ fn number(word: &str) -> Option<Value> {
     }))
 }
 
-/// A string, behind its first quotation mark.
+/// Reads a string whose opening quotation mark has already been consumed.
 fn string(rest: &mut &str) -> Result<Value, String> {
     let mut text = String::new();
     loop {

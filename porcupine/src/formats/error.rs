@@ -69,7 +69,7 @@ impl Problem {
     }
 }
 
-/// The problem that `what` has the value `found`.
+/// The problem that `what` has the value `found` instead of what was `expected`.
 pub(super) fn wrong(what: impl Into<String>, found: &Value, expected: &'static str) -> Problem {
     Problem::Value { what: what.into(), found: short_line(&found.to_string()).into(), expected }
 }

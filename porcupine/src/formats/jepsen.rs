@@ -8,12 +8,13 @@
 //! INFO [2023-04-05 12:00:01,123] worker 0 - jepsen.util 0  :invoke :cas [1 2]              console
 //! ```
 //!
-//! `:index` gives the order in time; without it `:time`, as in a file that was written client by
-//! client. If only some of the events have the number, it may not contradict the lines.
+//! Events are ordered by `:index`, or by `:time` if there is no index, as in a file that was
+//! written client by client. If only some of the events have such a number, it must agree with the
+//! order of the lines.
 //!
-//! An event with the type `:info` is an operation only if its process has made a call. So the
-//! events of the nemesis are none. Jepsen replaces a process whose operation ended with `:info` by
-//! one with a new number. In other files, the same process may go on.
+//! An event of type `:info` belongs to an operation only if its process has made a call, so the
+//! events of the nemesis are not operations. Jepsen replaces a process whose operation ended with
+//! `:info` by one with a new number. In other files, the same process may continue.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +25,11 @@ use super::record::{Renames, Scale, client_numbers};
 use super::value::BILLION;
 use super::{Error, Outcome, Problem, Record, Records, Unit, Value, each_value, edn};
 
-/// The loggers of operations. Jepsen 0.3.12 has renamed the first one to the second one.
+/// The names of the logger that records operations. Jepsen 0.3.12 renamed it from the first to the
+/// second.
 const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
 
-/// The message that Jepsen's logger of operations wrote in this line.
+/// The message in this line, if it comes from the logger that records operations.
 pub(super) fn logged(line: &str) -> Option<&str> {
     LOGGERS.iter().find_map(|logger| {
         let (before, after) = line.split_once(logger)?;
@@ -39,11 +41,11 @@ pub(super) fn logged(line: &str) -> Option<&str> {
 /// The fields of an event that the check uses.
 const FIELDS: [&str; 7] = ["process", "type", "f", "value", "time", "index", "key"];
 
-/// `history.txt` and `jepsen.log`. In a log, only the lines of Jepsen's logger of operations count.
-/// Other loggers may write anything.
+/// Reads `history.txt` or `jepsen.log`. In a log, only the lines from the logger that records
+/// operations count, because other loggers may write anything.
 pub(super) fn lines(text: &str, is_log: bool, notes: &mut Notes) -> Result<Events, Error> {
     let mut events = Events::default();
-    // Maelstrom writes an error after the value as it is, even if it has several lines.
+    // Maelstrom writes an error verbatim after the value, even if it spans several lines.
     let mut is_in_error = false;
     for (number, line) in (1..).zip(text.lines()) {
         if line.trim().is_empty() || !is_log && line.starts_with([';', '#']) {
@@ -80,13 +82,13 @@ fn resembles_event(line: &str) -> bool {
         || words.first().is_some_and(|word| word.parse::<i64>().is_ok()) && has_keyword
 }
 
-/// Reads one form. Returns the text behind it, too.
+/// Reads one EDN form, and returns it with the rest of the text.
 fn form(text: &str) -> Result<(Value, &str), Problem> {
     let mut rest = text;
     Ok((edn::read(&mut rest)?, rest))
 }
 
-/// Whether a message of Jepsen's logger is about an operation: a process and a type.
+/// Whether a log message describes an operation, which means that it has a process and a type.
 fn is_operation(entry: &str) -> bool {
     let Ok((_, rest)) = form(entry) else { return false };
     matches!(form(rest), Ok((Value::Keyword(_), _)))
@@ -162,7 +164,7 @@ impl Kind {
     }
 }
 
-/// Half an operation.
+/// The call or the return of an operation.
 pub(super) struct Event {
     process: Value,
     kind: Kind,
@@ -184,7 +186,7 @@ impl Event {
         note_own_fields(fields, line, notes)?;
         let needed = |name: &'static str| field(name).ok_or(Problem::MissingField { name });
         let (process, kind) = (needed("process")?, needed("type")?);
-        // Elle's transactions need no function.
+        // Elle's transactions may omit the function.
         let function = match field("value") {
             Some(value) if field("f").is_none() && is_transaction(&value) => Value::text("txn"),
             _ => needed("f")?,
@@ -248,7 +250,8 @@ impl Event {
         self.process.as_int().is_none() && self.process.as_name() == Some("nemesis")
     }
 
-    /// A problem whose text contains the process. Only a whole number fits into its field.
+    /// Builds an error that names the process. A [`Problem`] can hold only an integer, so any other
+    /// name is substituted into its text.
     fn problem(&self, problem: impl Fn(i64) -> Problem) -> Error {
         let problem = self.process.as_int().map_or_else(
             || {
@@ -261,8 +264,8 @@ impl Event {
     }
 }
 
-/// Lists the fields that a test has added for itself. One that resembles a field which the event
-/// lacks is an error.
+/// Notes a test's custom fields as unused. A custom field that resembles a missing standard field
+/// is an error.
 fn note_own_fields(fields: &[(Value, Value)], line: u32, notes: &mut Notes) -> Result<(), Problem> {
     let name_of = |(name, _): &'_ (Value, Value)| match name {
         Value::Keyword(name) | Value::Text(name) => Some(name.clone()),
@@ -296,7 +299,7 @@ fn is_transaction(value: &Value) -> bool {
 }
 
 /// Whether the value with which a call failed or timed out is the argument of another call. A name
-/// or a text in the place of the argument may be the reason, such as `:timed-out`.
+/// or a string in place of the argument may just be the reason, such as `:timed-out`.
 fn is_other_argument(called: &Value, answered: &Value) -> bool {
     match (called, answered) {
         (Value::Int(called), Value::Int(answered)) => called != answered,
@@ -355,7 +358,7 @@ impl Events {
             && list.iter().all(|event| event.time.is_some_and(|time| time >= 0)))
     }
 
-    /// Ties returns to calls.
+    /// Matches returns with their calls.
     pub(super) fn records(
         mut self,
         renames: &Renames,
@@ -407,7 +410,7 @@ impl Events {
             event.check_against(&records[at], &function, notes)?;
             records[at].outcome = match event.kind {
                 Kind::Ok => {
-                    // A whole history may be one line.
+                    // The whole history may be on a single line.
                     let line = if event.line == records[at].line { 0 } else { event.line };
                     Outcome::Ok { time, value: event.value, line }
                 }

@@ -1,4 +1,5 @@
-//! JSON as [`Value`]s. A name that an object has twice is an error, and does not replace the first.
+//! Parses JSON into [`Value`]s. A duplicate name in an object is an error, rather than replacing
+//! the first value.
 
 use std::fmt;
 
@@ -42,7 +43,7 @@ impl<'a> Visitor<'a> for AnyValue {
     }
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<Value, E> {
-        // The parser cuts numbers that have more digits than a double.
+        // The parser rounds numbers that have more digits than a double can hold.
         if number.abs() >= 9e18 {
             return Err(E::custom(format!(
                 "{number:?} does not fit into 64 bits; write it as a string"

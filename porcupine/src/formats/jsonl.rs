@@ -1,9 +1,9 @@
-//! Histories in JSON: one object for each operation, in any order, usually one a line.
+//! Reads histories in JSON: one object for each operation, in any order, usually one per line.
 //!
 //! The documentation of the crate lists the fields.
 //!
-//! An array of objects is read as well, and objects that are spread over several lines. Objects
-//! with the fields `type` and `f` are events of Jepsen, as `elle` and `knossos` read them.
+//! The reader also accepts an array of objects, and objects that span several lines. Objects with
+//! the fields `type` and `f` are Jepsen events, in the form that `elle` and `knossos` read.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -38,10 +38,10 @@ const FIELDS: [&str; 10] = [
 /// The fields of one operation.
 #[derive(Default)]
 struct Line {
-    /// In the order of [`FIELDS`]. A field that is null is there.
+    /// The standard fields, in the order of [`FIELDS`]. A field that is null counts as present.
     known: [Option<Value>; FIELDS.len()],
     meta: Json,
-    /// The fields that a test has added for itself.
+    /// The custom fields that a test has added.
     own: Vec<(String, Json)>,
 }
 
@@ -74,7 +74,8 @@ impl<'a> Visitor<'a> for Line {
 }
 
 impl Line {
-    /// Lists the test's own fields. One that may stand for a field that the line lacks is an error.
+    /// Notes the custom fields as unused. One that may be meant as a missing standard field is an
+    /// error.
     fn note_own_fields(&self, line: u32, notes: &mut Notes) -> Result<(), Problem> {
         for (name, value) in &self.own {
             let lacking = FIELDS.iter().zip(&self.known).filter(|(_, value)| value.is_none());
@@ -95,7 +96,7 @@ impl Line {
     }
 }
 
-/// Parses the object with which a text begins. Also returns its length.
+/// Parses the object at the start of `text`, and returns it with its length.
 pub(super) fn parse<'a, T: Deserialize<'a>>(text: &'a str) -> Result<(T, usize), Problem> {
     let mut values = serde_json::Deserializer::from_str(text).into_iter();
     let error = match values.next() {
@@ -112,8 +113,8 @@ pub(super) fn parse<'a, T: Deserialize<'a>>(text: &'a str) -> Result<(T, usize),
     }))
 }
 
-/// Calls a function for each object, with the text from there on and the line. The function returns
-/// the length of the object.
+/// Calls a function for each object, passing the text from that object on and its line number. The
+/// function returns the length of the object.
 pub(super) fn each_object(
     from: impl BufRead,
     mut add: impl FnMut(&str, u32) -> Result<usize, Problem>,
@@ -206,7 +207,7 @@ fn needed(value: Option<Value>, name: &'static str) -> Result<Value, Problem> {
     value.ok_or(Problem::MissingField { name })
 }
 
-/// `None` for a field that is null.
+/// Treats a field that is null as absent.
 fn given(value: Option<Value>) -> Option<Value> {
     value.filter(|value| *value != Value::Nil)
 }
@@ -230,7 +231,8 @@ fn string(value: Value, name: &str) -> Result<std::sync::Arc<str>, Problem> {
     }
 }
 
-/// The client, the operation, and its times. The record gets its client and its times later.
+/// Parses the client, the operation and its times. The caller fills in the record's client and
+/// times later.
 fn record(
     line: Line,
     number: u32,
@@ -304,12 +306,13 @@ fn values(
         (argument, _) => argument.unwrap_or(Value::Nil),
     };
     let argument = versioned(argument, version);
-    // Recorders of stores write empty texts where nothing was asked.
+    // Some recorders write an empty string as the argument of a get, which has none.
     let is_filler = function == "get" && !answer.is_missing() && argument.is_blank();
     Ok((if is_filler { Value::Nil } else { argument }, answer))
 }
 
-/// The problem of an answer without a return. The time may be in one of the test's `own` fields.
+/// The error for an answer that has no return time. The time may be in one of the custom fields in
+/// `own`.
 fn no_return(own: &[(String, Json)], call: i128) -> Problem {
     let is_later = |time: f64| time * 1e9 >= call as f64;
     match own.iter().find(|(_, value)| value.as_f64().is_some_and(is_later)) {

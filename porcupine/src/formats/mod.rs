@@ -66,11 +66,12 @@ pub use record::{History, KeyedHistory, Outcome, Record, Records, Renames, Unit}
 pub use transactions::one_list_each;
 pub use value::Value;
 
-/// How a file is written.
+/// The format of a history file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Format {
-    /// One JSON object for each operation, usually one a line. Also Jepsen's events in JSON.
+    /// One JSON object for each operation, usually one per line. This also covers Jepsen's events
+    /// in JSON.
     JsonLines,
     /// Calls and returns as EDN maps, in a vector, in a list, or as a sequence: `history.edn` of
     /// Jepsen and Maelstrom, and the key/value logs of the original Porcupine.
@@ -101,7 +102,7 @@ impl Format {
         };
         let in_array = text.strip_prefix('[').map_or(text, str::trim_start);
         let is_json = in_array.strip_prefix('{').map(str::trim_start).is_some_and(|inside| {
-            // In EDN, no colon follows the name of a field.
+            // In EDN, unlike JSON, the name of a field is not followed by a colon.
             let name = inside.strip_prefix('"').and_then(|inside| inside.split_once('"'));
             name.map_or(inside.starts_with('}'), |(_, rest)| rest.trim_start().starts_with(':'))
         });
@@ -154,7 +155,7 @@ impl Records {
         Records::read_renamed(from, format, &Renames::default(), notes)
     }
 
-    /// Like [`Records::read_with_notes`], for a text whose functions have other names.
+    /// Like [`Records::read_with_notes`], but renames the functions in the text.
     ///
     /// # Errors
     ///
@@ -197,16 +198,17 @@ fn text(from: impl BufRead, lossy: bool) -> Result<String, Error> {
             return Err(Error::at(line, Problem::Syntax("it is not UTF-8".into())));
         }
     };
-    // A carriage return alone ends a line, too, so that the text after it is not lost.
+    // A lone carriage return also ends a line, so that the text after it is not lost.
     let alone = |(at, _): (usize, &str)| !text[at + 1..].starts_with('\n');
     let has_alone = text.match_indices('\r').any(alone);
     Ok(if has_alone { text.replace("\r\n", "\n").replace('\r', "\n") } else { text })
 }
 
-/// Calls a function for each value of a text, with the text from there on and the line. The
-/// function returns the length of the value.
+/// Calls a function for each value in a text, passing the text from that value on and its line
+/// number. The function returns the length of the value.
 ///
-/// White space, commas and comments may stand between the values, and brackets around them all.
+/// The values may be separated by white space, commas and comments, and the whole list may be in
+/// brackets.
 fn each_value(
     text: &str,
     comments: &[&str],
@@ -220,7 +222,7 @@ fn each_value(
         rest = rest.find('\n').map_or("", |end| &rest[end..]);
     };
     let (mut lines, mut counted) = (1, 0);
-    // The line in which `rest` begins. It is asked in the order of the text.
+    // Returns the line on which `rest` begins. Calls must move forward through the text.
     let mut line_of = |rest: &str| {
         let at = text.len() - rest.len();
         lines += text[counted..at].bytes().filter(|byte| *byte == b'\n').count() as u32;

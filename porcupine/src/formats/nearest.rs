@@ -1,4 +1,4 @@
-//! The name that was probably meant.
+//! Suggests the name that the user probably meant.
 
 /// The element of `known` that is most similar to `name`, if one is similar enough.
 ///
@@ -21,7 +21,7 @@ pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
         .map(|(_, known)| known)
 }
 
-/// Whether `name` is `known` with a typing error. Among short names, only capitals count as one.
+/// Whether `name` is `known` with a typo. Names of up to three characters may differ only in case.
 pub(super) fn is_misspelt(name: &str, known: &str) -> bool {
     let errors = usize::from(known.len() > 3);
     name.len() <= known.len() + 1

@@ -11,14 +11,14 @@ use std::fmt;
 pub struct Notes {
     kinds: BTreeMap<String, (usize, u32)>,
     clients: BTreeMap<i64, String>,
-    /// For each number under which a client went on after a timeout, its first number.
+    /// Maps each number that a client was given after a timeout to the client's original number.
     successors: BTreeMap<i64, i64>,
 }
 
 /// The maximum number of kinds and of names that are listed. Other kinds are counted together.
 const MOST: usize = 16;
 
-/// The kind of the values with which a call failed or timed out.
+/// The note for values that accompany a call that failed or timed out.
 pub(super) const UNUSED_ANSWERS: &str = "values beside errors";
 
 impl Notes {

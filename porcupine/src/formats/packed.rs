@@ -1,4 +1,4 @@
-//! Files as they are stored: compressed with gzip or zstd, in UTF-8 or UTF-16.
+//! Decodes files that are compressed with gzip or zstd, or encoded in UTF-16.
 
 use std::io::{self, BufRead, Cursor, Error, ErrorKind, Read};
 
@@ -27,7 +27,8 @@ pub fn unpack<'a>(mut from: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + '
     let (mut packed, mut text) = (Vec::new(), Vec::new());
     from.read_to_end(&mut packed)?;
     let mut rest = &packed[..];
-    // There may be several parts. Tapes and some copiers fill the last block with zeros.
+    // There may be several concatenated parts. Tapes and some copying tools pad the last block with
+    // zeros.
     while rest.iter().any(|byte| *byte != 0) {
         if rest.starts_with(&GZIP) {
             GzDecoder::new(&mut rest).read_to_end(&mut text)?;
@@ -36,7 +37,7 @@ pub fn unpack<'a>(mut from: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + '
             let behind = size.and_then(|size| rest[8..].get(size as usize..));
             rest = behind.ok_or(ErrorKind::UnexpectedEof)?;
         } else {
-            // If it is no frame either, the decoder says so.
+            // If this is not a valid frame either, the decoder reports the error.
             let mut frame = StreamingDecoder::new(&mut rest).map_err(Error::other)?;
             frame.read_to_end(&mut text)?;
         }
@@ -47,7 +48,8 @@ pub fn unpack<'a>(mut from: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + '
 /// The text in UTF-8, without a byte-order mark.
 pub(super) fn plain<'a>(mut from: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
     let beginning = from.fill_buf()?;
-    // Without a mark, the zero in the first character shows the order of the bytes.
+    // Without a byte-order mark, the position of the zero byte in the first character reveals the
+    // byte order.
     let unit = match beginning {
         [0xff, 0xfe, ..] | [_, 0, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] | [0, ..] => u16::from_be_bytes,

@@ -17,7 +17,8 @@ use crate::workloads::{KeyValue, LeaseWithGaps, key_value};
 type Request<M> = <M as Model>::Input;
 type Answer<M> = <M as Model>::Output;
 
-/// The names of functions are checked before the model converts a call.
+/// The error for an unknown function. It suggests no names, because function names are validated
+/// before the model converts a call.
 fn no_such(function: &str) -> Problem {
     Problem::unknown_name("op", function, &[])
 }
@@ -67,7 +68,8 @@ impl Readable for Register<Value> {
 
     fn input(&self, call: &Call<'_>) -> Result<Request<Self>, Problem> {
         let known = |value: &Value| match value {
-            // The empty register of `Register::new` is what a read of nil finds.
+            // With `Register::new`, nil means that the register is empty, so it cannot also be a
+            // value.
             Value::Nil if self.init().is_none() => {
                 let expected = "another value, or Register::starting_at(Value::Nil)";
                 Err(wrong(format!("a value of {}", call.function), value, expected))
@@ -357,7 +359,7 @@ fn member(call: &Call<'_>) -> Result<Value, Problem> {
     some(call.value).ok_or_else(|| wrong("the value", call.value, "not nil, which means empty"))
 }
 
-/// The answer of a queue. A queue that holds nothing answers `nil`.
+/// Converts the answer of a queue. An empty queue answers `nil`.
 fn queued(adds: bool, answer: &Value) -> Result<queue::Output<Value>, Problem> {
     match answer {
         _ if adds => done(answer, queue::Output::Done, None),
@@ -546,7 +548,7 @@ pub fn balances(value: &Value) -> Result<BTreeMap<Value, i64>, Problem> {
     }
 }
 
-/// An account, whether it is named in a transfer, in a map of JSON, or in EDN.
+/// Normalises the name of an account, so that it is the same in a transfer, a JSON map and EDN.
 fn account(name: &Value) -> Value {
     let Some(text) = name.as_name() else { return name.clone() };
     let number = text.parse().ok().filter(|number: &i64| number.to_string() == text);

@@ -33,14 +33,14 @@ pub type KeyedHistory<I, O> = History<keyed::Input<I>, O>;
 /// One call, and its outcome as the client saw it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
-    /// The client, also after a call that timed out.
+    /// The client. It keeps this number even after a call that timed out.
     pub process: i64,
     /// The name of the called function, such as `read`.
     pub function: Arc<str>,
     /// The key of the object, if the format has a field for it.
     pub key: Option<Value>,
-    /// The argument. An empty [`Value::Other`] if a line in JSON has neither an argument nor an
-    /// answer, but fields that the reader does not know.
+    /// The argument. It is an empty [`Value::Other`] if a JSON line has unknown fields but neither
+    /// an argument nor an answer.
     pub value: Value,
     pub call: u64,
     /// The line of the call, from 1.
@@ -51,7 +51,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// The line of the answer, if the operation happened; or else that of the call.
+    /// The line of the answer if the operation happened, and otherwise the line of the call.
     pub(super) fn answer_line(&self) -> u32 {
         match self.outcome {
             Outcome::Ok { line: line @ 1.., .. } => line,
@@ -68,8 +68,8 @@ impl Record {
 /// The outcome of a call, as the client saw it.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// The operation happened. An answer that the file lacks is an empty [`Value::Other`].
-    /// `line` is 0 for an answer that is an event of its own in the same line as its call.
+    /// The operation happened. If the file has no answer, `value` is an empty [`Value::Other`].
+    /// `line` is 0 if the answer is a separate event on the same line as its call.
     Ok { time: u64, value: Value, line: u32 },
     /// The operation happened, and its answer has a name, such as `Differs` for a compare-and-set.
     Named { time: u64, name: Box<str> },
@@ -89,8 +89,8 @@ pub struct Records {
 
 /// Turns the times of a file, which are in billionths of an unknown unit, into whole numbers.
 ///
-/// Whole numbers stay as they are. If one time has a fraction, all are multiplied: a program may
-/// write 13 after 12.5. Seconds become nanoseconds.
+/// If all times are whole numbers, they stay as they are. If any has a fraction, all of them are
+/// scaled up, because a program may write 13 after 12.5. Seconds thus become nanoseconds.
 pub(super) struct Scale(i128);
 
 impl Scale {
@@ -102,7 +102,7 @@ impl Scale {
         Scale(scale.unwrap_or(BILLION))
     }
 
-    /// `None` before 0.
+    /// Converts a time, or returns `None` if it is negative.
     pub(super) fn time(&self, time: i128) -> Option<u64> {
         u64::try_from(time.div_euclid(self.0)).ok()
     }
@@ -124,8 +124,8 @@ impl Renames {
     }
 }
 
-/// A number for each client. A client whose name is a whole number keeps that number; all others
-/// get numbers that no client has.
+/// Assigns a number to each client. A client whose name is an integer keeps it, and all others get
+/// unused numbers.
 pub(super) fn client_numbers(clients: &[Value], notes: &mut Notes) -> Vec<i64> {
     let used: BTreeSet<i64> = clients.iter().filter_map(Value::as_int).collect();
     let mut free = unused_clients(&used);
@@ -143,8 +143,8 @@ pub(super) fn client_numbers(clients: &[Value], notes: &mut Notes) -> Vec<i64> {
     numbers
 }
 
-/// Gives a client a new number after each of its calls without an outcome, as Jepsen does. That
-/// call keeps the old number, and so its place behind the client's earlier calls.
+/// Gives a client a new number after each of its calls with an unknown outcome, as Jepsen does.
+/// That call keeps the old number, so it stays ordered after the client's earlier calls.
 pub(super) fn renumber<I, O>(operations: &mut [Operation<I, O>], notes: &mut Notes) {
     if operations.iter().all(|operation| operation.returned.is_some()) {
         return;

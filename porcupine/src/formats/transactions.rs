@@ -10,8 +10,8 @@ use super::{Call, Problem, Readable, Records, Value};
 type Request<M> = <M as Model>::Input;
 type Answer<M> = <M as Model>::Output;
 
-/// The results of a transaction's reads, from the transaction in the answer. `access` converts its
-/// steps.
+/// Extracts the results of a transaction's reads from the copy of the transaction in its answer.
+/// `access` converts the steps.
 fn found<'a, A: PartialEq>(
     called: &[A],
     answer: &'a Value,

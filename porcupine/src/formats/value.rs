@@ -1,4 +1,4 @@
-//! Values in files of any format: JSON and EDN, the notation of Clojure.
+//! The values that occur in history files, whether in JSON or in EDN, Clojure's data notation.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -9,20 +9,21 @@ use super::edn;
 /// Times are read in billionths of their unit.
 pub(super) const BILLION: i128 = 1_000_000_000;
 
-/// A value in a file. The same value in two formats is equal, except for keywords, which JSON does
-/// not have.
+/// A value in a file. It compares equal to the same value from another format, except for keywords,
+/// which JSON does not have.
 ///
-/// Numbers are ordered by size, with or without a fraction. `Display` and `Debug` print EDN.
+/// Numbers are ordered numerically, whether or not they have a fraction. `Display` and `Debug`
+/// print EDN.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Value {
     Nil,
     Bool(bool),
-    /// A whole number of 64 bits.
+    /// A 64-bit integer.
     Int(i64),
     Text(Arc<str>),
     /// `:name`, without the colon.
     Keyword(Arc<str>),
-    /// A vector, a list, an array.
+    /// A vector, a list or an array.
     Seq(Arc<[Value]>),
     /// A set, sorted, without repetition.
     Set(Arc<[Value]>),
@@ -39,7 +40,7 @@ impl Value {
         Value::Text(text.into())
     }
 
-    /// An answer that is not there. Readers must not take it for `nil`.
+    /// The placeholder for a missing answer, which readers must not confuse with `nil`.
     pub(super) fn missing() -> Value {
         Value::Other("".into())
     }
@@ -49,8 +50,8 @@ impl Value {
         matches!(self, Value::Other(text) if text.is_empty())
     }
 
-    /// Whether this is what recorders write in a field for which they have nothing: nil, or an
-    /// empty text without a version.
+    /// Whether this is a filler that recorders write in an unused field: nil, or an empty string
+    /// without a version.
     pub(super) fn is_blank(&self) -> bool {
         match self.unversioned() {
             (Value::Nil, 0) => true,
@@ -68,7 +69,7 @@ impl Value {
     ///
     /// # Errors
     ///
-    /// Says in words what is wrong.
+    /// A description of the syntax error.
     pub fn from_edn(text: &str) -> Result<Value, String> {
         let mut rest = text;
         let value = edn::read(&mut rest).map_err(|problem| problem.to_string())?;
@@ -131,7 +132,7 @@ impl Value {
         }
     }
 
-    /// The value of a map for a name, whether the key is a keyword or a string.
+    /// Looks up a name in a map, whether its key is a keyword or a string.
     pub fn get(&self, name: &str) -> Option<&Value> {
         let Value::Map(entries) = self else { return None };
         let is_it = |key: &Value| {
@@ -140,7 +141,7 @@ impl Value {
         entries.iter().find(|(key, _)| is_it(key)).map(|(_, value)| value)
     }
 
-    /// Adds the numbers and the names in a value or in its members.
+    /// Adds the numbers and names in this value, or in its members, to `found`.
     pub(super) fn add_simple<'a>(&'a self, found: &mut Vec<&'a Value>) {
         match self {
             Value::Int(_) | Value::Text(_) | Value::Keyword(_) => found.push(self),
@@ -151,7 +152,8 @@ impl Value {
         }
     }
 
-    /// As a plain string, for keys of partitions: strings without quotes, the rest as EDN.
+    /// Formats the value as the name of a partition: strings without quotes, and anything else as
+    /// EDN.
     pub fn plain(&self) -> Arc<str> {
         match self {
             Value::Text(text) => text.clone(),
@@ -159,7 +161,7 @@ impl Value {
         }
     }
 
-    /// The size of a number of any kind, as exactly as a double can hold it.
+    /// The numeric value of any kind of number, as precisely as a double can hold it.
     fn size(&self) -> Option<f64> {
         match self {
             Value::Int(number) => Some(*number as f64),
@@ -212,7 +214,7 @@ impl Ord for Value {
                     (Some(one), Some(other)) => one.total_cmp(&other),
                     _ => self.rank().cmp(&other.rank()),
                 };
-                // 1 is not 1.0.
+                // Break ties, because 1 and 1.0 are different values.
                 by_size.then_with(|| match (self, other) {
                     (Other(one), Other(other)) => one.cmp(other),
                     _ => matches!(self, Other(_)).cmp(&matches!(other, Other(_))),

@@ -1,4 +1,5 @@
-//! Decides transactions on lists to which no value is appended twice, without a search.
+//! Decides histories of list transactions without a search, provided that no value is appended
+//! twice to a list.
 //!
 //! The idea is that of Kingsbury and Alvaro (*Elle: Inferring Isolation Anomalies from Experimental
 //! Observations*, 2020). Lists only grow, so the longest read of a list shows the order of its
@@ -20,12 +21,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use porcupine_core::models::list_append::{Access, Input, Output};
 use porcupine_core::{Interval, Partition};
 
-/// What the transactions show of one list. Transactions are indices of the intervals.
+/// What the transactions reveal about one list. Transactions are identified by their indices in the
+/// intervals.
 struct List<'a, V> {
     /// The transaction that appends each value.
     appended: BTreeMap<&'a V, usize>,
     longest: &'a [V],
-    /// Each read: its transaction, and how many values of others it shows.
+    /// For each read, its transaction and the number of values from other transactions that it saw.
     reads: Vec<(usize, usize)>,
 }
 
@@ -112,17 +114,20 @@ fn add<'a, K: Ord, V: Ord>(
     Some(answers.is_none_or(|mut answers| answers.next().is_none()))
 }
 
-/// The first nodes are the transactions. The others are instants, which save edges.
+/// The ordering constraints. The first nodes are the transactions, and the others are auxiliary
+/// points in time, which reduce the number of edges.
 struct Graph {
     nodes: usize,
     edges: Vec<(usize, usize)>,
 }
 
 impl Graph {
-    /// Adds the orders that one list shows. `order` has the transactions of its longest read.
+    /// Adds the constraints that one list reveals. `order` holds the transactions that appended the
+    /// values of its longest read.
     fn add_list<V>(&mut self, list: &List<'_, V>, order: &[usize], happened: &[bool]) {
-        // After the last value that was read come: the reads of the whole list; a transaction that
-        // reads it all and then appends; the appends that nobody read. Two instants separate them.
+        // Three groups follow the last value that was read, in this order: the reads of the whole
+        // list, a transaction that reads it all and then appends, and the appends that nobody read.
+        // Two auxiliary nodes separate the groups.
         let (after_reads, tail) = (self.nodes, self.nodes + 1);
         self.nodes += 2;
         self.edges.push((after_reads, tail));
@@ -163,7 +168,7 @@ impl Graph {
     /// The nodes in an order that follows all edges (Kahn 1962). `None` if there is a cycle.
     fn sorted(self) -> Option<Vec<usize>> {
         let mut waits_for = vec![0u32; self.nodes];
-        // The edges that leave a node are a chain.
+        // The outgoing edges of each node form a linked list.
         let (mut first, mut next) = (vec![None; self.nodes], Vec::with_capacity(self.edges.len()));
         for (edge, (from, to)) in self.edges.iter().enumerate() {
             waits_for[*to] += 1;

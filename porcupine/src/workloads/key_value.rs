@@ -8,7 +8,7 @@ use std::marker::PhantomData;
 use porcupine_core::models::register::{self, Register};
 use porcupine_core::{Model, Partition, Step, Written};
 
-/// The model. The key has no value at first.
+/// The model. The key initially has no value.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct KeyValue<V = i64>(PhantomData<fn() -> V>);
 

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use porcupine_core::models::lease::{Input, Lease, Output};
 use porcupine_core::{Model, Outlook, Step};
 
-/// The model. Free at first; the first token may be any number.
+/// The model. The lock is initially free, and the first token may be any number.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct LeaseWithGaps;
@@ -21,15 +21,16 @@ impl LeaseWithGaps {
     }
 }
 
-/// What the answers so far show of the last lease.
+/// What the answers so far reveal about the last lease.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum State {
     /// No lease was granted.
     Unused,
-    /// Its token, and whether it may still be valid.
+    /// The lease's token is known. `runs` says whether the lease may still be valid.
     Known { token: u64, runs: bool },
-    /// Nobody has seen its token. If the lease is still valid, the token is none of `refused`.
+    /// Nobody has seen the lease's token. If the lease is still valid, its token is not in
+    /// `refused`.
     Unseen { at_least: u64, refused: BTreeSet<u64> },
 }
 
@@ -51,7 +52,7 @@ impl State {
         }
     }
 
-    /// `None` if the answer is illegal.
+    /// The state after an operation, or `None` if the answer is illegal.
     fn after(&self, input: Input, output: Option<Output>) -> Option<State> {
         use Input::{Acquire, Release, Renew};
         Some(match (input, output, self) {
@@ -70,7 +71,8 @@ impl State {
                 let at_least = (*at_least..=u64::MAX).find(|token| self.accepts(*token))?;
                 State::Unseen { at_least, refused: refused.clone() }
             }
-            // A lease may expire at any time, so no answer needs a release that never returned.
+            // A lease may expire at any time, so a release that never returned is never needed to
+            // explain an answer.
             (Renew(_) | Release(_), None, _) => self.clone(),
             (Renew(token) | Release(token), Some(Output::Done), _) if self.accepts(token) => {
                 State::Known { token, runs: matches!(input, Renew(_)) }
@@ -109,7 +111,7 @@ impl Model for LeaseWithGaps {
         output.is_none() && *input != Input::Acquire
     }
 
-    /// Tokens never fall.
+    /// Relies on the fact that tokens never decrease.
     fn outlook(&self, state: &State, input: &Input, output: Option<&Output>) -> Outlook {
         let is_old = |token: &u64| Some(*token) < state.least();
         match (input, output) {

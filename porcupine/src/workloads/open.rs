@@ -1,6 +1,7 @@
-//! The beginning of an order, for procedures whose state follows from the operations that are done.
+//! A prefix of an order, for decision procedures whose state depends only on which operations are
+//! done.
 
-/// When an operation may take effect, in positions of its partition.
+/// The interval in which an operation may take effect, as positions in its partition.
 #[derive(Clone, Copy)]
 pub(super) struct Span {
     pub(super) call: u32,
@@ -19,7 +20,7 @@ pub(super) struct Open {
 }
 
 impl Open {
-    /// No operation is done.
+    /// Creates the set in which no operation is done.
     pub(super) fn new(spans: &[Span]) -> Open {
         let mut open = Open { next: 0, list: Vec::new() };
         open.admit(spans);
@@ -35,7 +36,7 @@ impl Open {
         operation < self.next && !self.list.contains(&operation)
     }
 
-    /// The operations that real time allows to come next, the most urgent one first.
+    /// The operations that real time allows to come next, in the order of their returns.
     pub(super) fn ready(&self, spans: &[Span]) -> impl Iterator<Item = usize> {
         self.list.iter().copied().filter(|at| spans[*at].link.is_none_or(|link| self.is_done(link)))
     }

@@ -1,12 +1,14 @@
-//! Decides transactions on registers to which no value is written twice.
+//! Decides histories of register transactions, provided that no value is written twice to a
+//! register.
 //!
-//! Each read then names the write that it saw. An order is right if every transaction comes after
-//! the writes that it reads, and overwrites no value that another transaction has yet to read. Both
-//! depend only on the *set* of the transactions before it, not on their order (Gibbons and Korach,
-//! *Testing Shared Memories*, 1997). So the search visits each such set once, and keeps no values.
+//! Each read then identifies the write that it saw. An order is valid if every transaction comes
+//! after the writes that it reads, and overwrites no value that another transaction has yet to
+//! read. Both depend only on the *set* of the transactions before it, not on their order (Gibbons
+//! and Korach, *Testing Shared Memories*, 1997). So the search visits each such set once, and keeps
+//! no values.
 //!
-//! A transaction whose values nobody reads hinders no other one. It comes as soon as it may.
-//! A transaction that never returned is left out, unless a read shows one of its values.
+//! A transaction whose values nobody reads cannot obstruct any other, so it is placed as early as
+//! possible. A transaction that never returned is left out, unless a read shows one of its values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +17,7 @@ use porcupine_core::models::multi_register::{Access, Input, Output};
 
 use super::open::{Open, Span};
 
-/// What a transaction needs of the others. Registers are numbers.
+/// How a transaction depends on the others. Registers are identified by numbers.
 #[derive(Default)]
 struct Transaction {
     /// The registers that it reads, each with the transaction that wrote the value, if any did.
@@ -78,7 +80,7 @@ pub(super) fn decide<K: Ord, V: Ord>(
         &(porcupine_core::Interval<'_, _, _>, _),
         &Transaction,
     )| {
-        // One that is left out has no effect, so it may come at once.
+        // A transaction that is left out has no effect, so it can be placed immediately.
         let is_left_out = interval.output.is_none() && !transaction.is_read();
         (Span { call: interval.call, end: interval.end, link: *link }, is_left_out)
     };
@@ -91,7 +93,7 @@ pub(super) fn decide<K: Ord, V: Ord>(
     Search { transactions: &transactions, spans: &spans, unread, done: Vec::new() }.run(partition)
 }
 
-/// What other transactions can notice of one.
+/// The part of a transaction that other transactions can observe.
 struct Effect<'a, K, V> {
     read: BTreeMap<&'a K, Option<&'a V>>,
     /// The last value for each register.
@@ -136,7 +138,8 @@ impl Search<'_> {
     /// Searches depth first.
     fn run<I, O>(mut self, partition: &Partition<'_, I, O>) -> Option<bool> {
         let (mut seen, mut bytes) = (BTreeSet::new(), 0);
-        // Sets, each with the length of its order and the transactions that were not tried next.
+        // Each entry is a set of done transactions, the length of its order, and the transactions
+        // that remain to be tried next.
         let mut stack: Vec<(Open, usize, Vec<usize>)> = Vec::new();
         let mut open = Open::new(self.spans);
         loop {
@@ -185,7 +188,7 @@ impl Search<'_> {
         open.finish(at, self.spans);
     }
 
-    /// Takes back all but the first `length` transactions.
+    /// Undoes all but the first `length` transactions.
     fn undo(&mut self, length: usize) {
         for at in self.done.drain(length..).rev() {
             let Transaction { reads, writes } = &self.transactions[at];

@@ -1,15 +1,17 @@
 //! Decides histories of a counter in which many adds have timed out.
 //!
-//! An add that timed out stays open for ever, and the general search tries it at every return.
-//! Here such adds are a *reserve*, in which only the amount counts. The search goes on from the
-//! order that has come furthest, and counts each add from the reserve as a setback. So it takes one
-//! only if no other order of the last operations explains a read.
+//! An add that timed out stays open forever, so the general search tries it at every return. This
+//! procedure instead keeps such adds in a *reserve*, where only their amounts matter. It always
+//! extends the order that has got furthest, and charges a penalty (a *setback*) for each add that
+//! it takes from the reserve. So it takes one only if no other order of the recent operations
+//! explains a read.
 //!
 //! Before that, each read is compared with the least and the greatest sum that is possible at its
 //! time. This finds a lost or a doubled add at once, unless the reserve can make up for it.
 //!
-//! The search gives up on a counter with adds of both signs and some twenty concurrent operations.
-//! There a read can be explained in thousands of ways, and a wrong choice shows only much later.
+//! The search gives up on a counter with adds of both signs and about twenty concurrent operations,
+//! because a read can then be explained in thousands of ways, and a wrong choice shows only much
+//! later.
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::rc::Rc;
@@ -19,7 +21,7 @@ use porcupine_core::models::counter::{Input, Output};
 
 use super::open::{Open, Span};
 
-/// The orders that the search tries, for each operation and in addition. Then it gives up.
+/// The search gives up after trying `TRIES_EACH` orders for each operation, plus `TRIES`.
 const TRIES_EACH: usize = 64;
 const TRIES: usize = 100_000;
 /// The largest total of a reserve that is divided into adds of 1.
@@ -29,7 +31,7 @@ const MAX_UNITS: i128 = 100_000;
 #[derive(Clone, Copy, PartialEq)]
 struct Update {
     amount: i128,
-    /// The sum before it, if its answer shows that.
+    /// The counter's value before the operation, if its answer reveals it.
     found: Option<i128>,
 }
 
@@ -42,7 +44,7 @@ struct Sums {
     reserve: Vec<(i128, Vec<Span>)>,
     /// Whether no amount is negative.
     grows: bool,
-    /// The changes for which a link waits.
+    /// The changes that another operation is linked to, and so must wait for.
     awaited: BTreeSet<usize>,
 }
 
@@ -90,7 +92,7 @@ pub(super) fn decide(initial: i64, partition: &Partition<'_, Input, Output>) -> 
     })
 }
 
-/// The beginning of an order.
+/// A prefix of an order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Order {
     open: Open,
@@ -100,10 +102,10 @@ struct Order {
 }
 
 impl Sums {
-    /// The same history, except that any part of an add in the reserve may take effect. That allows
-    /// more orders, so a violation here is one of the real history. It is found much sooner,
-    /// because the many ways to take one total from the reserve become one. `None` if the counter
-    /// can shrink, or if there is nothing to gain.
+    /// The same history, except that any fraction of an add in the reserve may take effect. That
+    /// allows more orders, so a violation here is also a violation of the real history. It is found
+    /// much sooner, because the many ways to take the same total from the reserve collapse into
+    /// one. Returns `None` if the counter can decrease, or if there is nothing to gain.
     fn with_divisible_reserve(&self) -> Option<Sums> {
         let total: i128 = self.reserve.iter().map(|(by, spans)| by * spans.len() as i128).sum();
         if !self.grows || self.reserve.len() < 2 || total > MAX_UNITS {
@@ -119,8 +121,8 @@ impl Sums {
 
     /// Whether every sum that was found lies between the least and the greatest possible one.
     fn are_within_bounds(&self, initial: i128, positions: usize) -> bool {
-        // Sums up to each position: of the positive and of the negative amounts that were called,
-        // and of those that have returned.
+        // For each position, running totals of the positive and the negative amounts, both for the
+        // adds that were called and for those that have returned.
         let mut totals = vec![[0; 4]; positions + 1];
         let returned = self.changes.iter().map(|change| change.amount).zip(&self.spans);
         let reserve = self
@@ -154,7 +156,7 @@ impl Sums {
 
     /// Searches best first. `None` if it gives up.
     fn search<I, O>(&self, initial: i128, partition: &Partition<'_, I, O>) -> Option<bool> {
-        // The least sum that is found by the operations from each one on.
+        // For each operation, the smallest sum that it or any later operation observed.
         let mut ceiling = vec![i128::MAX; self.changes.len() + 1];
         for (at, change) in self.changes.iter().enumerate().rev() {
             ceiling[at] = ceiling[at + 1].min(change.found.unwrap_or(i128::MAX));
@@ -166,8 +168,8 @@ impl Sums {
         };
         let taken = vec![0; self.reserve.len()].into();
         let mut reached = vec![Order { open: Open::new(&self.spans), sum: initial, taken }];
-        // Each order is in the queue twice: to go on without the reserve, and with it. The score
-        // is the number of its operations, less the setbacks. Among equals, the newest is first.
+        // Each order is queued twice: once to be extended without the reserve, and once with it.
+        // Its score is its number of operations minus its setbacks. Ties go to the newest order.
         let mut queue: BinaryHeap<(i64, usize, bool, Rc<Order>)> = BinaryHeap::new();
         let (mut seen, mut bytes, mut setbacks) = (BTreeSet::new(), 0, 0);
         loop {
@@ -193,7 +195,8 @@ impl Sums {
                 return None;
             }
             let Some((score, _, from_reserve, order)) = queue.pop() else {
-                // An add of the reserve may have waited for its link, and a later one with it.
+                // If an add in the reserve has a link, it may have held back later adds, so running
+                // out of orders proves nothing.
                 let mut reserve = self.reserve.iter().flat_map(|(_, spans)| spans);
                 return reserve.all(|span| span.link.is_none()).then_some(false);
             };
@@ -203,7 +206,7 @@ impl Sums {
         }
     }
 
-    /// Puts the operations into the order that are legal now and change nothing.
+    /// Appends to the order all operations that are legal now and change nothing.
     fn pass_reads(&self, order: &mut Order) {
         let passes = |at: &usize| {
             let Update { amount, found } = self.changes[*at];
@@ -219,7 +222,8 @@ impl Sums {
         order.open.list.iter().any(|at| self.changes[*at].found.is_some())
     }
 
-    /// The orders with one more operation that returned, the most urgent one first.
+    /// Extends the order by one operation that returned, in every possible way, trying the earliest
+    /// return first.
     fn without_reserve(&self, order: &Order) -> Vec<Order> {
         let mut tried: Vec<Update> = Vec::new();
         let mut orders = Vec::new();
@@ -241,7 +245,8 @@ impl Sums {
         orders
     }
 
-    /// The orders with one more add from the reserve. It can always wait until a sum is needed.
+    /// Extends the order by one add from the reserve, in every possible way. Such an add can always
+    /// be postponed until an operation observes the sum.
     fn with_reserve(&self, order: &Order) -> Vec<Order> {
         if !self.waits_for_a_sum(order) {
             return Vec::new();
@@ -262,8 +267,8 @@ impl Sums {
     }
 }
 
-/// The setback for an add from the reserve, in operations: about as many as can be in the wrong
-/// order before a read shows it.
+/// The penalty for an add from the reserve, measured in operations. It is about the number of
+/// operations that can be misordered before a read reveals it.
 fn setback(order: &Order) -> i64 {
     2 * order.open.list.len() as i64 + 4
 }

@@ -4,9 +4,9 @@
 //!
 //! # What gets show
 //!
-//! Only gets reveal a value. If no get of the history returns a value that begins with the present
-//! one, the present value can only be replaced: no get can return it or any extension of it. All
-//! such values of a key are one state, *unseen*, in which appends change nothing:
+//! Only gets reveal a value. If no get in the history returns the current value or an extension of
+//! it, the exact value no longer matters, because nobody sees it before a put replaces it. The
+//! model merges all such values of a key into one state, *unseen*, in which appends change nothing:
 //!
 //! ```text
 //!   append a ──┐   append c ──┐
@@ -17,8 +17,8 @@
 //! So the search need not distinguish the wrong orders of concurrent writes. A write that never
 //! returned and would lead to an unseen value is left out, because no get needs it.
 //!
-//! If the written values differ, a get also shows in which order its value was written, and no
-//! search is needed.
+//! If all written values are distinct, a get also reveals the order in which the parts of its value
+//! were written, so no search is needed.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -33,8 +33,8 @@ use crate::model::{Model, Step, Written};
 #[derive(Clone, Debug, Default)]
 pub struct AppendKv {
     whole: bool,
-    /// The values of each key that the gets of a history returned, sorted, without those that are
-    /// the beginning of another one.
+    /// For each key, the sorted values that the history's gets returned, leaving out any that is a
+    /// prefix of another.
     texts: BTreeMap<Arc<str>, Vec<Arc<str>>>,
 }
 
@@ -65,12 +65,12 @@ impl Input {
         Input::Get { key: key.into() }
     }
 
-    /// A put.
+    /// Creates a put.
     pub fn put(key: &str, value: &str) -> Input {
         Input::Put { key: key.into(), value: value.into() }
     }
 
-    /// An append.
+    /// Creates an append.
     pub fn append(key: &str, value: &str) -> Input {
         Input::Append { key: key.into(), value: value.into() }
     }
@@ -108,8 +108,8 @@ impl Output {
     }
 }
 
-/// The value of each key that was written. `None` if no get returns a value that begins with the
-/// present one.
+/// The value of each key that has been written, or `None` if no get returns a value that begins
+/// with it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct State(BTreeMap<Arc<str>, Option<Arc<str>>>);
 
@@ -134,8 +134,8 @@ impl AppendKv {
     }
 }
 
-/// Adds a value, unless it or the last text is the beginning of the other one: then the longer one
-/// stays.
+/// Adds a value to `texts`. If it is a prefix of the last text or vice versa, only the longer of
+/// the two is kept.
 fn add_text(texts: &mut Vec<Arc<str>>, value: Arc<str>) {
     match texts.last_mut() {
         Some(last) if last.starts_with(&*value) => {}
@@ -207,12 +207,12 @@ impl Model for AppendKv {
         Some(AppendKv { whole: self.whole, texts: shown })
     }
 
-    /// For keys whose written values all differ, if none of them is the beginning of another one.
-    /// Each append is then like a compare-and-set of the write before it. See `clusters`.
+    /// Applies to keys whose written values are all distinct, with none a prefix of another. Each
+    /// append then acts like a compare-and-set on the preceding write. See `clusters`.
     fn decide(&self, partition: &Partition<'_, Input, Output>) -> Option<bool> {
         let (first, _) = partition.answers().next()?;
         let texts = self.texts.get(first.key()).filter(|_| !self.whole)?;
-        // The number of a write is its position here, from 1. The empty value has number 0.
+        // Writes are numbered by their position in this list, from 1. The empty value has number 0.
         let mut values: Vec<&str> =
             partition.answers().filter_map(|(input, _)| input.written()).collect();
         partition.count(values.len())?;
@@ -221,7 +221,8 @@ impl Model for AppendKv {
         if values.first() == Some(&"") || values.windows(2).any(|two| two[1].starts_with(two[0])) {
             return None;
         }
-        // The write before each one, and for each text, its writes and where they end.
+        // Find the predecessor of each write, and for each text, the writes that make it up and the
+        // offsets at which they end.
         let mut before: Vec<Option<usize>> = vec![None; values.len() + 1];
         let mut ends: Vec<Vec<(usize, usize)>> = Vec::new();
         for text in texts {
@@ -229,7 +230,7 @@ impl Model for AppendKv {
             while end < text.len() {
                 partition.count(1)?;
                 let write = number(&text[end..]);
-                // Otherwise, no order of the writes leads to the rest of this text.
+                // Stop if no order of the writes can produce the rest of this text.
                 if write == 0
                     || !text[end..].starts_with(values[write - 1])
                     || *before[write].get_or_insert(last) != last
@@ -277,7 +278,7 @@ impl Model for AppendKv {
     }
 
     fn state_bytes(&self, state: &State) -> usize {
-        // The other values are shared with the states before.
+        // Count only one value, because the others are shared with earlier states.
         let longest = state.0.values().flatten().map(|value| value.len()).max();
         state.0.len() * 2 * size_of::<(Arc<str>, Option<Arc<str>>)>() + longest.unwrap_or(0)
     }

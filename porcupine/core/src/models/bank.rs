@@ -27,7 +27,7 @@ impl<A> Bank<A> {
     }
 }
 
-/// A request. An amount is not negative.
+/// A request. Amounts are never negative.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input<A = i64> {
     Transfer { from: A, to: A, amount: i64 },
@@ -98,7 +98,7 @@ impl<A: Clone + Ord + Hash + Debug + Send + Sync> Model for Bank<A> {
         matches!(input, Input::Read) || matches!(output, Some(Output::Refused))
     }
 
-    /// Transfers between four different accounts do not meet.
+    /// Two transfers that involve four different accounts do not affect each other.
     fn independent(&self, one: &Input<A>, other: &Input<A>) -> bool {
         match (one, other) {
             (Input::Read, Input::Read) => true,

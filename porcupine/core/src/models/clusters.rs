@@ -1,5 +1,5 @@
-//! Decides whether there is a linearization for an object that holds one value, if all written
-//! values differ. Such an object is a register, or a text to which clients append.
+//! Decides linearizability for an object that holds one value, provided that all written values are
+//! distinct. Such an object is a register, or a text to which clients append.
 //!
 //! The method follows Gibbons and Korach (1997). A write and the reads of its value form a
 //! *cluster*: no operation of another cluster can come between two operations of it. A successful
@@ -40,7 +40,7 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// Of no operation.
+    /// The span of an empty set of operations.
     const EMPTY: Span = Span { first_end: i64::MAX, last_call: i64::MIN };
 
     pub(super) fn of<I, O>(interval: &Interval<'_, I, O>) -> Span {
@@ -55,20 +55,20 @@ impl Span {
     }
 }
 
-/// The expected value of a compare-and-set, if that value was never written.
+/// The cluster number for the expected value of a compare-and-set, if that value was never written.
 pub(super) const NOBODY: usize = usize::MAX;
 
 /// A write or a successful compare-and-set, and the reads of its value.
 #[derive(Clone)]
 struct Cluster {
-    /// `None` until its call is found.
+    /// The span of the write, or `None` until its call is found.
     writer: Option<Span>,
     reads: Span,
     /// The cluster that the compare-and-set ends.
     from: Option<usize>,
     /// The cluster that begins where this one ends.
     next: Option<usize>,
-    /// Whether the write took effect for certain.
+    /// Whether the write definitely took effect.
     used: bool,
 }
 
@@ -81,8 +81,8 @@ impl Cluster {
 /// 0.
 pub(super) struct Clusters {
     clusters: Vec<Cluster>,
-    /// Compare-and-sets that found a different value, each with the cluster in which it cannot
-    /// come.
+    /// Compare-and-sets that found a different value, each with the cluster of the value that it
+    /// expected, in which it cannot be placed.
     differing: Vec<(Span, usize)>,
     /// Writes whose values were never read, and which belong to no cluster.
     unseen: Vec<(Span, usize)>,
@@ -181,7 +181,7 @@ fn order(clusters: &mut [Cluster]) -> Option<Vec<usize>> {
     blocks.sort_unstable();
     let order: Vec<usize> =
         blocks.into_iter().flat_map(|(_, first)| block(clusters, first)).collect();
-    // The others are compare-and-sets in a circle.
+    // Any used cluster that is missing from the order belongs to a cycle of compare-and-sets.
     let used = clusters.iter().filter(|cluster| cluster.used).count();
     (order.len() == used).then_some(order)
 }
@@ -215,7 +215,8 @@ fn is_inside(operation: Span, clusters: &[Cluster], cluster: usize) -> bool {
         && operation.first_end < reads.and(ended_by).last_call
 }
 
-/// The places in the order, by time, for operations that belong to no cluster.
+/// The places in the order at which operations that belong to no cluster can be inserted, in
+/// chronological order.
 struct Places {
     /// The cluster of each place.
     clusters: Vec<usize>,
@@ -226,7 +227,7 @@ struct Places {
 }
 
 impl Places {
-    /// One place in each cluster, directly after the write.
+    /// Returns one place in each cluster, directly after the write.
     fn inside(clusters: &[Cluster], order: &[usize]) -> Places {
         let mut called: Vec<i64> = Vec::with_capacity(order.len());
         let mut last_call = i64::MIN;
@@ -245,7 +246,7 @@ impl Places {
         Places { clusters: order.to_vec(), called, returned }
     }
 
-    /// One place after each block.
+    /// Returns one place after each block.
     fn behind_blocks(clusters: &[Cluster], order: &[usize]) -> Places {
         let inside = Places::inside(clusters, order);
         let mut places = Places { clusters: Vec::new(), called: Vec::new(), returned: Vec::new() };
@@ -260,7 +261,7 @@ impl Places {
     }
 }
 
-/// Whether there is a place for each operation outside the given cluster.
+/// Whether each operation has a place outside the cluster with which it is paired.
 fn fit(operations: &mut [(Span, usize)], places: &Places) -> bool {
     // Each operation takes the earliest possible place, but none before the place of an operation
     // that returned before its call.

@@ -9,8 +9,8 @@ use crate::model::{Model, Outlook, Step, Written};
 /// One copy of a model for each key, all with the same initial state. Histories are checked key by
 /// key.
 ///
-/// All functions of the inner model are used, except [`Model::informed`]: its findings about a
-/// history may hold for one object only.
+/// All methods of the inner model are used, except [`Model::informed`], because what it learns from
+/// a history may hold for only one object.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Keyed<M>(pub M);
 

@@ -17,7 +17,7 @@
 
 use crate::model::{Model, Step};
 
-/// The model. Free at first; the first token is 1.
+/// The model. The lock is initially free, and the first token is 1.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lease;
 
@@ -40,7 +40,7 @@ pub enum Output {
 /// The last token, and whether its lease may still be valid.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct State {
-    /// 0 before the first lease.
+    /// The last token granted, or 0 before the first lease.
     pub token: u64,
     /// `false` after a release, or if an answer has shown that the lease expired.
     pub runs: bool,

@@ -42,7 +42,7 @@ impl<K, V> ListAppend<K, V> {
 
 transaction::access!(Append);
 
-/// A request: all steps of a transaction, in order, at one instant.
+/// A request: the steps of a transaction, which execute atomically and in order.
 pub type Input<K = i64, V = i64> = Vec<Access<K, V>>;
 
 /// An answer: for each read of the transaction, the list that it found.
@@ -116,7 +116,7 @@ where
         }
     }
 
-    /// An upper bound: states share the lists in which they do not differ.
+    /// This is an upper bound, because states share the lists that they have in common.
     fn state_bytes(&self, state: &State<K, V>) -> usize {
         state.values().map(|list| size_of::<(K, Vec<V>)>() + list.len() * size_of::<V>()).sum()
     }
@@ -126,7 +126,8 @@ where
     }
 
     fn written(&self, input: &Self::Input, found: &[(&Self::Input, &Self::Output)]) -> Written {
-        // For each of its appends: where each read of that list has the value.
+        // For each append of the transaction, find the position of its value in each read of that
+        // list.
         let places = transaction::seen_by(input, found, |value, list: &Vec<V>| {
             (list.iter().position(|it| it == value), list.iter().rposition(|it| it == value))
         });

@@ -4,8 +4,8 @@ pub use super::mutex::Output;
 use super::mutex::{answered, locked};
 use crate::model::{Model, Step};
 
-/// The model. Free at first. It refuses an owner that holds the lock already, and one that releases
-/// a lock that it does not hold.
+/// The model. The lock is initially free. It refuses an acquire while it is held, even by the same
+/// owner, and a release by anybody but its holder.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lock;
 

@@ -21,7 +21,7 @@ impl<K, V> Default for MultiRegister<K, V> {
 }
 
 impl<K, V> MultiRegister<K, V> {
-    /// Registers that hold nothing.
+    /// Registers that are initially empty.
     pub fn new() -> Self {
         MultiRegister::default()
     }
@@ -34,7 +34,7 @@ impl<K, V> MultiRegister<K, V> {
 
 transaction::access!(Write);
 
-/// A request: all steps of a transaction, in order, at one instant.
+/// A request: the steps of a transaction, which execute atomically and in order.
 pub type Input<K = i64, V = i64> = Vec<Access<K, V>>;
 
 /// An answer: for each read of the transaction, the value that it found.

@@ -5,7 +5,7 @@
 
 use crate::model::{Model, Step};
 
-/// The model. Free at first, or held ([`Mutex::held`]).
+/// The model. The mutex is initially free, unless you create it with [`Mutex::held`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Mutex {
     held: bool,

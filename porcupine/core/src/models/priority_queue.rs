@@ -9,8 +9,7 @@ use std::marker::PhantomData;
 pub use super::queue::Output;
 use crate::model::{Model, Step, Written};
 
-/// The model. Empty at first. A value that was inserted several times is in the queue several
-/// times.
+/// The model. The queue is initially empty, and it keeps duplicate values.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PriorityQueue<V = i64>(PhantomData<fn() -> V>);
 
@@ -30,7 +29,7 @@ pub enum Input<V = i64> {
 }
 
 impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for PriorityQueue<V> {
-    /// Sorted.
+    /// The values in the queue, sorted.
     type State = Vec<V>;
     type Input = Input<V>;
     type Output = Output<V>;

@@ -10,7 +10,7 @@ use crate::hash::Map;
 use crate::model::{Model, Step, Written};
 use crate::timeline::NONE;
 
-/// The model. A queue of any length, empty at first.
+/// The model of an unbounded queue that is initially empty.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Queue<V = i64>(PhantomData<fn() -> V>);
 
@@ -32,7 +32,7 @@ pub enum Input<V = i64> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output<V = i64> {
     Done,
-    /// This was the first value, or the smallest one.
+    /// The value at the front of the queue, or the smallest one in a priority queue.
     Value(V),
     Empty,
 }
@@ -65,9 +65,9 @@ fn free_instants(values: &[Value], positions: u32) -> Vec<bool> {
 
 /// Dequeues that never returned, and the values that they may have taken.
 ///
-/// A value may have to be removed by some instant. One limit is its deadline: the first return of a
-/// dequeue of a later value. Another limit applies if its enqueue had returned: an instant at which
-/// the queue was empty.
+/// Two things can force a value to be removed by a certain instant. One is its deadline, which is
+/// the first return of a dequeue of a later value. The other is an instant at which the queue was
+/// empty, if the value's enqueue had returned by then.
 ///
 /// The dequeues that remove the values due by an instant must be called before it, so there must be
 /// at least as many such dequeues as values. This condition is sufficient: the value that is due
@@ -201,8 +201,8 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for Queue<V> {
         }
         values.retain(|value| value.dequeued.is_some() || value.enqueued.1 != NONE);
 
-        // Rule 2. For each return of an enqueue: the first return of a dequeue among the values
-        // whose enqueues were called later.
+        // Pattern 2. For each return of an enqueue, find the first return of a dequeue among the
+        // values whose enqueues were called later.
         let mut calls: Vec<(u32, u32)> = values
             .iter()
             .filter_map(|value| value.dequeued.map(|(_, end)| (value.enqueued.0, end)))

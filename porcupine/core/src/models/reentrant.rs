@@ -5,8 +5,8 @@ pub use super::lock::{Input, Output};
 use super::mutex::locked;
 use crate::model::{Model, Step};
 
-/// The model. Free at first. It refuses an owner if another one holds the lock, or if the owner
-/// holds it as often as allowed, or releases a lock that it does not hold.
+/// The model. The lock is initially free. It refuses an acquire if another owner holds it or if the
+/// caller has reached the limit, and a release by anybody but its holder.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReentrantLock {
     most: Option<u32>,

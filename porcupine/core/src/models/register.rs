@@ -102,7 +102,7 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for Register<V> {
         }
     }
 
-    /// For histories in which all written values differ. See `clusters`.
+    /// Applies to histories in which all written values are distinct. See `clusters`.
     fn decide(&self, partition: &Partition<'_, Input<V>, Output<V>>) -> Option<bool> {
         // The cluster of each value.
         let mut number: Map<&V, usize> = Map::default();

@@ -15,7 +15,7 @@ use crate::text::members;
 
 /// The model. The set is empty at first.
 ///
-/// A history without requests for all members is split by value.
+/// A history in which nobody reads the whole set is partitioned by value.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Set<V = i64> {
     by_value: bool,
@@ -28,7 +28,7 @@ impl<V> Set<V> {
         Set { by_value: false, values: PhantomData }
     }
 
-    /// A model for histories without requests for all members. These are checked value by value.
+    /// A model for histories in which nobody reads the whole set, which are checked value by value.
     /// [`Set::new`] detects this by itself, except inside [`Keyed`](super::Keyed).
     pub fn without_members() -> Self {
         Set { by_value: true, values: PhantomData }
@@ -121,7 +121,7 @@ impl<V: Clone + Ord + Hash + Debug + Send + Sync> Model for Set<V> {
         }
     }
 
-    /// For histories in which no value is added again after a remove. See `lives`.
+    /// Applies to histories in which no value is added again after a remove. See `lives`.
     fn decide(&self, partition: &Partition<'_, Input<V>, Output<V>>) -> Option<bool> {
         let mut has_members = false;
         for (input, _) in partition.answers() {

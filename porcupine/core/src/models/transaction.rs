@@ -1,4 +1,4 @@
-//! Shared code of the models of transactions, which make several steps on keys at one instant.
+//! Code shared by the models of transactions, which execute several steps on keys atomically.
 
 use std::fmt::Debug;
 
@@ -56,8 +56,8 @@ pub(super) fn reads_and_writes(transaction: &[impl Access]) -> bool {
     transaction.iter().any(Access::is_read) && !is_read_only(transaction)
 }
 
-/// For each write of a transaction: the results of `compare` with its value and each answer that
-/// a read of its key has in `found`.
+/// For each write of a transaction, calls `compare` with the written value and with each result
+/// that `found` has for a read of the same key.
 pub(super) fn seen_by<A: Access, V, R>(
     transaction: &[A],
     found: &[(&Vec<A>, &Vec<V>)],
@@ -77,7 +77,7 @@ pub(super) fn seen_by<A: Access, V, R>(
     writes.map(seen).collect()
 }
 
-/// Whether no transaction writes a key that the other one uses.
+/// Whether neither transaction writes a key that the other one uses.
 pub(super) fn are_independent<A: Access>(one: &[A], other: &[A]) -> bool {
     let clash = |a: &A, b: &A| a.parts().0 == b.parts().0 && !(a.is_read() && b.is_read());
     !one.iter().any(|a| other.iter().any(|b| clash(a, b)))

@@ -42,7 +42,7 @@ impl Input {
         Input::Get { key: key.into() }
     }
 
-    /// A put.
+    /// Creates a put.
     pub fn put(key: &str, value: &str, version: u64) -> Input {
         Input::Put { version, value: value.into(), key: key.into() }
     }
@@ -131,7 +131,8 @@ impl Model for VersionedKv {
                     Greater => Outlook::Spent,
                 }
             }
-            // There is a key, or this is an answer of the other kind of operation.
+            // The answer says that an existing key is missing, or it belongs to the other kind of
+            // operation.
             _ => Outlook::Never,
         }
     }

@@ -11,7 +11,7 @@ use crate::model::{Model, Step};
 use crate::picture::options::PictureOptions;
 use crate::text::one_line;
 
-/// Longest description of an operation, in characters.
+/// The maximum length of an operation's description, in characters.
 const LONG: usize = 160;
 const LONG_STATE: usize = 80;
 /// The maximum number of orders for one partition.

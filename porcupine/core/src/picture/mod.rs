@@ -1,4 +1,4 @@
-//! A history as one self-contained page.
+//! Renders a history as one self-contained HTML page.
 //!
 //! Each client is a row, and each operation is a bar on a time axis. A line through the bars shows
 //! a linearization, or the longest part of one. The page needs no network and no server. The key
@@ -14,7 +14,7 @@ use crate::history::Operation;
 use crate::model::Model;
 
 const PAGE: &str = include_str!("page.html");
-/// The position of the data in the page.
+/// The placeholder in the page that is replaced with the data.
 const PLACE: &str = "/*DATA*/null";
 
 /// Draws a history that was checked with

@@ -50,8 +50,8 @@
 //! Some histories have more configurations than fit into memory, although nearly every one of them
 //! leads to a linearization. A register whose few values are written again and again is an example.
 //! So the first search keeps only a few configurations after each return. If it reaches the end,
-//! the history is linearizable. If not, the next search keeps four times as many. Only a
-//! search that has left out none can prove that there is no linearization.
+//! the history is linearizable. If not, the next search keeps four times as many. Only a search
+//! that has discarded no configuration can prove that there is no linearization.
 //!
 //! # Operations of one client at the same instant
 //!
@@ -70,7 +70,7 @@ use crate::search::space::StateSpace;
 use crate::search::states::States;
 use crate::timeline::{NONE, Timeline};
 
-/// What a search needs besides the states, whatever the model.
+/// The inputs of a search that do not depend on the model.
 pub(crate) struct Plan<'h> {
     pub(crate) timeline: &'h Timeline,
     pub(crate) width: usize,
@@ -96,15 +96,15 @@ struct Open<const N: usize> {
     before: usize,
 }
 
-/// For each configuration that a search keeps after a return, the number that it tries.
+/// A search tries this many configurations for each one that it may keep after a return.
 const TRIED: usize = 16;
-/// For each configuration that a search keeps after a return, the number among which it chooses.
+/// A search collects this many candidates for each configuration that it may keep after a return.
 const FOUND: usize = 4;
 
 /// The search with `64 * N` slots for open operations.
 ///
-/// The smallest one, which is enough for most histories, is compiled for each model: `S` is its
-/// [`Space`](crate::search::space::Space). The wider ones are compiled once.
+/// The smallest size, which is enough for most histories, is compiled for each model, with the
+/// model's [`Space`](crate::search::space::Space) as `S`. The larger sizes are compiled only once.
 pub(crate) struct Search<'h, S: StateSpace + ?Sized, const N: usize> {
     space: &'h mut S,
     plan: &'h Plan<'h>,
@@ -121,13 +121,13 @@ pub(crate) struct Search<'h, S: StateSpace + ?Sized, const N: usize> {
     read_only: Bits<N>,
     /// Slots of operations that [`Timeline::after`] orders, as the earlier or the later one.
     linked: Bits<N>,
-    /// Those of them that must come after another open one.
+    /// The linked slots whose operations must come after another open operation.
     waiting: Bits<N>,
     states: States<N>,
     frontier: Vec<Configuration<N>>,
-    /// Configurations on the way to the returning operation.
+    /// The configurations in which the returning operation is not yet done.
     work: ConfigurationSet<N>,
-    /// Configurations after it.
+    /// The configurations in which the returning operation is done.
     next: ConfigurationSet<N>,
     /// The operations that must be ordered before the returning operation.
     involved: Bits<N>,
@@ -137,7 +137,7 @@ pub(crate) struct Search<'h, S: StateSpace + ?Sized, const N: usize> {
 }
 
 impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
-    /// Searches until there is a result, or until the meter ends it.
+    /// Searches until there is a result, or until the budget runs out.
     pub(crate) fn run(space: &'h mut S, plan: &'h Plan<'h>) -> Ending {
         let timeline = plan.timeline;
         let mut ends = vec![NONE; timeline.operations.len()];
@@ -200,7 +200,7 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
         })
     }
 
-    /// No kept configuration allows the present event.
+    /// The result when none of the kept configurations allows the current event.
     fn stuck(&self) -> Ending {
         if self.is_narrow {
             return Ending::Narrow;
@@ -258,7 +258,7 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
             }
         }
         if list.iter().all(|configuration| configuration.state == NONE) {
-            // Keep the path to this point: it is the longest one.
+            // Keep the path to this point, because it is the longest one.
             self.work.list = list;
             return Err(self.stuck());
         }
@@ -351,7 +351,7 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
                     self.record(configuration, slot);
                 }
             }
-            // A placed operation may have blocked another one.
+            // An operation that was just linearized may have unblocked another one.
             if legal.is_empty() || self.waiting.is_empty() {
                 return true;
             }
@@ -391,7 +391,8 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
         }
         let (width, mut at) = (self.plan.width, 0);
         while let Some(configuration) = self.work.list.get(at).copied() {
-            // The first configurations are those in which the fewest operations come early.
+            // The list begins with the configurations in which the fewest operations are linearized
+            // early.
             if at / TRIED >= width || self.next.list.len() / FOUND >= width {
                 self.is_narrow = true;
                 break;
@@ -519,7 +520,8 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
         Ok(target)
     }
 
-    /// Puts the operation in slot `open` after `configuration`, on the way to the one in `slot`.
+    /// Linearizes the operation in slot `open` after `configuration`, as a step towards the
+    /// returning operation in `slot`.
     fn put(
         &mut self,
         configuration: &Configuration<N>,
@@ -623,13 +625,14 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
         way
     }
 
-    /// The longest order up to here; then, for each open operation that is in none so far, the
-    /// longest order that contains it.
+    /// Returns the longest order up to here, followed by the longest order for each open operation
+    /// that no earlier one contains.
     fn partial_orders(&self) -> Vec<Vec<u32>> {
         if self.trace.is_none() {
             return Vec::new();
         }
-        // More orders than fit on a screen help nobody, and long orders take much memory.
+        // Limit the number of orders, because more than a screenful is of no use and long ones take
+        // a lot of memory.
         let most = (4_000_000 / self.timeline.operations.len().max(1)).clamp(4, 256);
         let mut ways: Vec<Vec<u32>> =
             self.work.list.iter().take(most).map(|kept| self.way(kept.trace)).collect();
@@ -645,8 +648,8 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
     }
 }
 
-/// Puts the configurations first in which most of `slots` are live. This sort and the next one are
-/// functions, so that they are not compiled for each model.
+/// Sorts configurations so that those with the most live `slots` come first. This sort and the next
+/// one are separate functions, so that they are not compiled for each model.
 #[inline(never)]
 fn sort_by_live<const N: usize>(configurations: &mut [Configuration<N>], slots: &Bits<N>) {
     configurations.sort_by_key(|kept| Reverse(kept.live.and(slots).len()));

@@ -1,4 +1,4 @@
-//! Sets of configurations, without those that cannot matter.
+//! Sets of configurations, from which redundant ones are removed.
 //!
 //! A configuration is the result of one order of the past operations. It consists of a state and,
 //! for each open operation, one of these cases:
@@ -30,7 +30,7 @@ pub(crate) struct Configuration<const N: usize> {
     /// The last step on the path to this configuration; [`NONE`] if there is none or none is
     /// recorded.
     pub(crate) trace: u32,
-    /// Next configuration with the same state.
+    /// The next configuration with the same state.
     link: u32,
 }
 

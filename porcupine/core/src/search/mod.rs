@@ -1,4 +1,5 @@
-//! Decides one partition: by a procedure of the model, or by searches that become ever wider.
+//! Decides one partition, either with the model's decision procedure or with increasingly wide
+//! searches.
 
 mod bits;
 mod breadth;
@@ -23,9 +24,9 @@ pub enum Method {
     /// searches among few orders first, and then among more and more.
     #[default]
     Auto,
-    /// Only by a search that keeps all orders side by side.
+    /// Uses only a search that tracks all orders at once.
     BreadthFirst,
-    /// Only by searches, of which the first one follows a single order.
+    /// Uses only searches, the first of which follows a single order.
     DepthFirst,
 }
 
@@ -41,7 +42,7 @@ impl Method {
     }
 }
 
-/// What a check finds out. Each kind includes those before it.
+/// How much a check reports. Each level includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Detail {
     Verdict,
@@ -56,12 +57,14 @@ pub(crate) enum Detail {
 /// How a search ends. Operations are positions in the timeline.
 #[derive(Debug)]
 pub(crate) enum Ending {
-    /// Linearizable; with the order, if it was asked for and is known.
+    /// The partition is linearizable. Contains the order, if it was requested and is known.
     Order(Vec<u32>),
-    /// Not linearizable. `event` is the first one that no order of the operations called so far
-    /// allows; `partial` has the longest orders up to there, if they were asked for and are known.
+    /// The partition is not linearizable. `event` is the first one that no order of the operations
+    /// called so far allows. `partial` holds the longest orders up to there, if they were requested
+    /// and are known.
     Stuck { event: usize, partial: Vec<Vec<u32>> },
-    /// The search has left out orders, and the others are no linearizations.
+    /// The search was inconclusive: it discarded some orders, and none of those that it kept is a
+    /// linearization.
     Narrow,
     /// This limit ended the search without a result.
     Limit(Limit),
@@ -107,8 +110,8 @@ pub(crate) trait Solve: Sync {
     fn solve(&self, width: usize, spent: u64, memory: usize) -> Found;
 }
 
-/// The same search for 4, 16 and 64 times as many open operations. A static, so that it is compiled
-/// here and not again in each crate that has a model.
+/// The same search for 4, 16 and 64 times as many open operations. This is a static so that it is
+/// compiled here, rather than again in each crate that has a model.
 static WIDER: [fn(&mut dyn StateSpace, &Plan<'_>) -> Ending; 3] = [
     |space, plan| Search::<_, 4>::run(space, plan),
     |space, plan| Search::<_, 16>::run(space, plan),
@@ -118,11 +121,11 @@ static WIDER: [fn(&mut dyn StateSpace, &Plan<'_>) -> Ending; 3] = [
 /// The maximum number of steps in which to look for a linearization after a procedure has already
 /// decided.
 const STEPS_FOR_ORDER: u64 = 1_000_000;
-/// The maximum size of all states that those steps make, in bytes. A step copies its state, so
-/// steps alone do not limit the time.
+/// The maximum total size of the states that those steps create, in bytes. A step copies its state,
+/// so a limit on steps alone would not limit the time.
 const BYTES_FOR_ORDER: usize = 1 << 29;
-/// The steps that a procedure gets for a prefix of an illegal history, beyond four times those that
-/// it took for the whole.
+/// For a prefix of an illegal history, a decision procedure gets four times the steps that it took
+/// for the whole history, plus this many.
 const STEPS_FOR_PREFIX: u64 = 50_000;
 
 impl<M: Model> Solve for Task<'_, M> {
@@ -161,8 +164,8 @@ impl<M: Model> Task<'_, M> {
         if linearizable {
             return Some(Ending::Order(Vec::new()));
         }
-        // Searches for the shortest prefix of the history that the procedure rejects. The verdict
-        // waits for this, so a prefix that takes much longer than the whole is passed over.
+        // Find the shortest prefix of the history that the procedure rejects. This delays the
+        // verdict, so skip any prefix that takes much longer than the whole history did.
         let steps = meter.steps().saturating_mul(4).saturating_add(STEPS_FOR_PREFIX);
         let (mut legal, mut illegal) = (0, events);
         while illegal - legal > 1 && self.detail >= Detail::Place {

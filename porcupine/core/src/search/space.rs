@@ -34,7 +34,7 @@ pub(crate) trait StateSpace {
     /// Whether two operations that the model declares independent are independent in this state.
     fn independent_here(&self, state: u32, one: u32, other: u32) -> bool;
 
-    /// The search needs the state no more. Its number is reused.
+    /// Frees a state that the search no longer needs, so that its number can be reused.
     fn free(&mut self, state: u32);
 
     fn memory(&self) -> usize;

@@ -1,4 +1,4 @@
-//! Facts of the search about the open operations in each state.
+//! Caches what the search has learned about the open operations in each state.
 
 use crate::search::bits::Bits;
 use crate::search::space::StateSpace;
@@ -48,7 +48,7 @@ impl<const N: usize> States<N> {
         self.entries.capacity() * size_of::<Entry<N>>() + self.bytes
     }
 
-    /// A configuration will refer to this state.
+    /// Records that a configuration is about to refer to this state.
     #[inline]
     pub(crate) fn enter(&mut self, id: u32) {
         while self.entries.len() <= id as usize {

@@ -200,7 +200,7 @@ fn size(text: &str) -> Result<usize> {
 }
 
 fn rename(text: &str) -> Result<(String, String)> {
-    // Keywords of EDN are written with a colon, which is no part of the name.
+    // EDN keywords begin with a colon, which is not part of the name.
     let name = |name: &str| name.strip_prefix(':').unwrap_or(name).to_owned();
     match text.split_once('=').map(|(old, new)| (name(old), name(new))) {
         Some((old, new)) if !old.is_empty() && !new.is_empty() => Ok((old, new)),

@@ -5,12 +5,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use porcupine::{Model, Outlook, Partition, Step, Written};
 
-/// A model for histories as files have them: a client may go on after a call that timed out.
+/// Wraps a model for histories as they appear in files, where a client may continue after a call
+/// that timed out.
 ///
-/// It can also count its work, which the number of steps does not show: each step copies a state.
+/// It can also measure the bytes that it copies. Each step copies a state, so the number of steps
+/// alone does not reflect the work.
 pub(crate) struct AsRead<'a, M> {
     model: M,
-    /// The size of all states that steps have made, in bytes, if that is counted.
+    /// The total size of the states that steps have created, in bytes, if it is being measured.
     copied: Option<&'a AtomicUsize>,
 }
 

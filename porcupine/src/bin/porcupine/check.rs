@@ -23,7 +23,7 @@ use crate::{initial, weaker};
 const NO_EXPLANATION: &str =
     "No explanation was found in time; raise --timeout, --steps or --memory.";
 
-/// The actions on a history once its model is known.
+/// Checks and reports on a history once its model is known.
 pub(crate) struct Check<'a> {
     pub(crate) file: &'a Path,
     pub(crate) wanted: &'a Wanted,
@@ -173,7 +173,7 @@ impl Check<'_> {
     }
 }
 
-/// The page of a history, with its orders if the budget is enough to find them.
+/// Renders the page of a history, including its orders if the budget is enough to find them.
 fn page<M: Model>(
     model: &M,
     read: &History<M::Input, M::Output>,

@@ -1,4 +1,4 @@
-//! Recognises the model of a file by its operations.
+//! Detects the model of a file from its operations.
 
 use anyhow::{Result, bail};
 use porcupine::formats::{Outcome, Readable, Record, Records, Value, keys_are_inside, nearest};
@@ -9,7 +9,7 @@ use porcupine::workloads::KeyValue;
 
 use crate::arguments::ModelName;
 
-/// The operations by which a model is recognised. The first one that has all is chosen.
+/// The operations of each model. The first model that has all the operations in the file is chosen.
 const MODELS: [(ModelName, &[&str]); 11] = [
     (ModelName::Register, Register::<Value>::FUNCTIONS),
     (ModelName::AppendKv, AppendKv::FUNCTIONS),
@@ -24,7 +24,7 @@ const MODELS: [(ModelName, &[&str]); 11] = [
     (ModelName::Set, Set::<Value>::FUNCTIONS),
 ];
 
-/// The model that has all functions of the records.
+/// Returns the model that supports every function in the records.
 pub(crate) fn looks_like(file: &Records) -> Result<ModelName> {
     let records = &file.records;
     let mut functions: Vec<&str> = records.iter().map(|record| &*record.function).collect();
@@ -77,7 +77,7 @@ pub(crate) fn looks_like(file: &Records) -> Result<ModelName> {
     })
 }
 
-/// Whether an operation is one of a store with versions.
+/// Whether an operation belongs to a store with versions.
 fn has_version(record: &Record) -> bool {
     let answer = match &record.outcome {
         Outcome::Ok { value, .. } => value,
@@ -107,15 +107,15 @@ fn is_name(value: &Value) -> bool {
     value.as_int().is_some() || value.as_name().is_some_and(|name| !name.is_empty())
 }
 
-/// The kind of a lock: its calls name owners, or its releases name the tokens that its acquires
-/// answer, or neither.
+/// Detects the kind of lock. It has owners if the calls name them, is a lease if releases name the
+/// tokens that acquires returned, and is otherwise a plain mutex.
 fn kind_of_lock(records: &Records) -> ModelName {
     let inside = keys_are_inside::<Mutex>(records);
     let names = |record: &Record| is_name(without_key(&record.value, inside));
     let of = |function| records.records.iter().filter(move |record| &*record.function == function);
     let answers = of("acquire").filter_map(answer);
     let token = answers.filter_map(|answer| without_key(answer, inside).as_int()).max();
-    // Without releases, 0 and 1 may as well mean no and yes.
+    // Without any releases, answers of 0 and 1 might just mean no and yes.
     let has_tokens = token.is_some() && of("release").any(names)
         || token > Some(1) && of("release").next().is_none();
     // If a release names nobody, the argument of an acquire may be anything, such as a duration.
@@ -128,7 +128,7 @@ fn kind_of_lock(records: &Records) -> ModelName {
     }
 }
 
-/// Whether a store gets a value that is no string.
+/// Whether a store is given a value that is not a string.
 fn has_other_values(records: &Records) -> bool {
     let inside = keys_are_inside::<AppendKv>(records);
     let mut puts = records.records.iter().filter(|record| &*record.function == "put");

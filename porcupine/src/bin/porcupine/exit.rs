@@ -1,11 +1,11 @@
 //! The exit status of the command. The labs' command `lab` uses the same numbers.
 
-/// Exit statuses, the worst last.
+/// The exit statuses, in increasing order of severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Exit {
     /// 0: every history is linearizable, or the requested picture was drawn.
     Passed,
-    /// 3: a budget ended before there was a result. This is not a pass.
+    /// 3: a budget ran out before there was a result. This is not a pass.
     Inconclusive,
     /// 1: a history is not linearizable.
     Failed,

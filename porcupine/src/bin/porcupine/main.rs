@@ -31,7 +31,7 @@ use crate::watch::{INTERRUPTED, Watch};
 fn main() -> ExitCode {
     let mut words: Vec<_> = std::env::args_os().collect();
     let known = ["check", "show", "help", "-h", "--help", "-V", "--version"];
-    // Files alone are checked.
+    // Without a subcommand, default to `check`.
     if words.get(1).is_some_and(|word| known.iter().all(|known| word != known)) {
         words.insert(1, "check".into());
     }

@@ -35,7 +35,7 @@ pub(crate) fn with_history(
     let mut beginning = Vec::new();
     from.by_ref().take(BEGINNING as u64).read_to_end(&mut beginning).context("cannot read it")?;
     if how.format.is_none() && Format::detect(&beginning).is_none() {
-        // A log may begin with any number of lines about other things.
+        // A log may begin with any number of unrelated lines.
         from.read_to_end(&mut beginning).context("cannot read it")?;
     }
     let format = match how.format {
@@ -74,7 +74,7 @@ pub(crate) fn with_history(
 /// The operations of a model that did not happen, each with its key.
 type Failed<M> = Vec<Operation<keyed::Input<<M as Model>::Input>, <M as Model>::Output>>;
 
-/// What was read, and how to check it.
+/// The parsed input, and the options for checking it.
 struct Input<'a> {
     name: ModelName,
     records: Records,
@@ -143,7 +143,8 @@ impl Input<'_> {
             Keys::Inside => true,
             Keys::Field => false,
         };
-        // Answers in the place of arguments do not show whether a pair has a key.
+        // If reads have their answers in the argument field, a pair may or may not contain a key,
+        // so the user must say which.
         if self.how.keys == Keys::Auto
             && !keys_inside
             && records.iter().any(|record| M::READS.contains(&&*record.function))
@@ -156,8 +157,8 @@ impl Input<'_> {
         Ok(Rules { failed_cas_differs: self.how.failed_cas == FailedCas::Differs, keys_inside })
     }
 
-    /// Gives each client its own number back, which it had lost after a timeout. The records are
-    /// not needed any more.
+    /// Restores the original number of each client that was renumbered after a timeout, and frees
+    /// the records.
     fn finish<I, O>(&mut self, mut read: History<I, O>) -> History<I, O> {
         self.records.records = Vec::new();
         for operation in &mut read.operations {
@@ -212,8 +213,8 @@ impl Input<'_> {
         self.check.run(Keyed(Direct(model)), self.name, &read, &failed, &self.notes)
     }
 
-    /// Checks a lease. A gap between tokens is never called a violation: unless `--model` asks for
-    /// counted tokens, gaps are allowed.
+    /// Checks a lease. Gaps between tokens are allowed unless `--model` asks for consecutive
+    /// tokens, and even then they are reported as an error in the input rather than as a violation.
     fn lease(&mut self) -> Result<Exit> {
         let read = self.read_keyed(&Lease)?;
         let with_gaps = Keyed(LeaseWithGaps::new());
@@ -278,7 +279,7 @@ impl Input<'_> {
     }
 }
 
-/// Finds a register of `--init` that the file names with another type, such as `:x` and `"x"`.
+/// Detects a register that `--init` and the file name with different types, such as `:x` and `"x"`.
 fn check_spelling(initial: &BTreeMap<Value, Value>, records: &Records) -> Result<()> {
     let spelling = |key: &Value| key.as_name().map_or_else(|| key.to_string(), str::to_owned);
     let steps = records.records.iter().filter_map(|record| record.value.as_seq()).flatten();

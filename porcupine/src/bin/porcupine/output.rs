@@ -1,4 +1,4 @@
-//! The output of the command about a history, as text and as JSON.
+//! Formats the results for a history, as text and as JSON.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -24,7 +24,7 @@ pub(crate) struct Summary<'a, I, O> {
     pub(crate) explanation: Option<&'a Explanation>,
     pub(crate) weaker: Option<Weaker>,
     pub(crate) notes: &'a Notes,
-    /// Lines that say for what numbers stand, besides those of clients.
+    /// Lines that map numbers in the output back to names, apart from the numbers of clients.
     pub(crate) legend: &'a [String],
 }
 
@@ -42,7 +42,8 @@ pub(crate) fn print(text: &str) -> std::io::Result<()> {
     }
 }
 
-/// The verdict, where the history fails, and what the check did not use.
+/// Formats the verdict, the point at which the history fails, and anything in the file that the
+/// check ignored.
 pub(crate) fn verdict<M: Model>(model: &M, summary: &Summary<'_, M::Input, M::Output>) -> String {
     let Summary { file, read, report, took, .. } = summary;
     let file = file.display().to_string();
@@ -79,12 +80,12 @@ pub(crate) fn verdict<M: Model>(model: &M, summary: &Summary<'_, M::Input, M::Ou
     out
 }
 
-/// The lines of an addition to a verdict.
+/// Indents the details that follow a verdict.
 pub(crate) fn indented(text: &str) -> String {
     text.lines().flat_map(|line| ["  ", line, "\n"]).collect()
 }
 
-/// The result for a file whose check a limit has prevented or cut off.
+/// Formats the result for a file whose check was prevented or cut short by a limit.
 pub(crate) fn unknown(file: &Path, limit: Limit, json: bool) -> String {
     let (file, limit) = (file.display().to_string(), limit.to_string());
     if json {

@@ -1,4 +1,4 @@
-//! Files as streams, and how far reading is.
+//! Opens files as streams, and shows the progress of reading them.
 
 use std::fmt::Write;
 use std::fs::File;
@@ -39,7 +39,7 @@ impl Progress {
         self.0.enable_steady_tick(Duration::from_millis(200));
     }
 
-    /// Another handle of the line, with which it can be cleared.
+    /// Returns another handle to the progress line, with which it can be cleared.
     pub(crate) fn bar(&self) -> ProgressBar {
         self.0.clone()
     }
@@ -49,7 +49,7 @@ impl Progress {
     }
 }
 
-/// The finished part of the work, and an estimate of the remaining time.
+/// Formats the completed share of the work, and an estimate of the remaining time.
 fn far(check: &porcupine::Progress, elapsed: Duration) -> String {
     let percent = 100.0 * check.fraction();
     match check.remaining(elapsed) {
@@ -75,12 +75,12 @@ pub(crate) fn open(file: &Path, progress: &Progress) -> Result<Box<dyn BufRead>>
     unpack(bytes).context("cannot read it")
 }
 
-/// The files that may contain the history in the folder of a test. The first one that exists is
-/// read.
+/// The files that may contain the history in a test's directory. The first one that exists is read.
 const IN_FOLDER: [&str; 5] =
     ["history.edn", "history.edn.gz", "history.txt", "history.txt.gz", "jepsen.log"];
 
-/// The file to read. For a folder of Jepsen or Maelstrom, this is its history.
+/// The file to read. For a run directory of Jepsen or Maelstrom, this is the history file inside
+/// it.
 pub(crate) fn history_file(file: &Path) -> Result<PathBuf> {
     if !file.is_dir() {
         return Ok(file.to_owned());

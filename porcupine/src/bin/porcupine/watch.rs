@@ -38,7 +38,7 @@ pub(crate) struct Watch {
 }
 
 struct State {
-    /// The files without a final result, the present one last.
+    /// The files without a final result, with the current one last.
     left: Vec<PathBuf>,
     phase: Phase,
     worst: Exit,
@@ -46,11 +46,12 @@ struct State {
     bar: Option<ProgressBar>,
 }
 
-/// How far the present file is.
+/// How far the work on the current file has got.
 enum Phase {
     Reading,
     Checking,
-    /// The verdict is known. `unprinted` is printed if the program ends before the additions do.
+    /// The verdict is known. `unprinted` is printed if the program exits before the remaining
+    /// details are ready.
     Known {
         exit: Exit,
         unprinted: String,
@@ -58,7 +59,7 @@ enum Phase {
 }
 
 impl Watch {
-    /// Starts the clock, and the thread if there is a limit.
+    /// Starts the clock, and also the watchdog thread if there is a limit.
     pub(crate) fn start(wanted: &Wanted) -> Watch {
         let deadline = wanted.how.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let left = wanted.files.iter().rev().cloned().collect();
@@ -70,7 +71,7 @@ impl Watch {
             bar: None,
         };
         let watch = Watch { deadline, state: Arc::new(Mutex::new(state)) };
-        // The program itself does not count.
+        // The memory that the program uses at startup does not count towards the limit.
         let most = wanted.how.memory.map(|memory| memory.saturating_add(memory_in_use()));
         if deadline.is_some() || most.is_some() {
             let watch = watch.clone();
@@ -92,34 +93,35 @@ impl Watch {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes the progress line, which must be cleared before the program ends.
+    /// Remembers the progress line, which must be cleared before the program exits.
     pub(crate) fn show(&self, bar: ProgressBar) {
         self.state().bar = Some(bar);
     }
 
-    /// The present file has been read.
+    /// Records that the current file has been read and its check begins.
     pub(crate) fn begin_check(&self) {
         self.state().phase = Phase::Checking;
     }
 
-    /// Prints `text` about the present file, whose verdict is known. If the program ends before
-    /// the next call, `unprinted` follows, and the file counts as `exit`.
+    /// Prints `text` about the current file, whose verdict is known. If the program exits before
+    /// the next call, it also prints `unprinted` and uses `exit` as the file's status.
     pub(crate) fn print(&self, text: &str, exit: Exit, unprinted: String) -> std::io::Result<()> {
         let mut state = self.state();
         state.phase = Phase::Known { exit, unprinted };
         output::print(text)
     }
 
-    /// Prints the last text about the present file, and goes on to the next one.
+    /// Prints the final text about the current file, and moves on to the next one.
     pub(crate) fn end_file(&self, exit: Exit, text: &str) {
         let mut state = self.state();
-        // This text is a copy of an error, which has its exit status already.
+        // A failure to print can be ignored: the text only repeats an error that already sets the
+        // exit status.
         let _ = output::print(text);
         state.left.pop();
         (state.phase, state.worst) = (Phase::Reading, state.worst.max(exit));
     }
 
-    /// The exit status for the files that have ended.
+    /// The exit status for the files that are finished.
     pub(crate) fn worst(&self) -> Exit {
         self.state().worst
     }
@@ -143,7 +145,7 @@ impl Watch {
 }
 
 impl State {
-    /// Every file without a verdict is unknown.
+    /// Exits the program, and reports every file without a verdict as unknown.
     fn end_program(&mut self, limit: Limit) -> ! {
         self.bar.iter().for_each(ProgressBar::finish_and_clear);
         let mut text = String::new();
@@ -156,7 +158,7 @@ impl State {
             text += &output::unknown(file, limit, self.json);
             self.worst = self.worst.max(Exit::Inconclusive);
         }
-        // The exit status is all that is left to report a failure with.
+        // If printing fails, only the exit status is left to report the result.
         let _ = output::print(&text);
         std::process::exit(self.worst.code().into())
     }

@@ -14,7 +14,8 @@ use crate::as_read::AsRead;
 /// The maximum number of steps for all conditions together. These verdicts are optional extras, so
 /// they must not take longer than the check itself.
 const STEPS: u64 = 150_000;
-/// For each condition: the maximum memory, and the maximum size of all states that it makes.
+/// The limit, for each condition, on both the memory in use and the total size of the states that
+/// its check creates.
 const BYTES: usize = 32 << 20;
 
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +25,7 @@ pub(crate) struct Weaker {
     pub(crate) monotonic_reads: Verdict,
 }
 
-/// Checks all conditions, within the budget of the user.
+/// Checks all conditions, within the user's budget.
 pub(crate) fn check<M: Model<Input: Clone, Output: Clone> + Clone>(
     model: &AsRead<'_, M>,
     history: &[Operation<M::Input, M::Output>],
@@ -51,9 +52,9 @@ pub(crate) fn check<M: Model<Input: Clone, Output: Clone> + Clone>(
 }
 
 impl Weaker {
-    /// The conditions to name. The two session guarantees are named only if they are violated:
-    /// their checks let the writes of other clients come in any order, so they also pass for a
-    /// client that reads 2 and then the older 1.
+    /// The conditions to report. The two session guarantees are reported only if they are violated,
+    /// because passing them means little: their checks let the writes of other clients come in any
+    /// order, so they pass even for a client that reads 2 and then the older 1.
     fn named(self) -> Vec<(Verdict, &'static str)> {
         let mut named = vec![
             (self.read_your_writes, "read your writes"),

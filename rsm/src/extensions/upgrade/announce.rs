@@ -405,7 +405,7 @@ impl<M: StateMachine> Rsm<M> {
         if !is_needed(term, last.term) {
             return;
         }
-        // After an error, the caller's client asks again.
+        // An error can be ignored here, because the caller's client will retry.
         let Ok(release) = self.newest_release() else { return };
         if let Some(release) = release {
             let _ = propose(raft, term, &Announcement { release, before: Vec::new() });

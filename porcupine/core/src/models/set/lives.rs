@@ -1,4 +1,4 @@
-//! Decides whether there is a linearization for a set if reads return all of its members.
+//! Decides linearizability for a set whose reads return all of its members.
 //!
 //! Each value has a *life*, from the add that inserts it to the remove that takes it out. If no
 //! value has two lives, there is a linearization if and only if instants can be chosen for the
@@ -18,8 +18,8 @@
 //! real time; so only overlapping ones are compared one by one.
 //!
 //! Nearly all choices ("before the add or after the remove") are forced by the intervals and by
-//! earlier choices. For each of the others, the way that leaves more room is taken. If that fails,
-//! the search must decide.
+//! earlier choices. For each remaining choice, the procedure takes the alternative that leaves the
+//! wider window. If that fails, the search must decide.
 
 use std::hash::Hash;
 
@@ -27,10 +27,10 @@ use super::{Input, Output};
 use crate::decide::{Interval, Partition};
 use crate::hash::Map;
 
-/// After every position.
+/// A position that comes after all real ones.
 const LAST: u32 = u32::MAX;
 
-/// An instant has to be after position `from` and before position `until`.
+/// The range in which an instant must lie: after position `from` and before position `until`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Window {
     from: u32,
@@ -45,7 +45,7 @@ impl Window {
         Window { from: interval.call, until: interval.end }
     }
 
-    /// Of the first of two operations.
+    /// The window of whichever of two operations takes effect first.
     fn or(self, other: Window) -> Window {
         Window { from: self.from.min(other.from), until: self.until.min(other.until) }
     }
@@ -59,7 +59,7 @@ impl Window {
 #[derive(Clone, Copy)]
 struct Changes {
     count: usize,
-    /// Of the first of them.
+    /// The window of whichever of them takes effect first.
     first: Window,
     /// The operation that reported a change of the set.
     claimed: Option<Window>,
@@ -126,7 +126,8 @@ impl Life {
     }
 }
 
-/// `read` comes before `begin` or after `end`. All are numbers of instants.
+/// An open choice: `read` must come before `begin` or after `end`. All three are indexes of
+/// instants.
 #[derive(Clone, Copy)]
 struct Choice {
     read: usize,
@@ -238,7 +239,8 @@ impl<'a, V: Ord + Hash> Values<'a, V> {
                 _ => continue,
             };
             let Some(at) = number.get(value) else { return Some(false) };
-            // The add that inserted the value shows it, too, which adds no information.
+            // The add that inserted the value also counts as a sighting, although it adds no
+            // information.
             lives[*at].show(window);
         }
         Some(true)
@@ -377,9 +379,10 @@ impl<V> Instants<'_, '_, V> {
         })
     }
 
-    /// Makes the remaining choices. `None` if they do not fit, although others might.
+    /// Makes the remaining choices. Returns `None` if the guesses fail, since other guesses might
+    /// succeed.
     fn choose(&mut self, mut choices: Vec<Choice>) -> Option<bool> {
-        // The forced choices force others. What is left is guessed.
+        // Each forced choice may force further ones. Guess only when no more are forced.
         let mut guess = false;
         while !choices.is_empty() {
             let mut left = Vec::with_capacity(choices.len());
@@ -426,7 +429,7 @@ fn choices<V>(
     for read in reads {
         instants.add(*read);
     }
-    // The latest return of the reads up to each one.
+    // For each read, the latest return among the reads up to it.
     let latest = reads.iter().scan(0, |latest, read| {
         *latest = read.until.max(*latest);
         Some(*latest)
