@@ -77,7 +77,7 @@ impl<'a> Sink<'a> {
         }
     }
 
-    /// Out of line, so that the common case above is small enough to be inlined.
+    /// This is kept out of line, so that the common case above is small enough to be inlined.
     #[inline(never)]
     fn put_wide(&mut self, value: u64) {
         if value > u64::from(u32::MAX) {
@@ -91,7 +91,7 @@ impl<'a> Sink<'a> {
 
     #[inline]
     pub(crate) fn put_slice(&mut self, bytes: &[u8]) -> Result<(), Stop> {
-        // Checked first, so that bytes beyond the limit are not copied.
+        // Check the limit first, so that bytes beyond it are never copied.
         if bytes.len() > self.end.saturating_sub(self.out.len()) {
             return Err(Cause::OverLimit.into());
         }

@@ -158,7 +158,8 @@ impl<'a> Decoder<'a> {
         fits.then(|| (start, start + usize::from(length)))
     }
 
-    /// Start and end of the next value's body, if the value has the type that `known` describes.
+    /// Returns the start and the end of the next value's body, if the value has the type that
+    /// `known` describes.
     fn body(&self, known: &TypeInfo) -> Result<(usize, usize), Error> {
         let Some((found, _)) = self.input[self.at..].split_first_chunk() else {
             let missing = Fingerprint::BYTES - (self.input.len() - self.at);
@@ -198,14 +199,14 @@ impl<'a> Decoder<'a> {
             Cause::EndOfValue => {
                 Error::Corrupt { offset, what: "runs past the end of its frame".into() }
             }
-            // Only encoding has this cause.
+            // This cause occurs only during encoding.
             cause @ Cause::Skipped { .. } => {
                 Error::Corrupt { offset, what: Stop::from(cause).to_string() }
             }
         }
     }
 
-    /// Start and end of the body whose length is at `start`.
+    /// Returns the start and the end of the body whose length is stored at `start`.
     pub(crate) fn frame(&self, start: usize) -> Result<(usize, usize), Error> {
         let mut source = Source::new(self.input, start);
         let length = match source.take_unsigned::<u64>() {
@@ -232,7 +233,7 @@ impl<'a> Decoder<'a> {
 /// Decodes `bytes`, which must contain exactly one value of at most [`LIMIT`] encoded bytes.
 ///
 /// # Errors
-/// Those of [`Decoder::decode`], and [`Error::Trailing`] if bytes follow the value.
+/// The same as for [`Decoder::decode`], and [`Error::Trailing`] if bytes follow the value.
 pub fn decode<T: DeserializeOwned + 'static>(bytes: &[u8]) -> Result<T, Error> {
     decode_with_limit(bytes, LIMIT)
 }
@@ -241,7 +242,7 @@ pub fn decode<T: DeserializeOwned + 'static>(bytes: &[u8]) -> Result<T, Error> {
 /// [`encode_with_limit`], such as snapshots, or messages that contain other encoded values.
 ///
 /// # Errors
-/// Those of [`decode`].
+/// The same as for [`decode`].
 ///
 /// [`encode_with_limit`]: crate::encode_with_limit
 pub fn decode_with_limit<T: DeserializeOwned + 'static>(

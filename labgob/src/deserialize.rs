@@ -270,7 +270,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 struct Fixed<'r, 'de> {
     reader: &'r mut Reader<'de>,
     left: usize,
-    /// The number of parts at the end that an older definition lacks.
+    /// The number of trailing parts that an older definition lacks.
     new: usize,
 }
 

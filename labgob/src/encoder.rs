@@ -42,7 +42,7 @@ pub fn encode<T: Serialize + DeserializeOwned + 'static>(value: &T) -> Result<Ve
 /// [`decode_with_limit`] and at least the same limit.
 ///
 /// # Errors
-/// Those of [`encode`], with `limit` in place of [`LIMIT`].
+/// The same as for [`encode`], with `limit` in place of [`LIMIT`].
 ///
 /// [`decode_with_limit`]: crate::decode_with_limit
 pub fn encode_with_limit<T: Serialize + DeserializeOwned + 'static>(
@@ -75,7 +75,7 @@ pub fn encode_with_limit<T: Serialize + DeserializeOwned + 'static>(
 /// ```
 ///
 /// # Errors
-/// Those of [`encode_with_limit`]. `out` is then unchanged.
+/// The same as for [`encode_with_limit`]. After an error, `out` is unchanged.
 pub fn encode_into<T: Serialize + DeserializeOwned + 'static>(
     value: &T,
     limit: usize,

@@ -82,7 +82,7 @@ pub enum Error {
     Refused { what: String },
 }
 
-/// A name from the program: of a type or its kind, a field, a variant.
+/// A name from the user's program: that of a type, a kind of type, a field or a variant.
 pub(crate) type Name = &'static str;
 
 /// The names of all fields of a struct or variant, or of all variants of an enum.

@@ -226,7 +226,7 @@ fn analyse(walk: Walk) -> TypeInfo {
     }
 }
 
-/// A `TypeId` is a hash already.
+/// A trivial hasher, because a `TypeId` is already a hash.
 #[derive(Default)]
 struct TypeIdHasher(u64);
 

@@ -1,4 +1,4 @@
-//! Encodes serde's data model as bytes. The top of the crate describes the format.
+//! Encodes serde's data model as bytes. The crate's front page describes the format.
 
 use serde::ser::{self, Serialize, Serializer};
 

@@ -72,7 +72,7 @@ struct Disk {
     records: Records,
     record_bytes: usize,
     snapshot: Option<StoredSnapshot>,
-    /// The size of the snapshot's data, if they have been released and exist only on the medium.
+    /// The size of the snapshot's data, if it has been released and exists only on the medium.
     released: Option<usize>,
     faults: Option<Box<Faults>>,
     /// `None` for a disk in memory.
@@ -89,8 +89,8 @@ enum Records {
 /// The medium that holds the bytes of a disk.
 struct Mounted {
     medium: Box<dyn Medium>,
-    /// Held during a write that changes header or records, so that the writes reach the medium in
-    /// the same order as the memory.
+    /// A lock that is held during any write that changes the header or the records, so that writes
+    /// reach the medium in the same order as they reach memory.
     write_order: crate::Mutex<()>,
 }
 
@@ -176,8 +176,8 @@ pub enum WriteError {
     NoSpace,
 }
 
-/// The part of a write that is on the disk after the server has crashed in it, or after it has
-/// failed.
+/// How much of a write is on the disk after the write has failed, or the server has crashed during
+/// it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum TornWrite {
     #[default]
@@ -250,7 +250,7 @@ impl Persister {
         self.shared.takes_time.store(takes_time, Ordering::Relaxed);
     }
 
-    /// Counts a write. Returns the planned fault if it belongs to this write.
+    /// Counts a write, and returns the planned fault if it is due at this write.
     fn take_planned(&self) -> Option<Planned> {
         let mut taken = None;
         self.set_faults(|faults| match &mut faults.planned {
@@ -264,7 +264,7 @@ impl Persister {
     /// included completely or not at all. Later changes to either disk do not affect the other.
     ///
     /// # Panics
-    /// Like [`records`](Persister::records).
+    /// In the same case as [`records`](Persister::records).
     pub fn copy(&self) -> Persister {
         let mut disk = self.lock().clone();
         if let Some(mounted) = disk.mounted.take().filter(|_| disk.released.is_some()) {
@@ -463,7 +463,7 @@ impl Persister {
     /// stored snapshot. After a crash, both are the old ones or both are the new ones.
     ///
     /// # Errors
-    /// Those of [`write`](Persister::write).
+    /// The same as for [`write`](Persister::write).
     #[track_caller]
     pub fn save(&self, raft_state: Vec<u8>, snapshot: Option<Vec<u8>>) -> Result<(), WriteError> {
         self.write(Write {
@@ -478,7 +478,7 @@ impl Persister {
     /// The Raft state: header and records. Empty if nothing was saved.
     ///
     /// # Panics
-    /// Like [`records`](Persister::records).
+    /// In the same case as [`records`](Persister::records).
     pub fn read_raft_state(&self) -> Vec<u8> {
         let disk = self.lock();
         let mut state = Vec::with_capacity(disk.raft_state_size());

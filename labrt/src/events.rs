@@ -53,7 +53,7 @@ use crate::sim;
 pub use crate::sink::Listening;
 use crate::sink::{self, WANTED, install};
 
-/// The events that the sink of the process receives.
+/// The kinds of events that the process-wide sink wants to receive.
 static WANTED_EVERYWHERE: AtomicU8 = AtomicU8::new(Parts::NONE.bits());
 static EVERYWHERE: RwLock<Option<Arc<dyn Sink>>> = RwLock::new(None);
 

@@ -180,7 +180,8 @@ impl Watch {
             };
             return Some((HangKind::Deadlock, reason));
         }
-        // If the deadline of a task has passed and the task has not run yet, the machine is busy.
+        // A task whose deadline has passed but which has not run yet is not stuck. The machine is
+        // just busy.
         let can_proceed = |waiting: &Option<Waiting>| {
             waiting.as_ref().is_none_or(|waiting| waiting.deadline.is_some())
         };

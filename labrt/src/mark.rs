@@ -26,7 +26,7 @@ pub struct Marks {
     names: &'static [&'static str],
     /// The number of times that each mark was reached on threads, in this process.
     counts: &'static [AtomicU64],
-    /// Position of the first mark in the list of all declared marks of the process.
+    /// The position of this crate's first mark among all marks that the process has declared.
     first: OnceLock<usize>,
 }
 
@@ -59,7 +59,7 @@ impl Marks {
         })
     }
 
-    /// Counts that mark `number` of this list was reached.
+    /// Records that mark `number` of this list was reached.
     pub fn reach(&'static self, number: usize) {
         events::emit(|| events::Mark { name: self.names[number].into() });
         if sim::context() == Context::Threads {
@@ -138,7 +138,7 @@ macro_rules! marks {
                 $name::marks().declare();
             }
 
-            /// Counts that this mark was reached.
+            /// Records that this mark was reached.
             pub fn reach(self) {
                 $name::marks().reach(self as usize);
             }

@@ -23,7 +23,7 @@ pub struct Node {
 
 struct Inner {
     name: Arc<str>,
-    /// Index among the nodes of the simulation.
+    /// The node's index among the nodes of the simulation.
     number: u32,
     /// The simulation it belongs to; 0 on threads.
     run: u64,
@@ -41,8 +41,8 @@ pub enum CrashError {
 }
 
 thread_local! {
-    /// The node that [`Node::enter`], or the start of this thread's task, has set. Not used for
-    /// simulated tasks except inside `enter`, which restores it before it returns or unwinds.
+    /// The current node, as set by [`Node::enter`] or when this thread's task started. Simulated
+    /// tasks use it only inside `enter`, which restores it before it returns or unwinds.
     static ENTERED: RefCell<Option<Node>> = const { RefCell::new(None) };
 }
 
@@ -90,7 +90,7 @@ impl Node {
         self.inner.number
     }
 
-    /// Fails the run of the node if the calling thread does not belong to this run.
+    /// Fails the node's run if the calling thread does not belong to that run.
     #[inline]
     pub(crate) fn check_thread(&self, at: Line) {
         if self.inner.run != sim::current_run() {
@@ -120,9 +120,9 @@ impl Node {
         self.in_simulation(sim::crash_node)
     }
 
-    /// Crashes the node at the `nth` switch point that its tasks reach from now on, counted from 1:
-    /// in the middle of a write, while it holds a lock, anywhere. Replaces an earlier plan; 0
-    /// cancels it.
+    /// Crashes the node at the `nth` switch point that its tasks reach from now on, counted from 1.
+    /// That can be anywhere, such as in the middle of a write or while a task holds a lock. This
+    /// replaces an earlier plan, and 0 cancels it.
     pub fn crash_at_switch_point(&self, nth: u64) -> Result<(), CrashError> {
         let planned =
             sim::if_simulated(|world| world.nodes.crash_at_switch_point(self.inner.number, nth));

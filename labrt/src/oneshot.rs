@@ -49,11 +49,11 @@ enum State<T> {
 /// The sending end. If it is dropped without sending, the receiver gets an error.
 #[derive(Debug)]
 pub struct Sender<T> {
-    /// Taken by `send`.
+    /// `send` takes this, leaving `None`.
     shared: Option<Arc<Shared<T>>>,
 }
 
-/// The end that waits.
+/// The receiving end.
 #[derive(Debug)]
 #[must_use = "the value is lost unless you receive it"]
 pub struct Receiver<T> {
@@ -67,7 +67,7 @@ impl<T> Sender<T> {
     /// Sends the value and wakes the receiver.
     ///
     /// # Errors
-    /// The value, if the receiver was dropped.
+    /// Returns the value if the receiver has been dropped.
     #[track_caller]
     pub fn send(mut self, value: T) -> Result<(), T> {
         let shared = self.shared.take().expect("a sender sends once");

@@ -18,7 +18,7 @@ thread_local! {
 pub struct Listening(pub(crate) Option<Arc<dyn Sink>>);
 
 impl Listening {
-    /// Listens until the calling OS thread ends.
+    /// Keeps the sink registered until the calling OS thread exits.
     pub fn until_the_thread_ends(self) {
         std::mem::forget(self);
     }

@@ -116,8 +116,8 @@ impl<T> JoinHandle<T> {
                 return self.result.wait(wait, None, at).unwrap_or(Err(JoinError::Killed));
             }
             Some((slot, number)) if self.is_live() => {
-                // The end of the task matters here, not its result: if the stack of a task is
-                // leaked, the sender is never dropped.
+                // Wait for the task to end, rather than for its result, because the sender of the
+                // result is never dropped if the task's stack is leaked.
                 if !sim::may_block() {
                     return Err(JoinError::Killed);
                 }
@@ -197,7 +197,7 @@ where
     JoinHandle { result, simulated: None }
 }
 
-/// Starts a task without a handle. On threads, `start` starts it.
+/// Starts a task without a handle. On threads, `start` is the function that gives it a thread.
 fn spawn_without_handle(
     node: &Node,
     name: &'static str,

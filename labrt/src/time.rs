@@ -36,7 +36,7 @@ impl Instant {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
-    /// The same as [`duration_since`](Instant::duration_since), as `std::time::Instant` has it.
+    /// An alias of [`duration_since`](Instant::duration_since), to match `std::time::Instant`.
     pub const fn saturating_duration_since(self, earlier: Instant) -> Duration {
         self.duration_since(earlier)
     }
@@ -147,7 +147,7 @@ pub fn after(delay: Duration, callback: impl FnOnce() + Send + 'static) {
     match sim::context() {
         Context::Threads => threads::after(delay, Box::new(callback)),
         _ => {
-            // True virtual time, independent of the clock of the calling node.
+            // The delay is measured in virtual time, regardless of the calling node's clock.
             let callback = Box::new(callback);
             sim::with(|world| {
                 let at = Instant(world.now()) + delay;

@@ -49,7 +49,7 @@ impl fmt::Debug for Description {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Part {
     name: String,
-    /// Empty for a variant without content.
+    /// The type of the part. Empty for a variant without content.
     of: String,
 }
 

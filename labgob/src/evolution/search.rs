@@ -20,7 +20,7 @@ const COMBINATIONS_MAX: usize = 10_000;
 /// amount. The rest are chosen because the total growth is small.
 const SHORT_COMBINATIONS: usize = 500;
 
-/// The largest length of [`KNOWN_GROWTH`]. Each release adds one element for each type that has
+/// The maximum length of [`KNOWN_GROWTH`]. Each release adds one element for each type that has
 /// grown.
 const KNOWN_GROWTH_MAX: usize = 256;
 
@@ -153,7 +153,7 @@ impl Progress {
     }
 
     /// Records a shallow fingerprint. It says nothing about the definitions that it does not cover,
-    /// so their growth is left out here and is searched for in each value.
+    /// so their growth is not recorded here. The decoder works it out for each value instead.
     fn add_shallow(&mut self, walk: Walk, of: Fingerprint, shallow: Shallow, older: Older) {
         let mut covered = older.clone();
         covered.grown.retain(|(definition, _)| shallow.covered.contains(definition));

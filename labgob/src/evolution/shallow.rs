@@ -39,9 +39,9 @@ const EMPTY_ELEMENTS_MAX: usize = 1 << 16;
 /// What is known about a shallow fingerprint.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct Shallow {
-    /// The definitions whose parts have entered the fingerprint.
+    /// The definitions whose parts are included in the fingerprint.
     pub(super) covered: BTreeSet<Definition>,
-    /// The full fingerprint, if the other definitions are those of today.
+    /// The full fingerprint, assuming that the uncovered definitions have not changed.
     pub(super) full: Fingerprint,
 }
 
@@ -66,7 +66,7 @@ impl ReadingLog {
         }
     }
 
-    /// Records that the struct has taken these bytes, and its error.
+    /// Records which bytes the struct has consumed, and its error, if any.
     pub(crate) fn end_struct(&mut self, of: Definition, bytes: Range<usize>, error: Option<&Stop>) {
         if std::mem::take(&mut self.is_short) && error.is_some_and(Stop::is_wrong_length) {
             self.lacks_default = Some(of);
@@ -77,14 +77,16 @@ impl ReadingLog {
     }
 }
 
-/// A number of fields for each uncovered struct that a reading has met, in the order of the trail.
+/// A guessed number of fields for each uncovered struct, in the order in which the readings met
+/// them.
 type Counts = Vec<(Definition, usize)>;
 
-/// The depth-first search over the numbers of fields. It begins with those of today.
+/// The depth-first search over the numbers of fields, starting with today's numbers.
 #[derive(Default)]
 struct Guess {
     counts: Counts,
-    /// Lower bounds: a struct must always have had its fields that have no default.
+    /// A lower bound for each struct, because a field without a default must have been there from
+    /// the start.
     least: BTreeMap<Definition, usize>,
 }
 

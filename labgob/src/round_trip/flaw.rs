@@ -34,8 +34,8 @@ impl Place {
         Place { field: Some(name), ..self }
     }
 
-    /// The place inside the struct or enum `name`, which is found at this place. A `Result` is no
-    /// place of its own, because the user cannot change its definition.
+    /// The location inside the struct or enum `name`, which occurs at this location. A `Result`
+    /// does not count as a separate location, because the user cannot change its definition.
     pub(super) fn enter(self, name: Name, variant: Option<Name>) -> Place {
         if name == RESULT { self } else { Place::of(name, variant) }
     }
@@ -44,7 +44,8 @@ impl Place {
         Flaw { place: self.to_string(), problem: problem.into() }
     }
 
-    /// A flaw for which JSON is a second remedy. The checked type itself has no field to mark.
+    /// Reports a flaw that storing the value as JSON would also fix. The advice differs for the
+    /// checked type itself, which has no field to annotate.
     fn has_unless_json(self, problem: &str) -> Flaw {
         let how = match self == Place::default() {
             true => "wrapping it in `labgob_json::Json` or in a struct with one field marked",
@@ -87,7 +88,7 @@ pub(super) const VARIANT: Name = "an enum";
 /// One value of a struct, or of a variant with named fields.
 pub(super) struct Fields {
     pub(super) owner: Place,
-    /// On the side of `Deserialize`, this includes aliases.
+    /// The names of the fields. When they come from `Deserialize`, they include aliases.
     pub(super) names: Vec<Name>,
     /// For each field, the result of [`Log::hash_since`].
     pub(super) values: Vec<Option<u64>>,
@@ -145,7 +146,7 @@ impl Flaw {
         place.has("is written but never read; replace its `skip_deserializing` with `skip`")
     }
 
-    /// Finds a part that needs a self-describing format in the tracer's results.
+    /// Searches the tracer's results for a part that needs a self-describing format.
     pub(super) fn in_trace(traced: &Traced) -> Option<Flaw> {
         let mut definitions = traced.definitions.iter().filter(|(it, _)| it.name != RESULT);
         let named = definitions.find_map(|(definition, types)| {

@@ -30,7 +30,7 @@ const FRAMES_MAX: usize = 64;
 /// this struct or enum, so even a recursive type has only finitely many sites.
 pub(super) type Site = u64;
 
-/// The sites at which an option other than 0 is the default, because the type rejects that one.
+/// The default option for each site at which the type rejects option 0.
 pub(super) type Defaults = BTreeMap<Site, usize>;
 
 #[derive(Clone, Copy)]
@@ -62,7 +62,7 @@ impl Frame {
 }
 
 pub(super) struct Maker<'p> {
-    /// The options of the first choices. Later ones take their defaults.
+    /// The options to take for the first choices. Later choices take their defaults.
     pub(super) prefix: &'p [usize],
     defaults: &'p Defaults,
     pub(super) choices: Vec<Choice>,
@@ -107,7 +107,7 @@ impl<'p> Maker<'p> {
         Frame { inner, start: self.choices.len(), cause: None, ..frame }
     }
 
-    /// The frame for the content that the last choice has asked for.
+    /// The frame for the content that the last choice requires.
     fn content(&self, number: usize) -> Frame {
         Frame { cause: Some(self.choices.len() - 1), ..self.part(number) }
     }

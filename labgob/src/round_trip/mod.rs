@@ -92,7 +92,7 @@ pub trait RoundTrip {
     /// Runs [`check_type`] on the type of this value.
     ///
     /// # Errors
-    /// Those of [`check_type`].
+    /// The same as for [`check_type`].
     fn check_type(&self) -> Result<Coverage, Flaw>;
 
     /// Encodes this value and checks that it can be decoded. Unless [`check_type`] has passed the
@@ -114,7 +114,8 @@ impl<T: Serialize + DeserializeOwned + 'static> RoundTrip for T {
         let bytes = encode_with_limit(self, limit)?;
         let changed = match check_type::<T>() {
             Ok(Coverage::Complete) => return decode_with_limit::<T>(&bytes, NO_LIMIT).map(drop),
-            // A type that normalises its input, for example to lower case, changes a value once.
+            // A type that normalises its input, for example to lower case, may change a value on
+            // the first round trip, so try a second one.
             Ok(_) => reread::<T>(bytes)?.map(reread::<T>).transpose()?.flatten().is_some(),
             Err(_) => reread::<T>(bytes)?.is_some(),
         };

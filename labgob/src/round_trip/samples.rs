@@ -16,10 +16,10 @@ use super::maker::{Choice, Defaults, Maker, Site};
 use super::{Coverage, SampleResult};
 use crate::Error;
 
-/// The number of choices in all values together after which the check gives up.
+/// The check gives up after this many choices in total, across all values.
 const CHOICES_MAX: usize = 500_000;
 
-/// The number of attempts to make up one value.
+/// The maximum number of attempts to make up one value.
 const ATTEMPTS_MAX: usize = 2_000;
 
 /// The number of other options that are tried for a number or a string that the type has accepted.
@@ -157,9 +157,9 @@ impl Search {
     }
 }
 
-/// Proposes other defaults with which the type might accept the value. In order of promise, they
-/// change one number or string in the rejected part, change all of them, change one of its variants
-/// or collections, or avoid the rejected part altogether.
+/// Proposes other defaults with which the type might accept the value. From the most promising to
+/// the least, they change one number or string in the rejected part, change all of them, change one
+/// of its variants or collections, or avoid the rejected part altogether.
 fn repairs(maker: &Maker<'_>, defaults: &Defaults) -> Vec<Defaults> {
     let given = maker.prefix.len();
     let rejected = maker.choices.iter().skip(maker.frame().start.max(given));

@@ -94,20 +94,20 @@ fn is_zero(number: &u32) -> bool {
 }
 
 thread_local! {
-    /// The form that each level of the current type has, from the outside.
+    /// The form of each level of the current type, outermost first.
     static SHAPE: Cell<[usize; 4]> = const { Cell::new([0; 4]) };
 }
 
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
     Sound,
-    /// Sound, but no made-up value gets past it.
+    /// The form is sound, but it rejects all made-up values, which hides whatever follows it.
     Opaque,
     Flawed,
 }
 
 trait Form: Sized {
-    /// Of the forms of this level, by number.
+    /// The name and the kind of each form of this level, by number.
     const KINDS: &[(&str, Kind)];
 
     /// Builds a random value without using `Deserialize`.
@@ -229,8 +229,8 @@ fn try_type(seed: u64) -> bool {
         let is_exact = encode(&value).and_then(|bytes| decode(&bytes)).as_ref() == Ok(&value);
         let passes = value.check_value(NO_LIMIT).is_ok();
         assert!(is_flawed || is_exact && passes, "{value:?} is not stored: {context}");
-        // Behind an opaque part, a flaw shows only in real values. One that settles after a round
-        // trip cannot be told from a type that normalises its input.
+        // Behind an opaque part, a flaw shows only in real values. A flaw whose value stabilises
+        // after one round trip is indistinguishable from a type that normalises its input.
         let settles = ["Swapped", "ShiftedToOther"].contains(&names[3])
             || names.contains(&"Unwritten") && names.contains(&"Unread");
         assert!(is_exact || !passes || settles, "{value:?} is damaged unnoticed: {context}");

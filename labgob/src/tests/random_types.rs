@@ -23,8 +23,8 @@ use crate::{Description, NO_LIMIT, NewFields, decode, encode, encode_as};
 enum Type {
     Unsigned,
     Signed,
-    /// A string that must have this length: 1 is that of the first filler, 10 that of a later one,
-    /// and 3 that of none.
+    /// A string that must have this length. The first filler has length 1, a later one has length
+    /// 10, and none has length 3.
     Text(usize),
     Option(Box<Type>),
     List(Box<Type>),
@@ -54,7 +54,7 @@ enum Value {
     List(Vec<Value>),
     Map(Vec<(Value, Value)>),
     Tuple(Vec<Value>),
-    /// Without the fields that have their defaults.
+    /// The fields of a struct, leaving out those that have their default values.
     Struct(Vec<(Name, Value)>),
     Variant(u32, Name, Box<Value>),
 }
@@ -264,7 +264,8 @@ impl Generator {
         }
     }
 
-    /// Makes one change that is no growth. Returns `false` if the chosen type has no part.
+    /// Makes one change that does not count as growth. Returns `false` if the chosen type has no
+    /// part.
     fn change(&mut self, program: &mut [Named]) -> bool {
         let named = &mut program[self.below(program.len())];
         let (mut names, types) = (named.names.to_vec(), &mut named.types);

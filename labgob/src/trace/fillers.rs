@@ -1,4 +1,5 @@
-//! The strings and bytes that are offered to a type, one after the other, until it accepts one.
+//! The *fillers*: made-up strings and byte strings that are offered to a type in turn, until it
+//! accepts one.
 //!
 //! They decide which parts enter a fingerprint, so these lists must never change.
 

@@ -1,6 +1,6 @@
-//! The hash of descriptions.
+//! The hash function behind fingerprints and witnesses.
 
-/// FNV-1a, with a last round that spreads every bit over the word. It must never change, because
+/// FNV-1a, with a final round that spreads every bit over the word. It must never change, because
 /// fingerprints are part of messages and files.
 #[derive(Clone, Copy)]
 pub(crate) struct Hash(u64);

@@ -97,7 +97,7 @@ pub(super) struct Notes<'de> {
 
 #[derive(Default)]
 pub(super) struct Container {
-    /// How many values of this container the current walk is inside of.
+    /// The number of values of this container that the current walk has entered and not yet left.
     pub(super) open: u32,
     /// The last walk that described this container.
     pub(super) walk: u64,

@@ -70,7 +70,8 @@ impl<'n, 'de> Walker<'n, 'de> {
         }
     }
 
-    /// Records that the struct or tuple at this path was made up, so it has no further parts.
+    /// Records that the struct or tuple at this path was built successfully, so it has no further
+    /// parts.
     fn expect_no_more(&mut self, step: Step) {
         if self.exploring {
             self.notes.expected.insert((self.path, step), 0);

@@ -32,7 +32,7 @@ pub(super) struct Input<'de> {
     hash: Hash,
     /// The structs so far, each with its number of fields and its hash.
     structs: BTreeMap<Definition, (usize, u32)>,
-    /// The hashes of the structs in the witness, if one is checked.
+    /// The struct hashes in the witness that is being checked, if there is one.
     witnessed: Option<BTreeSet<u32>>,
     /// How many more zero-sized elements are allowed, counted as the elements that sequences claim
     /// beyond the remaining bytes.
@@ -106,7 +106,7 @@ pub(crate) fn of(walk: Walk, older: &Older, value: &[u8]) -> Vec<u8> {
     witness
 }
 
-/// Takes a witness from `body`. Returns the hashes of its structs, and that of its requests.
+/// Reads a witness from `body`. Returns the hashes of its structs, and the hash of its requests.
 pub(crate) fn take(body: &mut Source<'_>) -> Result<(BTreeSet<u32>, u64)> {
     let count: u64 = body.take_unsigned()?;
     let (structs, _) = body.take_bytes(count.saturating_mul(4))?.as_chunks();

@@ -10,7 +10,7 @@ pub struct SendError<T>(pub T);
 /// Why a value was not sent without waiting.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TrySendError<T> {
-    /// The channel is full. For a rendezvous channel: no task waits to receive.
+    /// The channel is full or, for a rendezvous channel, no task is waiting to receive.
     #[error("the channel is full")]
     Full(T),
     /// No receiver is left.

@@ -15,7 +15,7 @@ use crate::wait::Wait;
 
 pub(super) struct Channel<T> {
     created: Line,
-    /// `None`: unbounded. `Some(0)`: rendezvous.
+    /// `None` for an unbounded channel, and `Some(0)` for a rendezvous channel.
     capacity: Option<usize>,
     /// The simulation it belongs to.
     run: u64,
@@ -24,7 +24,7 @@ pub(super) struct Channel<T> {
 
 struct State<T> {
     queue: VecDeque<(u64, T)>,
-    /// Number of the next value sent.
+    /// The ticket number for the next value that is sent.
     next: u64,
     senders: usize,
     receivers: usize,

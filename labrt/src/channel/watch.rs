@@ -63,7 +63,7 @@ pub(super) struct Watch<T> {
 }
 
 impl<T> Watch<T> {
-    /// The watch for a new channel; `None` unless `T` is watched.
+    /// Creates the watch for a new channel, or returns `None` if `T` is not being watched.
     pub(super) fn new() -> Option<Watch<T>> {
         add_channel(type_name::<T>()).map(|node| Watch { node, number: None })
     }
@@ -74,7 +74,7 @@ impl<T> Watch<T> {
     }
 }
 
-/// Counts a channel of this type, if it is the watched one. Returns the id of the current node.
+/// Counts a new channel if its type is the watched one, and returns the id of the current node.
 fn add_channel(of_type: &str) -> Option<u64> {
     with(|name, tallies| {
         let node = (*name == of_type).then(|| Node::current().id())?;

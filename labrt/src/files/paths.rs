@@ -54,7 +54,7 @@ impl Opened {
     }
 }
 
-/// `None` if the calling task has no mounts.
+/// Looks up the simulated directory at `path`. Returns `None` if the calling task has no mounts.
 fn find(path: &Path) -> Option<io::Result<SimFolder>> {
     let (mounts, node) = (sim::local::<Mounts>()?, Node::current());
     let found = mounts.0.lock().get(&node.id())?.get(path).cloned();
@@ -70,7 +70,8 @@ pub fn mounted(path: &Path) -> Option<SimFolder> {
 /// Opens the directory at `path`, which must exist.
 ///
 /// # Errors
-/// Those of [`StdFolder::open`]. `NotFound` if the calling task has mounts, but none at `path`.
+/// The same as for [`StdFolder::open`], and `NotFound` if the calling task has mounts, but none at
+/// `path`.
 pub fn open(path: &Path) -> io::Result<Arc<dyn Folder>> {
     match find(path) {
         Some(found) => Ok(Arc::new(found?)),
@@ -81,7 +82,7 @@ pub fn open(path: &Path) -> io::Result<Arc<dyn Folder>> {
 /// Like [`open`], but creates missing real directories, and makes them durable.
 ///
 /// # Errors
-/// Those of [`StdFolder::create`] and of [`open`].
+/// The same as for [`StdFolder::create`] and [`open`].
 pub fn create(path: &Path) -> io::Result<Arc<dyn Folder>> {
     match find(path) {
         Some(found) => Ok(Arc::new(found?)),

@@ -101,7 +101,7 @@ impl Folder for StdFolder {
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
         let file = match self.open_file(name, OFlag::O_RDWR) {
-            // It can still be read. Writes fail later.
+            // A read-only file can still be read. Any write to it will fail later.
             Err(error) if is_read_only(&error) => self.open_file(name, OFlag::O_RDONLY)?,
             opened => opened?,
         };
@@ -153,7 +153,8 @@ impl Folder for StdFolder {
         match (fs::metadata(&self.watched), self.handle.metadata()) {
             (Ok(found), Ok(own)) => path_check(Some(is_same(&found, &own))),
             (Err(error), _) if matches!(error.kind(), NotFound | NotADirectory) => path_check(None),
-            // Other errors, such as a parent that is no longer readable, do not show a change.
+            // Other errors, such as a parent that is no longer readable, do not prove that the path
+            // has changed.
             _ => Ok(()),
         }
     }
@@ -168,14 +169,15 @@ impl Folder for StdFolder {
     }
 }
 
-/// The system's lock on this file ends when the file is closed.
+/// Holds the operating system's lock on a file, which is released when the file is closed.
 struct StdLock(#[expect(dead_code, reason = "held, not used")] fs::File);
 
 impl Lock for StdLock {}
 
 struct StdFile {
     file: fs::File,
-    /// Some network file systems report zero links for every file.
+    /// Whether the file system counts links. Some network file systems report zero links for every
+    /// file.
     counts_links: bool,
 }
 

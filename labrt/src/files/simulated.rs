@@ -48,7 +48,7 @@ pub enum CallFault {
     CrashAfter,
 }
 
-/// The calls that a planned fault counts.
+/// The kinds of calls that count towards a planned fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Counted {
     All,
@@ -80,7 +80,8 @@ enum Change {
     Remove { name: String, file: usize },
 }
 
-/// The bytes of a sector on the device. Shorter if the file ended in this sector or before it.
+/// The bytes that the device holds for a sector. There are fewer than a full sector if the file
+/// ended in or before it.
 type DeviceBytes = Vec<u8>;
 
 #[derive(Clone, Default)]
@@ -99,7 +100,7 @@ struct Data {
 enum Survivors {
     Nothing,
     Everything,
-    /// Each with this probability.
+    /// Each change survives with this probability.
     Some(f64),
 }
 

@@ -29,12 +29,12 @@ use crate::{Node, sim};
 /// No method is a switch point. None has an effect outside the simulation that created the network.
 #[derive(Clone)]
 pub struct SimNet {
-    /// Never held at a switch point.
+    /// This lock is never held across a switch point.
     network: Arc<Mutex<Network>>,
     run: u64,
 }
 
-/// The networks of a run, by the numbers of their nodes.
+/// The network of each node in a run, keyed by node number.
 #[derive(Default)]
 struct Attached(Mutex<BTreeMap<u32, SimNet>>);
 
@@ -53,7 +53,8 @@ impl SimNet {
         }
     }
 
-    /// Lets [`resolve`](super::resolve) return `ip` for the host `name`, instead of an earlier one.
+    /// Makes [`resolve`](super::resolve) return `ip` for the host `name`, replacing any earlier
+    /// address.
     pub fn set_name(&self, name: &str, ip: IpAddr) {
         self.change("net name", &mut |network| _ = network.names.insert(name.to_owned(), ip));
     }
@@ -238,8 +239,8 @@ impl Socket {
         }
     }
 
-    /// Repeats `attempt` after each change of this socket while it returns `WouldBlock`, until the
-    /// timeout. Begins with a switch point.
+    /// Calls `attempt`, and retries it after each change of this socket for as long as it returns
+    /// `WouldBlock`, until the timeout. The call begins with a switch point.
     fn wait(
         &self,
         timeout: Option<Duration>,

@@ -21,10 +21,10 @@ use parking_lot::Mutex;
 
 use crate::sim::{self, Waiter};
 
-/// The largest number of bytes in one direction of a connection that were written and not read.
+/// The maximum number of unread bytes in one direction of a connection.
 const WINDOW: usize = 256 * 1024;
 
-/// The largest number of connections at a port that were not accepted.
+/// The maximum number of connections that may wait to be accepted at a port.
 const BACKLOG: usize = 128;
 
 /// The ephemeral ports.
@@ -38,14 +38,14 @@ pub(super) struct Network {
     me: Weak<Mutex<Network>>,
     pub(super) delay: Range<Duration>,
     pub(super) names: BTreeMap<String, IpAddr>,
-    /// Pairs of machines, in both orders.
+    /// The pairs of machines that are partitioned from each other, stored in both orders.
     pub(super) cuts: BTreeSet<(IpAddr, IpAddr)>,
     pub(super) waiters: Vec<(Id, Waiter)>,
     /// For each node: its machine, and whether the process is running. A machine without an entry
     /// is powered off.
     processes: BTreeMap<u32, (IpAddr, bool)>,
     ports: BTreeMap<Id, Port>,
-    /// Both ends of a connection stay until neither is open.
+    /// The ends of all connections. Both ends are kept until both are closed.
     ends: BTreeMap<Id, End>,
     /// The last id that was assigned. Always even.
     last: Id,
@@ -399,7 +399,7 @@ impl Network {
     }
 }
 
-/// Whether the address means the machine that uses it.
+/// Whether the address refers to the local machine.
 fn is_local(ip: IpAddr) -> bool {
     ip.is_loopback() || ip.is_unspecified()
 }

@@ -125,7 +125,7 @@ impl Config {
 
 macro_rules! setters {
     ($($field:ident: $type:ty),* $(,)?) => {
-        /// Each function sets the field of its name.
+        /// Each method sets the field of the same name.
         impl Config {
             $(
                 #[must_use]

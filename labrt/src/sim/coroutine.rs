@@ -279,7 +279,7 @@ extern "C" fn on_fault(
     }
 }
 
-/// Text without allocation, for a signal handler.
+/// A text buffer that does not allocate, for use in a signal handler.
 struct FixedText {
     bytes: [u8; 512],
     len: usize,

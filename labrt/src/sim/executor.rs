@@ -130,7 +130,7 @@ pub(super) fn call(callback: Callback) {
     drop_payload(payload);
 }
 
-/// Kills all tasks of `node`. `None`: all tasks.
+/// Kills all tasks of `node`, or of all nodes if it is `None`.
 pub(super) fn reap(node: Option<u32>) {
     for slot in with(|world| world.mark_killed(node)) {
         if let Some(coroutine) = with(|world| world.start_killed(slot)) {
@@ -298,7 +298,7 @@ enum Decision {
     Stop,
 }
 
-/// Lets another task run first if the seed decides so. Otherwise returns the result of `proceed`,
+/// Lets another task run first if the seed says so. Otherwise returns the result of `proceed`,
 /// which is called with the world borrowed.
 #[inline]
 fn maybe_yield<R>(

@@ -66,7 +66,7 @@ pub(super) fn take(node: Option<u32>) {
 }
 
 impl Look {
-    /// Returns whether further looks are wanted.
+    /// Runs the look once, and returns whether it should be called again.
     fn take(&mut self, moment: Moment) -> bool {
         let node = self.node;
         if with(|world| world.nodes.is_crashed(node)) {

@@ -16,7 +16,7 @@ thread_local! {
 
 /// A panic, for the report.
 pub(super) struct Panic {
-    /// Its message as it was thrown.
+    /// The original panic message.
     thrown: String,
     /// Its message, source line and backtrace.
     pub(super) text: String,

@@ -50,7 +50,7 @@ type Make = dyn Fn(u64) -> Box<dyn Scheduler> + Send + Sync;
 /// Selects the scheduler of a run.
 #[derive(Clone, Default)]
 pub struct Policy {
-    /// `None`: the random scheduler.
+    /// Creates the scheduler. `None` selects the random one.
     make: Option<Arc<Make>>,
 }
 
@@ -138,10 +138,10 @@ struct Pct {
     rng: Random,
     /// The priority of each task, by its number. The ready task with the highest one runs.
     priorities: BTreeMap<u64, u64>,
-    /// The steps at which the running task is lowered, in descending order.
+    /// The steps at which the running task is demoted, in descending order.
     changes: Vec<u64>,
     step: u64,
-    /// The priority of the task that was lowered last. The next one gets one less.
+    /// The priority of the most recently demoted task. The next one gets one less.
     lowest: u64,
 }
 
@@ -185,7 +185,7 @@ impl Scheduler for Pct {
         choice
     }
 
-    /// Always yes, so that a change of priorities takes effect at the next point.
+    /// Always yields, so that a change of priorities takes effect at the next switch point.
     fn yields(&mut self, _one_in: u32) -> bool {
         true
     }

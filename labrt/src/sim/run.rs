@@ -82,7 +82,7 @@ pub fn run<T: Send + 'static>(config: Config, body: impl FnOnce() -> T + Send + 
     Run { result, report }
 }
 
-/// [`run`], compiled once for all tests.
+/// The non-generic part of [`run`], which is compiled only once for all tests.
 fn run_boxed(config: &Config, from: Line, body: Box<dyn FnOnce() + Send>) -> Run<()> {
     if context() != Context::Threads {
         return not_run(config, "a simulation cannot be run inside another one");

@@ -89,7 +89,7 @@ pub struct Divergence {
     pub seed: u64,
     /// Number of the first event that differs, from 0.
     pub event: usize,
-    /// This event in the first run; `None` if that run ended before it.
+    /// That event in the first run, or `None` if the run ended before it.
     pub expected: Option<Event>,
     /// That event in the second run.
     pub got: Option<Event>,

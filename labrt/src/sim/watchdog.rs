@@ -110,7 +110,7 @@ impl Progress {
 
     // ---- called from outside -------------------------------------------------------------------
 
-    /// Requests the simulation to fail. Only the first reason counts.
+    /// Asks the simulation to stop with a failure. Only the first reason is kept.
     pub(super) fn stop(&self, kind: FailureKind, message: String) {
         self.reason.lock().get_or_insert((kind, message));
         self.request.store(STOP, Ordering::Release);
@@ -226,7 +226,7 @@ impl IdleTime {
         if self.cpu >= cpu {
             return Some(format!("{cpu:?} of CPU time"));
         }
-        // The thread was sleeping at nine of ten checks.
+        // The thread was sleeping in at least nine out of ten checks.
         if self.asleep >= self.samples - self.samples / 10 && self.wall >= asleep {
             return Some(format!(
                 "{asleep:?}, in which its OS thread slept (a real sleep, a lock that is not \

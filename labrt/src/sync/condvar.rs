@@ -34,7 +34,7 @@ impl Condvar {
         }
     }
 
-    /// Releases the lock, waits for a notification, takes the lock again.
+    /// Releases the lock, waits for a notification, and then takes the lock again.
     #[track_caller]
     pub fn wait<T: ?Sized>(&self, guard: &mut MutexGuard<'_, T>) {
         self.wait_for(guard, None, Location::caller());
@@ -100,7 +100,8 @@ impl Condvar {
         timed_out
     }
 
-    /// Fails the run whose tasks wait here if the calling thread does not belong to this run.
+    /// Fails the run whose tasks wait on this condition variable, if the calling thread does not
+    /// belong to that run.
     #[inline]
     fn check_thread(&self, at: Line) {
         let run = self.run.load(Ordering::Relaxed);

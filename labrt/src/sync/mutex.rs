@@ -25,7 +25,8 @@ pub struct Mutex<T: ?Sized> {
 /// type of value.
 struct State {
     created: Line,
-    /// False if `waiters` is certainly empty. Then unlocking needs no second lock.
+    /// False only if `waiters` is empty, in which case unlocking need not take the lock on that
+    /// list.
     contended: AtomicBool,
     /// Simulated tasks that wait.
     waiters: parking_lot::Mutex<Vec<Waiter>>,
@@ -189,7 +190,7 @@ impl State {
     #[inline]
     fn released(&self) {
         sim::with(|world| world.tasks.released_lock(self.address()));
-        // A look takes only a free lock, so the task that goes next has been woken already.
+        // A look only ever takes a free lock, so the next waiter has already been woken.
         if self.contended.load(Ordering::Relaxed) && !sim::is_looking() {
             self.wake_one();
         }

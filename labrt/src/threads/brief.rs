@@ -16,18 +16,18 @@ use super::pool::{self, Job};
 
 struct Queue {
     jobs: VecDeque<Job>,
-    /// Threads that take from the queue. Blocked threads do not count.
+    /// The number of threads that are serving the queue. Blocked threads do not count.
     working: usize,
 }
 
 static QUEUE: Mutex<Queue> = Mutex::new(Queue { jobs: VecDeque::new(), working: 0 });
 
 thread_local! {
-    /// Whether this thread counts as one that takes from the queue.
+    /// Whether this thread counts as serving the queue.
     static WORKING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// The maximum number of threads that take from the queue: one for each processor.
+/// The maximum number of threads that serve the queue: one for each processor.
 fn limit() -> usize {
     static LIMIT: OnceLock<usize> = OnceLock::new();
     *LIMIT.get_or_init(|| std::thread::available_parallelism().map_or(1, usize::from))

@@ -12,7 +12,8 @@ pub(crate) struct ThreadTimes {
 const TICK: Duration = Duration::from_millis(10);
 
 impl ThreadTimes {
-    /// For the calling thread. `None` on systems without /proc/thread-self (all but Linux).
+    /// Finds the file of the calling thread. Returns `None` on systems without /proc/thread-self,
+    /// that is, everywhere but Linux.
     pub(crate) fn of_this_thread() -> Option<ThreadTimes> {
         let thread = std::fs::read_link("/proc/thread-self").ok()?;
         Some(ThreadTimes { stat: PathBuf::from("/proc").join(thread).join("stat") })

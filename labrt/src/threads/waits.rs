@@ -35,7 +35,7 @@ pub(crate) struct Waiting {
     pub(crate) holder: u64,
     pub(crate) at: Line,
     pub(crate) since: Duration,
-    /// The time at which the wait ends at the latest.
+    /// The deadline of the wait, if it has one.
     pub(crate) deadline: Option<Duration>,
 }
 
@@ -178,7 +178,7 @@ impl Drop for Blocked {
 
 impl ThreadRecord {
     fn step(&self) {
-        // Only this thread writes.
+        // Only this thread writes the counter, so no atomic addition is needed.
         self.steps.store(self.steps.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 }

@@ -358,7 +358,7 @@ fn report(
             report.verdict = Verdict::Unknown;
             report.limit = Some(limit);
         }
-        // Both cases have been handled before this function is called.
+        // Neither case can occur here.
         Ending::Narrow | Ending::WrongHint { .. } => report.verdict = Verdict::Unknown,
     }
     report

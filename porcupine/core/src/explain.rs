@@ -351,8 +351,8 @@ fn tell<M: Model>(
     text
 }
 
-/// Describes the orders that get as far as the operation `stuck_at`, one for each final state. `of`
-/// is the number of operations in the partition.
+/// Describes the orders that get as far as the operation `stuck_at`, one for each of up to four
+/// final states. `of` is the number of operations in the partition.
 fn tell_ends<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],

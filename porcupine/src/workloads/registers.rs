@@ -101,7 +101,7 @@ struct Effect<'a, K, V> {
 }
 
 impl<'a, K: Ord, V: Eq> Effect<'a, K, V> {
-    /// `None` if the answer is impossible by itself.
+    /// Returns `None` if the answer is impossible regardless of the other transactions.
     fn of(input: &'a Input<K, V>, output: Option<&'a Output<V>>) -> Option<Self> {
         let (mut read, mut written) = (BTreeMap::new(), BTreeMap::new());
         let mut answers = output.map(|answers| answers.iter());

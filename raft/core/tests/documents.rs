@@ -1,5 +1,5 @@
-//! Checks that the documents of the workspace match its files: relative links lead to a file and to
-//! a heading in it, and the changes that a page shows can be made.
+//! Checks that the documents of the workspace match its files: relative links lead to an existing
+//! file and heading, and the diffs that a page shows still apply.
 //!
 //! These tests are next to the test of `docs/FIGURE2.md`, in the crate that compiles fastest.
 
@@ -36,7 +36,8 @@ fn links(document: &str) -> Vec<&str> {
     parts.filter_map(|part| part.split_once(')')).map(|(target, _)| target).collect()
 }
 
-/// The name that web pages give a heading: `## Where is …` is `where-is-`.
+/// The anchors that web pages generate for the headings. For example, `## Where is …` becomes
+/// `where-is-`.
 fn anchors(document: &str) -> Vec<String> {
     let headings = text(document).filter(|line| line.starts_with('#'));
     let plain = |line: &str| {
@@ -79,7 +80,7 @@ fn every_link_leads_somewhere() {
     assert!(broken.is_empty(), "links that lead nowhere:\n{}", broken.join("\n"));
 }
 
-/// A change that a page shows: the file, and the lines that it has before the change.
+/// The diffs that a page shows, each as its file and the lines that the file has before the change.
 fn changes(document: &str) -> Vec<(String, String)> {
     let blocks = document.split("```diff\n").skip(1).filter_map(|rest| rest.split_once("\n```"));
     let mut found = Vec::new();
@@ -94,7 +95,7 @@ fn changes(document: &str) -> Vec<(String, String)> {
                     found.push((file.clone(), std::mem::take(&mut before)));
                 }
             } else if !line.starts_with('+') {
-                // An editor may have removed the space of an empty line.
+                // An editor may have stripped the leading space from an empty context line.
                 before.push_str(line.get(1..).unwrap_or_default());
                 before.push('\n');
             }

@@ -27,7 +27,7 @@ pub(super) struct Unread {
     /// The line of the first send, and its time.
     at: Line,
     since: u64,
-    /// There was no receiver.
+    /// Whether the channel had no receiver left.
     is_closed: bool,
 }
 

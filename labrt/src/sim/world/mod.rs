@@ -132,7 +132,7 @@ pub(crate) struct World {
     pub(super) trace: Trace,
     /// The node for tasks that a timer callback spawns: `test`, except inside `Node::enter`.
     callback_node: u32,
-    /// The node that a callback had entered when it panicked last.
+    /// The node that a timer callback had entered at the time of the most recent panic.
     callback_panicked: u32,
     pub(super) switches: u64,
     /// Switches since virtual time last moved.
@@ -156,8 +156,8 @@ pub(crate) struct World {
     progress: Arc<Progress>,
     /// The number of times that each source line was reached while the watchdog requested it.
     lines: BTreeMap<Line, u64>,
-    /// A task was leaked while it was unwinding, so `thread::panicking` is true for the rest of the
-    /// run.
+    /// Whether a task was leaked while it was unwinding, which leaves `thread::panicking` true for
+    /// the rest of the run.
     panicking_is_stale: bool,
 }
 
@@ -334,7 +334,7 @@ impl World {
 
     // ---- pauses --------------------------------------------------------------------------------
 
-    /// Sets the pauses from now on; `None`: the pauses of the configuration.
+    /// Sets the pauses from now on. `None` restores those of the configuration.
     pub(crate) fn set_pauses(&mut self, pauses: Option<Pauses>) {
         self.pauses.set(pauses.unwrap_or(self.config.pauses));
     }
@@ -432,7 +432,8 @@ impl World {
         task.blocking_calls > 100_000
     }
 
-    /// Counts that the running task was killed. Returns whether its code has caught this too often.
+    /// Counts one more attempt to kill the running task. Returns whether its code has caught the
+    /// unwinding too often.
     pub(super) fn count_kill(&mut self) -> bool {
         let task = self.tasks.current();
         task.kills += 1;

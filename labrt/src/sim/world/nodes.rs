@@ -39,18 +39,18 @@ pub(super) struct Clock {
     set: u64,
     /// The time that the clock showed at `set`.
     showed: u64,
-    /// In percent.
+    /// The clock's speed, as a percentage of virtual time.
     pub(super) rate: u32,
 }
 
 impl Clock {
-    /// The time that it shows at this virtual time.
+    /// The time that the clock shows at the virtual time `now`.
     pub(super) fn shows(&self, now: u64) -> u64 {
         let passed = u128::from(now.saturating_sub(self.set)) * u128::from(self.rate) / 100;
         self.showed.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX))
     }
 
-    /// The first virtual time at which it shows this time.
+    /// The earliest virtual time at which the clock shows `shown`.
     pub(super) fn when(&self, shown: u64) -> u64 {
         let wait = u128::from(shown.saturating_sub(self.showed)) * 100;
         let wait = wait.div_ceil(u128::from(self.rate));

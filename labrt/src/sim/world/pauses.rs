@@ -1,7 +1,7 @@
 //! Decides when a task is delayed ([`Pauses`]).
 //!
-//! The number of points until the next pause is chosen in advance, so a point without a pause costs
-//! only one subtraction.
+//! The number of possible pause points until the next pause is chosen in advance, so a point
+//! without a pause costs only one subtraction.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub(super) struct Countdown {
 }
 
 impl Countdown {
-    /// Takes its generator from the generators of the run.
+    /// Seeds its random number generator from the run's `streams`.
     pub(super) fn new(pauses: Pauses, streams: &mut Xoshiro256PlusPlus) -> Countdown {
         let rng = Random::of_run(streams);
         let stalls = BTreeMap::new();
@@ -46,7 +46,7 @@ impl Countdown {
         }
     }
 
-    /// Counts a point. Returns whether a task must be delayed.
+    /// Counts a possible pause point, and returns whether a pause is due.
     #[inline]
     pub(super) fn is_due(&mut self) -> bool {
         self.left = self.left.saturating_sub(1);
@@ -66,7 +66,8 @@ impl Countdown {
         !self.stalls.is_empty()
     }
 
-    /// Counts a point of a task. Returns the length of its stall if that is due.
+    /// Counts a possible pause point of this task, and returns the length of its planned stall if
+    /// that is due.
     #[cold]
     pub(super) fn stall_of(&mut self, task: u64) -> Option<u64> {
         let (left, _) = self.stalls.get_mut(&task)?;

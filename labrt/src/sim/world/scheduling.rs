@@ -15,7 +15,7 @@ const LONG: u64 = 5_000_000_000;
 impl World {
     // ---- choices --------------------------------------------------------------------------------
 
-    /// Removes the next task from the ready ones, of which there is at least one.
+    /// Removes the next task to run from the ready list, which must not be empty.
     #[inline]
     fn choose_task(&mut self) -> u32 {
         let choice = match &mut self.chooser {
@@ -57,7 +57,7 @@ impl World {
 
     // ---- the ready list ------------------------------------------------------------------------
 
-    /// Adds a task to the ready ones. If its node is paused, stores it there instead.
+    /// Adds a task to the ready list, or parks it with its node if the node is paused.
     #[inline]
     pub(super) fn make_ready(&mut self, slot: u32) {
         let task = self.tasks.task_mut(slot);
@@ -240,8 +240,8 @@ impl World {
         for ((slot, task), holds) in self.tasks.iter_mut().zip(holds) {
             if node.is_none_or(|node| task.node == node) && task.coroutine.is_some() {
                 task.dying = true;
-                // The task is neither blocked nor ready, so only the function that kills it resumes
-                // it.
+                // Mark the task as neither blocked nor ready, so that only the function that kills
+                // it will resume it.
                 task.state = State::Running;
                 let list = if holds { &mut holders } else { &mut others };
                 list.push(slot);

@@ -69,7 +69,7 @@ pub(crate) struct Tasks {
     /// The locks that tasks hold, in the order in which they were taken. There are few at a time.
     held: Vec<Held>,
     spawned: u64,
-    /// Waits begun so far.
+    /// The number of waits that have begun so far.
     epochs: u64,
     /// The number of times that virtual time has moved.
     pub(super) time_moves: u64,
@@ -245,7 +245,7 @@ impl Tasks {
         self.held.iter().any(|lock| self.task(lock.holder).node == node)
     }
 
-    /// The line at which a lock was taken that is held now.
+    /// The line at which a currently held lock was taken.
     pub(super) fn taken(&self, address: usize) -> Option<Line> {
         self.held.iter().find(|lock| lock.address == address).map(|lock| lock.taken)
     }
@@ -255,8 +255,8 @@ impl Tasks {
         self.held.iter().find(|lock| lock.address == address).map(|lock| lock.holder)
     }
 
-    /// The cycle of tasks that would wait for each other's locks if the running task waited for the
-    /// lock at `address`, if there would be one.
+    /// The cycle of tasks waiting for each other's locks that would form if the running task waited
+    /// for the lock at `address`, if any.
     pub(in crate::sim) fn lock_cycle(&self, address: usize) -> Option<Vec<u32>> {
         let start = self.running?;
         let mut cycle = vec![start];

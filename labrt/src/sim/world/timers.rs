@@ -68,7 +68,7 @@ impl Timers {
     ) {
         let number = self.number(at);
         self.deadlines.push(Reverse((at, number, waiter)));
-        // A deadline that was not needed stays in the heap until there are too many.
+        // Stale deadlines stay in the heap until there are too many of them.
         if self.deadlines.len() > self.deadlines_max {
             self.deadlines.retain(|Reverse((.., waiter))| is_current(waiter));
             self.deadlines_max = (2 * self.deadlines.len()).max(DEADLINES_MIN);
@@ -95,7 +95,7 @@ impl Timers {
     /// Removes the next timer if it is due.
     #[inline]
     pub(super) fn take_due(&mut self, now: u64) -> Option<Due> {
-        // Nearly all calls end here.
+        // Nearly all calls return here.
         if now < self.soonest {
             return None;
         }

@@ -131,8 +131,8 @@ impl Model for VersionedKv {
                     Greater => Outlook::Spent,
                 }
             }
-            // The answer says that an existing key is missing, or it belongs to the other kind of
-            // operation.
+            // The remaining answers can never become legal: for example, `ErrNoKey` for a key that
+            // exists, or an answer of the other kind of operation.
             _ => Outlook::Never,
         }
     }

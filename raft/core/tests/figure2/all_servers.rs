@@ -52,23 +52,24 @@ fn a_request_of_a_later_term_makes_a_follower() {
 /// holds for every kind of answer, even if the call belongs to an earlier term.
 #[test]
 fn an_answer_of_a_later_term_makes_a_follower() {
-    // A candidate. (A term that is higher by one is enough.)
+    // A candidate steps down. A term that is higher by just one is enough.
     let (mut actor, asked) = Actor::candidate(3, &[1]);
     actor.reply(to(&asked, 1), vote_reply(3, false));
     assert_eq!((actor.role(), actor.node.term()), (RoleKind::Follower, term(3)));
     assert_eq!(actor.disk.voted_for(), None, "no vote yet in the new term");
 
-    // A leader, by AppendEntries.
+    // A leader steps down after a reply to AppendEntries.
     let (mut actor, elected) = Actor::leader(3, &[1]);
     actor.reply(to(&elected, 1), append_reply(3, AppendOutcome::StaleTerm));
     assert_eq!((actor.role(), actor.node.term()), (RoleKind::Follower, term(3)));
 
-    // A leader, by InstallSnapshot; the call kind does not matter.
+    // A leader steps down after a reply to InstallSnapshot, because the kind of call does not
+    // matter.
     let (mut actor, elected) = Actor::leader(3, &[1]);
     actor.reply(to(&elected, 1), snapshot_reply(7));
     assert_eq!((actor.role(), actor.node.term()), (RoleKind::Follower, term(7)));
 
-    // Now a follower again, because of a late answer to a request that it sent as a candidate.
+    // A former candidate adopts the term of a late reply to a request that it sent as a candidate.
     let (mut actor, asked) = Actor::candidate(3, &[1]);
     actor.ask(append(2, at(1, 1), &[], 0));
     assert_eq!(actor.role(), RoleKind::Follower);

@@ -228,7 +228,8 @@ fn a_committed_entry_is_never_removed() {
     actor.ask(append(3, at(1, 1), &[3], 2));
 }
 
-/// There cannot be a second leader in the term that this server leads, so its request is rejected.
+/// A term cannot have two leaders, so a leader rejects a request from another leader of its own
+/// term.
 #[test]
 fn a_leader_takes_no_entries_in_its_own_term() {
     let (mut actor, _) = Actor::leader(3, &[1]);

@@ -22,7 +22,7 @@ impl Disk {
         }
     }
 
-    /// The second: header and log records.
+    /// Executes the second write: the header and the log records.
     pub fn write_state(&mut self, node: &Node, save: &Save) {
         if save.header {
             self.0.term = node.term();

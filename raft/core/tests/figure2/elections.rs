@@ -1,5 +1,5 @@
 //! Elections among servers whose logs are empty: one test for each rule that part 3A of the labs
-//! needs (docs/RULES.md). The other files have every case of these rules.
+//! needs (docs/RULES.md). The other files cover every case of these rules.
 
 use raft_core::consensus::RoleKind;
 use raft_core::messages::{AppendOutcome, Request};
@@ -19,7 +19,7 @@ fn silence_begins_the_next_term() {
     }
 }
 
-/// Two of three servers are a majority, and three of four or five.
+/// A majority is two servers out of three, or three out of four or five.
 #[test]
 fn more_than_half_of_the_votes_make_a_leader() {
     for (servers, needed) in [(3, 1), (4, 2), (5, 2)] {

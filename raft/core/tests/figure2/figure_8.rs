@@ -20,7 +20,7 @@ struct Five {
 }
 
 impl Five {
-    /// Every server has the first entry, committed, of term 1.
+    /// Creates five servers, each with one committed entry of term 1.
     fn new() -> Five {
         Five { servers: (0..5).map(|number| Actor::start(number, 5, saved(&[1]))).collect() }
     }

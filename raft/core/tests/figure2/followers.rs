@@ -98,7 +98,7 @@ fn crooked_dice_stay_in_range() {
     }
 }
 
-/// §5.6: "broadcastTime << electionTimeout", as far as this can be checked with numbers.
+/// §5.6: "broadcastTime << electionTimeout", as far as the configured values can show it.
 #[test]
 fn intervals_that_cannot_work_are_refused() {
     let good = Timing::default();

@@ -193,7 +193,7 @@ fn entries_that_come_after_a_snapshot_they_precede_are_passed_over() {
     assert_eq!(actor.applied, [Given::Snapshot(4), Given::Entry(5, 2)]);
 }
 
-/// The service passes its own snapshot after a newer one of the leader was installed.
+/// The service hands over its own snapshot after a newer one from the leader has been installed.
 #[test]
 fn a_snapshot_taken_before_one_was_installed_is_ignored() {
     let mut actor = with_committed(&[1, 1, 1], 3);
@@ -314,7 +314,7 @@ fn a_lost_snapshot_is_repeated_by_the_newest() {
     actor.step(taken(6));
     let again = actor.failed(to(&sent, 1));
     assert_eq!(snapshot_in(to(&again, 1)).last, at(6, 2));
-    // The answer to the first copy still counts, for the content of that copy.
+    // The answer to the first copy still counts, but only for the entries that this copy covered.
     let then = actor.reply(to(&sent, 1), snapshot_reply(2));
     assert_eq!(actor.matched_of(1), 3);
     assert!(then.messages.is_empty(), "the newer one is on its way");

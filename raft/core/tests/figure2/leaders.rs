@@ -77,7 +77,7 @@ fn a_command_is_appended_saved_and_sent_at_once() {
     assert_eq!(effects.committed, None, "on one server of three");
 }
 
-/// Candidates take no commands either.
+/// Candidates do not accept commands either.
 #[test]
 fn only_leaders_take_commands() {
     let (mut actor, _) = Actor::candidate(3, &[1]);
@@ -179,7 +179,7 @@ fn backing_up_to_the_end_of_a_short_log() {
 /// of this term at once.
 #[test]
 fn backing_up_over_a_term_the_leader_lacks() {
-    // leader 4 4 6 6 6, follower 4 5 5 5 5
+    // The leader's log has the terms 4 4 6 6 6, and the follower's has 4 5 5 5 5.
     let (mut actor, elected) = Actor::leader(3, &[4, 4, 6, 6, 6]);
     let again = actor.refused(to(&elected, 1), Conflict { term: term(5), first: ix(2) });
     assert_eq!(append_in(to(&again, 1)).prev, at(1, 4));
@@ -189,8 +189,8 @@ fn backing_up_over_a_term_the_leader_lacks() {
 /// Third case: the leader has that term, too. It continues at its own last entry of this term.
 #[test]
 fn backing_up_to_the_leaders_end_of_a_common_term() {
-    // Leader 4 4 4 6 6, follower 4 4 4 4 4. If the leader ignored its own log, it would go back to
-    // index 1.
+    // The leader's log has the terms 4 4 4 6 6, and the follower's has 4 4 4 4 4. If the leader
+    // ignored its own log, it would go back to index 1.
     let (mut actor, elected) = Actor::leader(3, &[4, 4, 4, 6, 6]);
     let again = actor.refused(to(&elected, 1), Conflict { term: term(4), first: ix(1) });
     assert_eq!(append_in(to(&again, 1)).prev, at(3, 4));
@@ -217,8 +217,8 @@ fn every_refusal_leads_back_but_never_below_what_matched() {
     assert_eq!((actor.matched_of(1), actor.next_of(1)), (2, 4));
 }
 
-/// Two complete logs are made equal, message by message. Long conflicting suffixes that span
-/// several terms take a few rounds, not one round for each entry.
+/// A follower's log is repaired message by message, until it equals the leader's. Long conflicting
+/// suffixes that span several terms take a few rounds, rather than one round for each entry.
 #[test]
 fn long_wrong_tails_are_mended_in_a_few_rounds() {
     let tail = |of_term: u64, n: usize| std::iter::repeat_n(of_term, n);
@@ -258,8 +258,8 @@ fn commands_gather_while_an_answer_is_awaited() {
     assert!(is_silent_to(&then, 2), "the other's answer is still out");
 }
 
-/// The limit of the course's count test: twelve commands in a row to two followers, including half
-/// a second of heartbeats, take far fewer than 42 calls.
+/// The leader stays within the limit of the course's RPC count test: twelve commands in a row to
+/// two followers, including half a second of heartbeats, take far fewer than 42 calls.
 #[test]
 fn a_dozen_commands_take_a_few_calls() {
     let mut actor = Actor::leader_of_equals(3, &[]);
@@ -281,7 +281,8 @@ fn a_dozen_commands_take_a_few_calls() {
     assert!(calls <= 16, "{calls} calls");
 }
 
-/// The limit for bytes: on a reliable network, each entry is sent once to each follower.
+/// The leader stays within the limit on bytes: on a reliable network, each entry is sent to each
+/// follower only once.
 #[test]
 fn each_entry_is_sent_once_to_each_follower() {
     let mut actor = Actor::leader_of_equals(3, &[]);
@@ -354,7 +355,7 @@ fn entries_without_an_answer_are_sent_again_after_the_next_answer() {
     assert!(actor.failed(to(&sent, 1)).messages.is_empty());
 }
 
-/// The answer to the heartbeat replaces the lost one.
+/// If the answer to the entries is lost, the answer to the next heartbeat takes its place.
 #[test]
 fn a_heartbeats_answer_replaces_that_of_the_entries() {
     let mut actor = Actor::leader_of_equals(3, &[1]);
@@ -447,8 +448,8 @@ fn a_message_is_bounded() {
     assert_eq!(actor.matched_of(1), 30);
 }
 
-/// A leader that is cut off continues to lead, because it cannot know. It steps down when it
-/// receives a later term.
+/// A partitioned leader continues to lead, because it cannot know that it is cut off. It steps down
+/// when it learns of a later term.
 #[test]
 fn a_leader_does_not_resign_without_cause() {
     let (mut actor, _) = Actor::leader(3, &[1]);

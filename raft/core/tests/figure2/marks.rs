@@ -11,7 +11,8 @@ fn marks(effects: &Effects) -> Vec<Mark> {
     effects.marks.iter().collect()
 }
 
-/// The marks of one request that server 0, with this log, receives as a follower.
+/// The coverage points that server 0 reaches when it receives one request as a follower with this
+/// log.
 fn asked(terms: &[u64], commit: u64, request: raft_core::messages::Request) -> Vec<Mark> {
     let mut actor = Actor::follower(terms);
     let last = terms.len() as u64;
@@ -34,7 +35,7 @@ fn requests() {
     ] {
         assert_eq!(asked(terms, commit, request), [mark]);
     }
-    // Ordinary events have no mark.
+    // Ordinary events reach no coverage point.
     assert_eq!(asked(&[1, 2], 0, append(2, at(2, 2), &[2], 0)), []);
     assert_eq!(asked(&[1, 2], 0, vote(3, 1, at(2, 2))), []);
 }

@@ -1,4 +1,4 @@
-//! §6: the members of a group change.
+//! Membership changes (§6).
 
 use raft_core::consensus::{
     ChangeRejected, Config, Event, Member, Members, RoleKind, Saved, Servers, TransferRejected,
@@ -16,7 +16,8 @@ fn members(voters: &[u32], learners: &[u32]) -> Members {
     Members { voters: set(voters), learners: set(learners) }
 }
 
-/// Server 0 with this state, in a group of `voters` that can change.
+/// Server 0 with this saved state, in a group that starts with `voters` voters and whose membership
+/// can change.
 fn server(voters: u32, saved: Saved) -> Actor {
     let members = Some(Members::first(voters));
     Actor::start_with(Config { members, ..Config::paper(id(0), voters) }, saved)
@@ -38,7 +39,7 @@ fn leader(voters: u32) -> Actor {
     actor
 }
 
-/// The same after it has committed one entry, which all have.
+/// Like `leader`, after it has committed one entry that all servers have.
 fn settled_leader(voters: u32) -> Actor {
     let mut actor = leader(voters);
     let sent = actor.propose("x");
@@ -49,7 +50,7 @@ fn settled_leader(voters: u32) -> Actor {
     actor
 }
 
-/// An entry of term 1 from server 1 that contains members.
+/// A membership entry that server 1 created in term 1.
 fn entry_with(voters: &[u32], learners: &[u32]) -> Entry {
     Entry { term: term(1), command: Member::encode(&member_list(voters, learners)) }
 }
@@ -58,7 +59,7 @@ fn entry_with(voters: &[u32], learners: &[u32]) -> Entry {
 fn a_group_with_fixed_members_rejects_changes() {
     let mut actor = Actor::leader_of_equals(3, &[1]);
     assert_eq!(actor.change(&[0, 1], &[]).1, Err(ChangeRejected::Fixed));
-    // Its service may use any bytes.
+    // With fixed members, a command that looks like a membership entry is just a command.
     let command = Member::encode(&member_list(&[0], &[]));
     actor.step(Event::Propose(command));
     assert_eq!((actor.node.last().index, actor.node.members()), (ix(2), members(&[0, 1, 2], &[])));
@@ -71,7 +72,7 @@ fn voters_change_only_after_a_commit_in_the_own_term() {
     assert_eq!(outcome, Err(ChangeRejected::NothingCommitted));
     assert!(effects.save.is_empty() && effects.messages.is_empty());
 
-    // The present members may be repeated. The entry commits like any other one.
+    // Proposing the current members again is allowed, and that entry commits like any other.
     let (sent, outcome) = actor.change(&[0, 1, 2, 3], &[]);
     assert_eq!(outcome, Ok(at(1, 1)));
     assert_eq!(actor.change(&[0, 1, 2], &[]).1, Err(ChangeRejected::NothingCommitted));
@@ -128,7 +129,7 @@ fn a_new_voter_must_answer_and_have_the_log() {
     assert_eq!(promote(&mut actor), Err(ChangeRejected::Unreachable(id(1))));
     let greeting = actor.step(Event::Tick);
     actor.refused(to(&greeting, 1), AppendOutcome::TooShort { last: ix(0) });
-    // It may lack as many entries as one message contains.
+    // A learner can be promoted only if the entries that it lacks fit into one message.
     for _ in 0..1024 {
         actor.propose("x");
     }
@@ -168,7 +169,7 @@ fn a_snapshot_contains_the_members_at_its_end() {
     assert_eq!(other.node.members(), members(&[0, 1], &[2]));
     other.restart();
     assert_eq!(other.node.members(), members(&[0, 1], &[2]));
-    // An older build has taken this snapshot, before any change.
+    // This snapshot lists no members, because an older build took it before any membership change.
     other.ask(install_of(Snapshot::new(at(9, 1), snapshot_bytes(9), 0)));
     assert_eq!(other.node.members(), members(&[0, 1, 2], &[]));
 }
@@ -192,7 +193,8 @@ fn members_are_not_for_the_service() {
     assert!(effects.rejected.is_some() && effects.save.is_empty());
 }
 
-/// Lost heartbeats do not make a follower silent, and it has the whole log.
+/// A follower that dies while the group is idle still has the whole log, and lost heartbeats do not
+/// mark it as silent. The leader must nevertheless not count on it for a new majority.
 #[test]
 fn a_server_that_has_died_in_a_quiet_time_does_not_answer() {
     let mut actor = settled_leader(3);
@@ -214,11 +216,11 @@ fn a_read_does_not_wait_for_a_server_that_has_left() {
     assert!(actor.step(Event::Read).confirmed.is_some(), "later reads wait behind the first");
 }
 
-/// The leader of three voters and two learners, with the rules beyond the paper. All have answered,
-/// and have the first entry.
+/// The leader of three voters and two learners, with the rules that go beyond the paper. All
+/// servers have answered, and have the first entry.
 fn leader_with_learners() -> Actor {
     let mut actor = candidate_with_learners();
-    // Pre-votes, and then votes.
+    // The election has two rounds: pre-votes, and then votes.
     let mut effects = actor.time_out();
     for of_term in [1, 2] {
         assert!(is_silent_to(&effects, 3) && is_silent_to(&effects, 4), "learners have no vote");
@@ -310,7 +312,7 @@ fn learners_do_not_take_over() {
     let chosen = actor.step(Event::TransferLeadership { to: None }).transfer;
     assert!(matches!(chosen, Some(Ok(target)) if target.get() <= 2), "{chosen:?}");
 
-    // A request from the time before its vote was taken away.
+    // A learner ignores a TimeoutNow that was sent while it was still a voter.
     let mut learner = server(3, Saved::default());
     learner.ask(append_of(at(0, 0), &[entry_with(&[1, 2], &[0])]));
     let request = Request::TimeoutNow(TimeoutNowArgs { term: term(1), leader: id(1) });
@@ -329,7 +331,7 @@ fn a_learner_that_is_being_refilled_gets_no_vote() {
     assert!(matches!(outcome, Err(ChangeRejected::Behind { .. })), "{outcome:?}");
 }
 
-/// A snapshot of another leader replaces a log that has a change which was never committed.
+/// A snapshot from another leader replaces a log that contains an uncommitted membership change.
 #[test]
 fn a_snapshot_takes_back_a_change_in_a_conflicting_log() {
     let mut actor = server(3, Saved::default());

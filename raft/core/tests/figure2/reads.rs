@@ -1,5 +1,5 @@
 //! Section 8, last paragraph: reads without log entries, and the cases in which they could return
-//! old data.
+//! stale data.
 
 use raft_core::consensus::{ConfirmedReads, Event, ReadError, ReadId, RoleKind};
 
@@ -85,8 +85,8 @@ fn all_are_asked_if_the_first_do_not_answer() {
     assert_eq!(actor.matched(to(&next, 4)).confirmed, confirmed(2, 3));
 }
 
-/// After a round for many reads, the next round waits a moment until half as many reads have
-/// arrived.
+/// After a confirmation round that served many reads, the next round waits briefly until half as
+/// many reads have arrived.
 #[test]
 fn reads_gather_after_a_round_of_many() {
     let mut actor = reader(3);

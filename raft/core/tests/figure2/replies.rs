@@ -35,7 +35,7 @@ fn successes_out_of_order_count_for_what_they_carried() {
     assert_eq!(actor.node.commit(), ix(2));
 }
 
-/// A late success of a request on which the leader had given up counts like any other.
+/// A late success counts like any other, even if the leader had given up on the request.
 #[test]
 fn a_late_success_counts() {
     let mut actor = Actor::leader_of_equals(3, &[]);

@@ -119,10 +119,10 @@ fn a_crash_before_the_snapshot_leaves_the_old_state() {
     assert_eq!((node.base(), node.last()), (at(0, 0), at(3, 2)));
 }
 
-/// The disk equals the server's state after every save of a history.
+/// After every save in a sequence of steps, the disk matches the server's state.
 #[test]
 fn what_is_saved_equals_what_the_server_has_after_every_step() {
-    // `Actor::step` makes this comparison after each step. This history contains every kind of
+    // `Actor::step` makes this comparison after each step. The steps below cause every kind of
     // save.
     let mut actor = Actor::follower(&[1, 1, 1]);
     actor.ask(append(2, at(1, 1), &[2, 2, 2], 2)); // cut and append
@@ -170,7 +170,7 @@ fn corrupt_states_are_errors() {
     assert!(error.to_string().starts_with("saved state is corrupt"), "{error}");
 }
 
-/// A server that is not one of the group cannot start.
+/// A server that is not a member of the group cannot start.
 #[test]
 fn a_server_outside_the_group_is_an_error() {
     let error = Node::new(Config::paper(id(3), 3), Time::ZERO, &mut low_dice()).unwrap_err();

@@ -52,7 +52,7 @@ pub fn entry(index: u64, of_term: u64) -> Entry {
     Entry { term: term(of_term), command: Command::from(format!("{index}@{of_term}").as_str()) }
 }
 
-/// Entries of these terms, the first at `first`.
+/// Entries with these terms, starting at index `first`.
 pub fn entries(first: u64, terms: &[u64]) -> Vec<Entry> {
     terms.iter().zip(first..).map(|(&of_term, index)| entry(index, of_term)).collect()
 }
@@ -85,7 +85,7 @@ pub struct Actor {
     pub node: Node,
     pub disk: Disk,
     pub now: Time,
-    /// The indexes delivered to the service. A snapshot counts with its last index.
+    /// The indexes delivered to the service. A snapshot is recorded under its last index.
     pub applied: Vec<Given>,
 }
 
@@ -263,7 +263,7 @@ impl Actor {
     }
 }
 
-/// The one call to a server among the effects.
+/// The only call to `peer` among the effects.
 pub fn to(effects: &Effects, peer: u32) -> &Outgoing {
     let mut calls = effects.messages.iter().filter(|call| call.to == id(peer));
     let call = calls.next().unwrap_or_else(|| panic!("no call to {peer}: {effects:?}"));
@@ -305,7 +305,7 @@ pub fn vote(of_term: u64, candidate: u32, last: LogPosition) -> Request {
     })
 }
 
-/// Entries from server 1, leader of that term.
+/// An AppendEntries request from server 1, as the leader of `of_term`.
 pub fn append(of_term: u64, prev: LogPosition, terms: &[u64], commit: u64) -> Request {
     Request::Append(AppendEntriesArgs {
         term: term(of_term),
@@ -317,13 +317,13 @@ pub fn append(of_term: u64, prev: LogPosition, terms: &[u64], commit: u64) -> Re
     })
 }
 
-/// These entries from server 1, leader of term 1.
+/// An AppendEntries request with these entries from server 1, as the leader of term 1.
 pub fn append_of(prev: LogPosition, entries: &[Entry]) -> Request {
     let Request::Append(args) = append(1, prev, &[], 0) else { unreachable!("as asked") };
     Request::Append(AppendEntriesArgs { entries: entries.to_vec(), ..args })
 }
 
-/// A snapshot from server 1, leader of that term.
+/// An InstallSnapshot request from server 1, as the leader of `of_term`.
 pub fn install(of_term: u64, index: u64, last_term: u64) -> Request {
     Request::Snapshot(InstallSnapshotArgs {
         term: term(of_term),
@@ -332,7 +332,7 @@ pub fn install(of_term: u64, index: u64, last_term: u64) -> Request {
     })
 }
 
-/// This snapshot from server 1, leader of term 1.
+/// An InstallSnapshot request with this snapshot from server 1, as the leader of term 1.
 pub fn install_of(snapshot: Snapshot) -> Request {
     Request::Snapshot(InstallSnapshotArgs { term: term(1), leader: id(1), snapshot })
 }

@@ -1,4 +1,4 @@
-//! Check-quorum (dissertation §6.2) and votes against a live leader (§4.2.3).
+//! Check-quorum (dissertation §6.2), and the rejection of votes while a leader is alive (§4.2.3).
 
 use raft_core::consensus::{Config, RoleKind};
 use raft_core::messages::{AppendOutcome, VoteKind};
@@ -103,8 +103,8 @@ fn a_later_term_in_an_answer_still_deposes() {
     assert_eq!((actor.role(), actor.node.term()), (RoleKind::Follower, term(9)));
 }
 
-/// With the paper's rules, a leader stays until it learns of a later term, and every later term is
-/// entered at once.
+/// With the paper's rules, a leader stays in office until it learns of a later term, and servers
+/// adopt every later term immediately.
 #[test]
 fn the_papers_rules_keep_a_leader_and_enter_later_terms() {
     let mut actor = Actor::start_with(Config::paper(id(0), 3), saved(&[1]));

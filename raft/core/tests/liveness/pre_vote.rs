@@ -38,7 +38,8 @@ fn a_majority_of_pre_votes_starts_the_election() {
     assert_eq!((args.term, args.kind), (term(2), VoteKind::Vote));
 }
 
-/// A granted pre-vote changes neither term nor vote nor timer, and several servers can get one.
+/// Granting a pre-vote does not change the voter's term, vote or timer, so it can grant one to
+/// several servers.
 #[test]
 fn a_granted_pre_vote_changes_nothing() {
     let mut actor = server(5, &[1, 2]);

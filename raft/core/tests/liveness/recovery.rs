@@ -16,13 +16,14 @@ fn empty() -> Actor {
     Actor::start_with(Config::new(id(0), 3), Saved::default())
 }
 
-/// A request for a vote by server 1. `is_member` says whether it has known a leader.
+/// A RequestVote from server 1. `is_member` says whether that server has ever known a leader.
 fn ask(kind: VoteKind, of_term: u64, last: LogPosition, is_member: bool) -> Request {
     let (term, candidate) = (term(of_term), id(1));
     Request::Vote(RequestVoteArgs { term, candidate, last, kind, is_member })
 }
 
-/// Adds the end of a recovery to an AppendEntries request of server 1.
+/// Adds to an AppendEntries request from server 1 the field that tells the follower where its
+/// recovery ends.
 fn refill(request: Request, nonce: u64, last: u64) -> Request {
     let Request::Append(args) = request else { panic!("{request:?}") };
     let refill = Some(Refill { nonce, last: ix(last) });
@@ -46,8 +47,8 @@ fn new_servers_vote_for_each_other() {
     }
 }
 
-/// The candidate's log is empty, too, but it has known a leader. There may be entries that only
-/// this server and that leader had.
+/// The candidate's log is empty too, but the candidate has known a leader. There may have been
+/// entries that only this server and that leader had.
 #[test]
 fn an_empty_server_gives_no_vote_to_a_member() {
     for kind in [VoteKind::PreVote, VoteKind::Vote] {
@@ -85,8 +86,8 @@ fn a_recovering_server_does_not_run_for_leader() {
     }
 }
 
-/// The recovery ends with the complete log of a leader that knows about the recovery. It does not
-/// end before the candidates of earlier elections have given up.
+/// A recovery ends once the server has the complete log of a leader that knows about the recovery,
+/// but not before the candidates of earlier elections have given up.
 #[test]
 fn a_refilled_server_votes_again() {
     let mut actor = empty();
@@ -112,7 +113,7 @@ fn a_refilled_server_votes_again() {
     assert!(actor.ask_vote(vote(2, 2, at(2, 1))));
 }
 
-/// The answer that a leader gets from a follower without its disk.
+/// Delivers the answer of a follower that has lost its disk.
 fn lost(actor: &mut Actor, effects: &Effects, peer: u32, outcome: AppendOutcome) -> Effects {
     let call = to(effects, peer).clone();
     let term = actor.node.term();
@@ -154,9 +155,9 @@ fn a_leader_refills_a_follower_and_does_not_count_it() {
     assert_eq!(actor.node.commit(), ix(4));
 }
 
-/// Among five servers, S2 and S3 confirm the leader for S1. Then S3 may still give S4 its third
-/// vote, in addition to the one that S1 has forgotten. So for a new nonce the leader asks them
-/// again.
+/// In a group of five, S2 and S3 confirm the leader for the recovery of S1. If S1 then loses its
+/// disk again, S3 may meanwhile give S4 a third vote, on top of one that S1 has forgotten. So the
+/// leader asks them again for each new nonce.
 #[test]
 fn a_new_nonce_needs_new_answers() {
     let mut actor = leader(5, &[1]);

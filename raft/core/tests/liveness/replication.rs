@@ -46,7 +46,7 @@ fn a_majority_of_followers_commits_without_the_leaders_disk() {
     assert_eq!(actor.matched(to(&proposed, 2)).committed, Some(range(1, 1)));
 }
 
-/// The report about an earlier save does not make later entries durable.
+/// The completion of an earlier save does not make later entries durable.
 #[test]
 fn an_earlier_save_does_not_make_later_entries_durable() {
     let mut actor = leader_with_a_slow_disk(&[]);
@@ -61,7 +61,7 @@ fn an_earlier_save_does_not_make_later_entries_durable() {
     assert_eq!(saved.committed, Some(range(2, 2)));
 }
 
-/// If entries were removed, a late report about their save does not make them durable.
+/// If entries have been removed, a late completion of their save does not make them durable.
 #[test]
 fn a_late_report_does_not_revive_what_was_cut() {
     let config = Config { delayed_saves: true, ..Config::paper(id(0), 3) };
@@ -141,7 +141,7 @@ fn a_rejection_takes_the_pipeline_back() {
     assert_eq!(actor.matched_of(1), 2);
 }
 
-/// A follower that is down gets only empty requests, however large the snapshot is that it needs.
+/// A follower that is down gets only empty requests, however large a snapshot it needs.
 #[test]
 fn a_dead_follower_is_sent_empty_requests_only() {
     let mut actor = leader(3, &[1]);
@@ -223,7 +223,8 @@ fn nothing_is_retained_for_a_silent_follower() {
 }
 
 /// A leader that has sent its snapshot up to entry 2 to server 1, and has stopped waiting for the
-/// answer. `meanwhile` gets the call. Then the leader takes a snapshot up to entry 3.
+/// answer. `meanwhile` is called with that request, and then the leader takes a snapshot up to
+/// entry 3.
 fn slow_snapshot(meanwhile: impl FnOnce(&mut Actor, &Outgoing)) -> (Actor, Outgoing) {
     let (mut actor, sent) = leader_with_a_snapshot(10);
     let slow = to(&actor.failed(&sent), 1).clone();
@@ -238,7 +239,8 @@ fn slow_snapshot(meanwhile: impl FnOnce(&mut Actor, &Outgoing)) -> (Actor, Outgo
     (actor, slow)
 }
 
-/// Otherwise each snapshot is outdated when it arrives, and the follower never catches up.
+/// The leader keeps the entries that follow a snapshot in flight. Otherwise each snapshot would be
+/// outdated by the time it arrived, and the follower would never catch up.
 #[test]
 fn the_entries_after_a_slow_snapshot_are_retained() {
     let (mut actor, slow) = slow_snapshot(|_, _| ());
@@ -272,8 +274,8 @@ fn a_follower_that_lost_its_entries_is_refilled() {
     assert_eq!(snapshot_in(to(&refill, 1)).last, at(2, 2));
 }
 
-/// A leader without answers accepts only as many commands as its limits allow. Then it returns an
-/// error.
+/// A leader that gets no answers accepts only as many commands as its limits allow, and then
+/// returns an error.
 #[test]
 fn uncommitted_entries_are_bounded() {
     let limits = [(3, usize::MAX, 3), (usize::MAX, 10, 4)];

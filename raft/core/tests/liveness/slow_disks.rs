@@ -4,7 +4,8 @@ use raft_core::consensus::{Config, Effects, RoleKind};
 
 use crate::stage::{Actor, id, saved, term, to, vote_reply};
 
-/// A candidate in term 2, in a group of five. Without pre-votes, giving up means a new term.
+/// A candidate in term 2, in a group of five. Pre-vote is off, so the candidate starts a new term
+/// if it gives up.
 fn candidate() -> (Actor, Effects) {
     let mut actor = Actor::start_with(Config::paper(id(0), 5), saved(&[1]));
     actor.node.tolerate_slow_disks();
@@ -17,7 +18,8 @@ fn outlast_timeout(actor: &mut Actor) -> Effects {
     actor.tick_after(actor.node.config().timing.election_max)
 }
 
-/// The first voter may have lost its disk and recovered in the meantime.
+/// A vote from before the timeout no longer counts, because the voter may have lost its disk and
+/// recovered in the meantime.
 #[test]
 fn a_vote_from_before_the_timeout_must_be_repeated() {
     let (mut actor, first) = candidate();

@@ -49,8 +49,8 @@ fn commands_are_rejected_until_the_transfer_ends() {
     let rejected = actor.propose("x");
     assert_eq!(rejected.rejected, Some(ProposeRejected::Transferring));
     assert_eq!((rejected.proposed, actor.terms()), (None, vec![1]));
-    // Only for one election timeout, because the target may be down. The other followers still
-    // answer.
+    // Commands are rejected for only one election timeout, because the target may be down. The
+    // other followers still answer.
     for waited in (HEARTBEAT..Timing::default().election_max).step_by(HEARTBEAT as usize) {
         let beat = actor.tick_after(HEARTBEAT);
         actor.matched(beat.messages.iter().find(|call| call.to == id(1)).expect("a heartbeat"));

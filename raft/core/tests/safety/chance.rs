@@ -1,4 +1,5 @@
-//! Random numbers from a seed: xorshift64*, enough for choosing what happens next.
+//! A seeded random number generator (xorshift64*), which is good enough for choosing what happens
+//! next.
 
 use raft_core::timing::Rng;
 
@@ -21,7 +22,7 @@ impl Chance {
         self.0.wrapping_mul(0x2545_F491_4F6C_DD1D) >> 11
     }
 
-    /// A number below `bound`, which is above 0.
+    /// A random number below `bound`, which must be positive.
     pub fn below(&mut self, bound: usize) -> usize {
         (self.next() % bound as u64) as usize
     }

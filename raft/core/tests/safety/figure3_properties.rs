@@ -26,7 +26,7 @@ pub struct Properties {
     leader_logs: BTreeMap<ServerId, (Term, BTreeMap<Index, Entry>)>,
     /// The vote that each server has given in each term.
     votes: BTreeMap<(ServerId, Term), ServerId>,
-    /// The numbers of each server after its last step, since it was started.
+    /// The `View` of each server after its last step since it was started.
     before: BTreeMap<ServerId, View>,
     /// How often snapshots were installed.
     pub installed: usize,
@@ -35,20 +35,20 @@ pub struct Properties {
 }
 
 impl Properties {
-    /// A server has restarted, so its commit index and role may have been reset.
+    /// Records that a server has restarted, so its commit index and role may have been reset.
     pub fn restarted(&mut self, node: &Node) {
         self.before.insert(node.id(), node.view());
         self.leader_logs.remove(&node.id());
         self.log_matching(node);
     }
 
-    /// A server has lost its disk. Its votes are forgotten, and it may vote for the leader of its
-    /// term again.
+    /// Records that a server has lost its disk. Its votes are forgotten, and it may vote again for
+    /// the leader of its term.
     pub fn wiped(&mut self, server: ServerId) {
         self.votes.retain(|(voter, _), _| *voter != server);
     }
 
-    /// A server has made a step and its saves. `request` is the request that it answered.
+    /// Checks a server after a step and its saves. `request` is the request that it answered.
     pub fn after_step(
         &mut self,
         node: &Node,
@@ -71,8 +71,8 @@ impl Properties {
         self.saved_before_shown(node, disk, request, effects);
     }
 
-    /// Checks all servers: entries that one step has committed must be in the logs of all later
-    /// leaders, including those that were elected before.
+    /// Checks that the entries that a step has committed are in the logs of all leaders of later
+    /// terms, including leaders that have already been elected.
     pub fn after_commit<'a>(&self, nodes: impl Iterator<Item = &'a Node>) {
         nodes.for_each(|node| self.leader_completeness(node));
     }

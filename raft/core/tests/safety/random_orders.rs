@@ -23,24 +23,25 @@ struct Conditions {
     repeat: usize,
     /// The next message to arrive is a random one instead of the oldest one.
     reorder: usize,
-    /// A step is a crash.
+    /// A server crashes.
     crash: usize,
-    /// A server loses its disk. Only if all other servers are members and none is recovering.
+    /// A server loses its disk. This happens only if all other servers are members and none is
+    /// recovering.
     wipe: usize,
-    /// A step changes which servers can reach each other.
+    /// The links between the servers change.
     cut: usize,
-    /// A step ends a leadership, sometimes soon after a last command. This leads to runs like
-    /// Figure 8.
+    /// The leader is deposed, sometimes soon after a last command. This leads to runs like Figure
+    /// 8.
     depose: usize,
-    /// A step is a command for some server.
+    /// A command is proposed to some server.
     propose: usize,
     /// A leader is asked to transfer its leadership.
     transfer: usize,
     /// A leader is asked to change the members.
     change: usize,
-    /// A step is a snapshot of some service.
+    /// The service of some server takes a snapshot.
     snapshot: usize,
-    /// A step lets time pass. All other steps deliver messages.
+    /// Time passes. All remaining steps deliver messages.
     time: usize,
     /// The maximum number of ticks that pass in one step. Large values cause many elections.
     hurry: usize,
@@ -144,7 +145,7 @@ struct World {
     properties: Properties,
     crashes: [usize; 3],
     wipes: usize,
-    /// Voters that were added or removed.
+    /// The number of voters that were added or removed.
     changes: usize,
 }
 
@@ -161,7 +162,7 @@ impl Drop for World {
 }
 
 impl World {
-    /// With `voters`, the members can change, and these are the first ones.
+    /// If `voters` is given, the membership can change, and the group starts with that many voters.
     fn new(seed: u64, servers: u32, rules: Rules, voters: Option<u32>) -> World {
         let mut chance = Chance::new(seed);
         let members = voters.map(Members::first);
@@ -469,8 +470,8 @@ impl World {
         assert_eq!(*service, node.applied());
     }
 
-    /// A crash. The memory is lost, and the disk stays. Messages in flight stay in flight,
-    /// including answers to calls from before the crash.
+    /// Crashes and restarts a server, which loses its memory but keeps its disk. Messages in flight
+    /// stay in flight, including answers to calls from before the crash.
     fn restart(&mut self, server: usize) {
         let saved = self.disks[server].read();
         let config = *self.nodes[server].config();
@@ -481,10 +482,11 @@ impl World {
         self.nodes[server] = node;
     }
 
-    /// A crash in which the disk is lost, too. Only one server at a time may be without its disk;
-    /// otherwise entries would be lost.
+    /// Crashes a server and erases its disk. Only one server at a time may be without its disk, or
+    /// entries would be lost.
     fn wipe(&mut self, server: usize) {
-        // A change may be replaced, so the members in any log may count.
+        // A membership change may be overwritten, so any server that is a member in some log may
+        // count.
         let may_count =
             |node: &Node| self.nodes.iter().any(|it| it.members().all().contains(node.id()));
         if !self.nodes[server].config().rules.recovery
@@ -498,7 +500,7 @@ impl World {
         self.restart(server);
     }
 
-    /// Whether a server is a member by the log of the newest leader.
+    /// Whether a server is a member according to the newest leader's log.
     fn is_member(&self, node: &Node) -> bool {
         let members = self.leader().map(|leader| self.nodes[leader].members());
         members.is_none_or(|members| members.all().contains(node.id()))

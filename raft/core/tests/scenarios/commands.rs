@@ -6,7 +6,8 @@ use raft_core::types::ServerId;
 
 use crate::group::{Error, Group, InFlight};
 
-/// If one command causes more deliveries than this, the servers exchange messages endlessly.
+/// If one command causes more deliveries than this, the servers are assumed to be in an endless
+/// exchange.
 const LIMIT: usize = 1000;
 
 /// One script and the group that plays it.
@@ -219,7 +220,7 @@ impl Script {
     }
 }
 
-/// Messages by sender and receiver, or by number.
+/// Selects messages by sender and receiver, or by number.
 struct Selection {
     from: Option<ServerId>,
     to: Option<ServerId>,

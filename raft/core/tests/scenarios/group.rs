@@ -1,4 +1,4 @@
-//! A group of servers with disks, clocks and a network. Messages move only on command.
+//! A group of servers with disks, clocks and a network. Messages move only when the script says so.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
@@ -31,7 +31,7 @@ struct Server {
     now: Time,
     /// The number of times that the server has started.
     starts: u32,
-    /// The server crashes before the last write of its next save.
+    /// Whether the server will crash before the last write of its next save.
     crash_in_save: bool,
     /// Highest index that the service has received since the server started.
     applied: Index,
@@ -241,7 +241,7 @@ impl Group {
         }
     }
 
-    /// Moves a server's clock and lets its timers elapse.
+    /// Advances a server's clock and fires the timers that are due.
     pub fn tick(&mut self, id: ServerId, ticks: u64) -> Result<(), Error> {
         self.node(id)?;
         let server = self.server(id);
@@ -249,14 +249,14 @@ impl Group {
         self.step(id, Event::Tick).map(drop)
     }
 
-    /// Moves the clock of one server or of all. Timers do not elapse.
+    /// Advances the clock of one server or of all, without firing any timers.
     pub fn wait(&mut self, ticks: u64, id: Option<ServerId>) {
         for server in self.servers.iter_mut().filter(|it| id.is_none_or(|id| it.config.id == id)) {
             server.now = server.now + ticks;
         }
     }
 
-    /// The election timer of a follower or candidate elapses.
+    /// Fires the election timer of a follower or candidate.
     pub fn time_out(&mut self, id: ServerId) -> Result<(), Error> {
         if self.node(id)?.is_leader() {
             return Err(format!("{id} is a leader and has no election timer").into());
@@ -265,7 +265,7 @@ impl Group {
         self.tick(id, timeout)
     }
 
-    /// The heartbeat timer of a leader elapses.
+    /// Fires the heartbeat timer of a leader.
     pub fn heartbeat(&mut self, id: ServerId) -> Result<(), Error> {
         if !self.node(id)?.is_leader() {
             return Err(format!("{id} does not lead").into());
@@ -302,7 +302,7 @@ impl Group {
         Ok(())
     }
 
-    /// A leader is asked to transfer its leadership.
+    /// Asks a leader to transfer its leadership.
     pub fn transfer(&mut self, id: ServerId, to: Option<ServerId>) -> Result<(), Error> {
         match self.step(id, Event::TransferLeadership { to })?.transfer {
             Some(Ok(to)) => self.say(format_args!("{id} transfers its leadership to {to}")),
@@ -312,7 +312,7 @@ impl Group {
         Ok(())
     }
 
-    /// A leader is asked for a change of the members, or to repeat the present ones.
+    /// Asks a leader to change the members, or to propose the current ones again.
     pub fn change(
         &mut self,
         leader: ServerId,
@@ -348,7 +348,7 @@ impl Group {
         }
     }
 
-    /// The service of a server takes a snapshot of its state after the entry at `index`.
+    /// Makes a server's service take a snapshot of its state after the entry at `index`.
     pub fn snapshot(&mut self, id: ServerId, index: u64) -> Result<(), Error> {
         let data = format!("state after {index}").into_bytes().into();
         self.step(id, Event::SnapshotTaken { index: Index::new(index), data, checksum: 0 })
@@ -410,7 +410,7 @@ impl Group {
         self.side = None;
     }
 
-    /// A power cut: everything except the disk is lost.
+    /// Crashes a server, which loses everything except its disk.
     pub fn crash(&mut self, id: ServerId) {
         self.say(format_args!("{id} crashes"));
         self.server(id).node = None;

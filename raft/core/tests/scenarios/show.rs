@@ -1,4 +1,4 @@
-//! Messages and states as text.
+//! Formats messages and states as text.
 
 use raft_core::consensus::{Member, MemberKind, Members, Node, Outgoing, Past, RoleKind, Servers};
 use raft_core::messages::{AppendOutcome, Reply, Request, VoteKind};
@@ -17,7 +17,7 @@ pub fn vote(voted_for: Option<ServerId>) -> String {
     voted_for.map_or("no vote".to_owned(), |id| format!("vote for {id}"))
 }
 
-/// The text for a change in a server's knowledge of its past in the group; empty if there is no
+/// Describes a change in what a server knows about its past in the group. Empty if there is no
 /// change.
 pub fn past(before: Past, now: Past) -> &'static str {
     match now {
