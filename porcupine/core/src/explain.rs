@@ -326,7 +326,7 @@ fn tell<M: Model>(
         text += if explanation.smallest {
             "Without the answer of any one of them there would be an order.\n"
         } else {
-            "There may be a smaller set; the budget ended the search for it.\n"
+            "There may be a smaller set, but the budget ran out before one was found.\n"
         };
     }
     if !explanation.writers.is_empty() || !failed.is_empty() {

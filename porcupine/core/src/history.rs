@@ -182,7 +182,7 @@ impl fmt::Display for HistoryError {
                 )
             }
             HistoryError::UnmatchedReturn { entry, id } => {
-                write!(f, "entry {entry} returns id {id}, which nobody called before")
+                write!(f, "entry {entry} returns id {id}, but no earlier call has that id")
             }
             HistoryError::SecondReturn { entry, id } => {
                 write!(f, "entry {entry} returns id {id} a second time")

@@ -113,7 +113,7 @@ fn line_event(entry: &str, line: u32, notes: &mut Notes) -> Result<Event, Proble
         match form(rest) {
             Ok((value, more)) if more.trim().is_empty() => value,
             Ok((_, more)) if matches!(kind, Kind::Invoke) => {
-                let problem = format!("{:?} follows the value; a line has one", more.trim());
+                let problem = format!("unexpected {:?} after the value", more.trim());
                 return Err(Problem::Syntax(problem));
             }
             Ok((value, _)) => {
@@ -335,7 +335,7 @@ impl Events {
                 let line = moved[1].1;
                 if !is_complete {
                     let text =
-                        format!("{name} is in another order than the lines, but not all have it");
+                        format!("{name} is out of order, and some events have none to sort by");
                     return Err(Error::at(line, Problem::Syntax(text)));
                 }
                 notes.add(&format!("lines in another order than their {name}, which counts"), line);
@@ -350,7 +350,8 @@ impl Events {
             list.windows(2).find(|pair| pair[0].index.is_some() && pair[0].index == pair[1].index)
         {
             let (index, line) = (first.index.unwrap_or_default() / BILLION, first.line);
-            let text = format!("the :index {index} is also in line {line}; a file has one history");
+            let text =
+                format!("the :index {index} is also in line {line}; use one file per history");
             return Err(Error::at(second.line, Problem::Syntax(text)));
         }
         let ascends = list.windows(2).all(|pair| pair[0].time < pair[1].time);

@@ -242,7 +242,7 @@ fn each_value(
         match (rest.chars().next(), close) {
             (None, None) => return Ok(()),
             (None, Some(close)) => {
-                let problem = format!("the file ends without the {close:?} of its beginning");
+                let problem = format!("the file ends without the closing {close:?}");
                 return Err(Error::at(line, Problem::Syntax(problem)));
             }
             (next, Some(_)) if next == close => {

@@ -50,7 +50,7 @@ fn done<O>(answer: &Value, done: O, refused: Option<O>) -> Result<O, Problem> {
     match (answer, refused) {
         (Value::Bool(false), Some(refused)) => Ok(refused),
         (Value::Bool(false), None) => {
-            Err(wrong("the answer", answer, "none; an operation that did not happen has failed"))
+            Err(wrong("the answer", answer, "none; if it did not happen, record it as failed"))
         }
         _ => Ok(done),
     }
@@ -261,7 +261,7 @@ fn without_version(value: &Value) -> Result<&Value, Problem> {
     }
 }
 
-const NO_VERSION: &str = "none with a version, which --model versioned-kv has";
+const NO_VERSION: &str = "one without a version, or --model versioned-kv";
 
 fn some(value: &Value) -> Option<Value> {
     (*value != Value::Nil).then(|| value.clone())

@@ -142,7 +142,7 @@ impl Model for LeaseWithGaps {
         match state {
             State::Unused => "free".into(),
             State::Known { token, runs: true } => {
-                format!("token {token} runs, or ran out unnoticed")
+                format!("token {token} is valid or silently expired")
             }
             State::Known { token, runs: false } => format!("free after token {token}"),
             State::Unseen { at_least, .. } => format!("an unseen token of at least {at_least}"),

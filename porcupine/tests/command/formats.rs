@@ -95,7 +95,13 @@ fn history_edn_is_read_in_all_its_shapes() {
     let stale = EDN.replace(":value nil, :time 40", ":value 3, :time 40");
     // The output contains the times from the file.
     expect("stale.edn", &stale, &[], 1, "the return at 40 of client 1's read: 3 (line 3)");
-    expect("cut.edn", &EDN.replace("}]", "}"), &[], 2, "line 9: the file ends without the ']'");
+    expect(
+        "cut.edn",
+        &EDN.replace("}]", "}"),
+        &[],
+        2,
+        "line 9: the file ends without the closing ']'",
+    );
     expect("more.edn", &format!("{EDN}\n{{}}"), &[], 2, "line 10: not a history, which has ended");
     expect("broken.edn", &EDN.replace("[1 2], :time 60}", "[1 2"), &[], 2, "line 8: ");
 }
@@ -264,7 +270,7 @@ fn carriage_returns_end_lines() {
 #[test]
 fn lines_with_more_or_less_than_a_value_are_errors() {
     let text = "0 :invoke :write 1 2\n0 :ok :write 1\n";
-    expect("more.txt", text, &[], 2, "line 1: \"2\" follows the value; a line has one");
+    expect("more.txt", text, &[], 2, "line 1: unexpected \"2\" after the value");
     expect(
         "less.txt",
         "0 :invoke :read nil\n0 :ok :read\n",
@@ -276,7 +282,7 @@ fn lines_with_more_or_less_than_a_value_are_errors() {
 
 #[test]
 fn what_is_no_history_is_an_error() {
-    expect("prose.txt", "Dear all,\n", &[], 2, "line 1: begins like no known format");
+    expect("prose.txt", "Dear all,\n", &[], 2, "line 1: cannot detect the format");
     // A file of a different kind must not count as an empty history.
     expect(
         "other.log",

@@ -125,7 +125,7 @@ fn pairs_that_may_be_keys_need_an_option() {
 {"client":1,"op":"write","value":["y",2],"call":20,"return":30}
 {"client":2,"op":"read","value":["x",1],"call":40,"return":50}
 "#;
-    expect("pairs.jsonl", lines, &[], 2, "all values are pairs: say --keys inside");
+    expect("pairs.jsonl", lines, &[], 2, "all values are pairs: pass --keys inside");
     expect("pairs.jsonl", lines, &["--keys", "inside"], 0, "linearizable (3 operations");
     expect("pairs.jsonl", lines, &["--keys", "field"], 1, "NOT linearizable (3 operations");
 }
@@ -233,7 +233,7 @@ fn an_index_that_some_lines_lack_may_not_contradict_the_lines() {
 ";
     expect("partial.edn", lines, &[], 1, "client 1's read: nil (line 3)");
     let moved = lines.replace(":index 3", ":index 1");
-    expect("partial2.edn", &moved, &[], 2, "line 4: :index is in another order than the lines");
+    expect("partial2.edn", &moved, &[], 2, "line 4: :index is out of order");
 }
 
 #[test]
@@ -306,7 +306,7 @@ fn files_of_editors_and_packers_are_read() {
         expect("any2.json", &bad, &[], 1, "NOT linearizable (2 operations of register");
     }
     let cut = format!("[\n{}", objects[0]);
-    expect("any3.json", &cut, &[], 2, "the file ends without the ']' of its beginning");
+    expect("any3.json", &cut, &[], 2, "the file ends without the closing ']'");
     let path = file("wide.jsonl", "");
     for text in [lines.to_owned(), format!("\u{feff}{lines}")] {
         for wide in [u16::to_le_bytes, u16::to_be_bytes] {

@@ -22,7 +22,7 @@ fn a_store_has_deletes_and_any_values() {
     expect("kv2.jsonl", &back, &[], 1, "client 1's k: get: \"\" (line 4)");
     expect("kv3.jsonl", &lines(&[calls[0], calls[5]]), &[], 1, "(2 operations of kv");
     let versioned = lines(&[r#""op":"put","key":"k","value":1,"version":3"#, calls[3]]);
-    expect("kv4.jsonl", &versioned, &[], 2, "expected none with a version");
+    expect("kv4.jsonl", &versioned, &[], 2, "expected one without a version");
 }
 
 #[test]

@@ -108,7 +108,7 @@ impl Model for Lease {
 
     fn describe_state(&self, state: &State) -> String {
         match state {
-            State { token, runs: true } => format!("token {token} runs, or ran out unnoticed"),
+            State { token, runs: true } => format!("token {token} is valid or silently expired"),
             State { token, runs: false } => format!("free after token {token}"),
         }
     }

@@ -58,7 +58,7 @@ pub(crate) fn looks_like(file: &Records) -> Result<ModelName> {
             match reads.find_map(answer) {
                 Some(Value::Int(_)) => ModelName::Counter,
                 Some(Value::Set(_)) => ModelName::Set,
-                _ => bail!("adds and reads may be of --model counter or --model set: say which"),
+                _ => bail!("adds and reads fit two models: pass --model counter or --model set"),
             }
         }
         Some((model, _)) => *model,
@@ -72,7 +72,7 @@ pub(crate) fn looks_like(file: &Records) -> Result<ModelName> {
                 });
                 bail!("line {line}: op {function:?}{meant} --rename gives it another name");
             }
-            bail!("no model has all of the operations {}: say --model", functions.join(", "))
+            bail!("no model has all of the operations {}: pass --model", functions.join(", "))
         }
     })
 }

@@ -47,7 +47,7 @@ pub(crate) fn with_history(
         None => Format::detect(&beginning).with_context(|| {
             let begin = String::from_utf8_lossy(&beginning);
             let begin: String = begin.trim().chars().take(40).collect();
-            format!("line 1: begins like no known format ({begin:?}); say --format if it is one")
+            format!("line 1: cannot detect the format from {begin:?}; specify it with --format")
         })?,
     };
     let mut notes = Notes::default();
@@ -66,7 +66,7 @@ pub(crate) fn with_history(
     };
     let has_init = [ModelName::Register, ModelName::MultiRegister, ModelName::Counter];
     if how.init.is_some() && name != ModelName::Bank && !has_init.contains(&name) {
-        bail!("--init: this model begins empty");
+        bail!("--init: this model always starts empty");
     }
     Input { name, records, how, notes, check }.check()
 }
@@ -151,7 +151,7 @@ impl Input<'_> {
             && records.iter().all(|record| record.value.as_pair().is_some())
         {
             bail!(
-                "all values are pairs: say --keys inside if they are [key value], or --keys field"
+                "all values are pairs: pass --keys inside if they are [key value], or --keys field"
             );
         }
         Ok(Rules { failed_cas_differs: self.how.failed_cas == FailedCas::Differs, keys_inside })
