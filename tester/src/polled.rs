@@ -43,8 +43,8 @@ impl BlockedPolls {
 
 /// The size of a server's saved log in its current term.
 ///
-/// A log grows only at the end, and all entries before a new one agree with the leader. So once a
-/// log has grown, it loses no entry for the rest of that term (AppendEntries, step 3).
+/// A follower appends an entry only if all earlier entries agree with the leader's. So once a log
+/// has grown, it loses no entry for the rest of that term (AppendEntries, step 3).
 #[derive(Default)]
 pub(crate) struct SavedLog {
     term: u64,

@@ -133,10 +133,10 @@ pub type Starter = Arc<dyn Fn(ServerSetup) -> Vec<Box<dyn Hosted>> + Send + Sync
 
 /// The rules that the schedule of the run or `LAB_RULES` selects, without `Rules::recovery`.
 ///
-/// Disks of the labs keep everything that was saved, so a server with an empty disk is new and can
-/// vote at once. With `Rules::recovery` it could not: a new server that hears from its first leader
-/// late looks like a server that has lost its disk. A group of three that loses another server
-/// meanwhile would have no leader.
+/// The labs' disks never lose saved data, so a server with an empty disk is new and may vote
+/// immediately. With `Rules::recovery`, a new server that is late to hear from its first leader
+/// would look like one that has lost its disk, and could not vote. If a group of three then lost
+/// another server, it could not elect a leader.
 pub(crate) fn tuning_of_environment() -> raft::Tuning {
     if crate::nemesis::schedule::asks_for_paper_rules() {
         return raft::Tuning::paper();

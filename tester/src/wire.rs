@@ -1,4 +1,4 @@
-//! Finds messages of our Raft that are sent before the state that they reveal has been saved.
+//! Checks that our Raft saves its state before it sends a message that reveals this state.
 //!
 //! ```text
 //!   a vote leaves, given or asked for     the disk must have it

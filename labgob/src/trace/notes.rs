@@ -173,8 +173,8 @@ impl<'de> Notes<'de> {
         self.rejected.get(&path) == Some(&self.discoveries)
     }
 
-    /// Records that the content of `path` rejected its value. If the attempt has found new facts,
-    /// nothing is recorded, so another attempt follows.
+    /// Records that the content of `path` rejected its made-up value, so that later walks avoid it.
+    /// If this attempt found new facts, another attempt is worthwhile, so nothing is recorded.
     pub(super) fn note_rejected_path(&mut self, path: Path, edits_before: u64) {
         if self.edits == edits_before
             && self.rejected.insert(path, self.discoveries) != Some(self.discoveries)

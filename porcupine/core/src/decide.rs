@@ -111,10 +111,10 @@ impl<'a, I, O> Partition<'a, I, O> {
     /// The operations that were called, in the order of [`Interval::call`], each with its link.
     /// `None` if the budget is used up.
     ///
-    /// If several clients make their next call at the same instant at which their last one
-    /// returns, positions cannot express the order of each client. A link is the index of the
-    /// operation that must come first although the intervals overlap. Only a model that
-    /// [asks for it](crate::Model::decides_with_links) gets partitions with links.
+    /// If several clients make their next call at the same instant at which their last one returns,
+    /// positions cannot express the order of each client. An operation's *link* fills that gap: it
+    /// is the index of the operation that must precede it although their intervals overlap. Only a
+    /// model that [asks for it](crate::Model::decides_with_links) gets partitions with links.
     #[expect(clippy::type_complexity, reason = "a list of pairs")]
     pub fn linked_intervals(&self) -> Option<Vec<(Interval<'a, I, O>, Option<usize>)>> {
         let mut called = self.called()?;

@@ -93,8 +93,8 @@ pub trait Model: Sync {
     /// legal.
     ///
     /// The search linearizes such an operation as soon as it is legal, and tries no later position.
-    /// This loses no solution, because one that has the operation later can have it here instead:
-    /// it has already been called, and the operations in between see the same states.
+    /// This loses no solution, because in any solution that has the operation later, it can be
+    /// moved here: it has already been called, and the operations in between see the same states.
     ///
     /// A put with an unknown effect (`ErrMaybe`) does **not** qualify, even if it would change
     /// nothing now: in a later state, it may be the put that took effect. Use

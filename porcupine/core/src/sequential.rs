@@ -126,8 +126,8 @@ struct Orders<'a> {
 }
 
 impl Orders<'_> {
-    /// Adds the operations of a client. Each call that never returned becomes a client of its own,
-    /// which waits for the operations before it. So the later operations do not wait for that call.
+    /// Adds the operations of a client. Each call that never returned is moved to a client of its
+    /// own, so that it comes after the earlier operations but does not hold up the later ones.
     fn add_client(&mut self, operations: Vec<usize>) {
         let client = self.clients.len();
         self.clients.push(Vec::new());

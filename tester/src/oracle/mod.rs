@@ -233,8 +233,9 @@ impl Watch {
             }
         };
         let servers: Vec<Usage> = (0..self.group.n()).map(usage).collect();
-        // The totals are read after the servers' counts, because tasks may switch between these
-        // calls. What a server sends meanwhile must not be subtracted from an older total.
+        // Read the totals after the servers' counts, because other tasks may run between these
+        // calls. In the opposite order, RPCs that a server sent in between would be subtracted from
+        // a total that does not include them.
         let mut clients = Load { calls: network.total_count(), bytes: network.total_bytes() };
         for usage in &servers {
             clients.calls = clients.calls.saturating_sub(usage.calls);

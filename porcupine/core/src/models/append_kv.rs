@@ -14,8 +14,9 @@
 //!                                                  "a", "c", "bc" and all others are unseen
 //! ```
 //!
-//! So the search need not distinguish the wrong orders of concurrent writes. A write that never
-//! returned and would lead to an unseen value is left out, because no get needs it.
+//! All wrong orders of concurrent writes thus lead to the same state, and the search need not tell
+//! them apart. A write that never returned and would lead to an unseen value is left out, because
+//! no get needs it.
 //!
 //! If all written values are distinct, a get also reveals the order in which the parts of its value
 //! were written, so no search is needed.

@@ -263,8 +263,8 @@ impl Places {
 
 /// Whether each operation has a place outside the cluster with which it is paired.
 fn fit(operations: &mut [(Span, usize)], places: &Places) -> bool {
-    // Each operation takes the earliest possible place, but none before the place of an operation
-    // that returned before its call.
+    // Give each operation the earliest possible place. To respect real time, that place must not
+    // precede the place of any operation that returned before this one was called.
     operations.sort_unstable_by_key(|(span, _)| span.last_call);
     let mut by_end: Vec<usize> = (0..operations.len()).collect();
     by_end.sort_unstable_by_key(|at| operations[*at].0.first_end);

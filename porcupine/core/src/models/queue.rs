@@ -69,13 +69,13 @@ fn free_instants(values: &[Value], positions: u32) -> Vec<bool> {
 /// the first return of a dequeue of a later value. The other is an instant at which the queue was
 /// empty, if the value's enqueue had returned by then.
 ///
-/// The dequeues that remove the values due by an instant must be called before it, so there must be
-/// at least as many such dequeues as values. This condition is sufficient: the value that is due
-/// first is taken by the dequeue that was called first, and so on. Of two empty instants, the later
-/// one needs more dequeues from then on, so each instant can be checked alone.
+/// If some values are due by an instant, at least as many dequeues must have been called before it.
+/// This condition is sufficient: the value that is due first is taken by the dequeue that was
+/// called first, and so on. Of two empty instants, the later one needs more dequeues from then on,
+/// so each instant can be checked alone.
 struct Takers {
-    /// For each remaining value, the deadline ([`NONE`] if there is none) and the return of its
-    /// enqueue, in order.
+    /// The remaining values, sorted, each as its deadline ([`NONE`] if it has none) and the return
+    /// of its enqueue.
     left: Vec<(u32, u32)>,
     /// The returns of their enqueues, in order.
     enqueued: Vec<u32>,
@@ -201,8 +201,8 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for Queue<V> {
         }
         values.retain(|value| value.dequeued.is_some() || value.enqueued.1 != NONE);
 
-        // Pattern 2. For each return of an enqueue, find the first return of a dequeue among the
-        // values whose enqueues were called later.
+        // Pattern 2. For each value, consider the values that were enqueued strictly after it, and
+        // find the earliest time at which a dequeue of one of them returned.
         let mut calls: Vec<(u32, u32)> = values
             .iter()
             .filter_map(|value| value.dequeued.map(|(_, end)| (value.enqueued.0, end)))

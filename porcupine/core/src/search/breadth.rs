@@ -55,8 +55,9 @@
 //!
 //! # Operations of one client at the same instant
 //!
-//! [`Timeline::after`] may order two operations that overlap in the events. The later one is
-//! *blocked* as long as the earlier one must still come. Rules 2 and 5 do not apply to the two.
+//! Two operations of one client may overlap in the events although their order is known
+//! ([`Timeline::after`]). The later one is then *blocked* until the earlier one has been
+//! linearized. Rules 2 and 5 do not apply to such a pair.
 
 use std::cmp::Reverse;
 
@@ -380,8 +381,7 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
         Ok(())
     }
 
-    /// Orders open operations before the one in `slot`, in every way that matters, and then the one
-    /// in `slot`.
+    /// Linearizes the operation in `slot`, after every relevant sequence of other open operations.
     fn force(&mut self, slot: usize) -> Result<(), Ending> {
         self.work.clear();
         self.next.clear();
@@ -562,8 +562,8 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
         Ok(())
     }
 
-    /// Keeps a configuration before or after the operation in `slot`, unless it is hopeless. The
-    /// outlooks of all open operations in its state must be known.
+    /// Keeps a configuration unless it is hopeless, whether or not the operation in `slot` is done
+    /// in it. The outlooks of all open operations in its state must be known.
     fn reach(&mut self, mut after: Configuration<N>, slot: usize) {
         if !self.settle(&mut after) {
             return;
@@ -608,8 +608,8 @@ impl<'h, S: StateSpace + ?Sized, const N: usize> Search<'h, S, N> {
 
     /// The operations on the path to a configuration, in order.
     ///
-    /// An idle operation is in the trace where it was legal, and again where it took effect. The
-    /// last position counts.
+    /// An idle operation appears in the trace where it was legal, and again where it took effect.
+    /// The last position counts.
     fn way(&self, mut at: u32) -> Vec<u32> {
         let Some(trace) = &self.trace else { return Vec::new() };
         let mut seen = vec![false; self.timeline.operations.len()];

@@ -155,9 +155,9 @@ fn a_leader_refills_a_follower_and_does_not_count_it() {
     assert_eq!(actor.node.commit(), ix(4));
 }
 
-/// In a group of five, S2 and S3 confirm the leader for the recovery of S1. If S1 then loses its
-/// disk again, S3 may meanwhile give S4 a third vote, on top of one that S1 has forgotten. So the
-/// leader asks them again for each new nonce.
+/// In a group of five, S2 and S3 confirm the leader for the recovery of S1. That confirmation can
+/// go stale: S3 may later give S4 a third vote, on top of one that S1 has forgotten. So the leader
+/// asks them again whenever S1 reports a new nonce.
 #[test]
 fn a_new_nonce_needs_new_answers() {
     let mut actor = leader(5, &[1]);

@@ -101,9 +101,9 @@ pub trait Queries: Service {
     /// them do.
     ///
     /// Override this if clients compete for something, such as the jobs in a queue. The clients
-    /// that came first are woken. A woken client uses up one of these places until its next request
-    /// is executed, or for 250 ms if it sends none. One job thus wakes one worker, and a second one
-    /// only if the first has died.
+    /// that came first are woken. A woken client counts towards the returned number until its next
+    /// request is executed, or for 250 ms if it sends none. One job thus wakes one worker, and a
+    /// second one only if the first has died.
     fn waiters_to_wake(query: &Self::Query, answer: &Self::Answer) -> usize {
         let _ = (query, answer);
         usize::MAX

@@ -13,7 +13,8 @@
 //! | early | from 1 | shallow | shallow |
 //! | today's | from 2⁶³ + 1 | full | shallow |
 //!
-//! For most reply types the two fingerprints are equal, and their clerks simply count from 1.
+//! For most reply types the shallow and the full fingerprint are equal, so their clerks simply
+//! number requests from 1.
 
 use labgob::Fingerprint;
 use labrpc::Responder;
