@@ -345,7 +345,7 @@ impl Observer for Elections {
         if let Some(why) = rejection(step, before) {
             self.0.rejects(name, why);
         }
-        // Followers commit what their leader has committed.
+        // Record only the leader's commits, because followers merely repeat them.
         if role == RoleKind::Leader && step.node.commit() > before.commit {
             self.0.commits(name);
         }

@@ -48,7 +48,8 @@ pub use lease_with_gaps::LeaseWithGaps;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Direct<M>(pub M);
 
-/// The body of [`Model`] for a [`Direct`] model, except for its procedure.
+/// Implements the methods of [`Model`] for a [`Direct`] model by forwarding to the wrapped model,
+/// except for the decision procedure.
 macro_rules! as_the_model {
     ($model:ty) => {
         type State = <$model as Model>::State;

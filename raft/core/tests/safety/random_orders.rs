@@ -485,8 +485,8 @@ impl World {
     /// Crashes a server and erases its disk. Only one server at a time may be without its disk, or
     /// entries would be lost.
     fn wipe(&mut self, server: usize) {
-        // A membership change may be overwritten, so any server that is a member in some log may
-        // count.
+        // An uncommitted membership change may still be overwritten, so treat a server as a member
+        // if any log lists it.
         let may_count =
             |node: &Node| self.nodes.iter().any(|it| it.members().all().contains(node.id()));
         if !self.nodes[server].config().rules.recovery
