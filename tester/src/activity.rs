@@ -11,10 +11,10 @@ use parking_lot::Mutex;
 use raft::Role;
 
 /// Elections of one term that start within this time of each other count as simultaneous.
-const AT_ONCE: Duration = Duration::from_millis(20);
+const SIMULTANEOUS_WITHIN: Duration = Duration::from_millis(20);
 
 /// A candidate that starts no new election within this time is considered stuck.
-const WAITS_FOR_EVER: Duration = Duration::from_secs(2);
+const STUCK_AFTER: Duration = Duration::from_secs(2);
 
 /// The elections of a simulated run. Records nothing on threads.
 #[derive(Default)]
@@ -128,8 +128,7 @@ impl Activity {
     pub(crate) fn situation(&self, names: &[String], connected: &[bool]) -> String {
         let at = |time: Duration| format!("{:.2} s", time.as_secs_f64());
         let mut parts = Vec::new();
-        let is_stuck =
-            |(_, (_, since)): &(usize, (u64, Duration))| now() >= *since + WAITS_FOR_EVER;
+        let is_stuck = |(_, (_, since)): &(usize, (u64, Duration))| now() >= *since + STUCK_AFTER;
         let (leads, led, rejected, committed, waits) = {
             let servers = self.servers.lock();
             let of = || names.iter().enumerate().filter_map(|(i, it)| Some((i, servers.get(it)?)));
@@ -183,7 +182,7 @@ fn elections_text(elections: &[(usize, u64, Duration)]) -> String {
     let terms: BTreeSet<u64> = elections.iter().map(|(_, term, _)| *term).collect();
     let is_split = |term: &&u64| {
         let mut times = elections.iter().filter(|(_, of, _)| of == *term).map(|(.., at)| *at);
-        times.next().is_some_and(|first| times.any(|at| at - first <= AT_ONCE))
+        times.next().is_some_and(|first| times.any(|at| at - first <= SIMULTANEOUS_WITHIN))
     };
     let split = terms.iter().filter(is_split).count();
     let is_alone = |term: &&u64| elections.iter().filter(|(_, of, _)| of == *term).count() == 1;

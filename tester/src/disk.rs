@@ -68,7 +68,7 @@ impl Disk {
 
     /// The disk with which a server starts. It has no faults, whatever faults were set while the
     /// server was down.
-    pub(crate) fn sound(&self) -> Disk {
+    pub(crate) fn without_faults(&self) -> Disk {
         if self.files.is_none() {
             return self.at_next_start();
         }

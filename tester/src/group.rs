@@ -123,7 +123,7 @@ impl Group {
         let ClusterOptions { tuning, disk, .. } = *options;
         let names: Vec<String> = (0..n).map(|i| ServerName::new(gid, i).to_string()).collect();
         let servers = Servers {
-            slots: names.iter().map(|name| Incarnation::unborn(name, disk)).collect(),
+            slots: names.iter().map(|name| Incarnation::never_started(name, disk)).collect(),
             connected: vec![false; n],
             partitioned: false,
             lives: vec![earlier_lives; n],
@@ -218,7 +218,7 @@ impl Group {
             }
             servers.lives[i] += 1;
             let life = servers.lives[i];
-            let disk = servers.slots[i].disk.sound();
+            let disk = servers.slots[i].disk.without_faults();
             let persister = disk.persister.clone();
             let (mut slot, ends) = Incarnation::new(&inner.network, &inner.names, i, life, disk);
             for (&(_, to), faults) in servers.links.range((i, 0)..=(i, usize::MAX)) {

@@ -25,7 +25,7 @@ use crate::findings::Findings;
 
 /// A sample copies the whole log. To bound the cost, a log of N times this many entries is
 /// then left out of the next N samples, unless the term or the role changes.
-const ENTRIES_FOR_A_LOOK: usize = 64;
+const ENTRIES_PER_SAMPLE: usize = 64;
 
 /// The log and the indexes of a server, as its `Raft::inside` returns them.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -154,7 +154,7 @@ impl Viewer {
         }
         match inside() {
             Some(inside) => {
-                self.looks_to_skip = inside.entries.len() / ENTRIES_FOR_A_LOOK;
+                self.looks_to_skip = inside.entries.len() / ENTRIES_PER_SAMPLE;
                 self.show(status, &inside);
                 if moment == Moment::AfterStep {
                     self.check(status, &inside);

@@ -166,7 +166,7 @@ pub(crate) struct Incarnation {
 
 impl Incarnation {
     /// A server that was never started. It has no client ends and an empty disk.
-    pub(crate) fn unborn(name: &str, disk: DiskKind) -> Incarnation {
+    pub(crate) fn never_started(name: &str, disk: DiskKind) -> Incarnation {
         let (node, disk) = (Node::new(name), Disk::new(disk));
         Incarnation { node, ends: Vec::new(), disk, checks: ServiceChecks::default(), hosted: None }
     }

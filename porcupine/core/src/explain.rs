@@ -342,7 +342,8 @@ fn tell<M: Model>(
         let _ = writeln!(text, "  [{call}, failed] client {client}: {what}");
     }
     let part = short_line(&explanation.partition);
-    let ends = tell_ends(model, history, explanation.stuck.operation, ends, partition.len());
+    let ends =
+        describe_end_states(model, history, explanation.stuck.operation, ends, partition.len());
     if !ends.is_empty() {
         let of_part = if part.is_empty() { "" } else { " of " };
         let stuck = line(explanation.stuck.operation);
@@ -353,7 +354,7 @@ fn tell<M: Model>(
 
 /// Describes the orders that get as far as the operation `stuck_at`, one for each of up to four
 /// final states. `of` is the number of operations in the partition.
-fn tell_ends<M: Model>(
+fn describe_end_states<M: Model>(
     model: &M,
     history: &[Operation<M::Input, M::Output>],
     stuck_at: usize,

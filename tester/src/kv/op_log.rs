@@ -139,7 +139,7 @@ impl State {
 
     /// Compares a versioned answer with those that had returned before its call. Returns the
     /// problem if the version of the key has decreased, which no order of the operations explains.
-    fn fallen(&mut self, at: usize, answer: &Answer) -> Option<Fallen> {
+    fn find_regression(&mut self, at: usize, answer: &Answer) -> Option<VersionRegression> {
         let op = &self.ops[at];
         let version = match (&op.request, answer) {
             (Request::Get { .. }, Answer::Value(_, version)) => *version,
@@ -177,7 +177,11 @@ impl State {
             before.request.brief(),
             returned.as_nanos() as f64 / 1e9
         );
-        Some(Fallen { observed, has_value, is_read: matches!(op.request, Request::Get { .. }) })
+        Some(VersionRegression {
+            observed,
+            has_value,
+            is_read: matches!(op.request, Request::Get { .. }),
+        })
     }
 
     fn stamp(&mut self) -> Instant {
@@ -186,7 +190,7 @@ impl State {
 }
 
 /// An answer that reports an older version of its key than an earlier answer did.
-pub(crate) struct Fallen {
+pub(crate) struct VersionRegression {
     pub(crate) observed: String,
     /// Whether the answer has the value of the newer version.
     pub(crate) has_value: bool,
@@ -217,9 +221,9 @@ impl OpLog {
     }
 
     /// Records an answer. Returns the problem if it shows an older version than one before.
-    pub(crate) fn finish(&self, open: Open, mut answer: Answer) -> Option<Fallen> {
+    pub(crate) fn finish(&self, open: Open, mut answer: Answer) -> Option<VersionRegression> {
         let mut state = self.state.lock();
-        let fallen = state.fallen(open.0, &answer);
+        let regression = state.find_regression(open.0, &answer);
         let now = state.stamp();
         state.returns += 1;
         if let Answer::Text(seen) = &mut answer {
@@ -227,7 +231,7 @@ impl OpLog {
             *seen = seen.with(|seen| state.keep(&key, seen));
         }
         state.ops[open.0].returned = Some((now, answer));
-        fallen
+        regression
     }
 
     /// The number of recorded operations.

@@ -10,7 +10,7 @@ use runner::{current, fatal};
 
 use super::clerk::TestClerk;
 use super::harness::{Api, Harness};
-use super::op_log::{Answer, Fallen, Op, Request};
+use super::op_log::{Answer, Op, Request, VersionRegression};
 use super::verdict::Legality;
 use crate::client::Client;
 use crate::group::Group;
@@ -65,9 +65,9 @@ impl<A: Api> Harness<A> {
         let is_redirection = matches!(result, Err(Error::WrongLeader | Error::WrongGroup));
         let redirection = is_redirection.then(|| answer.brief());
         events::emit(|| Operation::Returned { clerk: number, answer: answer.brief() });
-        if let Some(fallen) = self.log().finish(open, answer) {
-            self.give_hints(&fallen);
-            let why = fallen.observed;
+        if let Some(regression) = self.log().finish(open, answer) {
+            self.give_hints(&regression);
+            let why = regression.observed;
             let message = format!("history is not linearizable: {why}");
             recording::illegal(self.cluster().annotations(), &why, &message);
         }
@@ -95,17 +95,17 @@ impl<A: Api> Harness<A> {
 
     /// Guesses why a version has gone backwards. A snapshot alone is no reason for a hint: a lost
     /// write could also be a skipped command, and the failure report shows the snapshot anyway.
-    fn give_hints(&self, fallen: &Fallen) {
+    fn give_hints(&self, regression: &VersionRegression) {
         let groups = self.cluster().groups();
         let has_restored = groups.iter().any(Group::has_restored_snapshot);
         let is_replicated = groups.len() == 1 && self.group.n() > 1;
-        if has_restored && fallen.has_value {
+        if has_restored && regression.has_value {
             current().hint(
                 "a server has restored a snapshot: does that snapshot have the versions as well \
                  as the values?"
                     .to_owned(),
             );
-        } else if !has_restored && fallen.is_read && !fallen.has_value && is_replicated {
+        } else if !has_restored && regression.is_read && !regression.has_value && is_replicated {
             current().hint("does each Get go through the log?".to_owned());
         }
     }

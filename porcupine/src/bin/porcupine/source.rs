@@ -29,7 +29,7 @@ impl Progress {
         let check = check.clone();
         let show = move |state: &ProgressState, out: &mut dyn Write| {
             // If the terminal is gone, there is no way to report it.
-            let _ = out.write_str(&far(&check, state.elapsed()));
+            let _ = out.write_str(&describe_progress(&check, state.elapsed()));
         };
         if let Ok(style) = ProgressStyle::with_template("{spinner} {msg}, {far}") {
             self.0.set_style(style.with_key("far", show));
@@ -50,7 +50,7 @@ impl Progress {
 }
 
 /// Formats the completed share of the work, and an estimate of the remaining time.
-fn far(check: &porcupine::Progress, elapsed: Duration) -> String {
+fn describe_progress(check: &porcupine::Progress, elapsed: Duration) -> String {
     let percent = 100.0 * check.fraction();
     match check.remaining(elapsed) {
         Some(left) => format!("{percent:.0} %, about {} left", HumanDuration(left)),

@@ -117,7 +117,7 @@ fn intervals_that_cannot_work_are_refused() {
     for (timing, error) in bad {
         assert_eq!(timing.validate(), Err(error));
         let config = Config { timing, ..Config::paper(id(0), 3) };
-        assert!(Node::new(config, Time::ZERO, &mut low_dice()).is_err());
+        assert!(Node::new(config, Time::ZERO, &mut lowest_rng()).is_err());
     }
 }
 

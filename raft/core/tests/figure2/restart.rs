@@ -9,7 +9,7 @@ use crate::disk::Disk;
 use crate::stage::*;
 
 fn restore(saved: Saved) -> Result<Node, RestoreError> {
-    Node::restore(Config::paper(id(0), 3), saved, Time::ZERO, &mut low_dice())
+    Node::restore(Config::paper(id(0), 3), saved, Time::ZERO, &mut lowest_rng())
 }
 
 /// Term, vote and log survive a restart, but role and commit index do not. A leader that crashes
@@ -67,13 +67,13 @@ fn a_crash_between_own_snapshot_and_trimmed_log_loses_nothing() {
     let mut actor = Actor::follower(&[1, 1, 2]);
     actor.ask(append(2, at(3, 2), &[], 2));
     let mut disk = actor.disk.clone();
-    let effects = actor.node.step(actor.now, taken(2), &mut low_dice());
+    let effects = actor.node.step(actor.now, taken(2), &mut lowest_rng());
     disk.write_snapshot(&actor.node, &effects.save);
 
     let mut node = restore(disk.read()).unwrap();
     assert_eq!((node.base(), node.last()), (at(2, 1), at(3, 2)));
     assert_eq!((node.commit(), node.applied()), (ix(2), ix(2)));
-    let effects = node.step(Time::ZERO, Event::Tick, &mut low_dice());
+    let effects = node.step(Time::ZERO, Event::Tick, &mut lowest_rng());
     disk.write_state(&node, &effects.save);
     disk.check_holds(&node);
 }
@@ -94,7 +94,7 @@ fn a_crash_between_a_leaders_snapshot_and_trimmed_log_loses_nothing() {
         let mut actor = Actor::start(0, 3, saved(&log));
         let mut disk = actor.disk.clone();
         let request = Event::Request(install(4, index, of_term));
-        let effects = actor.node.step(actor.now, request, &mut low_dice());
+        let effects = actor.node.step(actor.now, request, &mut lowest_rng());
         disk.write_snapshot(&actor.node, &effects.save);
 
         let mut node = restore(disk.read()).unwrap();
@@ -102,7 +102,7 @@ fn a_crash_between_a_leaders_snapshot_and_trimmed_log_loses_nothing() {
         let terms: Vec<u64> = node.entries().map(|(_, entry)| entry.term.get()).collect();
         assert_eq!(terms, rest, "{log:?} with a snapshot at {index} of {of_term}");
         assert!(node.term() >= term(of_term), "the term of the snapshot is known");
-        let effects = node.step(Time::ZERO, Event::Tick, &mut low_dice());
+        let effects = node.step(Time::ZERO, Event::Tick, &mut lowest_rng());
         disk.write_state(&node, &effects.save);
         disk.check_holds(&node);
     }
@@ -114,7 +114,7 @@ fn a_crash_before_the_snapshot_leaves_the_old_state() {
     let mut actor = Actor::follower(&[1, 1, 2]);
     actor.ask(append(2, at(3, 2), &[], 2));
     let disk: Disk = actor.disk.clone();
-    let _lost = actor.node.step(actor.now, taken(2), &mut low_dice());
+    let _lost = actor.node.step(actor.now, taken(2), &mut lowest_rng());
     let node = restore(disk.read()).unwrap();
     assert_eq!((node.base(), node.last()), (at(0, 0), at(3, 2)));
 }
@@ -173,6 +173,6 @@ fn corrupt_states_are_errors() {
 /// A server that is not a member of the group cannot start.
 #[test]
 fn a_server_outside_the_group_is_an_error() {
-    let error = Node::new(Config::paper(id(3), 3), Time::ZERO, &mut low_dice()).unwrap_err();
+    let error = Node::new(Config::paper(id(3), 3), Time::ZERO, &mut lowest_rng()).unwrap_err();
     assert_eq!(error, RestoreError::NotAMember { id: id(3), servers: 3 });
 }

@@ -21,7 +21,7 @@ pub const HEARTBEAT: u64 = 100;
 pub const ELECTION: u64 = 300;
 
 /// Always returns the lowest number: every election timeout is `ELECTION`.
-pub fn low_dice() -> impl Rng {
+pub fn lowest_rng() -> impl Rng {
     |low: u64, _high: u64| low
 }
 
@@ -102,7 +102,8 @@ impl Actor {
 
     pub fn start_with(config: Config, saved: Saved) -> Actor {
         let disk = Disk::from(saved.clone());
-        let node = Node::restore(config, saved, Time::ZERO, &mut low_dice()).expect("sound state");
+        let node =
+            Node::restore(config, saved, Time::ZERO, &mut lowest_rng()).expect("sound state");
         Actor { node, disk, now: Time::ZERO, applied: Vec::new() }
     }
 
@@ -146,7 +147,7 @@ impl Actor {
 
     /// Sends the server an event, and executes the effects except for the messages.
     pub fn step(&mut self, event: Event) -> Effects {
-        let effects = self.node.step(self.now, event, &mut low_dice());
+        let effects = self.node.step(self.now, event, &mut lowest_rng());
         self.execute(effects)
     }
 
@@ -240,8 +241,9 @@ impl Actor {
 
     /// Crashes the server and restarts it from its disk.
     pub fn restart(&mut self) {
-        self.node = Node::restore(*self.node.config(), self.disk.read(), self.now, &mut low_dice())
-            .expect("what was saved can be restored");
+        self.node =
+            Node::restore(*self.node.config(), self.disk.read(), self.now, &mut lowest_rng())
+                .expect("what was saved can be restored");
         self.applied.clear();
     }
 
