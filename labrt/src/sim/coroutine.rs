@@ -251,9 +251,10 @@ extern "C" fn on_fault(
             libc::abort();
         }
     }
-    // Not ours: hand over to the handler that was there before, or let the fault happen again
-    // without one. SAFETY: PREVIOUS was written before this handler was installed and never since;
-    // the previous handler's type is told by its flags.
+    // This is not a stack overflow, so pass it to the previous handler. If there was none, let the
+    // fault happen again without a handler.
+    // SAFETY: PREVIOUS was written before this handler was installed and never since, and the
+    // previous handler's flags determine its type.
     unsafe {
         let previous = &raw const PREVIOUS;
         match (*previous)[usize::from(signal == FAULTS[1])] {
