@@ -20,7 +20,8 @@ pub(crate) const SLOW: Duration = Duration::from_millis(150);
 pub(crate) struct BlockedPolls(usize);
 
 impl BlockedPolls {
-    /// The run fails at this count. A few can be innocent, because the node may have been paused.
+    /// The run fails at this count. A few slow calls are tolerated, because the node may have been
+    /// paused.
     const LIMIT: usize = 5;
 
     pub(crate) fn count(&mut self, server: &str, took: Duration) {
@@ -42,8 +43,8 @@ impl BlockedPolls {
 
 /// The size of a server's saved log in its current term.
 ///
-/// A log grows only at the end, and all entries before a new one agree with the leader. So once a
-/// log has grown, it loses no entry for the rest of that term (AppendEntries, step 3).
+/// A follower appends an entry only if all earlier entries agree with the leader's. So once a log
+/// has grown, it loses no entry for the rest of that term (AppendEntries, step 3).
 #[derive(Default)]
 pub(crate) struct SavedLog {
     term: u64,
@@ -55,7 +56,8 @@ pub(crate) struct SavedLog {
 }
 
 impl SavedLog {
-    /// If the saved state changes by fewer bytes than this, only the vote may have changed.
+    /// A change in the saved state of fewer bytes than this may be just a vote, rather than an
+    /// entry.
     const ENTRY: usize = 16;
 
     /// Records a size in bytes that was read just before `term`.

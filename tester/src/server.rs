@@ -74,7 +74,7 @@ pub struct ServerSetup {
     /// start.
     pub peers: Vec<ClientEnd>,
     pub group: u64,
-    /// Index in the group.
+    /// This server's index in the group.
     pub me: usize,
     /// The disk of the server. It is a copy of what has been saved so far, so late writes of an
     /// earlier incarnation have no effect.
@@ -133,10 +133,10 @@ pub type Starter = Arc<dyn Fn(ServerSetup) -> Vec<Box<dyn Hosted>> + Send + Sync
 
 /// The rules that the schedule of the run or `LAB_RULES` selects, without `Rules::recovery`.
 ///
-/// Disks of the labs keep everything that was saved, so a server with an empty disk is new and can
-/// vote at once. With `Rules::recovery` it could not: a new server that hears from its first leader
-/// late looks like a server that has lost its disk. A group of three that loses another server
-/// meanwhile would have no leader.
+/// The labs' disks never lose saved data, so a server with an empty disk is new and may vote
+/// immediately. With `Rules::recovery`, a new server that is late to hear from its first leader
+/// would look like one that has lost its disk, and could not vote. If a group of three then lost
+/// another server, it could not elect a leader.
 pub(crate) fn tuning_of_environment() -> raft::Tuning {
     if crate::nemesis::schedule::asks_for_paper_rules() {
         return raft::Tuning::paper();
@@ -156,7 +156,7 @@ pub(crate) fn tuning_of_environment() -> raft::Tuning {
 /// a new copy of the disk, and its own node.
 pub(crate) struct Incarnation {
     pub(crate) node: Node,
-    /// Names of its client ends, by the index of the server to which they lead.
+    /// The names of its client ends, indexed by the server to which they lead.
     pub(crate) ends: Vec<String>,
     pub(crate) disk: Disk,
     pub(crate) checks: ServiceChecks,
@@ -166,7 +166,7 @@ pub(crate) struct Incarnation {
 
 impl Incarnation {
     /// A server that was never started. It has no client ends and an empty disk.
-    pub(crate) fn unborn(name: &str, disk: DiskKind) -> Incarnation {
+    pub(crate) fn never_started(name: &str, disk: DiskKind) -> Incarnation {
         let (node, disk) = (Node::new(name), Disk::new(disk));
         Incarnation { node, ends: Vec::new(), disk, checks: ServiceChecks::default(), hosted: None }
     }

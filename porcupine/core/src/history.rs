@@ -62,7 +62,7 @@ impl<I, O> Operation<I, O> {
     }
 }
 
-/// Client numbers that are not in `used`: first those above all of them.
+/// Yields client numbers that are not in `used`, starting with those above the largest used one.
 pub fn unused_clients(used: &BTreeSet<i64>) -> impl Iterator<Item = i64> {
     let next = used.last().map_or(0, |last| last.saturating_add(1).max(0));
     (next..=i64::MAX).chain(0..next).filter(|client| !used.contains(client))
@@ -182,7 +182,7 @@ impl fmt::Display for HistoryError {
                 )
             }
             HistoryError::UnmatchedReturn { entry, id } => {
-                write!(f, "entry {entry} returns id {id}, which nobody called before")
+                write!(f, "entry {entry} returns id {id}, but no earlier call has that id")
             }
             HistoryError::SecondReturn { entry, id } => {
                 write!(f, "entry {entry} returns id {id} a second time")

@@ -1,4 +1,4 @@
-//! The history of a test: every recorded operation with its times, and its form in files.
+//! The history of a test: every recorded operation with its times, and the file format for it.
 //!
 //! The file has one JSON object a line. Its fields are described in the README of porcupine.
 
@@ -23,7 +23,7 @@ pub enum Request {
     Put {
         key: String,
         value: String,
-        /// The version; zero if the key must be absent.
+        /// The expected version, or zero if the key must be absent.
         version: Version,
     },
     /// Replaces a value, in the service without versions.
@@ -117,9 +117,9 @@ pub struct OpLog {
 #[derive(Debug, Default)]
 struct State {
     ops: Vec<Op>,
-    /// For each key, the newest version seen, and the index of the operation that has shown it.
+    /// For each key, the newest version seen, and the index of the operation that observed it.
     versions: BTreeMap<String, (Version, usize)>,
-    /// The last text seen of each key. The next text usually begins with it.
+    /// For each key, the last value seen. The next value usually has it as a prefix.
     texts: BTreeMap<String, Text>,
     returns: usize,
     recorder: Recorder,
@@ -139,7 +139,7 @@ impl State {
 
     /// Compares a versioned answer with those that had returned before its call. Returns the
     /// problem if the version of the key has decreased, which no order of the operations explains.
-    fn fallen(&mut self, at: usize, answer: &Answer) -> Option<Fallen> {
+    fn find_regression(&mut self, at: usize, answer: &Answer) -> Option<VersionRegression> {
         let op = &self.ops[at];
         let version = match (&op.request, answer) {
             (Request::Get { .. }, Answer::Value(_, version)) => *version,
@@ -177,7 +177,11 @@ impl State {
             before.request.brief(),
             returned.as_nanos() as f64 / 1e9
         );
-        Some(Fallen { observed, has_value, is_read: matches!(op.request, Request::Get { .. }) })
+        Some(VersionRegression {
+            observed,
+            has_value,
+            is_read: matches!(op.request, Request::Get { .. }),
+        })
     }
 
     fn stamp(&mut self) -> Instant {
@@ -185,8 +189,8 @@ impl State {
     }
 }
 
-/// An answer with an older version of its key than an earlier answer.
-pub(crate) struct Fallen {
+/// An answer that reports an older version of its key than an earlier answer did.
+pub(crate) struct VersionRegression {
     pub(crate) observed: String,
     /// Whether the answer has the value of the newer version.
     pub(crate) has_value: bool,
@@ -217,9 +221,9 @@ impl OpLog {
     }
 
     /// Records an answer. Returns the problem if it shows an older version than one before.
-    pub(crate) fn finish(&self, open: Open, mut answer: Answer) -> Option<Fallen> {
+    pub(crate) fn finish(&self, open: Open, mut answer: Answer) -> Option<VersionRegression> {
         let mut state = self.state.lock();
-        let fallen = state.fallen(open.0, &answer);
+        let regression = state.find_regression(open.0, &answer);
         let now = state.stamp();
         state.returns += 1;
         if let Answer::Text(seen) = &mut answer {
@@ -227,7 +231,7 @@ impl OpLog {
             *seen = seen.with(|seen| state.keep(&key, seen));
         }
         state.ops[open.0].returned = Some((now, answer));
-        fallen
+        regression
     }
 
     /// The number of recorded operations.
@@ -240,7 +244,7 @@ impl OpLog {
         self.len() == 0
     }
 
-    /// Changes whenever something is recorded.
+    /// A number that changes whenever something is recorded.
     pub(crate) fn revision(&self) -> usize {
         let state = self.state.lock();
         state.ops.len() + state.returns

@@ -42,7 +42,7 @@ impl Input {
         Input::Get { key: key.into() }
     }
 
-    /// A put.
+    /// Creates a put.
     pub fn put(key: &str, value: &str, version: u64) -> Input {
         Input::Put { version, value: value.into(), key: key.into() }
     }
@@ -131,7 +131,8 @@ impl Model for VersionedKv {
                     Greater => Outlook::Spent,
                 }
             }
-            // There is a key, or this is an answer of the other kind of operation.
+            // The remaining answers can never become legal: for example, `ErrNoKey` for a key that
+            // exists, or an answer of the other kind of operation.
             _ => Outlook::Never,
         }
     }

@@ -21,7 +21,7 @@ pub const HEARTBEAT: u64 = 100;
 pub const ELECTION: u64 = 300;
 
 /// Always returns the lowest number: every election timeout is `ELECTION`.
-pub fn low_dice() -> impl Rng {
+pub fn lowest_rng() -> impl Rng {
     |low: u64, _high: u64| low
 }
 
@@ -52,7 +52,7 @@ pub fn entry(index: u64, of_term: u64) -> Entry {
     Entry { term: term(of_term), command: Command::from(format!("{index}@{of_term}").as_str()) }
 }
 
-/// Entries of these terms, the first at `first`.
+/// Entries with these terms, starting at index `first`.
 pub fn entries(first: u64, terms: &[u64]) -> Vec<Entry> {
     terms.iter().zip(first..).map(|(&of_term, index)| entry(index, of_term)).collect()
 }
@@ -85,7 +85,7 @@ pub struct Actor {
     pub node: Node,
     pub disk: Disk,
     pub now: Time,
-    /// The indexes delivered to the service. A snapshot counts with its last index.
+    /// The indexes delivered to the service. A snapshot is recorded under its last index.
     pub applied: Vec<Given>,
 }
 
@@ -102,7 +102,8 @@ impl Actor {
 
     pub fn start_with(config: Config, saved: Saved) -> Actor {
         let disk = Disk::from(saved.clone());
-        let node = Node::restore(config, saved, Time::ZERO, &mut low_dice()).expect("sound state");
+        let node =
+            Node::restore(config, saved, Time::ZERO, &mut lowest_rng()).expect("sound state");
         Actor { node, disk, now: Time::ZERO, applied: Vec::new() }
     }
 
@@ -146,7 +147,7 @@ impl Actor {
 
     /// Sends the server an event, and executes the effects except for the messages.
     pub fn step(&mut self, event: Event) -> Effects {
-        let effects = self.node.step(self.now, event, &mut low_dice());
+        let effects = self.node.step(self.now, event, &mut lowest_rng());
         self.execute(effects)
     }
 
@@ -240,8 +241,9 @@ impl Actor {
 
     /// Crashes the server and restarts it from its disk.
     pub fn restart(&mut self) {
-        self.node = Node::restore(*self.node.config(), self.disk.read(), self.now, &mut low_dice())
-            .expect("what was saved can be restored");
+        self.node =
+            Node::restore(*self.node.config(), self.disk.read(), self.now, &mut lowest_rng())
+                .expect("what was saved can be restored");
         self.applied.clear();
     }
 
@@ -263,7 +265,7 @@ impl Actor {
     }
 }
 
-/// The one call to a server among the effects.
+/// The only call to `peer` among the effects.
 pub fn to(effects: &Effects, peer: u32) -> &Outgoing {
     let mut calls = effects.messages.iter().filter(|call| call.to == id(peer));
     let call = calls.next().unwrap_or_else(|| panic!("no call to {peer}: {effects:?}"));
@@ -305,7 +307,7 @@ pub fn vote(of_term: u64, candidate: u32, last: LogPosition) -> Request {
     })
 }
 
-/// Entries from server 1, leader of that term.
+/// An AppendEntries request from server 1, as the leader of `of_term`.
 pub fn append(of_term: u64, prev: LogPosition, terms: &[u64], commit: u64) -> Request {
     Request::Append(AppendEntriesArgs {
         term: term(of_term),
@@ -317,13 +319,13 @@ pub fn append(of_term: u64, prev: LogPosition, terms: &[u64], commit: u64) -> Re
     })
 }
 
-/// These entries from server 1, leader of term 1.
+/// An AppendEntries request with these entries from server 1, as the leader of term 1.
 pub fn append_of(prev: LogPosition, entries: &[Entry]) -> Request {
     let Request::Append(args) = append(1, prev, &[], 0) else { unreachable!("as asked") };
     Request::Append(AppendEntriesArgs { entries: entries.to_vec(), ..args })
 }
 
-/// A snapshot from server 1, leader of that term.
+/// An InstallSnapshot request from server 1, as the leader of `of_term`.
 pub fn install(of_term: u64, index: u64, last_term: u64) -> Request {
     Request::Snapshot(InstallSnapshotArgs {
         term: term(of_term),
@@ -332,7 +334,7 @@ pub fn install(of_term: u64, index: u64, last_term: u64) -> Request {
     })
 }
 
-/// This snapshot from server 1, leader of term 1.
+/// An InstallSnapshot request with this snapshot from server 1, as the leader of term 1.
 pub fn install_of(snapshot: Snapshot) -> Request {
     Request::Snapshot(InstallSnapshotArgs { term: term(1), leader: id(1), snapshot })
 }

@@ -13,7 +13,8 @@
 //! | early | from 1 | shallow | shallow |
 //! | today's | from 2⁶³ + 1 | full | shallow |
 //!
-//! For most reply types the two fingerprints are equal, and their clerks simply count from 1.
+//! For most reply types the shallow and the full fingerprint are equal, so their clerks simply
+//! number requests from 1.
 
 use labgob::Fingerprint;
 use labrpc::Responder;
@@ -36,7 +37,8 @@ pub(super) fn client<M: Service>() -> Client {
 /// Answers one request, with the fingerprint that its clerk can read.
 pub(crate) struct Caller<M: Service> {
     responder: Responder<Call<M>>,
-    /// The fingerprint that the clerk reads, if the reply has two.
+    /// The fingerprint that the clerk can read, if the reply's full and shallow fingerprints
+    /// differ.
     definition: Option<Fingerprint>,
 }
 
