@@ -33,7 +33,13 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Starts three servers on this machine, to try kvd
-    Local(local::Local),
+    Local {
+        #[command(flatten)]
+        options: local::Local,
+        /// Record elections, messages and log positions in this directory, for `cargo lab page DIR`
+        #[arg(long, value_name = "DIR")]
+        record: Option<PathBuf>,
+    },
     /// Writes all keys and values to a file while the cluster is running
     Backup {
         /// The file, which must not exist
@@ -100,7 +106,9 @@ fn execute(
 /// Executes a subcommand. Returns the text to print.
 fn administer(command: Command) -> anyhow::Result<String> {
     match command {
-        Command::Local(options) => local::run(&options).map(|()| String::new()),
+        Command::Local { options, record } => {
+            local::run_recording(&options, record.as_deref()).map(|()| String::new())
+        }
         Command::Backup { file, settings } => backup::fetch(settings.client()?, &file),
         Command::Restore { backup, settings } => {
             let config = settings.complete()?.server;

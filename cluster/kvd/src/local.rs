@@ -24,9 +24,6 @@ pub struct Local {
     /// The port of the first server; the others use the next two
     #[arg(long, default_value_t = 7001)]
     pub port: u16,
-    /// Record elections, messages and log positions in this directory, for `cargo lab page DIR`
-    #[arg(long, value_name = "DIR")]
-    pub record: Option<PathBuf>,
 }
 
 const SERVERS: u16 = 3;
@@ -62,7 +59,12 @@ impl Drop for Servers {
 /// # Errors
 /// If a server cannot start. The message includes the last lines of its log.
 pub fn run(options: &Local) -> anyhow::Result<()> {
-    let Local { dir, port, record } = options;
+    run_recording(options, None)
+}
+
+/// [`run`], with `--record` for each server if there is a directory for it.
+pub(crate) fn run_recording(options: &Local, record: Option<&Path>) -> anyhow::Result<()> {
+    let Local { dir, port } = options;
     ensure!(
         *port <= u16::MAX - (SERVERS - 1),
         "--port {port} is too high: the next two ports are needed too"
@@ -87,7 +89,7 @@ pub fn run(options: &Local) -> anyhow::Result<()> {
     let mut servers = Servers(Vec::new());
     for id in 1..=addresses.len() {
         let data = dir.join(id.to_string());
-        servers.0.push(start(id, &members, &data, record.as_deref(), &log_of(id))?);
+        servers.0.push(start(id, &members, &data, record, &log_of(id))?);
     }
     let leader = loop {
         if let Some(leader) = addresses.iter().find(|address| leads(address)) {
