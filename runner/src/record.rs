@@ -291,6 +291,7 @@ pub struct Outcome {
     /// Pass, fail or inconclusive.
     pub verdict: Verdict,
     /// Why checks were [skipped](crate::skip_check). The verdict covers only the other checks.
+    #[doc(hidden)] // for our own tests
     pub skips: BTreeSet<String>,
     /// The back end of the run.
     pub backend: Backend,

@@ -6,9 +6,8 @@
 //!
 //! A skip never hides a failure that came before it, and never causes one. So the run's
 //! [`Verdict`](crate::Verdict) is that of the checks that did run, and the reasons are in
-//! [`Outcome::skips`](crate::Outcome::skips). `lab test` counts such a test as skipped. The grader
-//! uses only the simulator, where no test ends early, and gives the points of a test whose other
-//! checks hold.
+//! `Outcome::skips`. `lab test` counts such a test as skipped. The grader uses only the simulator,
+//! where no test ends early, and gives the points of a test whose other checks hold.
 
 use std::collections::BTreeSet;
 
