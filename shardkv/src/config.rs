@@ -103,7 +103,8 @@ pub enum ConfigError {
     Absent(Gid),
     #[error("server {name:?} belongs to group {gid} already: choose another name")]
     NameTaken { name: String, gid: Gid },
-    /// The number is too high, usually because each join and each leave has raised it.
+    /// The number `new` is higher than `current + 1`, usually because each join and each leave has
+    /// raised it.
     #[error(
         "configuration {new} cannot follow configuration {current}: make one change for each join \
          or leave"

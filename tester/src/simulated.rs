@@ -19,11 +19,12 @@ pub fn simulator_can(what: &str) -> bool {
     labrt::is_simulated()
 }
 
-/// On threads, each of these ends the test as [skipped](require_simulator).
+/// On threads, each of these ends the test as [skipped](require_simulator). In the simulator, each
+/// fails the test if the group has no server `i`.
 #[expect(clippy::disallowed_methods, reason = "these are the checked versions")]
 impl Group {
     /// Sets the speed of the clock of server `i` to `percent` of the true speed, until the server
-    /// restarts. Waits that are in progress still end at their original time.
+    /// restarts. 0 counts as 1. Waits that are in progress still end at their original time.
     pub fn set_clock_rate(&self, i: usize, percent: u32) {
         require_simulator("change a server's clock");
         self.node(i).set_clock_rate(percent);
@@ -43,7 +44,7 @@ impl Group {
         self.node(i).pause().expect("the run is simulated");
     }
 
-    /// Lets a paused server continue.
+    /// Lets server `i` continue after a [`pause`](Group::pause). Has no effect if it is not paused.
     pub fn resume(&self, i: usize) {
         require_simulator("pause a server");
         self.node(i).resume().expect("the run is simulated");

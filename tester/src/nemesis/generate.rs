@@ -24,8 +24,9 @@ pub struct Limits {
     /// The number of faults, not counting lasting faults and leader hunts.
     pub faults: RangeInclusive<u64>,
     /// The longest time for which one fault may keep servers from working or from reaching each
-    /// other, in ms. Without a limit, a single crash of all servers can take up most of a run, in
-    /// which clients then complete hardly any operations.
+    /// other, in ms. By default there is no limit, so a single crash of all servers can take up
+    /// most of a run, in which clients then complete hardly any operations. The limit does not
+    /// apply to absences, or to the faults that strand a leader.
     pub longest_outage_ms: Option<u64>,
     /// Whether a few seeds have more than a hundred clients.
     pub crowds: bool,
@@ -43,7 +44,7 @@ pub struct Limits {
     /// newest one (§5.4.1).
     pub stranded_leaders: bool,
     /// Whether writes to a disk may return an error, after which the server must stop. If not, the
-    /// server loses power in such a write instead.
+    /// server loses power in such a write instead. On by default.
     pub failing_writes: bool,
 }
 
