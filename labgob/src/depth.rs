@@ -14,19 +14,22 @@ use crate::MAX_DEPTH;
 /// How much of the caller's stack a recursive type may use, in bytes. A simulated task has 1 MiB.
 const CALLER_STACK_MAX: usize = 192 << 10;
 
-/// One level takes about this many bytes of stack, plus [`COPIES`] of the largest value.
+/// One level of nesting takes about this many bytes of stack, plus room for [`COPIES`] copies of
+/// the type's largest struct or enum.
 const FRAME: usize = 900;
 
-/// A value is returned through several stack frames, each of which holds a copy. Measured without
-/// optimisation; optimised code needs a sixth of this.
+/// How many copies of a value are on the stack for each level, because the value is returned
+/// through several frames. This was measured without optimisation; optimised code needs a sixth of
+/// it.
 const COPIES: usize = 12;
 
-/// A separate stack has twice the estimate for each level, plus this many bytes, which cover the
-/// second pass over a value with a witness. Pages that are never touched take no memory.
+/// A separate stack has twice the estimated size for each level, plus this many bytes. The margin
+/// is for types that the fingerprint does not fully cover: their values are deserialized a second
+/// time to hash their structure. Pages that are never touched take no memory.
 const MARGIN_PER_LEVEL: usize = 8 << 10;
 
 thread_local! {
-    /// [`MAX_DEPTH`], except inside [`with_max_depth`].
+    /// The current depth limit. It is [`MAX_DEPTH`], except inside [`with_max_depth`].
     static LIMIT: Cell<usize> = const { Cell::new(MAX_DEPTH) };
 
     /// This thread's last separate stack and its size in bytes. Mapping a new one for each value
@@ -60,9 +63,11 @@ pub fn with_max_depth<R>(levels: usize, body: impl FnOnce() -> R) -> R {
 /// How much stack the values of a type need.
 #[derive(Clone, Copy)]
 pub(crate) struct StackUse {
-    /// The estimate for one level, in bytes.
+    /// The estimated stack use of one level of nesting, in bytes.
     per_level: usize,
-    /// The highest depth limit at which the caller's stack is enough.
+    /// How many levels of nesting we allow on the caller's own stack. A value's depth is not known
+    /// in advance, so if the depth limit permits more levels than this, every value of the type is
+    /// processed on a separate stack.
     levels_in_place: usize,
 }
 
@@ -70,8 +75,9 @@ impl StackUse {
     /// `largest` is the size in memory of the largest struct or enum in the type.
     pub(crate) fn new(largest: usize, is_recursive: bool) -> StackUse {
         let per_level = FRAME + COPIES * largest;
-        // Even a type that does not seem recursive gets a stack if the limit is raised, because
-        // the recursion may be in a part that the tracer cannot reach.
+        // A type that does not seem recursive stays on the caller's stack under the usual limit. It
+        // still gets a separate stack if the limit is raised, because it may recurse in a part that
+        // the analysis of the type could not reach.
         let levels_in_place = if is_recursive { CALLER_STACK_MAX / per_level } else { MAX_DEPTH };
         StackUse { per_level, levels_in_place }
     }
@@ -87,7 +93,7 @@ impl StackUse {
         result.expect("the body has run")
     }
 
-    /// Not generic, so that it is compiled only once.
+    /// Runs `body` on a separate stack. This is not generic, so that it is compiled only once.
     #[cold]
     fn run_on_separate_stack(self, body: &mut dyn FnMut()) {
         let needed = limit().saturating_mul(2 * self.per_level + MARGIN_PER_LEVEL);

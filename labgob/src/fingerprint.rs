@@ -123,12 +123,14 @@ pub(crate) struct TypeInfo {
 pub(crate) enum SpecialCase {
     /// The format does not support the type, for this reason.
     Unsupported(&'static str),
-    /// The fingerprint does not cover all parts, so each value has a witness.
+    /// The fingerprint does not cover all parts of the type, so each value is preceded by a hash of
+    /// its own structure (a witness).
     HiddenParts,
 }
 
 impl TypeInfo {
-    /// Whether a value with this fingerprint has today's definition, and no witness.
+    /// Whether a value with this fingerprint can be decoded directly: it was written with the
+    /// current version of the type, and no hash of its structure precedes it.
     #[inline]
     pub(crate) fn is_plain(&self, fingerprint: Fingerprint) -> bool {
         u64::from(fingerprint.0) == self.plain

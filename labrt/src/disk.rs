@@ -62,7 +62,8 @@ pub struct Persister {
 #[derive(Default)]
 struct Shared {
     disk: Mutex<Disk>,
-    /// Whether `disk` has faults or a medium. Kept here so that it can be read without the lock.
+    /// Whether a write may block or fail, because `disk` has injected faults or writes through to a
+    /// storage medium. The flag is kept here so that `is_instant` can read it without the lock.
     takes_time: AtomicBool,
 }
 

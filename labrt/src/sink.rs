@@ -7,8 +7,8 @@ use std::sync::Arc;
 use events::{Parts, Sink};
 
 thread_local! {
-    /// The events that the sink of this thread's run receives. This thread-local has no destructor,
-    /// which makes `listening` fast.
+    /// The kinds of events that `SINK` wants to receive. They are cached in a thread-local of their
+    /// own because one without a destructor is faster to read, which keeps `listening` cheap.
     pub(crate) static WANTED: Cell<Parts> = const { Cell::new(Parts::NONE) };
     static SINK: RefCell<Option<Arc<dyn Sink>>> = const { RefCell::new(None) };
 }

@@ -26,15 +26,15 @@ pub(crate) struct Activity {
 struct Server {
     /// The terms in which the server has started an election, each with its virtual start time.
     elections: Vec<(u64, Duration)>,
-    /// The term in which it is a candidate, and since when.
+    /// The term in which the server is a candidate, and the time at which it became one.
     candidate: Option<(u64, Duration)>,
-    /// The term in which it is currently the leader.
+    /// The term that the server leads, if it is currently a leader.
     leads: Option<u64>,
-    /// When it last led, and in which term.
+    /// When the server was last a leader, and in which term.
     led: Option<(Duration, u64)>,
-    /// When its commit index last moved, if this is known.
+    /// When the server's commit index last advanced, if this is known.
     committed: Option<Duration>,
-    /// The time of the last vote that it rejected, and the reason.
+    /// When the server last refused a vote, and for what reason.
     rejected: Option<(Duration, String)>,
 }
 

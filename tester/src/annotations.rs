@@ -1,4 +1,5 @@
-//! Annotations of a run: faults, checks and notes, which the page shows on its timeline.
+//! Annotations of a run: faults, checks and notes. The HTML page that is written for a failed run
+//! draws them on a timeline, where annotations with the same tag share one horizontal row.
 //!
 //! Each cluster has its own recorder, so the annotations of concurrent tests do not get mixed up.
 //! The cluster records its faults; tests add notes. Times come from [`labrt::now`], as the times of
@@ -40,7 +41,7 @@ struct State {
     finalized: bool,
 }
 
-/// The content of a group's fault row.
+/// The faults of one group, as its row of the timeline shows them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct FaultState {
     connected: Vec<bool>,

@@ -32,15 +32,17 @@ pub struct ServiceChecks {
     over: Arc<AtomicBool>,
     /// The term at the last poll; 0 before the first one.
     term: Arc<AtomicU64>,
-    /// `None` unless the run samples its servers, which only the repetition of a failed run does.
+    /// Takes samples of the server's internal state. It is `None` except when a failed run is
+    /// repeated for its report.
     viewing: Option<Arc<Viewing>>,
 }
 
 /// Samples the internals of one incarnation.
 struct Viewing {
     judge: Arc<Judge>,
-    /// Set from [`show`](ServiceChecks::show) until the server stops. The handle must not keep the
-    /// Raft alive any longer, or the run would differ from one without sampling.
+    /// The Raft to sample and its sampler, from the call of [`show`](ServiceChecks::show) until the
+    /// server stops. They are dropped then, because keeping the Raft alive any longer would make
+    /// the run differ from one without sampling.
     shown: Mutex<Option<(Raft, Viewer)>>,
 }
 
@@ -82,8 +84,8 @@ impl ServiceChecks {
         }
     }
 
-    /// Makes the server visible in the log and on the page of a failed run, even if its Raft emits
-    /// no events: its term, role, snapshots and progress in the apply channel. If the Raft
+    /// Makes the server visible in the log and on the HTML page of a failed run, even if its Raft
+    /// emits no events: its term, role, snapshots and progress in the apply channel. If the Raft
     /// implements `inside`, its log and indexes are shown too, and a log that violates a property
     /// of Figure 3 becomes a finding. Call this on the server's node, after starting it.
     ///
@@ -196,7 +198,8 @@ impl ServiceChecks {
         self.server.reports(term, role == Role::Leader);
     }
 
-    /// The size of the saved state, if it holds the whole log and saves are instant.
+    /// Returns the size of the saved state, provided that it reflects the whole log: no snapshot
+    /// has replaced entries, and no save can still be in progress.
     fn log_bytes(&self) -> Option<usize> {
         let disk = self.disk.as_ref().filter(|disk| disk.is_instant())?;
         (disk.snapshot_size() == 0).then(|| disk.raft_state_size())

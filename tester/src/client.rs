@@ -75,7 +75,8 @@ impl Client {
         events::emit(|| Cluster::Named { node: self.node(), name: role.to_owned() });
     }
 
-    /// Tells the report and the page which servers the client can reach from now on.
+    /// Records, for the report and the HTML page of the run, which servers the client can reach
+    /// from now on.
     fn emit_reach(&self) {
         events::emit(|| {
             let name = |server: &ServerName| match server.group {

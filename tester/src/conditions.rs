@@ -1,5 +1,5 @@
-//! Emits the network faults that a test injects by itself, so that the report and the page of a
-//! failure show every fault in force. A fault schedule emits its own events.
+//! Emits the network faults that a test injects by itself, so that the report and the HTML page of
+//! a failed run show every fault in force. A fault schedule emits its own events.
 
 use labrpc::LinkFaults;
 use labrt::events::{self, Fault};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use labrt::events::{self, Service};
 use runner::{Finding, Run};
 
-/// Collects what a test harness observes, for the report and the page of the run. A bug often shows
-/// long before a check fails, so a harness can record a [`Finding`] at that moment and let the run
-/// continue.
+/// Collects what a test harness observes, for the report and the HTML page of the run. A bug often
+/// shows long before a check fails, so a harness can record a [`Finding`] at that moment and let
+/// the run continue.
 ///
 /// Clones belong to the same run, and any task may use them. Recording never blocks and draws no
 /// random numbers.
@@ -65,8 +65,8 @@ impl Findings {
         }
     }
 
-    /// Records that a configuration has become the current one, for the log and the page. `owners`
-    /// has the group of each shard in order, or `None` for a shard without an owner.
+    /// Records that a configuration has become the current one, for the run's log and HTML page.
+    /// `owners` has the group of each shard in order, or `None` for a shard without an owner.
     pub fn configuration(&self, number: u64, owners: impl IntoIterator<Item = Option<u64>>) {
         events::emit(|| Service::Configuration { number, owners: owners.into_iter().collect() });
     }

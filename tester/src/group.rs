@@ -40,32 +40,38 @@ struct Inner {
     network: Network,
     gid: u64,
     names: Vec<String>,
-    /// The group's identity in the invariant checker, in a simulation.
+    /// The id under which the invariant checker knows this group. It is set only in a simulation.
     checked_as: Option<GroupId>,
-    /// Checks the samples of the servers' logs, if this run takes samples.
+    /// Checks Raft's invariants on samples of the servers' logs. It is `None` unless the run takes
+    /// such samples, which happens when a failed run is repeated for its report.
     judge: Option<Arc<Judge>>,
     starter: Starter,
     annotations: Arc<Annotations>,
     tuning: raft::Tuning,
     waits: Arc<Waits>,
-    /// A labrt lock, because it is held during calls to the network, which may switch tasks.
+    /// This is a labrt lock because it is held during calls to the network, which may switch tasks.
+    /// An ordinary lock would then block the whole simulation.
     servers: Mutex<Servers>,
 }
 
 struct Servers {
     slots: Vec<Incarnation>,
     connected: Vec<bool>,
-    /// Whether the connections were set by [`Group::partition`], in which case the servers'
-    /// connection flags do not describe them.
+    /// Whether [`Group::partition`] has split the group. All servers on both sides then count as
+    /// connected, so `connected` does not tell which of them can reach each other.
     partitioned: bool,
-    /// The number of starts of each server, including those in an earlier group with this number.
-    /// Names of client ends are never reused.
+    /// How often each server has been started, including starts in an earlier group with the same
+    /// id. The count is part of the names of the server's client ends, which must never be reused.
     lives: Vec<u64>,
-    /// For each server, the number of active faults that remove it from its group.
+    /// For each server, the number of active nemesis faults that ask the test to remove it from the
+    /// group by a membership change. It is a count because such faults can overlap.
     absences: Vec<usize>,
-    /// The nodes of earlier incarnations, kept for as long as they have tasks.
+    /// The nodes of servers that have since been restarted. A node is kept here if it still had
+    /// tasks at the restart, so that tasks that never exit can be reported.
     past: Vec<Node>,
-    /// False until all servers have been started for the first time.
+    /// Whether changes to the servers are recorded as annotations on the run's timeline. It is
+    /// false until all servers have been started once, because the servers that are still waiting
+    /// for their first start would otherwise appear as crashed.
     annotated: bool,
     /// Whether a server has had a snapshot on its disk when it started.
     has_started_from_snapshot: bool,
@@ -311,8 +317,8 @@ impl Group {
         self.is_running(i) && !self.node(i).is_paused() && !self.persister(i).is_hanging()
     }
 
-    /// The common part of shutdown and crash. Returns the services, which are no longer in the
-    /// group.
+    /// Performs the steps that a shutdown and a crash share. It removes the server's services from
+    /// the group and returns them, so that the caller can kill or drop them.
     fn take_down(&self, i: usize) -> Option<Arc<Vec<Box<dyn Hosted>>>> {
         let inner = &*self.inner;
         let mut servers = inner.servers.lock();
@@ -445,7 +451,8 @@ impl Group {
         self.change_link(from, to, faults);
     }
 
-    /// Like [`set_link`](Group::set_link), for a fault schedule, which reports its faults itself.
+    /// Like [`set_link`](Group::set_link), but emits no event. A fault schedule uses this, because
+    /// it reports its faults itself.
     #[track_caller]
     pub(crate) fn change_link(&self, from: usize, to: usize, faults: LinkFaults) {
         self.check(from);
@@ -485,7 +492,8 @@ impl Group {
         self.inner.servers.lock().connected.clone()
     }
 
-    /// Updates the group's fault row on the timeline.
+    /// Records which servers are disconnected or down, for the timeline of the run. During a
+    /// partition it does nothing, because the timeline then shows the two sides instead.
     fn annotate(&self) {
         let (connected, crashed) = {
             let servers = self.inner.servers.lock();

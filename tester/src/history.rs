@@ -61,7 +61,8 @@ const TIME: Duration = Duration::from_secs(8);
 /// The recorded operations on a cluster. Clones are handles to the same history.
 ///
 /// If the run fails, the history and an explanation are written to `operations.txt` next to the
-/// log. The report lists the operations that contradict each other, and the page marks them.
+/// log. The report lists the operations that contradict each other, and the HTML page of the run
+/// marks them.
 pub struct History<M: Model> {
     cluster: Cluster,
     model: Arc<M>,
@@ -106,7 +107,7 @@ where
     }
 
     /// Arranges for two files to be written after a failed or replayed run: one for people to read,
-    /// and one for the page.
+    /// and one for the HTML page of the run.
     fn write_after_run(&self) {
         // The cluster belongs to the run, but the files are written after the run. So the closures
         // must not hold the cluster.

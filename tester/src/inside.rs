@@ -63,7 +63,8 @@ pub(crate) struct Judge {
     checker: Checker,
     group: GroupId,
     names: Vec<String>,
-    /// Cleared by the first violation, because its consequences would only repeat it.
+    /// Whether samples are still checked. Checking stops at the first violation, because later
+    /// violations would only be its consequences.
     is_judging: AtomicBool,
 }
 

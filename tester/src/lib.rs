@@ -56,8 +56,8 @@
 //!
 //! The crate `runner`, whose main items are re-exported here, repeats the failed run with tracing.
 //! The report then tells in a few numbered steps how the failure came about, lists the faults in
-//! force, and draws the Raft logs if they matter. It also names a page on which you can explore the
-//! run. Passing runs pay nothing for this.
+//! force, and draws the Raft logs if they matter. It also names an HTML page on which you can
+//! explore the run. Passing runs pay nothing for this.
 //!
 //! # Guarantees
 //! - A run passes, fails or is inconclusive, for example because the linearizability checker ran
@@ -68,8 +68,8 @@
 //! - A mistake in the test itself, such as starting a running server, fails the test with a message
 //!   that says so.
 //!
-//! The tests of Raft's behaviour are in the crate `raft`, and porcupine draws histories by
-//! themselves; neither is part of this crate.
+//! Two related things are not part of this crate. The tests of Raft's behaviour are in the crate
+//! `raft`, and the code that draws a history of client operations is in `porcupine`.
 //!
 //! # Source files
 //!
@@ -81,7 +81,7 @@
 //!   disk.rs        the disk of a server, and what survives a crash
 //!   client.rs      the connections of one clerk
 //!   annotations.rs faults and checks on a timeline
-//!   conditions.rs  network faults, for the report and the page
+//!   conditions.rs  network faults, for the report and the HTML page of a failed run
 //!   entries.rs     log entries, for the picture of the logs
 //!   findings.rs    broken rules, hints and shard configurations
 //!   simulated.rs   clocks and pauses, which skip the test on threads

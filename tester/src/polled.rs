@@ -1,18 +1,21 @@
-//! Three mistakes that show when a server is polled from outside: blocking while holding the lock,
-//! dropping saved entries, and a leader that starts elections. Each check follows one incarnation
-//! of a server and fails the run itself. The polling loop is in `checks.rs`.
+//! Detects three mistakes by polling a server from outside: blocking while holding the lock,
+//! dropping saved entries, and starting elections as the leader. Each check follows one incarnation
+//! of a server (from its start to its crash or shutdown), and fails the run itself. The polling
+//! loop is in `checks.rs`.
 
 use std::time::Duration;
 
 use labrt::Instant;
 use raft::Role;
 
-/// How often the state of a Raft is polled. No leadership is shorter than this, because a server
-/// steps down only after a message from a newer term has reached it.
+/// How often the state of a Raft is polled. A leader steps down only after a message from a newer
+/// term has reached it, which takes at least this long, so polling misses no leader.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(4);
 
-/// If `Raft::state` takes this long, a task of the server must be blocking while it holds the lock,
-/// because the simulator never delays such a task. It may delay the observer, but for less.
+/// A call of `Raft::state` that takes this long counts as blocked. The call only has to wait for
+/// Raft's lock, and the simulator never delays a task that holds a lock, so a long wait means that
+/// the holder itself is blocking. The simulator may also delay the polling task, but those delays
+/// are shorter than this threshold.
 pub(crate) const SLOW: Duration = Duration::from_millis(150);
 
 /// Counts the calls of `Raft::state` that took at least [`SLOW`].
@@ -41,17 +44,21 @@ impl BlockedPolls {
     }
 }
 
-/// The size of a server's saved log in its current term.
+/// Detects lost log entries by following the size of a server's saved state during one term.
 ///
-/// A follower appends an entry only if all earlier entries agree with the leader's. So once a log
-/// has grown, it loses no entry for the rest of that term (AppendEntries, step 3).
+/// A follower may first have to delete entries that conflict with the leader's log, so the size may
+/// fall early in a term. But it appends an entry only if all earlier entries agree with the
+/// leader's. Once the log has grown, no conflict is left, so it must lose no entry for the rest of
+/// that term (AppendEntries, step 3).
 #[derive(Default)]
 pub(crate) struct SavedLog {
     term: u64,
     polls: usize,
-    /// The smallest size in this term, until the log grows.
+    /// The smallest size seen in this term, in bytes. The log counts as having grown once the size
+    /// exceeds this by at least one entry.
     least: usize,
-    /// The largest size since the log has grown.
+    /// The largest size seen in this term since the log began to grow, or `None` if it has not
+    /// grown yet. Falling below this size by an entry or more means that entries were lost.
     most: Option<usize>,
 }
 
@@ -60,7 +67,8 @@ impl SavedLog {
     /// entry.
     const ENTRY: usize = 16;
 
-    /// Records a size in bytes that was read just before `term`.
+    /// Records the size of the saved state, and fails the run if entries were lost. The caller
+    /// reads `bytes` first and `term` afterwards, so the size is never from a later term.
     pub(crate) fn check(&mut self, server: &str, term: u64, bytes: usize) {
         if let Some(most) = self.loses(term, bytes) {
             let detail = format!(
@@ -82,7 +90,8 @@ impl SavedLog {
         }
         self.polls += 1;
         match self.most {
-            // The first size may still be from the previous term.
+            // The size is read before the term, so the first size may still be from the previous
+            // term. The second poll therefore replaces it.
             None if self.polls <= 2 => self.least = bytes,
             None if bytes < self.least + SavedLog::ENTRY => self.least = self.least.min(bytes),
             most => self.most = most.max(Some(bytes)),
@@ -93,21 +102,25 @@ impl SavedLog {
 
 /// Detects a leader whose election timer keeps running, so that it elects itself again and again.
 ///
-/// The sign is a leader of term T that is next seen as a candidate or the leader of T + 1. A server
-/// that was deposed skips that term, because it adopts a higher term before it starts an election.
-/// With pre-vote it may call itself a candidate earlier, but it is not elected in that term. A
-/// correct leader can also lose its majority and regain it by pre-votes between two polls, so one
-/// such election is tolerated.
+/// Such a server is the leader of term T at one poll, and a candidate or the leader of T + 1 at the
+/// next. A correct leader does not normally do that: it is deposed by learning of a higher term, at
+/// least T + 1, so its own next election is for T + 2 or later. With pre-vote it may already call
+/// itself a candidate in T + 1, but it does not win that term, and we count only elections that are
+/// won. There is one exception: between two polls, a correct leader may step down because it has
+/// lost its majority, and then win the pre-votes for T + 1. So a single such election is tolerated,
+/// and the run fails only if a second one follows soon.
 #[derive(Default)]
 pub(crate) struct Reelections {
     /// Whether the current election began while the server was the leader.
     began_as_leader: bool,
-    /// When it last won such an election, unless it has been a follower since.
+    /// When the server last won an election that it began as the leader. This is reset when the
+    /// server becomes a follower.
     won_at: Option<Instant>,
 }
 
 impl Reelections {
-    /// A leader with a running election timer re-elects itself again within this time.
+    /// A leader whose election timer keeps running re-elects itself at every timeout, so two such
+    /// elections fail the run only if they are less than this far apart.
     const WITHIN: Duration = Duration::from_secs(2);
 
     /// Records that the term or the role has changed since the poll at `previous_poll`.

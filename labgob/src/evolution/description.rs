@@ -34,7 +34,8 @@ pub struct Description {
     pub fingerprint: Fingerprint,
     /// The structs, enums and variants with named fields, each with its parts.
     definitions: Vec<(String, Vec<Part>)>,
-    /// The type, if it was described by this process.
+    /// The cached analysis of the type. It is not stored, so only a description that this process
+    /// has created has it.
     #[serde(skip)]
     known: Option<&'static TypeInfo>,
 }

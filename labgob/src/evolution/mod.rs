@@ -46,18 +46,21 @@ pub(crate) struct Definition {
     pub(crate) is_enum: bool,
 }
 
-/// An older form of a type: the definitions that had fewer parts than today, and how many each had.
+/// An earlier version of a type. It lists the structs and enums that had fewer fields or variants
+/// than they have now, and how many each had. The default is the current version.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Older {
     grown: Vec<(Definition, usize)>,
     /// The number of aliases in each definition that has any. serde lists them among the parts.
     aliases: Vec<(Definition, usize)>,
-    /// Whether a new field has no default. Such values cannot be read, but the error names the
-    /// field.
+    /// Whether a field that was added since this version has no default. Values of this version
+    /// then cannot be read, but recognising them lets the error name the field.
     lacks_default: bool,
-    /// Whether values begin with a witness.
+    /// Whether each value begins with a hash of its own structure (a [`witness`]), because the
+    /// fingerprint does not cover the whole type.
     pub(crate) has_witness: bool,
-    /// Set if values have the shallow fingerprint of this definition.
+    /// Set if the values carry the less complete fingerprint that releases up to 0.1.4 computed for
+    /// this version. The module [`shallow`] reads such values.
     shallow: Option<Arc<Shallow>>,
 }
 
@@ -80,7 +83,7 @@ impl Older {
         }
     }
 
-    /// How many parts the definition had, including aliases.
+    /// Returns how many fields or variants `definition` had in this version, including aliases.
     pub(crate) fn kept(&self, definition: Definition) -> usize {
         let grown = self.grown.iter().find(|(of, _)| *of == definition);
         grown.map_or(definition.parts.len(), |(_, parts)| *parts)
@@ -107,8 +110,8 @@ impl Older {
         }
     }
 
-    /// Removes from a body of today's definition the parts that the older definition lacks. Also
-    /// returns these parts.
+    /// Converts `body`, which is encoded with the current version of the type, to this version by
+    /// removing the fields that were added since. Returns the shorter body and the removed fields.
     fn shorten(
         &self,
         known: &TypeInfo,
@@ -155,15 +158,16 @@ type Read = fn(&mut Reader<'_>) -> Result<(), Stop>;
 /// The decoder's extra state while it reads a value with an older definition.
 pub(crate) struct OlderState {
     older: Older,
-    /// Set when a value of today's definition is being converted to the older one. Lists the byte
-    /// ranges to remove, in order.
+    /// Set while a value is being converted from the current version of its type to the older one.
+    /// Lists the byte ranges of the fields to remove, in order.
     cuts: Option<Vec<(Field, Range<usize>)>>,
     /// The structs that are being read, outermost first.
     pub(crate) open: Vec<Definition>,
     /// During such a conversion, the variants that the older definition lacks and that are not
     /// inside a removed range, each with the position after its index.
     new_variants: Vec<(usize, Cause)>,
-    /// Set if the value has a shallow fingerprint.
+    /// Set during a trial reading of a value whose fingerprint, from release 0.1.4 or earlier,
+    /// leaves out some structs. It records what the reading finds out about them.
     pub(crate) reading_log: Option<ReadingLog>,
 }
 

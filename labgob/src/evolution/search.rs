@@ -1,10 +1,11 @@
-//! Finds the older definition that has a fingerprint.
+//! Finds out which earlier version of a type wrote a value, given the value's fingerprint.
 //!
-//! A fingerprint does not reveal what has grown, so the search guesses older definitions and
-//! computes their fingerprints. It tries growth that is known from a
-//! [`Description`](super::Description) first, then growth of a single struct or enum, and then
-//! combinations. Every guess might match the fingerprint of an unrelated type by chance, so their
-//! number is limited.
+//! A struct or enum *grows* when fields or variants are appended to it. A fingerprint is a hash, so
+//! it does not reveal what has grown since. The search therefore guesses earlier versions ("`Entry`
+//! had only its first two fields") and computes their fingerprints. It first tries the versions
+//! that are known from a stored [`Description`](super::Description), then those in which a single
+//! struct or enum was shorter, and then combinations of several. Every guess might match the
+//! fingerprint of an unrelated type by chance, so their number is limited.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -13,11 +14,12 @@ use super::{Definition, Older, Shallow};
 use crate::fingerprint::{Fingerprint, TypeInfo};
 use crate::trace::{Walk, trace, trace_older};
 
-/// The number of combinations of two or more grown definitions that are tried.
+/// The maximum number of guesses in which two or more structs or enums were shorter.
 const COMBINATIONS_MAX: usize = 10_000;
 
-/// How many of these combinations are chosen because few definitions have grown in them, by any
-/// amount. The rest are chosen because the total growth is small.
+/// How many of those guesses shorten as few structs and enums as possible (all pairs, then all
+/// triples, and so on), no matter how many fields or variants each loses. The remaining guesses
+/// favour removing few fields and variants overall.
 const SHORT_COMBINATIONS: usize = 500;
 
 /// The maximum length of [`KNOWN_GROWTH`]. Each release adds one element for each type that has
@@ -27,42 +29,48 @@ const KNOWN_GROWTH_MAX: usize = 256;
 #[expect(clippy::disallowed_types, reason = "never held across a switch point")]
 type Mutex<T> = std::sync::Mutex<T>;
 
-/// The growth that is known from descriptions. It also helps to decode other types that contain the
-/// same definitions, such as the RPC that carries the request of a log entry.
+/// The earlier versions that stored descriptions have revealed to this process. They are tried for
+/// every type, because other types may contain the same structs. For example, what we learn about
+/// the request in a log entry also helps to decode the RPC that carries that request.
 static KNOWN_GROWTH: Mutex<Vec<Older>> = Mutex::new(Vec::new());
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Forgets the growth that is known from descriptions.
+/// Empties [`KNOWN_GROWTH`], so that a test does not profit from earlier descriptions.
 #[cfg(test)]
 pub(crate) fn forget_descriptions() {
     lock(&KNOWN_GROWTH).clear();
 }
 
-/// The search for one type. It pauses at a match, and resumes when another fingerprint is needed.
+/// The search for the earlier versions of one type. It pauses when it finds the requested
+/// fingerprint, and resumes from there when an unknown one is requested.
 #[derive(Default)]
 pub(crate) struct Search(Mutex<Progress>);
 
 #[derive(Default)]
 struct Progress {
-    /// The definitions by fingerprint, full or shallow.
+    /// The versions of the type that have been tried so far, keyed by fingerprint. A version
+    /// appears twice if releases up to 0.1.4 computed a different, less complete fingerprint for it
+    /// (its *shallow* fingerprint).
     found: BTreeMap<Fingerprint, Arc<Older>>,
-    /// The aliases of today's definition.
+    /// The number of serde aliases in each struct or enum of the current type that has any. serde
+    /// lists aliases among the real names, so every guess needs these numbers to discount them.
     aliases: Vec<(Definition, usize)>,
     /// The number of elements of [`KNOWN_GROWTH`] that were tried.
     known_growth: usize,
-    /// The combinations that remain to be tried. `None` until all single definitions have been
-    /// tried.
+    /// The remaining guesses that shorten several structs or enums. It is `None` until each has
+    /// been tried alone, because the list is built from those results.
     combinations: Option<VecDeque<Older>>,
 }
 
-/// A definition, and the number of parts that it may have had.
+/// A struct or enum, and the number of fields or variants that it may have had earlier.
 type Growth = (Definition, usize);
 
 impl TypeInfo {
-    /// The definition of this type with this fingerprint.
+    /// Returns the version of this type that has `fingerprint`, searching for it if necessary.
+    /// Returns `None` if no guess matches.
     #[cold]
     pub(crate) fn older(&self, fingerprint: Fingerprint) -> Option<Arc<Older>> {
         let mut progress = lock(&self.search.0);
@@ -76,7 +84,8 @@ impl TypeInfo {
         fingerprint == self.fingerprint || older()
     }
 
-    /// Like [`reads`](TypeInfo::reads), but tries only these guesses. A match is remembered.
+    /// Like [`reads`](TypeInfo::reads), but tries only `guesses` instead of searching. A match is
+    /// added to [`KNOWN_GROWTH`], so that the searches for other types try it too.
     pub(super) fn reads_with_guesses(&self, fingerprint: Fingerprint, guesses: Vec<Older>) -> bool {
         let mut progress = lock(&self.search.0);
         progress.begin(self.walk);
@@ -94,7 +103,8 @@ impl TypeInfo {
 }
 
 impl Progress {
-    /// Records today's definition, unless the search has begun. Returns whether it did.
+    /// Starts the search by recording the fingerprint of the type's current version. Returns
+    /// `false`, and does nothing, if the search has already been started.
     fn begin(&mut self, walk: Walk) -> bool {
         let is_new = self.found.is_empty();
         if is_new {
@@ -122,13 +132,14 @@ impl Progress {
         true
     }
 
-    /// Tries each possible growth of a single definition, and returns those whose new fields all
-    /// have defaults. The others are recorded too, so that an error can name the field without a
-    /// default.
+    /// Tries every way of shortening a single struct or enum. Returns the guesses in which all the
+    /// removed fields have defaults, because only their values can be decoded. The fingerprints of
+    /// the other guesses are recorded too, so that an error can name the field without a default.
     fn try_single_definitions(&mut self, walk: Walk) -> Vec<Growth> {
         let mut allowed = Vec::new();
         for definition in trace(walk).definitions.into_keys() {
-            // An enum without variants had no values.
+            // An enum keeps at least one variant, because otherwise no value could have been
+            // written.
             for parts in (usize::from(definition.is_enum)..definition.parts.len()).rev() {
                 if self.try_guess(walk, Older::default().with(definition, parts)) {
                     allowed.push((definition, parts));
@@ -138,7 +149,8 @@ impl Progress {
         allowed
     }
 
-    /// Records the fingerprints of a guess. Returns whether all new fields have defaults.
+    /// Computes the fingerprints of the version `guess` and adds them to `found`. Returns whether
+    /// all the fields that this version lacks have defaults.
     fn try_guess(&mut self, walk: Walk, guess: Older) -> bool {
         let guess = Older { aliases: self.aliases.clone(), shallow: None, ..guess };
         let traced = trace_older(walk, guess.clone());
@@ -152,8 +164,10 @@ impl Progress {
         !lacks_default
     }
 
-    /// Records a shallow fingerprint. It says nothing about the definitions that it does not cover,
-    /// so their growth is not recorded here. The decoder works it out for each value instead.
+    /// Records `of`, the fingerprint that releases up to 0.1.4 gave the version `older`. That
+    /// fingerprint leaves out some structs, so a match says nothing about how many fields those
+    /// had. We therefore first try the guess with only the covered structs shortened, which makes
+    /// it the one that is recorded. The decoder works out the other structs for each value.
     fn add_shallow(&mut self, walk: Walk, of: Fingerprint, shallow: Shallow, older: Older) {
         let mut covered = older.clone();
         covered.grown.retain(|(definition, _)| shallow.covered.contains(definition));
@@ -165,7 +179,8 @@ impl Progress {
     }
 }
 
-/// Lists the most likely combinations of `growth`, which must be sorted by definition.
+/// Lists the most likely guesses that combine several elements of `growth`. The elements for the
+/// same struct or enum must be adjacent, in the order of `Definition`.
 fn combinations(growth: &[Growth]) -> VecDeque<Older> {
     let mut list = Combinations { growth, seen: BTreeSet::new(), guesses: VecDeque::new() };
     list.add_short_ones();
@@ -176,7 +191,8 @@ fn combinations(growth: &[Growth]) -> VecDeque<Older> {
     list.guesses
 }
 
-/// A combination is a list of ascending positions in `growth`.
+/// Builds the list of guesses that shorten several structs or enums. Each combination is
+/// represented by a list of ascending indexes into `growth`.
 struct Combinations<'g> {
     growth: &'g [Growth],
     seen: BTreeSet<Vec<usize>>,
@@ -192,7 +208,8 @@ impl Combinations<'_> {
         }
     }
 
-    /// The positions that may follow a combination: those of later definitions.
+    /// Returns the indexes into `growth` that can extend `combination`. They belong to later
+    /// structs and enums only, so that none is shortened twice in one guess.
     fn after(&self, combination: &[usize]) -> std::ops::Range<usize> {
         let first = combination.last().map_or(0, |last| {
             self.growth.partition_point(|(definition, _)| *definition <= self.growth[*last].0)
@@ -215,8 +232,9 @@ impl Combinations<'_> {
         }
     }
 
-    /// Adds all extensions of `combination` up to a maximum weight, where a definition with `n` new
-    /// parts multiplies the weight by `n + 1`. Returns whether any heavier ones were left out.
+    /// Adds all extensions of `combination` whose weight is at most `weight_max`. The weight
+    /// measures how much a guess removes: a struct or enum that loses `n` fields or variants
+    /// multiplies it by `n + 1`. Returns whether any extensions were left out.
     fn add_light_ones(&mut self, combination: &mut Vec<usize>, weight_max: usize) -> bool {
         let mut has_heavier = false;
         for at in self.after(combination) {

@@ -1,14 +1,15 @@
 //! Reads values whose fingerprint does not cover all their structs.
 //!
-//! Releases up to 0.1.4 gave `BTreeMap<Uuid, T>` the same *shallow* fingerprint for every `T`, so
-//! such a value does not reveal how many fields `T` had. If today's definition fits the bytes, the
-//! decoder uses it, because data whose types have not changed must be read as before. Otherwise `T`
-//! has grown, and the decoder makes one trial *reading* for each number of fields that the
-//! uncovered structs may have had:
+//! Releases up to 0.1.4 gave `BTreeMap<Uuid, T>` the same fingerprint for every `T`. We call such a
+//! fingerprint *shallow*, and the structs that it leaves out *uncovered*. A value with a shallow
+//! fingerprint does not reveal how many fields `T` had. If the current version of `T` fits the
+//! bytes, the decoder uses it, because data whose types have not changed must be read as before.
+//! Otherwise fields have been appended to `T`, and the decoder makes one trial *reading* for each
+//! number of fields that the uncovered structs may have had:
 //!
 //! | readings that end with the frame | result |
 //! |---|---|
-//! | none | the error of today's definition |
+//! | none | the error from reading with the current version |
 //! | one, or several that split the bytes in the same way | the value |
 //! | several that differ | [`Error::Ambiguous`](crate::Error::Ambiguous) |
 
@@ -25,9 +26,10 @@ use crate::fingerprint::{self, Fingerprint};
 use crate::trace::Hash;
 use crate::{Decoder, NO_LIMIT};
 
-/// The budget of all readings together is this many passes over the value, plus [`SPARE_BYTES`].
+/// All trial readings of a value together may read this many times its size, plus [`SPARE_BYTES`].
+/// If that budget runs out, the value is reported as ambiguous.
 const PASSES_MAX: usize = 100;
-/// Enough for 10,000 readings of a 32-byte value.
+/// The extra budget for small values. It is enough for 10,000 readings of a 32-byte value.
 const SPARE_BYTES: usize = 1 << 20;
 /// The fixed cost of one reading, in bytes of the budget.
 const READING_BYTES: usize = 64;
@@ -39,9 +41,10 @@ const EMPTY_ELEMENTS_MAX: usize = 1 << 16;
 /// What is known about a shallow fingerprint.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct Shallow {
-    /// The definitions whose parts are included in the fingerprint.
+    /// The structs and enums whose fields and variants are included in the fingerprint.
     pub(super) covered: BTreeSet<Definition>,
-    /// The full fingerprint, assuming that the uncovered definitions have not changed.
+    /// The fingerprint that this release computes for the same type, assuming that the structs and
+    /// enums outside `covered` have not changed.
     pub(super) full: Fingerprint,
 }
 
@@ -55,7 +58,7 @@ pub(crate) struct ReadingLog {
     positions: Hash,
     /// Whether the current struct has requested a field that the value lacks.
     pub(crate) is_short: bool,
-    /// The struct at which the reading failed, because such a field has no default.
+    /// The struct at which the reading failed, because the value lacks a field that has no default.
     lacks_default: Option<Definition>,
 }
 
@@ -81,7 +84,8 @@ impl ReadingLog {
 /// them.
 type Counts = Vec<(Definition, usize)>;
 
-/// The depth-first search over the numbers of fields, starting with today's numbers.
+/// The state of a depth-first search over the numbers of fields. It starts with the numbers that
+/// the structs have now, and counts down.
 #[derive(Default)]
 struct Guess {
     counts: Counts,
@@ -112,8 +116,9 @@ impl Guess {
     }
 }
 
-/// Whether `encoded` has a shallow fingerprint and also fits a definition of `T` with fewer fields.
-/// Release 0.1.5 refuses such a value even if today's definition fits, so avoid sending it one.
+/// Whether `encoded` has a shallow fingerprint and also fits a version of `T` with fewer fields.
+/// Release 0.1.5 refuses such a value even if the current version of `T` fits, so avoid sending
+/// such values to that release.
 #[doc(hidden)]
 pub fn is_ambiguous<T: DeserializeOwned + 'static>(encoded: &[u8]) -> bool {
     let known = fingerprint::known::<T>();
@@ -156,9 +161,9 @@ impl Older {
         }
     }
 
-    /// Calls `read` for each guess, beginning with today's definition. `read` returns whether the
-    /// value fits and where the reading has stopped, or `None` to end the search. Returns a struct
-    /// whose number of fields could not be determined, if there is one.
+    /// Calls `read` for each guess, beginning with the current numbers of fields. `read` returns
+    /// whether the value fits and where the reading has stopped, or `None` to end the search.
+    /// Returns a struct whose number of fields could not be determined, if there is one.
     fn try_readings(
         &self,
         shallow: &Arc<Shallow>,

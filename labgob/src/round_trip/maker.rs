@@ -20,7 +20,8 @@ use crate::trace::{Hash, fillers};
 /// The options for a number. They are truncated to its type.
 const NUMBERS: [i64; 4] = [0, 1, 255, 2000];
 
-/// The options for a string, in addition to the tracer's. The last two suit a field stored as JSON.
+/// The options for a string, in addition to those in [`fillers`]. The last two suit a field that is
+/// stored as JSON.
 const TEXTS: [&str; 3] = ["", "{}", "[]"];
 
 /// The deepest nesting of a made-up value. It must fit the stack of a simulated task.
@@ -38,7 +39,8 @@ pub(super) struct Choice {
     pub(super) site: Site,
     pub(super) option: usize,
     pub(super) options: usize,
-    /// Whether it selects a number or a string, as opposed to deciding which parts follow.
+    /// Whether this choice only selects a number or a string. Other choices, such as that of a
+    /// variant, decide which parts of the type follow.
     pub(super) is_scalar: bool,
 }
 
@@ -46,12 +48,14 @@ pub(super) struct Choice {
 #[derive(Clone, Copy)]
 pub(super) struct Frame {
     place: Place,
-    /// The two halves of the [`Site`].
+    /// `outer` identifies the field that holds the enclosing struct or enum, and `inner` the
+    /// position inside that struct or enum. Together they form the [`Site`].
     outer: Hash,
     inner: Hash,
-    /// The number of choices before this part.
+    /// The number of choices that were made before this part began.
     pub(super) start: usize,
-    /// For an optional part, the index of the choice that created it.
+    /// For an optional part, such as the content of a `Some`, the index of the choice that made the
+    /// part exist. Changing that choice avoids the part if the type rejects it.
     pub(super) cause: Option<usize>,
 }
 
@@ -87,7 +91,8 @@ impl<'p> Maker<'p> {
 
     fn choose(&mut self, kind: Name, options: usize, is_scalar: bool) -> Result<usize> {
         let (site, place) = (self.frame().site(), self.frame().place);
-        // A default that leads back to its own site would recurse forever.
+        // If a default option has led back to the position at which it was taken, as in a recursive
+        // enum, taking it again would recurse forever.
         let mut causes = self.frames.iter().filter_map(|frame| frame.cause);
         let is_endless = causes.any(|at| at >= self.prefix.len() && self.choices[at].site == site);
         let given = self.prefix.get(self.choices.len()).or_else(|| self.defaults.get(&site));

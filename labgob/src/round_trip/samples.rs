@@ -1,9 +1,11 @@
 //! Chooses the values with which a type is tested.
 //!
-//! The first value takes the default at every choice. Each later value repeats the choices of an
-//! earlier one up to some point, takes another option there, and continues with defaults. This goes
-//! on until each option was taken once at each [`Site`]. The values stay small, so they usually
-//! pass a type's validation, and a failure points to the one choice that is new.
+//! Making up a value is a series of choices, each among a few numbered options: which variant,
+//! `None` or `Some`, which number. The first value takes the default option at every choice. Each
+//! later value repeats the choices of an earlier one up to some point, takes another option there,
+//! and continues with defaults. This goes on until each option was taken once at each position in
+//! the type (a [`Site`]). The values stay small, so they usually pass a type's validation, and a
+//! failure points to the one choice that is new.
 //!
 //! If the type rejects a value, the defaults inside the rejected part are changed one by one until
 //! the type accepts it. That is how a `Uuid` gets its 16 bytes and a recursive enum gets a leaf.
@@ -22,7 +24,8 @@ const CHOICES_MAX: usize = 500_000;
 /// The maximum number of attempts to make up one value.
 const ATTEMPTS_MAX: usize = 2_000;
 
-/// The number of other options that are tried for a number or a string that the type has accepted.
+/// Once the type has accepted a number or a string at some position, this many further values are
+/// tested there. Trying every candidate would reach no new part of the type.
 const SCALAR_VARIATIONS: usize = 2;
 
 /// Makes up one value and tests it. Passing it as a function pointer keeps the rest of this module
@@ -46,20 +49,21 @@ pub(super) fn test_all(try_sample: TrySample) -> Result<Coverage, Flaw> {
 
 /// A value that is still to be tested.
 struct Target {
-    /// See [`Maker::prefix`].
+    /// The options to take at the first choices, which lead to the part of the type that this value
+    /// is meant to test. All later choices take their defaults.
     prefix: Vec<usize>,
-    /// Whether it differs from an earlier value only in a number or a string. If the type rejects
-    /// it, no part of the type goes untested.
+    /// Whether this value differs from an earlier one only in a number or a string. The type may
+    /// then reject it without leaving any of its parts untested.
     is_scalar: bool,
 }
 
 struct Search {
     try_sample: TrySample,
     targets: VecDeque<Target>,
-    /// The sites whose options have become targets.
+    /// The positions in the type whose other options have already been queued in `targets`.
     seen: BTreeSet<Site>,
     defaults: Defaults,
-    /// The number of choices so far.
+    /// The number of choices made for all values so far, which [`CHOICES_MAX`] limits.
     choices: usize,
     coverage: Coverage,
     unread: UnreadFields,
@@ -80,8 +84,9 @@ impl Search {
         self.unread.flaw().map_or(Ok(self.coverage), Err)
     }
 
-    /// Searches depth-first for defaults with which the type accepts the target, and tests that
-    /// value. Returns `false` if a part of the type remains untested.
+    /// Makes up the value that `target` describes, and tests it. If the type rejects the value, we
+    /// search depth-first for other default options that it accepts. Returns `false` if a part of
+    /// the type remains untested.
     fn reach(&mut self, target: &Target) -> Result<bool, Flaw> {
         let (mut candidates, mut rejections) = (vec![self.defaults.clone()], BTreeSet::new());
         for _ in 0..ATTEMPTS_MAX {
@@ -107,8 +112,8 @@ impl Search {
             if target.is_scalar || is_alias {
                 return Ok(true);
             }
-            // If the same rejection has occurred before, this change did not help, so don't build
-            // on it.
+            // If the type has already rejected the same part for the same reason, the last change
+            // of defaults did not help, so we derive no further candidates from it.
             if rejections.insert((maker.frame().site(), reason)) {
                 candidates.extend(repairs(&maker, &defaults).into_iter().rev());
             }
@@ -134,7 +139,8 @@ impl Search {
         Ok(true)
     }
 
-    /// Adds the other options of each site that this value is the first to reach.
+    /// Queues more values to test: for each position in the type that the value in `maker` is the
+    /// first to reach, one value for each of the other options to be tried there.
     fn add_targets(&mut self, maker: &Maker<'_>) {
         for (at, &Choice { site, option, options, is_scalar }) in maker.choices.iter().enumerate() {
             if !self.seen.insert(site) {
@@ -157,9 +163,10 @@ impl Search {
     }
 }
 
-/// Proposes other defaults with which the type might accept the value. From the most promising to
-/// the least, they change one number or string in the rejected part, change all of them, change one
-/// of its variants or collections, or avoid the rejected part altogether.
+/// Proposes other default options after the type has rejected a part of a value. The most promising
+/// proposals come first: change one number or string in the rejected part, change all its numbers
+/// and strings, change one of its variants or collections, and finally avoid the rejected part
+/// altogether.
 fn repairs(maker: &Maker<'_>, defaults: &Defaults) -> Vec<Defaults> {
     let given = maker.prefix.len();
     let rejected = maker.choices.iter().skip(maker.frame().start.max(given));

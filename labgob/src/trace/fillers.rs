@@ -1,9 +1,10 @@
 //! The *fillers*: made-up strings and byte strings that are offered to a type in turn, until it
 //! accepts one.
 //!
-//! They decide which parts enter a fingerprint, so these lists must never change.
+//! The values that a type accepts decide which of its parts enter its fingerprint. These lists must
+//! therefore never change, or the fingerprints of stored data might no longer match.
 
-/// The number of fillers for one position.
+/// The number of candidates that are tried for one string or byte string in a type.
 pub(crate) const COUNT: usize = TEXTS.len();
 
 /// The first string suits the most types, because it is not empty and is a valid, non-zero number.
@@ -29,12 +30,12 @@ pub(crate) const TEXTS: [&str; 16] = [
 /// The lengths of the byte strings, which match common ids, addresses, hashes and keys.
 const LENGTHS: [usize; 10] = [0, 16, 32, 64, 20, 12, 8, 6, 4, 1];
 
-/// The string with this number, which is less than [`COUNT`].
+/// Returns the candidate string with this index, which must be less than [`COUNT`].
 pub(super) fn text(number: usize) -> &'static [u8] {
     TEXTS[number].as_bytes()
 }
 
-/// The bytes with this number.
+/// Returns the candidate byte string with this index. The lengths repeat after the last one.
 pub(crate) fn bytes(number: usize) -> &'static [u8] {
     &[1; 64][..LENGTHS[number % LENGTHS.len()]]
 }

@@ -34,7 +34,9 @@
 //!
 //! The hash does not depend on anything that differs between processes or builds.
 //!
-//! A type can also be described as if some of its definitions had fewer parts ([`Older`]).
+//! The same walks can describe an earlier version of a type, by pretending that some of its structs
+//! and enums lack their last fields or variants ([`Older`]). That is how the decoder recognises the
+//! fingerprints of old data.
 
 pub(crate) mod fillers;
 mod hash;
@@ -64,28 +66,35 @@ const DEPTH_MAX: usize = 64;
 /// The walks over one type end after this many requests, even if the description is incomplete.
 const REQUESTS_MAX: u64 = 200_000;
 
-/// The result of the walks.
+/// Everything that the walks have found out about one type.
 pub(crate) struct Traced {
     pub(crate) fingerprint: Fingerprint,
-    /// The fingerprint without the thorough round, which early releases wrote. It differs only if a
-    /// rejection hides parts from the first round.
+    /// The fingerprint after the first round of walks, which is the one that early releases wrote.
+    /// It differs from `fingerprint` only if the type rejected a made-up value and thereby hid some
+    /// of its parts from that round.
     pub(crate) shallow: Fingerprint,
-    /// The definitions that `shallow` covers.
+    /// The structs and enums that the first round reached. A change to any other struct or enum
+    /// leaves the `shallow` fingerprint the same.
     pub(crate) covered: BTreeSet<Definition>,
-    /// Whether parts stay hidden, so that values need a witness.
+    /// Whether some parts of the type were never reached. The fingerprint cannot detect a change to
+    /// them, so each value must carry a hash of its own structure (a [`witness`]).
     pub(crate) has_hidden_parts: bool,
     /// serde's name of the type, or the name of its kind if it has none.
     pub(crate) name: String,
-    /// Set if the type needs a self-describing format.
+    /// The reason why the type cannot be encoded, if the first round of walks found that it needs a
+    /// self-describing format.
     pub(crate) unsupported: Option<&'static str>,
-    /// Whether any part needs one, including parts that only the thorough round has reached.
+    /// Whether any part of the type needs a self-describing format. Unlike `unsupported`, this
+    /// includes the parts that only the second round reached.
     pub(crate) needs_self_description: bool,
     pub(crate) stack: StackUse,
-    /// The structs, enums and variants with named fields in it, each with the types of its parts.
+    /// The structs, enums and variants with named fields that occur in the type. Each maps to the
+    /// names of the types of its fields or variants.
     pub(crate) definitions: BTreeMap<Definition, Vec<String>>,
-    /// The definitions that have aliases, each with the number of its aliases.
+    /// The structs and enums that use `#[serde(alias)]`, each with the number of its aliases.
     pub(crate) aliases: Vec<(Definition, usize)>,
-    /// Whether an older definition lacks a field that has no default.
+    /// Whether the older version that was described lacks a field for which the current type has no
+    /// default. Values of that version then cannot be decoded.
     pub(crate) lacks_default: bool,
 }
 
@@ -93,24 +102,25 @@ pub(crate) struct Traced {
 /// non-generic, so that it is compiled only once.
 pub(crate) type Walk = fn(Walker<'_, '_>) -> Result<()>;
 
-/// Walks over `T`. Even a walk that fails leaves its facts in the notes.
+/// Runs `T`'s `Deserialize` once. The requests stay recorded even if it fails partway.
 pub(crate) fn walk<T: DeserializeOwned>(root: Walker<'_, '_>) -> Result<()> {
     T::deserialize(root).map(drop)
 }
 
-/// Repeats `walk` until it finds no new facts.
+/// Describes the current version of a type, by repeating `walk` until it reveals nothing new.
 pub(crate) fn trace(walk: Walk) -> Traced {
     trace_older(walk, Older::default())
 }
 
-/// Describes the type as it was when some of its definitions had fewer parts.
+/// Describes an earlier version of a type, in which the structs and enums that `older` lists had
+/// fewer fields or variants.
 pub(crate) fn trace_older(walk: Walk, older: Older) -> Traced {
     let mut notes = Notes::new(older);
     let mut hash = explore(walk, &mut notes);
     let shallow = fingerprint(hash);
     let covered = notes.definitions.keys().copied().collect();
-    // Early releases had no thorough round, so what it finds must not make a type unsupported that
-    // they could encode.
+    // Early releases had no second round of walks, so what that round finds must not make a type
+    // unsupported that they could encode.
     let unsupported = notes.unsupported;
     if notes.has_hidden_parts() {
         notes.start_thorough_round();
@@ -148,7 +158,8 @@ pub(crate) fn trace_older(walk: Walk, older: Older) -> Traced {
     }
 }
 
-/// One round of walks. Returns the hash of all facts so far.
+/// Performs one round: repeats `walk` until it changes nothing in `notes`, or the limit on requests
+/// is reached. Returns the hash of all requests recorded so far.
 fn explore(walk: Walk, notes: &mut Notes<'_>) -> Hash {
     loop {
         let edits_before = notes.edits;

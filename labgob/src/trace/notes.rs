@@ -1,4 +1,6 @@
-//! What the walks over one type have found, and what they must avoid.
+//! The state that is kept between the walks over one type. A *walk* is one run of the type's
+//! `Deserialize` on made-up values (see the [parent module](super)). Each walk adds the requests
+//! that it sees, and notes which values the type rejected, so that the next walk gets further.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,12 +9,14 @@ use super::witness::Input;
 use super::{REQUESTS_MAX, fillers};
 use crate::evolution::{Definition, Older};
 
-/// A position in the description of a type.
+/// A position in a type, such as "the element of the second field of `Entry`". It is relative to
+/// the nearest enclosing struct or enum, which we call its *container*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Path {
-    /// 0 is the root, which contains only the type itself.
+    /// The number of the enclosing struct or enum. 0 is the root, which contains only the type
+    /// itself.
     pub(super) container: u32,
-    /// Hash of the steps from the container to here.
+    /// A hash of the steps (field, element, and so on) that lead from the container to here.
     pub(super) steps: u64,
 }
 
@@ -40,16 +44,17 @@ pub(super) enum Step {
     Content,
 }
 
-/// The facts about the type from all walks so far.
+/// What all walks so far have found out about the type.
 #[derive(Default)]
 pub(super) struct Notes<'de> {
-    /// The definitions that have fewer parts than today.
+    /// The version of the type to describe. It lists the structs and enums whose last fields or
+    /// variants are to be ignored, and is empty for the current version.
     pub(super) older: Older,
     /// The structs, enums and variants with named fields that were found, each with its path.
     pub(super) definitions: BTreeMap<Definition, Path>,
     pub(super) lacks_default: bool,
-    /// The request at each path: its hash, and its name for messages. Only the hashes enter the
-    /// fingerprint.
+    /// The request that `Deserialize` made at each position, as a hash and as a name for messages.
+    /// Only the hashes enter the fingerprint.
     pub(super) facts: BTreeMap<Path, (u64, &'static str)>,
     /// The number of each container. The key is the Rust name of its visitor, its serde name, and
     /// the hash of its description. The Rust name distinguishes types that have the same serde
@@ -57,22 +62,26 @@ pub(super) struct Notes<'de> {
     pub(super) numbers: BTreeMap<(&'static str, &'static str, u64), u32>,
     /// Container number `n` is at index `n - 1`.
     pub(super) containers: Vec<Container>,
-    /// Variants that were described completely.
+    /// The enum variants that are described completely, so that later walks can choose others.
     pub(super) done: BTreeSet<Path>,
-    /// Paths whose content rejected a made-up value, with the value of `discoveries` at that time.
-    /// Another attempt makes sense only after new facts were found.
+    /// The positions at which the type rejected a made-up value, each with the value of
+    /// `discoveries` at that time. Another attempt would fail in the same way until that counter
+    /// has increased.
     pub(super) rejected: BTreeMap<Path, u64>,
     /// Structs whose fields are passed by name, because one of them rejected its value.
     pub(super) by_name: BTreeSet<Path>,
-    /// Counts the discoveries so far: facts, finite variants and fillers that are worth a try.
+    /// Counts the findings that may help a later walk past a rejection: a new request, a variant
+    /// that ends an enum's recursion, or another string or byte string to offer.
     pub(super) discoveries: u64,
-    /// The number of changes to these notes so far.
+    /// The number of changes to this state so far. A walk that leaves it the same has made no
+    /// progress, which ends the round of walks.
     pub(super) edits: u64,
     pub(super) walk: u64,
     pub(super) requests: u64,
-    /// Size in memory of the largest container.
+    /// The size in memory of the largest struct or enum, in bytes. It is used to estimate how much
+    /// stack a value needs.
     pub(super) largest: usize,
-    /// Whether a value of a container can contain another value of the same container.
+    /// Whether a struct or enum in the type can contain another value of itself.
     pub(super) recursive: bool,
     pub(super) name: Option<String>,
     pub(super) unsupported: Option<&'static str>,
@@ -80,18 +89,21 @@ pub(super) struct Notes<'de> {
     /// visited is hidden. The count is reset to 0 once a struct or tuple has been built
     /// successfully, because serde's count includes the aliases of fields.
     pub(super) expected: BTreeMap<(Path, Step), usize>,
-    /// The paths at which a value was requested while exploring.
+    /// The positions that a walk has reached while it was recording requests.
     pub(super) visited: BTreeSet<Path>,
-    /// Whether exploring has reached the depth limit.
+    /// Whether a walk hit the depth limit while it was recording requests, which means that the
+    /// deeper parts are missing from the description.
     pub(super) is_too_deep: bool,
-    /// Whether this is the second round of walks.
+    /// Whether this is the second round of walks, which tries harder to get past rejections: it
+    /// offers other strings and bytes, and requests a map's value without its key.
     pub(super) is_thorough: bool,
-    /// The number of the filler for the string or bytes at a path, if it is not the first one.
+    /// For each position that takes a string or bytes, the index of the candidate in [`fillers`] to
+    /// offer next. A position without an entry gets the first candidate.
     fillers: BTreeMap<Path, usize>,
-    /// The path of the last request, if it was for a string or bytes that the type has not accepted
-    /// yet.
+    /// The position of the last request, if it was for a string or bytes that the type has not
+    /// accepted yet. If the walk fails now, that value is taken to be the cause.
     pub(super) offered: Option<Path>,
-    /// Set if the walk follows a real value instead of making one up.
+    /// The encoded value from which requests are answered. `None` if the answers are made up.
     pub(super) input: Option<Input<'de>>,
 }
 
@@ -99,7 +111,8 @@ pub(super) struct Notes<'de> {
 pub(super) struct Container {
     /// The number of values of this container that the current walk has entered and not yet left.
     pub(super) open: u32,
-    /// The last walk that described this container.
+    /// The number of the last walk that recorded the parts of this struct or enum. A walk records
+    /// them only once.
     pub(super) walk: u64,
     /// For an enum, a variant that is known not to contain the same enum again.
     pub(super) finite_variant: Option<u32>,
@@ -118,7 +131,8 @@ impl<'de> Notes<'de> {
         }
     }
 
-    /// Starts the second round, which keeps the facts and retries all paths.
+    /// Starts the second round of walks. It keeps the recorded requests, but forgets what was
+    /// finished or rejected, so that every position is tried again.
     pub(super) fn start_thorough_round(&mut self) {
         self.is_thorough = true;
         self.requests = 0;
@@ -135,13 +149,15 @@ impl<'de> Notes<'de> {
         self.is_too_deep || self.requests > REQUESTS_MAX || self.expected.iter().any(is_hidden)
     }
 
-    /// The number of the filler to offer at this path.
+    /// Returns the index of the made-up string or bytes to offer at `path`, and remembers the
+    /// position in case the type rejects the value.
     pub(super) fn offer(&mut self, path: Path) -> usize {
         self.offered = Some(path);
         self.fillers.get(&path).copied().unwrap_or(0)
     }
 
-    /// Called after a failed walk. If the type rejected a filler, the next walk offers another one.
+    /// Called after a failed walk. If the type rejected a made-up string or bytes, the next walk
+    /// offers the next candidate there. The first round always keeps the first candidate.
     pub(super) fn change_rejected_filler(&mut self) {
         let Some(path) = self.offered.filter(|_| self.is_thorough) else { return };
         let filler = self.fillers.entry(path).or_default();
@@ -156,7 +172,7 @@ impl<'de> Notes<'de> {
         &mut self.containers[number as usize - 1]
     }
 
-    /// The type at this path, for messages.
+    /// Formats the type at `path` for messages, for example as `Option<u64>`.
     pub(super) fn type_at(&self, path: Path) -> String {
         let inside = |step| self.type_at(path.step(step, 0));
         match self.facts.get(&path).map_or("?", |(_, name)| name) {
@@ -173,8 +189,9 @@ impl<'de> Notes<'de> {
         self.rejected.get(&path) == Some(&self.discoveries)
     }
 
-    /// Records that the content of `path` rejected its made-up value, so that later walks avoid it.
-    /// If this attempt found new facts, another attempt is worthwhile, so nothing is recorded.
+    /// Records that the type rejected the made-up value at `path`, so that later walks avoid it. If
+    /// the failed attempt still revealed something new, another attempt may get further, so nothing
+    /// is recorded.
     pub(super) fn note_rejected_path(&mut self, path: Path, edits_before: u64) {
         if self.edits == edits_before
             && self.rejected.insert(path, self.discoveries) != Some(self.discoveries)

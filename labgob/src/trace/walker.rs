@@ -1,4 +1,7 @@
-//! The deserializer that records the requests of a type, and answers them.
+//! The deserializer that discovers the structure of a type. The type's `Deserialize` requests one
+//! part after another ("a `u64`", "a sequence"), and [`Walker`] records each request and answers it
+//! with a made-up value. One such call of `Deserialize` is a *walk*. The [parent module](super)
+//! explains why a type needs several walks.
 
 use std::any::type_name;
 
@@ -15,27 +18,36 @@ use crate::bytes::Source;
 use crate::error::{Name, Names, Result, Stop};
 use crate::evolution::Definition;
 
-/// A deserializer at one path. It makes values up, unless its notes have an input.
+/// A deserializer for one position in a type, such as the second field of `Entry`. It normally
+/// answers requests with made-up values. If `notes.input` holds an encoded value, it answers with
+/// the data of that value instead, so that the structure of a real value can be hashed.
 ///
 /// Its generic functions are compiled for every type but run only once for each, so they are not
 /// inlined: that would cost more build time than it saves at run time.
 pub(crate) struct Walker<'n, 'de> {
     notes: &'n mut Notes<'de>,
     path: Path,
-    /// False while filling: nothing is recorded, and the shortest value is made up.
+    /// Whether this part of the type is being explored, which means that its requests are added to
+    /// the type's description. It is false inside a struct or enum that this walk has already
+    /// described: there we only need some value to continue with, so we make up the shortest. It is
+    /// also false while an encoded value is being read.
     exploring: bool,
-    /// When following an input, the nesting depth as the decoder counts it. Otherwise, the number
-    /// of steps from the root.
+    /// The nesting depth of this position. While an encoded value is being read, levels are counted
+    /// as the decoder counts them, so that both apply the same limit. Otherwise every step from the
+    /// root counts as a level.
     depth: usize,
 }
 
-/// An enum variant that is being made up.
+/// An attempt to make up a value of one enum variant. It remembers the state from before the
+/// attempt, so that `note_variant` can tell what the attempt has discovered.
 struct Attempt {
     variant: u32,
     path: Path,
-    /// The enum's known finite variant before this attempt.
+    /// A variant that was already known, before this attempt, to end the recursion of the enum,
+    /// such as `Leaf` in a tree. `None` if no value of the enum had been built yet.
     finite_variant: Option<u32>,
-    /// `Notes::edits` before this attempt.
+    /// The value of `Notes::edits` before this attempt. If the counter is the same afterwards, the
+    /// attempt has discovered nothing.
     edits_before: u64,
 }
 
@@ -53,7 +65,8 @@ impl<'n, 'de> Walker<'n, 'de> {
         Walker { notes: self.notes, path, exploring: self.exploring, depth }
     }
 
-    /// Like [`at`](Walker::at), for a value that the decoder reads one level deeper.
+    /// Like [`at`](Walker::at), returns a walker for the part at `path`. Use it for parts that the
+    /// decoder counts as one more level of nesting.
     fn below(&mut self, path: Path) -> Walker<'_, 'de> {
         let depth = self.depth + 1;
         Walker { depth, ..self.at(path) }
@@ -63,23 +76,25 @@ impl<'n, 'de> Walker<'n, 'de> {
         self.depth + usize::from(self.notes.input.is_none())
     }
 
-    /// Records that the value at this path has `count` parts.
+    /// Records that the value at this position has `count` parts. If no walk reaches one of them,
+    /// we know that the description of the type is incomplete.
     fn expect(&mut self, step: Step, count: usize) {
         if self.exploring {
             self.notes.expected.entry((self.path, step)).or_insert(count);
         }
     }
 
-    /// Records that the struct or tuple at this path was built successfully, so it has no further
-    /// parts.
+    /// Records that the struct or tuple at this position was built successfully, so all its parts
+    /// have been reached. The count given to `expect` may have been too high, because serde
+    /// includes the aliases of fields in it.
     fn expect_no_more(&mut self, step: Step) {
         if self.exploring {
             self.notes.expected.insert((self.path, step), 0);
         }
     }
 
-    /// Records a request for a primitive value. Returns the next value of the input, or `filler` if
-    /// there is no input.
+    /// Records a request for a primitive value, and returns the answer: the next item of the
+    /// encoded value if we are reading one, and the made-up value `filler` otherwise.
     fn primitive<P>(
         &mut self,
         kind: Name,
@@ -106,13 +121,17 @@ impl<'n, 'de> Walker<'n, 'de> {
             .map_err(|error| Stop::corrupt(format!("a string is not UTF-8: {error}")))
     }
 
-    /// Records a sequence or a map. Returns the number of its elements.
+    /// Records a request for a sequence or a map, and returns its length. A made-up collection has
+    /// length 1, because one element is enough to reveal the type of all elements.
     fn length(&mut self, kind: Name) -> Result<u64> {
         self.note(kind, 0)?;
         self.notes.input.as_mut().map_or(Ok(1), |input| input.take_length())
     }
 
-    /// The number of fields that the value has, including aliases.
+    /// Returns how many of a struct's fields to keep, counting their aliases too. Fields are only
+    /// ever appended, so an older version of the struct has just the first few of its current
+    /// fields. The number comes from the encoded value if we are reading one, and otherwise from
+    /// the version of the type that is being described.
     fn kept(&mut self, definition: Definition) -> usize {
         match &mut self.notes.input {
             Some(input) => input.fields_of(definition, &self.notes.older),
@@ -120,7 +139,7 @@ impl<'n, 'de> Walker<'n, 'de> {
         }
     }
 
-    /// Makes up the part at `path`.
+    /// Deserializes the field, element or other nested value at `path`.
     #[inline(never)]
     fn part<S: DeserializeSeed<'de>>(&mut self, path: Path, seed: S) -> Result<S::Value> {
         let value = seed.deserialize(self.below(path));
@@ -159,7 +178,9 @@ impl<'n, 'de> Walker<'n, 'de> {
         Ok(())
     }
 
-    /// Records a named container, and calls `body` with a walker at its start to make up a value.
+    /// Handles a request for a struct or an enum. It records the request, and then calls `body` to
+    /// build the value. The walker that `body` receives has a path that starts afresh at this
+    /// struct or enum, so the parts get the same paths wherever the type occurs.
     #[inline(never)]
     fn container<V: Visitor<'de>>(
         &mut self,
@@ -185,8 +206,9 @@ impl<'n, 'de> Walker<'n, 'de> {
         }
     }
 
-    /// Records a named container, whose value takes `size` bytes in memory. Returns its number, and
-    /// whether the walk explores it.
+    /// Records that the walk enters a struct or an enum, whose value takes `size` bytes in memory.
+    /// Returns the number that identifies this type in paths, and whether to record its parts. They
+    /// are recorded only at its first occurrence in a walk, so that recursion comes to an end.
     fn open(
         &mut self,
         kind: Name,
@@ -225,15 +247,17 @@ impl<'n, 'de> Walker<'n, 'de> {
         Ok((number, self.exploring && first_in_walk))
     }
 
-    /// Records the definition whose parts are at this path.
+    /// Remembers that the fields or variants of `definition` are described under the current path,
+    /// so that their types can be looked up after the last walk.
     fn note_definition(&mut self, definition: Definition) {
         if self.exploring && !definition.parts.is_empty() {
             self.notes.definitions.entry(definition).or_insert(self.path);
         }
     }
 
-    /// Makes up the fields of a struct or variant, in order. If a field has rejected its value, the
-    /// fields are passed by name, and this field comes last.
+    /// Makes up the fields of a struct or variant, normally in order. A field that rejects its
+    /// made-up value hides all the fields after it, so later walks pass the fields by name instead,
+    /// which lets them put that field last.
     #[inline(never)]
     fn fields<V: Visitor<'de>>(mut self, definition: Definition, visitor: V) -> Result<V::Value> {
         self.note_definition(definition);
@@ -254,8 +278,9 @@ impl<'n, 'de> Walker<'n, 'de> {
         value.map_err(|stop| self.note_rejection(stop, definition, count, edits_before))
     }
 
-    /// Records that a field has rejected its value. If the attempt has found no new facts, the next
-    /// one passes the fields by name.
+    /// Handles the error of a struct that could not be built because a field rejected its value. If
+    /// this attempt revealed nothing new about the type, repeating it would fail in the same way,
+    /// so the next walk passes the fields by name, in a different order.
     fn note_rejection(
         &mut self,
         stop: Stop,
@@ -272,7 +297,8 @@ impl<'n, 'de> Walker<'n, 'de> {
         stop
     }
 
-    /// The order of a struct's fields, if they are passed by name.
+    /// Returns the order in which to pass a struct's fields by name, with those that have rejected
+    /// a value last. Returns `None` if the fields are passed by position.
     fn order_by_name(&self, count: usize) -> Option<Vec<usize>> {
         let rejected =
             |field: &usize| self.notes.rejected.contains_key(&self.path.step(Step::Field, *field));
@@ -282,7 +308,9 @@ impl<'n, 'de> Walker<'n, 'de> {
         })
     }
 
-    /// Chooses one of the variants of the current enum.
+    /// Chooses a variant of the current enum. An encoded value dictates the choice. While
+    /// exploring, we take the first variant that is neither fully described nor known to fail. In
+    /// all other cases we take a variant that is known to end the enum's recursion.
     fn choose_variant(&mut self, definition: Definition) -> Result<Attempt> {
         if let Some(input) = &mut self.notes.input {
             let variant = input.take_variant(definition)?;
@@ -310,7 +338,9 @@ impl<'n, 'de> Walker<'n, 'de> {
         Ok(Attempt { variant, path: path(variant), finite_variant, edits_before })
     }
 
-    /// Records whether a value of the chosen variant could be made up.
+    /// Records whether a value of the chosen variant could be made up. The first variant that
+    /// succeeds is remembered as the way to end the enum's recursion. A variant that succeeds
+    /// without revealing anything new is fully described, so later walks move on to the next.
     fn note_variant(&mut self, attempt: &Attempt, made: bool) {
         let Attempt { variant, path, finite_variant, edits_before } = *attempt;
         let notes = &mut *self.notes;
@@ -334,7 +364,8 @@ impl<'n, 'de> Walker<'n, 'de> {
         }
     }
 
-    /// Makes up the optional content at `path`. If the type rejects it, a later walk leaves it out.
+    /// Calls `body` to make up a part that a value can do without, such as the content of an
+    /// `Option`. If the type rejects the part, a later walk leaves it out to reach what follows.
     #[inline(never)]
     fn optional_part<T>(
         &mut self,
@@ -349,19 +380,20 @@ impl<'n, 'de> Walker<'n, 'de> {
         value
     }
 
-    /// Whether to make up an optional part.
+    /// Whether to provide the optional part at `path`. A made-up value includes the part only while
+    /// exploring, and only if the type is not known to reject it.
     fn wants(&self, path: Path) -> bool {
         self.notes.input.is_some() || (self.exploring && !self.notes.is_still_rejected(path))
     }
 
-    /// Records an option. Returns whether it is `Some`.
+    /// Records a request for an `Option`, and returns whether to answer with `Some`.
     fn is_some(&mut self, content: Path) -> Result<bool> {
         let is_some = self.primitive("option", true, Source::take)?;
         self.expect(Step::Some, 1);
         Ok(is_some && self.wants(content))
     }
 
-    /// Passes the elements of a tuple.
+    /// Passes the `count` elements of a tuple to `visitor`.
     fn elements<V: Visitor<'de>>(mut self, count: usize, visitor: V) -> Result<V::Value> {
         self.expect(Step::Element, count);
         let walker = Walker { notes: self.notes, ..self };
@@ -523,7 +555,7 @@ impl<'de> Deserializer<'de> for Walker<'_, 'de> {
     }
 }
 
-/// The parts of a tuple, or the fields of a struct by position.
+/// Gives a visitor the elements of a tuple, or the fields of a struct, in their declared order.
 struct InOrder<'n, 'de> {
     walker: Walker<'n, 'de>,
     step: Step,
@@ -545,12 +577,12 @@ impl<'de> SeqAccess<'de> for InOrder<'_, 'de> {
     }
 }
 
-/// A struct's fields by name.
+/// Gives a visitor the fields of a struct as a map from names to values, which allows any order.
 struct ByName<'n, 'de> {
     walker: Walker<'n, 'de>,
     fields: Names,
     order: Vec<usize>,
-    /// Position in `order`.
+    /// The position in `order` of the next field to pass.
     next: usize,
 }
 
@@ -576,8 +608,8 @@ impl<'de> MapAccess<'de> for ByName<'_, 'de> {
     }
 }
 
-/// The elements of a sequence or the entries of a map. Without an input, there is one element while
-/// exploring, and none while filling.
+/// Gives a visitor the elements of a sequence or the entries of a map. A made-up collection has one
+/// element if we are exploring the element's type, and is empty otherwise.
 struct Elements<'n, 'de> {
     walker: Walker<'n, 'de>,
     left: u64,
@@ -592,7 +624,9 @@ impl Elements<'_, '_> {
         left > 0 && steps.iter().all(|step| self.walker.wants(self.walker.path.step(*step, 0)))
     }
 
-    /// Whether to make up a map's value without its key, because the type has rejected the key.
+    /// Whether to make up a map's value without its key. If the type rejects the made-up key, this
+    /// is a way to still see the type of the values. Only the second round of walks does so,
+    /// because the first must reproduce the fingerprints of early releases.
     fn skips_key(&self) -> bool {
         let notes = &self.walker.notes;
         notes.is_thorough && notes.is_still_rejected(self.walker.path.step(Step::Key, 0))
@@ -643,10 +677,10 @@ impl<'de> MapAccess<'de> for Elements<'_, 'de> {
     }
 }
 
-/// One variant of an enum, and then its content.
+/// Tells an enum's visitor which variant was chosen, and then provides the variant's content.
 struct Choice<'n, 'de> {
     walker: Walker<'n, 'de>,
-    /// The definition of the enum.
+    /// The name of the enum and the names of its variants.
     definition: Definition,
     variant: u32,
 }

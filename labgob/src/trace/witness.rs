@@ -1,8 +1,10 @@
 //! The *witness* of a value: a hash of its structure, for types that the fingerprint cannot cover.
 //!
-//! In `Put(Id, T)`, an `Id` that rejects all made-up values hides `T` from the fingerprint. A real
-//! value has a valid `Id`, however. The encoder therefore walks over the type once more, with the
-//! encoded value as input, and writes a hash of all requests in front of the value:
+//! In `Put(Id, T)`, an `Id` that rejects all made-up values hides `T` from the fingerprint, because
+//! `Deserialize` fails before it requests a `T`. A real value has a valid `Id`, however. The
+//! encoder therefore runs the type's `Deserialize` on the value that it has just encoded, hashes
+//! the requests that it makes ("a `u64`", "a sequence"), and writes that hash in front of the
+//! value:
 //!
 //! ```text
 //!   ┌───────────────────┬────────────────────────────────┬──────────────────┬───────┐
@@ -10,9 +12,9 @@
 //!   │                   │ of its fields, 4 bytes         │ 8 bytes          │       │
 //!   └───────────────────┴────────────────────────────────┴──────────────────┴───────┘
 //! ```
-//! The decoder repeats the walk, and rejects the value if the requests differ. Hidden types can
-//! still grow: the list of structs reveals how many fields each had, and an enum contributes only
-//! the variants that the value uses.
+//! The decoder runs its own `Deserialize` in the same way, and rejects the value if the requests
+//! differ. You can still append fields and variants to a hidden type: the list of structs reveals
+//! how many fields each had, and an enum contributes only the variants that the value uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,17 +27,22 @@ use crate::error::{Cause, Name, Result, Stop};
 use crate::evolution::{Definition, Older};
 use crate::{LIMIT, depth};
 
-/// An encoded value that a walk follows.
+/// An encoded value from which a [`Walker`] answers the requests of a `Deserialize`, together with
+/// the data for its witness that has been collected so far.
 pub(super) struct Input<'de> {
     pub(super) source: Source<'de>,
     /// The hash of the requests so far.
     hash: Hash,
-    /// The structs so far, each with its number of fields and its hash.
+    /// The structs that have occurred in the value so far. Each maps to the number of fields that
+    /// it has in this value, and to the hash of its name and of those fields' names.
     structs: BTreeMap<Definition, (usize, u32)>,
-    /// The struct hashes in the witness that is being checked, if there is one.
+    /// When decoding, this holds the struct hashes from the witness that came with the value. It is
+    /// `None` when encoding.
     witnessed: Option<BTreeSet<u32>>,
-    /// How many more zero-sized elements are allowed, counted as the elements that sequences claim
-    /// beyond the remaining bytes.
+    /// How many more elements that take no bytes, such as `()`, the value may contain. Without this
+    /// budget, a corrupt length could keep us looping almost forever. We cannot see the size of an
+    /// element here, but a sequence that claims 10 elements with 3 bytes left must have at least 7
+    /// empty ones, so 7 is subtracted.
     empty_elements: u64,
 }
 
@@ -49,7 +56,7 @@ impl Input<'_> {
         Ok(())
     }
 
-    /// The number of elements of a sequence or a map.
+    /// Reads the length of a sequence or a map, and charges it to the budget for empty elements.
     pub(super) fn take_length(&mut self) -> Result<u64> {
         let length: u64 = self.source.take_unsigned()?;
         let empty = length.saturating_sub(self.source.left() as u64);
@@ -57,14 +64,16 @@ impl Input<'_> {
         Ok(length)
     }
 
-    /// The index of the next variant of this enum. Its name is recorded.
+    /// Reads the index of a variant of the enum `of`, and adds the variant's name to the hash.
     pub(super) fn take_variant(&mut self, of: Definition) -> Result<u32> {
         let index: u32 = self.source.take_unsigned()?;
         self.hash = self.hash.text(of.parts.get(index as usize).ok_or(Cause::Changed)?);
         Ok(index)
     }
 
-    /// The number of fields that this struct has in the value. Their names are recorded.
+    /// Returns how many fields this struct has in the encoded value, and adds their names to the
+    /// hash. When decoding, we drop fields from the end until the struct matches one of the hashes
+    /// in the witness. When encoding, or if none matches, the number comes from `older`.
     pub(super) fn fields_of(&mut self, definition: Definition, older: &Older) -> usize {
         let with = |count: usize| {
             let name = Hash::new().text(definition.name).text(definition.variant.unwrap_or(""));
@@ -81,7 +90,8 @@ impl Input<'_> {
     }
 }
 
-/// Walks over the value in `source`. Also returns whether the type has accepted it.
+/// Runs the type's `Deserialize` on the value in `source`. Returns the hashes that were collected,
+/// and whether the type has accepted the value.
 fn follow<'de>(
     walk: Walk,
     older: &Older,
@@ -95,8 +105,9 @@ fn follow<'de>(
     (notes.input.expect("a walk keeps its input"), accepted)
 }
 
-/// The witness of `value`, which is encoded with the definition `older` of the type. If the type
-/// rejects the value, the witness ends there, and the decoder will report the error.
+/// Computes the witness of `value`, which is encoded with the version `older` of the type. If the
+/// type rejects the value, the witness covers the requests up to that point, and the decoder will
+/// report the error.
 pub(crate) fn of(walk: Walk, older: &Older, value: &[u8]) -> Vec<u8> {
     let (input, _) = follow(walk, older, Source::new(value, 0), None);
     let (count, width) = length_prefix(input.structs.len());
@@ -114,8 +125,10 @@ pub(crate) fn take(body: &mut Source<'_>) -> Result<(BTreeSet<u32>, u64)> {
     Ok((structs.iter().copied().map(u32::from_le_bytes).collect(), u64::from_le_bytes(requests)))
 }
 
-/// Takes the witness from `body`, and checks the value that follows it, which may have up to
-/// `limit` bytes. Returns `older` with the number of fields of each struct in the value.
+/// Reads the witness from `body`, and checks it against the value that follows, which may have up
+/// to `limit` bytes. The witness reveals how many fields each struct had when the value was
+/// written. The result is a copy of `older` with these numbers filled in, which the caller needs in
+/// order to decode the value.
 pub(crate) fn check(
     walk: Walk,
     older: &Older,

@@ -1,9 +1,11 @@
-//! Tracks how far each node has read its channels of one type. This lets a
-//! [look](crate::sim::look_between_steps) report on a channel although the test holds neither end.
+//! Tracks how far each node has read its channels of one type. This lets an [inspection
+//! callback](crate::sim::look_between_steps) report on a channel, such as Raft's apply channel,
+//! although the test holds neither end.
 //!
-//! The type is recognised by its name, because the values of a channel need not be `'static`. So
-//! the values can only be counted, unless an owner of the channel gives them
-//! [numbers](super::Receiver::number_by).
+//! The values of a channel need not be `'static`, so their type has no `TypeId` and is recognised
+//! by its name. For the same reason we cannot downcast a value to read it, and can only count the
+//! values. To report something more useful, such as a log index, the receiver can supply a function
+//! that [numbers each value](super::Receiver::number_by).
 
 use std::any::type_name;
 use std::collections::BTreeMap;
@@ -34,7 +36,8 @@ struct Tally {
 }
 
 /// Watches every channel for `T` that is created from now on, instead of any type that was watched
-/// before. Has no effect unless [looks are enabled](sim::takes_looks), and never changes the run.
+/// before. Has no effect unless [inspection callbacks are enabled](sim::takes_looks), and never
+/// changes the run.
 pub fn watch_channels<T>() {
     with(|name, _| *name = type_name::<T>());
 }

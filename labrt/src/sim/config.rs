@@ -87,7 +87,7 @@ pub struct Config {
     /// Whether the run continues after a [broken invariant](super::broken), so that you can watch
     /// the consequences. Default: off.
     pub goes_on: bool,
-    /// Whether [looks](super::look_between_steps) are enabled. Default: off.
+    /// Whether [inspection callbacks](super::look_between_steps) are enabled. Default: off.
     pub looks: bool,
     /// The policy that selects the next task. Default: all ready tasks have the same probability.
     pub policy: Policy,

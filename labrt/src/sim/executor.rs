@@ -70,8 +70,8 @@ pub(super) fn drive() {
     }
 }
 
-/// Like [`drive`], but takes [looks](super::looks) between the steps. It is a separate loop so that
-/// runs without looks are not slowed down.
+/// Like [`drive`], but runs the [inspection callbacks](super::looks) between the steps. It is a
+/// separate loop so that runs without such callbacks are not slowed down.
 pub(super) fn drive_with_looks() {
     loop {
         match with(World::next) {
@@ -204,7 +204,7 @@ pub(crate) fn may_block() -> bool {
         Context::Scheduler => {
             looks::abandon();
             if with(|world| world.ending || world.is_looking) {
-                return false; // destructors of what a run or a look left behind
+                return false; // destructors after a run, or in an aborted inspection callback
             }
             panic!("a timer callback may not block");
         }

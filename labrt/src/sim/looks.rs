@@ -1,13 +1,14 @@
 //! Inspects the state of a node between two steps of a run, without changing the run.
 //!
 //! A task that asks a server for its state changes the run, because it takes locks, and other tasks
-//! may be scheduled at each of them. A *look* is a callback that avoids this. The executor calls it
-//! whenever a task of the node has yielded and none of the node's tasks holds a lock. The locks
-//! that a look takes are not switch points, and releasing them wakes nobody.
+//! may be scheduled at each of them. An *inspection callback* (`look` in identifiers) avoids this.
+//! The executor calls it whenever a task of the node has yielded and none of the node's tasks holds
+//! a lock. Taking a lock inside the callback never switches tasks, and releasing the lock wakes
+//! nobody.
 //!
-//! A look that tries to block or to send is aborted, and tried again after the next step. Other
+//! A callback that tries to block or to send is aborted, and tried again after the next step. Other
 //! side effects, such as notifying a task or drawing a random number, do change the run. You can
-//! detect that by comparing the trace hashes with and without looks.
+//! detect that by comparing the trace hashes of runs with and without the callbacks.
 
 use std::panic::{self, AssertUnwindSafe};
 
@@ -15,14 +16,14 @@ use super::context::{Context, context};
 use super::panics::{drop_payload, take_panic};
 use super::world::{if_simulated, with};
 
-/// A look that has been aborted this many times in a row is removed, because it evidently always
-/// blocks.
+/// A callback that has been aborted this many times in a row is removed, because it evidently
+/// always blocks.
 const ABANDONED_IN_A_ROW: u32 = 200;
 
-/// The payload that unwinds a look.
+/// The panic payload with which an inspection callback is aborted.
 struct Abandoned;
 
-/// When a look is taken.
+/// The point in a run at which an inspection callback is called.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Moment {
@@ -38,14 +39,15 @@ pub(super) struct Look {
     look: Box<dyn FnMut(Moment) -> bool + Send>,
 }
 
-/// Whether [looks are enabled](super::Config::looks) in this run. Always false on threads.
+/// Whether [inspection callbacks are enabled](super::Config::looks) in this run. Always false on
+/// threads.
 pub fn takes_looks() -> bool {
     if_simulated(|world| world.config.looks).unwrap_or(false)
 }
 
-/// Calls `look` between the steps of the current node, until it returns false, panics, or the node
-/// crashes. It may take locks and emit events; it must change nothing. Has no effect unless the run
-/// [takes looks](takes_looks).
+/// Registers the callback `look`, which is called between the steps of the current node until it
+/// returns false or panics, or the node crashes. It may take locks and emit events, but it must
+/// change nothing. Has no effect unless [inspection callbacks are enabled](takes_looks).
 pub fn look_between_steps(look: impl FnMut(Moment) -> bool + Send + 'static) {
     if takes_looks() {
         with(|world| {
@@ -56,8 +58,8 @@ pub fn look_between_steps(look: impl FnMut(Moment) -> bool + Send + 'static) {
     }
 }
 
-/// Runs the looks of `node` after a step. With `None`, runs those of all nodes at the end of the
-/// run.
+/// Runs the inspection callbacks of `node` after one of its steps. With `None`, runs the callbacks
+/// of all nodes at the end of the run.
 pub(super) fn take(node: Option<u32>) {
     let mut looks = with(|world| std::mem::take(&mut world.looks));
     let moment = if node.is_some() { Moment::AfterStep } else { Moment::AtEnd };
@@ -66,7 +68,7 @@ pub(super) fn take(node: Option<u32>) {
 }
 
 impl Look {
-    /// Runs the look once, and returns whether it should be called again.
+    /// Runs the callback once, and returns whether it should be called again.
     fn take(&mut self, moment: Moment) -> bool {
         let node = self.node;
         if with(|world| world.nodes.is_crashed(node)) {
@@ -114,13 +116,13 @@ fn log_panic(text: &str) {
     });
 }
 
-/// Whether the calling code is a look.
+/// Whether the calling code runs inside an inspection callback.
 #[inline]
 pub(crate) fn is_looking() -> bool {
     context() == Context::Scheduler && with(|world| world.is_looking)
 }
 
-/// Aborts the calling code if it is a look, unless it is already unwinding.
+/// Aborts the inspection callback that is running, if there is one and it is not already unwinding.
 #[inline]
 pub(super) fn abandon() {
     if is_looking() && !std::thread::panicking() {

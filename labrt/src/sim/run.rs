@@ -44,7 +44,7 @@ pub struct Report {
     pub leaked: Vec<String>,
     /// Every event, if [`Config::record`] was set.
     pub events: Vec<Event>,
-    /// Whether the run may have taken a [look](super::look_between_steps).
+    /// Whether the run may have called an [inspection callback](super::look_between_steps).
     pub has_looked: bool,
 }
 

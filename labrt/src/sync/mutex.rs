@@ -190,7 +190,8 @@ impl State {
     #[inline]
     fn released(&self) {
         sim::with(|world| world.tasks.released_lock(self.address()));
-        // A look only ever takes a free lock, so the next waiter has already been woken.
+        // An inspection callback only ever takes a lock that is free. Whoever released the lock
+        // before has already woken the next waiter, so the callback must not wake another.
         if self.contended.load(Ordering::Relaxed) && !sim::is_looking() {
             self.wake_one();
         }

@@ -23,7 +23,8 @@ impl Shrinkable for Schedule {
 }
 
 /// The lines of the report about the schedule of a failed run. The whole schedule comes last,
-/// because `lab test` prints only the first lines, and the page of the run shows its faults.
+/// because `lab test` prints only the first lines, and the HTML page of the run shows the
+/// schedule's faults anyway.
 pub(super) fn report(schedule: Schedule, failed: &FailedRun<'_>) -> Vec<String> {
     let whole: Vec<String> = schedule.to_string().lines().map(str::to_owned).collect();
     if failed.input_given {

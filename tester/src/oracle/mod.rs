@@ -11,12 +11,13 @@
 //! ```
 //!
 //! [`Budgets`] lists the limits. The [nemesis](crate::nemesis) starts an oracle with each schedule.
-//! There is none on threads, because a busy machine can cause delays for which the cluster is not
-//! to blame.
+//! No oracle runs when a test uses real threads instead of the simulator, because a busy machine
+//! can cause delays for which the cluster is not to blame.
 //!
 //! # Rules
 //! - Waiting time does not count while no majority can serve the client.
-//! - A majority counts only while it stays the same, because a new one may need an election.
+//! - A client's waiting time counts only while one and the same majority stays healthy, because a
+//!   different majority may first need an election.
 //! - The oracle only observes. It sends nothing and uses no random numbers.
 
 mod budgets;
@@ -42,9 +43,11 @@ use crate::cluster::Cluster;
 use crate::group::Group;
 use budgets::{Excess, Load, Usage};
 
-/// The row of the page that shows the peak measurements.
+/// The label of the oracle's row in the timeline of a run, which the HTML page of the run draws.
+/// The row shows the peak measurements, or the budget that was exceeded.
 const ROW: &str = "$ Oracle";
-/// The method by which a Raft of the labs sends a snapshot.
+/// The name of the RPC with which the labs' Raft sends a snapshot. Its calls are counted against
+/// the budget for snapshots.
 const SNAPSHOT_METHOD: &str = "InstallSnapshot";
 /// How often waiting clients are polled.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -97,11 +100,12 @@ impl Oracle {
 struct Watch {
     cluster: Cluster,
     group: Group,
-    /// Names of the servers' nodes, by index.
+    /// The names of the servers' nodes, indexed by server number.
     names: Vec<String>,
     budgets: Budgets,
     situation: Arc<Mutex<Situation>>,
-    /// One sample for each second of the window, the oldest first.
+    /// The samples of the last [`WINDOW`], one for each second, with the oldest first. Rates are
+    /// computed from the difference between a new sample and the oldest.
     samples: VecDeque<Sample>,
     worst: Worst,
 }
@@ -185,8 +189,10 @@ impl Watch {
         }
     }
 
-    /// Checks the elections. Without a new fault, few elections are allowed, and none if a leader
-    /// serves.
+    /// Fails the test if there have been too many elections without a fault to explain them. A
+    /// fault that begins or ends may cause elections, so we count only those since the last such
+    /// change, within the last minute, and only while a majority is healthy and no messages are
+    /// lost at random. The budget allows a few, because a vote may be split.
     fn check_elections(&mut self) {
         let Some(since) = self.situation.lock().calm_since() else { return };
         let now = labrt::now();
@@ -223,8 +229,8 @@ impl Watch {
                 open_calls: traffic.open_calls,
                 open_bytes: traffic.open_bytes,
                 tasks: self.group.node(i).live_tasks() as u64,
-                // The log is trimmed by a write, so with a slow disk it stays long until this write
-                // has ended.
+                // Trimming the log takes a write, so on a slow disk the log stays long through no
+                // fault of the server. Its size is therefore ignored while the disk has faults.
                 log_bytes: match self.group.persister(i).has_faults() {
                     true => 0,
                     false => self.group.persister(i).raft_state_size() as u64,
@@ -254,7 +260,8 @@ impl Watch {
         let mut excess = None;
         for (i, usage) in now.servers.iter().enumerate() {
             let mut usage = usage.since(&oldest.servers[i]);
-            // After a disk fault, a server needs a moment to trim its log.
+            // After a disk fault, a server needs a moment to trim its log. So we use the smaller of
+            // the last two sizes, and a log counts as too long only if it stays so.
             if let Some(last) = self.samples.back() {
                 usage.log_bytes = usage.log_bytes.min(last.servers[i].log_bytes);
             }

@@ -1,4 +1,5 @@
-//! The faults in force, as the nemesis reports them.
+//! Tracks the faults that the nemesis has injected and that are still active, so that the oracle
+//! knows when the cluster can be expected to serve clients.
 
 use std::time::Duration;
 
@@ -63,7 +64,9 @@ impl Situation {
         Some((since.max(self.reachable?), servers.to_vec()))
     }
 
-    /// The time since which there has been no reason for an election. `None` if there is one now.
+    /// Returns the time since which nothing could have justified an election: a majority has been
+    /// healthy, no message has been lost at random, and no fault has begun or ended. Returns `None`
+    /// if that is not the case now, or if no fault has begun yet.
     pub(super) fn calm_since(&self) -> Option<Instant> {
         let (healthy, _) = self.majorities.serving()?;
         let changed = *self.changes.last()?;

@@ -132,10 +132,11 @@ pub(crate) struct World {
     pub(super) trace: Trace,
     /// The node for tasks that a timer callback spawns: `test`, except inside `Node::enter`.
     callback_node: u32,
-    /// The node that a timer callback had entered at the time of the most recent panic.
+    /// The value of `callback_node` when a timer callback last panicked. It is saved because
+    /// unwinding leaves `Node::enter`, and the failure report must still name the node.
     callback_panicked: u32,
     pub(super) switches: u64,
-    /// Switches since virtual time last moved.
+    /// The number of task switches since virtual time last advanced.
     switches_here: u64,
     pub(super) root_done: bool,
     /// Set when the run is shutting down. No new task starts after that.
@@ -150,11 +151,14 @@ pub(crate) struct World {
     /// that of their `TypeId`s, does not depend on the build.
     pub(super) locals: Vec<(TypeId, Local)>,
     pub(super) looks: Vec<Look>,
-    /// Whether a look was ever registered, and whether one runs now.
+    /// Whether an inspection callback was ever registered in this run.
     pub(super) has_looked: bool,
+    /// Whether an inspection callback is running now.
     pub(super) is_looking: bool,
     progress: Arc<Progress>,
-    /// The number of times that each source line was reached while the watchdog requested it.
+    /// How often tasks have reached each source line at which they could wait, since virtual time
+    /// last advanced. Lines are counted only while the watchdog asks for it, so that the report of
+    /// a stuck run can name the busiest line.
     lines: BTreeMap<Line, u64>,
     /// Whether a task was leaked while it was unwinding, which leaves `thread::panicking` true for
     /// the rest of the run.

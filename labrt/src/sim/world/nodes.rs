@@ -19,16 +19,19 @@ pub(crate) struct Nodes {
 struct Node {
     name: Arc<str>,
     crashed: bool,
-    /// Tasks that have not ended.
+    /// The number of the node's tasks that have not ended.
     live: usize,
-    /// Whether it has saved a snapshot, and whether the handler of a request has saved a new one.
+    /// Whether the node has saved a snapshot.
     has_snapshot: bool,
+    /// Whether the node has received a snapshot from another node. We infer this when the handler
+    /// of a request saves a snapshot that differs from the previous one.
     has_received_snapshot: bool,
-    /// The number of switch points until it crashes; 0 if no crash is planned.
+    /// The number of switch points until the node crashes, or 0 if no crash is planned.
     crash_in: u64,
-    /// Its ready tasks, if it is paused.
+    /// While the node is paused, this holds its tasks that are ready to run. Otherwise it is
+    /// `None`.
     paused: Option<Vec<u32>>,
-    /// `None` while its clock shows virtual time.
+    /// The node's own clock, or `None` if the node simply sees virtual time.
     clock: Option<Clock>,
 }
 

@@ -35,26 +35,27 @@ pub(in crate::sim) struct Task {
     pub(super) number: u64,
     pub(super) name: &'static str,
     pub(super) node: u32,
-    /// The node for tasks that it spawns: its own node, except inside `Node::enter`.
+    /// The node on which this task spawns new tasks: its own node, except inside `Node::enter`.
     pub(super) spawn_node: u32,
     pub(super) spawned: Line,
-    /// Whether a timer callback has spawned it, as the network does for each request.
+    /// Whether a timer callback spawned this task, as the network does for each request.
     pub(super) from_callback: bool,
     pub(super) state: State,
     /// `None` while the task runs. Boxed, because it moves twice during a switch, and copying it
     /// would cost more than the switch.
     pub(super) coroutine: Option<Box<Coroutine>>,
-    /// Number of its current wait. A [`Waiter`] with another number is stale.
+    /// The number of the task's current wait. A [`Waiter`] with another number is stale.
     pub(super) epoch: u64,
     pub(in crate::sim) timed_out: bool,
     pub(in crate::sim) dying: bool,
-    /// Whether it has panicked, even if it has caught the panic.
+    /// Whether the task has panicked, even if it has caught the panic.
     pub(super) panicked: bool,
-    /// The number of times that it was killed. More than one if its code catches the unwinding.
+    /// How often the task was killed. This exceeds 1 if its code catches the unwinding.
     pub(super) kills: u32,
-    /// The number of blocking calls that it made while unwinding. All of them return immediately.
+    /// The number of blocking calls that the task made while unwinding. All of them return
+    /// immediately.
     pub(super) blocking_calls: u32,
-    /// Set if it can neither continue nor end. Its stack must be leaked.
+    /// Set if the task can neither continue nor end, so that its stack must be leaked.
     pub(in crate::sim) stuck: bool,
     pub(super) joiners: Vec<Waiter>,
     /// The number of switches to this task since virtual time last moved. It is valid only while
