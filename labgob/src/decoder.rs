@@ -101,8 +101,9 @@ impl<'a> Decoder<'a> {
         Ok(found)
     }
 
-    /// Decodes a value that has a witness, or that was encoded with an older definition of its
-    /// type. Returns `error` if it has another type.
+    /// Decodes a value that the fast path cannot handle: it is preceded by a hash of its structure
+    /// (a witness), or it was encoded with an older version of its type. Returns `error` if the
+    /// value has another type altogether.
     #[cold]
     #[inline(never)]
     fn decode_older<T: DeserializeOwned + 'static>(

@@ -122,7 +122,7 @@ impl<'de> Reader<'de> {
     }
 }
 
-/// Leaves a level when it is dropped.
+/// A guard that decreases the nesting depth again when it is dropped.
 struct Level<'r, 'de>(&'r mut Reader<'de>);
 
 impl Drop for Level<'_, '_> {
@@ -270,7 +270,8 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 struct Fixed<'r, 'de> {
     reader: &'r mut Reader<'de>,
     left: usize,
-    /// The number of trailing parts that an older definition lacks.
+    /// The number of fields at the end that were added after the version with which the value is
+    /// being read.
     new: usize,
 }
 

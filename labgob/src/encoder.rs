@@ -109,8 +109,9 @@ fn write_frame<T: Serialize + DeserializeOwned + 'static>(
     }
 }
 
-/// Writes the body of a value whose type has hidden parts, and ends the frame. The witness does not
-/// count against the limit.
+/// Writes the body of a value whose type is not fully covered by its fingerprint, and ends the
+/// frame. Such a body begins with a hash of the value's structure (a witness), which does not count
+/// against the limit.
 #[cold]
 #[inline(never)]
 fn write_with_witness<T: Serialize>(

@@ -127,11 +127,12 @@
 //! They cannot notice that `T` has changed, so leave `T` alone while they are running or their data
 //! is still on a disk.
 //!
-//! A value with a shallow fingerprint is read with today's definition if that fits, so data whose
-//! types have not changed is always read correctly. If `T` has grown regardless, old bytes can fit
-//! the new definition by chance and are then misread. If they do not fit, the decoder tries every
-//! number of fields that the structs in `T` may have had. It returns [`Error::Ambiguous`] if two of
-//! these readings fit and differ, or if trying them would take more than 100 passes plus 1 MiB.
+//! A value with a shallow fingerprint is read with the current definition if that fits, so data
+//! whose types have not changed is always read correctly. If `T` has grown regardless, old bytes
+//! can fit the new definition by chance and are then misread. If they do not fit, the decoder tries
+//! every number of fields that the structs in `T` may have had. It returns [`Error::Ambiguous`] if
+//! two of these readings fit and differ, or if trying them would take more than 100 passes plus 1
+//! MiB.
 //!
 //! # Guarantees of the decoder
 //!

@@ -69,8 +69,8 @@ impl Client {
         client
     }
 
-    /// Gives the client a role, such as `controller`, by which reports and pages then call it.
-    /// Several clients with the same role are numbered.
+    /// Gives the client a role, such as `controller`, which the report and the HTML page of the run
+    /// then use as its name. Several clients with the same role are numbered.
     pub fn set_role(&self, role: &str) {
         events::emit(|| Cluster::Named { node: self.node(), name: role.to_owned() });
     }
@@ -99,7 +99,7 @@ impl Client {
         self.inner.number
     }
 
-    /// Its name in events: `client-<number>`.
+    /// The client's name in events: `client-<number>`.
     pub(crate) fn node(&self) -> String {
         format!("client-{}", self.inner.number)
     }

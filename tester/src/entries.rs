@@ -1,5 +1,5 @@
-//! Emits the entries of Raft logs, from which reports and pages draw the logs. Only a run that is
-//! being traced does this.
+//! Emits the entries of Raft logs, from which the report and the HTML page of a run draw the logs.
+//! Only a run that is being traced does this.
 
 use labrt::events::raft::{Entry, What};
 use parking_lot::Mutex;

@@ -279,7 +279,8 @@ pub fn encode_as<T: Serialize + DeserializeOwned + 'static>(
     let read: Read = |reader| T::deserialize(reader).map(drop);
     let (older, removed) = known.shorten(read, &bytes, definition)?;
     if !removed.is_empty() && new_fields == NewFields::Refuse {
-        // Decode it with the full fingerprint, because a shallow one may be ambiguous.
+        // Decode it with the full fingerprint, because one from release 0.1.4 or earlier may leave
+        // out some structs, and so allow several readings.
         let (in_full, _) = known.shorten(read, &bytes, known.in_full(definition))?;
         let with_defaults = encode_with_limit(&decode_with_limit::<T>(&in_full, limit)?, NO_LIMIT)?;
         // Only the removed fields are compared: a `HashMap` elsewhere may have changed its order.
@@ -298,8 +299,8 @@ impl TypeInfo {
         full.unwrap_or(definition)
     }
 
-    /// Converts an encoded value from today's definition to the older one, `to`. Also returns the
-    /// parts that were left out.
+    /// Converts an encoded value from the current version of its type to the older one with the
+    /// fingerprint `to`. Also returns the parts that were left out.
     fn shorten(
         &self,
         read: Read,

@@ -17,7 +17,7 @@ pub(super) struct Channel<T> {
     created: Line,
     /// `None` for an unbounded channel, and `Some(0)` for a rendezvous channel.
     capacity: Option<usize>,
-    /// The simulation it belongs to.
+    /// The number of the simulation to which the channel belongs.
     run: u64,
     state: Mutex<State<T>>,
 }

@@ -240,11 +240,11 @@ impl IdleTime {
 pub(super) struct Watch<'a> {
     config: &'a Config,
     progress: &'a Progress,
-    /// Since the last switch.
+    /// How long the simulation has run without a task switch.
     task: IdleTime,
-    /// Since virtual time last moved.
+    /// How long the simulation has run since virtual time last advanced.
     instant: IdleTime,
-    /// Since the start.
+    /// How long the simulation has run in total.
     run: IdleTime,
     /// The time since the request to stop.
     stopping: Option<Duration>,

@@ -127,7 +127,8 @@ impl DeposedLeader {
         h.check_porcupine();
 
         if self.absence == Absence::SlowClock {
-            // A sleep that began on the slow clock would outlast the test, and look like a leak.
+            // Crash the server, because a sleep that began on its slow clock would outlast the
+            // test, and the sleeping task would be reported as leaked.
             group.crash_server(old).expect("only a simulated clock can be slow");
             group.start_server(old);
         }
@@ -223,7 +224,8 @@ fn version_of(h: &KvHarness, clerk: &TestClerk, key: &str) -> Version {
 
 /// Raises the version of a key by one. No other client may write the key at the same time.
 fn write(h: &KvHarness, clerk: &TestClerk, key: &str, value: &str) {
-    // `ErrMaybe` means that an earlier copy has succeeded, and the history shows any other error.
+    // The result can be ignored. `ErrMaybe` means that an earlier copy of this Put has succeeded,
+    // and the check of the history detects any other error.
     let _ = h.put(clerk, key, value, version_of(h, clerk, key));
 }
 

@@ -192,9 +192,9 @@ impl State {
 /// An answer that reports an older version of its key than an earlier answer did.
 pub(crate) struct VersionRegression {
     pub(crate) observed: String,
-    /// Whether the answer has the value of the newer version.
+    /// Whether the answer pairs its old version with the value that belongs to the newer version.
     pub(crate) has_value: bool,
-    /// Whether it is the answer to a Get.
+    /// Whether the outdated answer was given to a Get.
     pub(crate) is_read: bool,
 }
 

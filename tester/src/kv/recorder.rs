@@ -71,8 +71,8 @@ impl<A: Api> Harness<A> {
             let message = format!("history is not linearizable: {why}");
             recording::illegal(self.cluster().annotations(), &why, &message);
         }
-        // If this were left to the final check, it would first confuse tests that expect a real
-        // answer.
+        // Fail at once. The final check would find this error too, but by then it would have
+        // confused the tests that expect a real answer.
         if let Some(error) = redirection {
             let why = format!("{} gave {error}, which a clerk never returns", self.asked(number));
             let message = format!(

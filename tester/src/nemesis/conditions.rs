@@ -17,7 +17,8 @@ use super::schedule::{FaultKind, Messages};
 pub(super) struct ActiveFault {
     pub(super) kind: FaultKind,
     pub(super) targets: Vec<usize>,
-    /// For a flapping link: whether it is connected at the moment.
+    /// Whether the fault is suspended for the moment. This is the case while a flapping link is
+    /// connected.
     pub(super) paused: bool,
 }
 

@@ -210,7 +210,8 @@ impl Schedule {
                 *kind = FaultKind::Crash { who };
             }
         }
-        // A separate generator, so that the other faults of existing seeds do not change.
+        // These choices use a separate generator, so that they do not change the other faults that
+        // a seed produces.
         let mut held = Rng::new(!seed);
         if held.percent(25) {
             let at_ms = held.below(duration_ms.max(1));

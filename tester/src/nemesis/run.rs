@@ -127,7 +127,7 @@ fn report_missing_faults(schedule: &Schedule) {
     }
 }
 
-/// One change of a fault.
+/// A point in the life of a fault at which the nemesis must act.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Begin,
