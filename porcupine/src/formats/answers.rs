@@ -6,10 +6,12 @@ use super::error::wrong;
 use super::notes::Notes;
 use super::{Error, Outcome, Problem, Record, Value};
 
-/// Normalises the answer to an update for the model: nil for "done", or a boolean.
+/// Converts the answer to an update into the form that models expect: nil for "done", or a boolean.
+/// An answer that only echoes the argument means "done".
 ///
-/// Any other kind of answer is noted as unused. It is an error instead if the object `may_refuse`
-/// the update and the answer could mean that it did.
+/// Any other answer, such as `"ok"`, is returned unchanged and noted as unused. However, if the
+/// object can refuse the update (`may_refuse`) and the answer might report a refusal, as `"failed"`
+/// does, this is an error: ignoring the answer would turn the refusal into a success.
 pub(super) fn change_answer<'a>(
     record: &Record,
     argument: &Value,
@@ -28,8 +30,9 @@ pub(super) fn change_answer<'a>(
     {
         return Err(wrong(what(), answer, "the same value, or none"));
     }
-    // In Jepsen's files, `:ok` already means success. In a JSON line, the answer may be the only
-    // sign of it.
+    // Jepsen's files report success separately, with the type `:ok`. In a JSON line, the answer may
+    // be the only field that says whether the update succeeded, so an unfamiliar answer such as
+    // `"busy"` might mean that the update was refused.
     let is_unclear = record.is_one_line() && !is_collection(answer) && !means_yes(answer);
     if (is_unclear || means_no(answer)) && may_refuse() {
         return Err(wrong(what(), answer, "true, false or none"));
@@ -61,7 +64,8 @@ fn means_no(answer: &Value) -> bool {
     }
 }
 
-/// Lists the fields of a map that the model does not use. See [`super::Readable::FIELDS`].
+/// If `value` is a map, notes each of its fields that the model ignores. `used` lists the fields
+/// that the model reads for each function, as in [`super::Readable::FIELDS`].
 pub(super) fn note_unused_fields(
     used: &[(&str, &[&str])],
     function: &str,
@@ -78,8 +82,8 @@ pub(super) fn note_unused_fields(
     }
 }
 
-/// Notes as unused any read results that appear in a transaction's call, unless the call also
-/// serves as the answer.
+/// A transaction's call normally has nil as the result of each read, as in `[:r :x nil]`. If the
+/// call has results, this notes them as unused, unless the call's value also serves as the answer.
 pub(super) fn note_reads_of_call(record: &Record, called: &Value, notes: &mut Notes) {
     let is_answer = match &record.outcome {
         Outcome::Ok { value, .. } => value.is_missing() || *value == record.value,
@@ -91,8 +95,9 @@ pub(super) fn note_reads_of_call(record: &Record, called: &Value, notes: &mut No
     }
 }
 
-/// Detects answers that are spelled like a written value but have another type, because some
-/// databases return "1" for 1. Such an answer would contradict every call.
+/// Detects a read that returns a written value with another type. For example, some databases
+/// return the string "1" after the number 1 was written. No call wrote that string, so the check
+/// would report a violation where the real problem is the format of the file.
 #[derive(Default)]
 pub(super) struct Types<'a> {
     written: Vec<&'a Value>,
@@ -132,8 +137,8 @@ impl<'a> Types<'a> {
     }
 }
 
-/// Calls `add` with the values that a call writes, or with those that its answer reads. A
-/// transaction has both in its steps.
+/// Passes `value` to `add`. A transaction mixes reads and writes, so only some of its steps are
+/// passed on: the values of its reads if `reads` is true, and otherwise the values of its writes.
 fn values<'a>(function: &str, value: &'a Value, reads: bool, mut add: impl FnMut(&'a Value)) {
     if function != "txn" {
         return add(value);

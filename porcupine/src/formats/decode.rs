@@ -39,12 +39,13 @@ pub trait Readable: Model {
     /// The names of the model's functions.
     const FUNCTIONS: &'static [&'static str];
 
-    /// The functions that take no argument and return data. If such a call in a JSON file has a
-    /// value but no response, the value is taken to be the response.
+    /// The functions that take no argument and return data. If a JSON line for such a function has
+    /// a `value` but no `out_value`, its `value` is taken to be the response.
     const READS: &'static [&'static str] = &[];
 
-    /// The functions whose response echoes the argument, as in Jepsen's files. A different value of
-    /// the same kind is an error, because it must belong to another call.
+    /// The functions whose response repeats the argument, as in Jepsen's files, where `write 3` is
+    /// answered with 3. Another value of the same type, such as 4, is an error, because that
+    /// response must belong to another call.
     const ECHOES: &'static [&'static str] = &[];
 
     /// Named responses, such as `Differs`, and the value that each stands for: nil for one of
@@ -55,9 +56,10 @@ pub trait Readable: Model {
     /// fields are reported as not used. Maps of unlisted functions are used whole.
     const FIELDS: &'static [(&'static str, &'static [&'static str])] = &[];
 
-    /// Whether `value` can be the argument of `function`. This distinguishes an argument from a
-    /// pair of key and argument. By default, all values can. It is not called for
-    /// [`READS`](Readable::READS), whose argument is nil.
+    /// Whether `value` can be the argument of `function`. The reader asks this to decide whether a
+    /// value such as `[1 2]` is a whole argument, or the key 1 with the argument 2. By default,
+    /// every value can be an argument. This is not called for [`READS`](Readable::READS), whose
+    /// argument is always nil.
     fn is_argument(function: &str, value: &Value) -> bool {
         true
     }
@@ -90,8 +92,8 @@ pub trait Readable: Model {
     }
 
     /// The response of an operation that is recorded as failed but did run, such as a
-    /// compare-and-set that found a different value. The default, `None`, means that it had no
-    /// effect.
+    /// compare-and-set that found a different value. The default, `None`, means that the operation
+    /// had no effect.
     fn failed(&self, input: &Self::Input, rules: &Rules) -> Option<Self::Output> {
         None
     }
@@ -144,8 +146,9 @@ pub fn keyed_history_with_notes<M: Readable>(
     read(model, records, rules, notes, Part::Keyed, |key, input| keyed::Input { key, input })
 }
 
-/// The operations that [`keyed_history`] and [`history`] leave out because they did not happen, as
-/// calls without a return. An explanation needs them if their values were read nevertheless.
+/// Returns the operations that the file records as not having happened, as calls without a return.
+/// [`keyed_history`] and [`history`] leave them out. If a read nevertheless returned the value of
+/// such a failed write, the explanation of the violation needs to name that write.
 pub fn failed_calls<M: Readable>(
     model: &M,
     records: &Records,
@@ -158,14 +161,16 @@ pub fn failed_calls<M: Readable>(
 /// Which operations of a file are read.
 #[derive(Clone, Copy, PartialEq)]
 enum Part {
-    /// Those that may have happened, on a single object. `Keyed` is the same for objects with keys.
+    /// `Single` reads the operations that may have happened on one object, and `Keyed` does the
+    /// same for many objects with keys. `Failed` reads only the operations that did not happen.
     Single,
     Keyed,
     Failed,
 }
 
-/// Whether the values of all calls are pairs of a key and an argument. This is the case if all
-/// values are pairs, and not all of them can be arguments themselves.
+/// Whether the value of every call is a pair `[key argument]`. We assume so if every value has that
+/// form, and at least one value would not be a valid argument as a whole. For example, a read takes
+/// no argument, so in Jepsen's `read [7 nil]` the 7 must be a key.
 pub fn keys_are_inside<M: Readable>(records: &Records) -> bool {
     let fits = |record: &Record, value: &Value| match &*record.function {
         function if M::READS.contains(&function) => *value == Value::Nil || record.is_one_line(),
@@ -178,7 +183,8 @@ pub fn keys_are_inside<M: Readable>(records: &Records) -> bool {
             .all(|record| record.value.as_pair().is_some_and(|(_, value)| fits(record, value)))
 }
 
-/// Converts all records. `with_key` gets the name of each key, and may ignore it.
+/// Converts the records that `part` selects. `with_key` builds the input of an operation from the
+/// name of its key and the model's request. For a single object, it ignores the key.
 fn read<M: Readable, I>(
     model: &M,
     records: &Records,
@@ -224,7 +230,8 @@ fn read<M: Readable, I>(
     Ok(history)
 }
 
-/// Whether the answer is a separate event whose value is a pair that repeats the key of its call.
+/// Whether the answer is a separate event that repeats the key of its call, as when the call
+/// `[7 nil]` is answered with `[7 3]`.
 fn repeats_its_key(record: &Record) -> bool {
     let Outcome::Ok { value, .. } = &record.outcome else { return false };
     let keys = value.as_pair().zip(record.value.as_pair());
@@ -239,7 +246,7 @@ struct Reader<'a, 'r, M> {
     is_keyed: bool,
     has_keys: bool,
     answers_have_keys: bool,
-    /// The name of each key, and all names.
+    /// `keys` maps each key seen so far to its unique name, and `taken` holds the names in use.
     keys: BTreeMap<&'r Value, Arc<str>>,
     taken: BTreeSet<Arc<str>>,
     types: Types<'r>,
@@ -249,7 +256,8 @@ struct Reader<'a, 'r, M> {
 type Named<M> = (Arc<str>, Operation<<M as Model>::Input, <M as Model>::Output>);
 
 impl<'r, M: Readable> Reader<'_, 'r, M> {
-    /// An operation that did not happen has no return.
+    /// Converts one record. If the operation did not happen, or its outcome is unknown, the result
+    /// has no return.
     fn operation(&mut self, record: &'r Record) -> Result<Named<M>, Error> {
         let at = |problem| Error::at(record.line, problem);
         let (key, value) = self.key_and_value(record).map_err(at)?;
@@ -312,7 +320,8 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
         }
     }
 
-    /// The name of a key. The number 1 and the string "1" are different keys.
+    /// Returns a unique name for a key. The number 1 and the string "1" are different keys with the
+    /// same spelling, so the key that appears second is named `1'`.
     fn name(&mut self, key: &'r Value) -> Arc<str> {
         let taken = &mut self.taken;
         let name = self.keys.entry(key).or_insert_with(|| {
@@ -325,7 +334,8 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
         name.clone()
     }
 
-    /// The answer of an operation that happened, without its key. Nil for other operations.
+    /// Returns the answer in a record, without any key that it repeats. Returns nil unless the
+    /// record's outcome is `Ok`.
     fn answer(
         &self,
         record: &'r Record,
@@ -339,14 +349,15 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
         if answer.is_missing() {
             return match record.is_one_line() {
                 true if reads && record.value.is_missing() => lacks("out_value"),
-                // The answer may be in the field of the argument, as Jepsen's answers are.
+                // A JSON line without `out_value` may have its answer in `value`, because Jepsen
+                // uses that one field for both arguments and answers.
                 true if reads || &*record.function == "txn" => Ok(value),
                 false if reads => lacks("value"),
                 _ => Ok(NIL),
             };
         }
-        // If the call has its key inside the value, the answer usually does too, but some answers
-        // omit it.
+        // If the call's value is `[key argument]`, the answer is usually `[key result]`, but some
+        // files give only the result.
         match answer.as_pair().filter(|_| self.rules.keys_inside) {
             Some((its_key, answer)) if Some(its_key) == key => Ok(answer),
             Some((its_key, _)) if self.answers_have_keys && answer != value => {
@@ -357,7 +368,8 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
         }
     }
 
-    /// The argument in the value of a call. A read has none.
+    /// Returns the argument of a call whose value is `value`. A read takes no argument, so this
+    /// returns nil for a read, even if the file has put the read's result in `value`.
     fn argument(
         &mut self,
         record: &Record,
@@ -380,8 +392,9 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
         Ok(NIL)
     }
 
-    /// Converts a call to the model's request. Notes a key or an argument as unused if the request
-    /// would be the same without it.
+    /// Converts a call to the model's request. To find out whether the model ignores the key or the
+    /// argument, this converts the call again without each. If the request stays the same, that key
+    /// or argument is noted as unused.
     fn input(
         &mut self,
         record: &Record,
@@ -389,8 +402,8 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
         key: Option<&Value>,
         value: &'r Value,
     ) -> Result<M::Input, Problem> {
-        // Pass the key itself to the model, unless it is spelled like another key and so needs its
-        // unique name.
+        // The model normally gets the key as it appears in the file. If an earlier key has the same
+        // spelling, as 1 and "1" do, the model gets the unique name instead.
         let is_own = |key: &&Value| {
             **key == Value::Nil || Some(&*key.plain()) == name.as_ref().and_then(Value::as_name)
         };
@@ -398,7 +411,9 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
         let call = Call { process: record.process, function: &record.function, key, value };
         let input = self.model.input(&call)?;
         let is_same = |call: Call<'_>| self.model.input(&call).is_ok_and(|other| other == input);
-        // Nil may select a default, such as the client as the owner, so try `true` as well.
+        // Comparing with nil alone could mislead, because nil may select a default. For example, a
+        // lock's owner defaults to the client, so client 3 makes the same request with the argument
+        // 3 as with nil. The argument counts as unused only if `true` gives that request too.
         if !value.is_blank()
             && is_same(Call { value: NIL, ..call })
             && is_same(Call { value: &Value::Bool(true), ..call })
@@ -416,7 +431,7 @@ impl<'r, M: Readable> Reader<'_, 'r, M> {
         Ok(input)
     }
 
-    /// The answer of an operation that happened.
+    /// Converts the answer of an operation that happened to the model's response.
     fn output(
         &mut self,
         record: &Record,

@@ -41,7 +41,7 @@ struct Line {
     /// The standard fields, in the order of [`FIELDS`]. A field that is null counts as present.
     known: [Option<Value>; FIELDS.len()],
     meta: Json,
-    /// The custom fields that a test has added.
+    /// All other fields, which the author of the history has added and the check ignores.
     own: Vec<(String, Json)>,
 }
 
@@ -74,8 +74,9 @@ impl<'a> Visitor<'a> for Line {
 }
 
 impl Line {
-    /// Notes the custom fields as unused. One that may be meant as a missing standard field is an
-    /// error.
+    /// Notes the custom fields as unused. Returns an error if a custom field looks like a
+    /// misspelling of a standard field that the line lacks, such as `error` for `err`, because
+    /// ignoring that field could change the verdict.
     fn note_own_fields(&self, line: u32, notes: &mut Notes) -> Result<(), Problem> {
         for (name, value) in &self.own {
             let lacking = FIELDS.iter().zip(&self.known).filter(|(_, value)| value.is_none());
@@ -113,8 +114,9 @@ pub(super) fn parse<'a, T: Deserialize<'a>>(text: &'a str) -> Result<(T, usize),
     }))
 }
 
-/// Calls a function for each object, passing the text from that object on and its line number. The
-/// function returns the length of the object.
+/// Calls `add` for each object in the file, with the text from the start of that object onwards and
+/// its line number. `add` returns the length of the object in bytes, so that the next object can be
+/// found.
 pub(super) fn each_object(
     from: impl BufRead,
     mut add: impl FnMut(&str, u32) -> Result<usize, Problem>,
@@ -174,11 +176,13 @@ fn is_event(text: &str) -> bool {
 struct Times {
     call: i128,
     end: Option<i128>,
-    /// Whether the client still waits for the call: it neither returned nor timed out.
+    /// Whether the client was still waiting when the history ended: the call had neither returned
+    /// nor timed out.
     is_open: bool,
 }
 
-/// A call that is still open must be the last one of its client.
+/// Checks that no client makes another call while an earlier call is still open. A client waits for
+/// one call at a time, so such a file has probably omitted a return or a timeout.
 fn check_open_calls(records: &[Record], times: &[Times]) -> Result<(), Error> {
     let all = || records.iter().zip(times);
     let open: BTreeMap<i64, &Record> = all()
@@ -231,8 +235,8 @@ fn string(value: Value, name: &str) -> Result<std::sync::Arc<str>, Problem> {
     }
 }
 
-/// Parses the client, the operation and its times. The caller fills in the record's client and
-/// times later.
+/// Converts a line to its client, its record and its times. The record's client number and times
+/// are left at 0, because the caller can compute them only after it has read all lines.
 fn record(
     line: Line,
     number: u32,
@@ -282,7 +286,8 @@ fn record(
     Ok((client, record, Times { call, end, is_open }))
 }
 
-/// The argument and the answer of an operation, each with its version.
+/// Returns the argument and the answer of an operation. If the line gives a version for either, the
+/// version is combined with it by [`versioned`].
 fn values(
     function: &str,
     [value, out_value]: [Option<Value>; 2],
@@ -299,20 +304,22 @@ fn values(
     };
     let argument = match (value, function) {
         (None, "put" | "append") => Value::text(""),
-        // If this is a read, its answer may be in a field that the reader does not know.
+        // The line has neither `value` nor `out_value`, but it has custom fields. If it is a read,
+        // the answer may be in one of those. Mark the value as missing, so that the read is
+        // rejected later rather than taken to have returned nil.
         (None, _) if has_own_fields && answer.is_missing() && version.is_none() => {
             return Ok((Value::missing(), answer));
         }
         (argument, _) => argument.unwrap_or(Value::Nil),
     };
     let argument = versioned(argument, version);
-    // Some recorders write an empty string as the argument of a get, which has none.
+    // A get takes no argument, but some recorders write `"value": ""` for it. Ignore that.
     let is_filler = function == "get" && !answer.is_missing() && argument.is_blank();
     Ok((if is_filler { Value::Nil } else { argument }, answer))
 }
 
-/// The error for an answer that has no return time. The time may be in one of the custom fields in
-/// `own`.
+/// Builds the error for a line that has an answer but no `return` field. If one of the custom
+/// fields in `own` holds a number that could be the return time, the error names that field.
 fn no_return(own: &[(String, Json)], call: i128) -> Problem {
     let is_later = |time: f64| time * 1e9 >= call as f64;
     match own.iter().find(|(_, value)| value.as_f64().is_some_and(is_later)) {
@@ -326,7 +333,8 @@ fn no_return(own: &[(String, Json)], call: i128) -> Problem {
     }
 }
 
-/// A value with a version, as Jepsen's clients of such stores write it.
+/// Combines a value and its version into the map `{"value": …, "version": …}`, which is how
+/// Jepsen's clients of versioned stores write them. Without a version, returns the value unchanged.
 fn versioned(value: Value, version: Option<i64>) -> Value {
     let Some(version) = version else { return value };
     let entries = [("value", value), ("version", Value::Int(version))];

@@ -10,24 +10,28 @@
 //!                    └──► read [1 2] ──►─┘    └──► read [1 2 3] ──►─┘            in any order
 //! ```
 //!
-//! These orders and those of real time are the edges of a graph. Every linearization follows all
-//! edges, so there is none if the graph has a cycle. In all orders that follow the edges, each read
-//! finds the same list. So it is enough to execute one of them, and to compare the answers.
+//! We build a graph whose edges say which transaction must precede which: the arrows above, and an
+//! edge from each transaction to those that were called after it returned. A linearization must
+//! respect every edge, so none exists if the graph has a cycle. Otherwise, each read sees the same
+//! list in every topological order of the graph. It is therefore enough to execute the transactions
+//! in one such order, and to compare the results with the recorded answers.
 //!
-//! A transaction that never returned is left out, unless a read shows one of its values.
+//! A transaction that never returned is assumed not to have happened, unless a read shows a value
+//! that it appended.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use porcupine_core::models::list_append::{Access, Input, Output};
 use porcupine_core::{Interval, Partition};
 
-/// What the transactions reveal about one list. Transactions are identified by their indices in the
-/// intervals.
+/// What the transactions reveal about one list. Here and below, a transaction is identified by its
+/// index among the transactions of the partition.
 struct List<'a, V> {
-    /// The transaction that appends each value.
+    /// Maps each value to the transaction that appended it.
     appended: BTreeMap<&'a V, usize>,
     longest: &'a [V],
-    /// For each read, its transaction and the number of values from other transactions that it saw.
+    /// Has a pair for each read of this list: the reading transaction, and how many of the values
+    /// that it saw were appended by other transactions.
     reads: Vec<(usize, usize)>,
 }
 
@@ -46,7 +50,9 @@ pub(super) fn decide<K: Ord, V: Ord>(
         }
     }
     let mut happened: Vec<bool> = transactions.iter().map(|it| it.output.is_some()).collect();
-    // For each list, the transaction of each value in its longest read.
+    // The longest read of a list shows the order of its appends. If that read returned [1 2], the
+    // list's entry in `orders` is the transaction that appended 1, then the one that appended 2.
+    // These transactions must have happened, even if they never returned.
     let mut orders: Vec<Vec<usize>> = Vec::new();
     for list in lists.values() {
         partition.count(1 + list.longest.len())?;
@@ -80,8 +86,10 @@ pub(super) fn decide<K: Ord, V: Ord>(
     Some(true)
 }
 
-/// Adds the steps of a transaction to the lists. `Some(false)` if its answer is impossible by
-/// itself; `None` if a value is appended twice.
+/// Records the appends and reads of transaction `at` in `lists`. Returns `Some(false)` if its
+/// answer is impossible whatever the other transactions did, for example if it has too few results.
+/// Returns `None` if a value is appended twice to a list, because this module cannot decide such a
+/// history.
 fn add<'a, K: Ord, V: Ord>(
     lists: &mut Lists<'a, K, V>,
     at: usize,
@@ -114,8 +122,9 @@ fn add<'a, K: Ord, V: Ord>(
     Some(answers.is_none_or(|mut answers| answers.next().is_none()))
 }
 
-/// The ordering constraints. The first nodes are the transactions, and the others are auxiliary
-/// points in time, which reduce the number of edges.
+/// The ordering constraints: an edge `(a, b)` means that `a` must precede `b`. The first nodes are
+/// the transactions. The others are auxiliary points in time, which let m transactions precede n
+/// others with m + n edges instead of m × n.
 struct Graph {
     nodes: usize,
     edges: Vec<(usize, usize)>,

@@ -31,7 +31,7 @@ pub(crate) struct Check<'a> {
     pub(crate) annotations: &'a [Annotation],
     pub(crate) progress: Progress,
     pub(crate) watch: &'a Watch,
-    /// Legend lines, which map numbers in the output back to names in the file.
+    /// Lines such as `owner 3 is "alice"`, which map numbers in the output to names in the file.
     pub(crate) legend: Vec<String>,
 }
 
@@ -57,13 +57,14 @@ impl Check<'_> {
         Ok(report.map_err(|error| with_line(error, &read.lines))?.verdict())
     }
 
-    /// Whether a violation has to be explained, as text or on a page.
+    /// Whether the user has asked for an explanation of a violation, as text or on an HTML page.
     pub(crate) fn explains(&self) -> bool {
         self.wanted.explain || self.html.is_some()
     }
 
-    /// Checks the history, and prints and draws everything that was requested. `failed` has the
-    /// operations that did not happen.
+    /// Checks the history, and prints and draws everything that was requested. `failed` holds the
+    /// operations that the file records as not having happened. They do not affect the verdict, but
+    /// an explanation may refer to them.
     pub(crate) fn run<M: Model<Input: Clone, Output: Clone> + Clone>(
         &self,
         model: M,
@@ -98,10 +99,12 @@ impl Check<'_> {
         let exit = match report.verdict() {
             Verdict::Ok if !wanted.show => Exit::Passed,
             Verdict::Illegal if !wanted.show => Exit::Failed,
-            // `show` succeeds only once the page has been written.
+            // Either there is no verdict, or the command is `show`, which succeeds only once the
+            // HTML page has been written.
             _ => Exit::Inconclusive,
         };
-        // Text is printed piece by piece, JSON at the end.
+        // Text is printed as soon as each part is known. JSON must be a single object, so it is
+        // only stored here, and printed at the end or when the watchdog stops the process.
         let tell = |text: &str, summary: &Summary<'_, _, _>| match wanted.json {
             true => watch.print("", exit, output::json(model, summary)),
             false => watch.print(text, exit, String::new()),
@@ -173,7 +176,9 @@ impl Check<'_> {
     }
 }
 
-/// Renders the page of a history, including its orders if the budget is enough to find them.
+/// Renders a history as an HTML page. To draw linearizations, this checks the history again and
+/// records them. If that second check runs out of budget, the page is drawn from `report`, without
+/// linearizations.
 fn page<M: Model>(
     model: &M,
     read: &History<M::Input, M::Output>,

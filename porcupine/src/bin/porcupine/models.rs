@@ -21,9 +21,9 @@ use crate::check::Check;
 use crate::detect::{looks_like, without_key};
 use crate::exit::Exit;
 
-/// The number of bytes from which the format is detected.
+/// The format is detected from this many bytes at the start of the file, if they are enough.
 const BEGINNING: usize = 1 << 16;
-/// The number of owners whose names are listed.
+/// The legend in the output lists the names of at most this many lock owners.
 const MOST_OWNERS: usize = 16;
 
 /// Reads a history, and checks it with its model.
@@ -35,7 +35,8 @@ pub(crate) fn with_history(
     let mut beginning = Vec::new();
     from.by_ref().take(BEGINNING as u64).read_to_end(&mut beginning).context("cannot read it")?;
     if how.format.is_none() && Format::detect(&beginning).is_none() {
-        // A log may begin with any number of unrelated lines.
+        // A log may begin with any number of unrelated lines, so detect the format from the whole
+        // file instead.
         from.read_to_end(&mut beginning).context("cannot read it")?;
     }
     let format = match how.format {
@@ -71,7 +72,8 @@ pub(crate) fn with_history(
     Input { name, records, how, notes, check }.check()
 }
 
-/// The operations of a model that did not happen, each with its key.
+/// The operations that the file records as having failed without any effect, such as a write that
+/// Jepsen marks `:fail`. Each input includes the key of its object.
 type Failed<M> = Vec<Operation<keyed::Input<<M as Model>::Input>, <M as Model>::Output>>;
 
 /// The parsed input, and the options for checking it.
@@ -143,8 +145,9 @@ impl Input<'_> {
             Keys::Inside => true,
             Keys::Field => false,
         };
-        // If reads have their answers in the argument field, a pair may or may not contain a key,
-        // so the user must say which.
+        // A JSON line may give a read's answer in `value`. If every value is a pair, `[1 2]` could
+        // then be either the value that was read, or the key 1 with the value 2. The file does not
+        // show which, so the user must say.
         if self.how.keys == Keys::Auto
             && !keys_inside
             && records.iter().any(|record| M::READS.contains(&&*record.function))
@@ -157,8 +160,8 @@ impl Input<'_> {
         Ok(Rules { failed_cas_differs: self.how.failed_cas == FailedCas::Differs, keys_inside })
     }
 
-    /// Restores the original number of each client that was renumbered after a timeout, and frees
-    /// the records.
+    /// A client that continues after a timeout got a new number while the file was read. This
+    /// restores the original numbers, and frees the records, which the check does not need.
     fn finish<I, O>(&mut self, mut read: History<I, O>) -> History<I, O> {
         self.records.records = Vec::new();
         for operation in &mut read.operations {
@@ -167,7 +170,8 @@ impl Input<'_> {
         read
     }
 
-    /// The operations that did not happen, if an explanation may need them.
+    /// Returns the operations that failed without any effect. Only an explanation uses them, so the
+    /// result is empty unless one was requested.
     fn failed<M: Readable>(&self, model: &M) -> Result<Failed<M>> {
         let has_failed = |record: &Record| matches!(record.outcome, Outcome::Failed { .. });
         if !self.check.explains() || !self.records.records.iter().any(has_failed) {
@@ -182,7 +186,8 @@ impl Input<'_> {
         Ok(self.finish(read))
     }
 
-    /// Checks the history of a store, whose model has keys of its own.
+    /// Checks the history of a key/value store. Its model handles keys itself, so it is not wrapped
+    /// in [`Keyed`].
     fn store<M: Readable<Input: Clone, Output: Clone> + Clone>(
         &mut self,
         model: M,
@@ -195,7 +200,8 @@ impl Input<'_> {
         self.check.run(model, self.name, &read, &failed, &self.notes)
     }
 
-    /// Checks the history of an object of this kind, or of several objects with keys.
+    /// Checks a history of one or more independent objects, each of which behaves like `model` and
+    /// is identified by its key.
     fn keyed<M: Readable<Input: Clone, Output: Clone> + Clone>(
         &mut self,
         model: M,
@@ -204,7 +210,8 @@ impl Input<'_> {
         self.check.run(Keyed(model), self.name, &read, &failed, &self.notes)
     }
 
-    /// Like [`Input::keyed`], with the procedure of a workload.
+    /// Like [`Input::keyed`], but wraps the model in [`Direct`], whose specialised algorithm can
+    /// often decide a history without a search.
     fn direct<M: Readable<Input: Clone, Output: Clone> + Clone>(&mut self, model: M) -> Result<Exit>
     where
         Direct<M>: Model<Input = M::Input, Output = M::Output>,
@@ -213,8 +220,10 @@ impl Input<'_> {
         self.check.run(Keyed(Direct(model)), self.name, &read, &failed, &self.notes)
     }
 
-    /// Checks a lease. Gaps between tokens are allowed unless `--model` asks for consecutive
-    /// tokens, and even then they are reported as an error in the input rather than as a violation.
+    /// Checks the history of a lease. The model `lease` expects the tokens 1, 2, 3, while
+    /// `lease-with-gaps` allows numbers to be skipped. Without `--model`, we fall back to the
+    /// second if the history does not pass the first. With `--model lease`, a history whose only
+    /// fault is a gap is reported as the wrong choice of model, not as a violation.
     fn lease(&mut self) -> Result<Exit> {
         let read = self.read_keyed(&Lease)?;
         let with_gaps = Keyed(LeaseWithGaps::new());
@@ -238,7 +247,8 @@ impl Input<'_> {
         self.check.run(Keyed(Lease), self.name, &read, &[], &self.notes)
     }
 
-    /// Replaces the names of a lock's owners by numbers that no other owner has.
+    /// The lock models identify owners by number, so this replaces each name, such as `"alice"`,
+    /// with a number that no client or other owner uses. The legend records the replacements.
     fn number_owners(&mut self) -> Result<&mut Self> {
         let inside = self.rules::<Lock>()?.keys_inside;
         let records = &mut self.records.records;
@@ -279,7 +289,8 @@ impl Input<'_> {
     }
 }
 
-/// Detects a register that `--init` and the file name with different types, such as `:x` and `"x"`.
+/// Rejects a register that `--init` and the file name with different types, such as `:x` and `"x"`.
+/// They would count as two registers, so the initial value would be silently ignored.
 fn check_spelling(initial: &BTreeMap<Value, Value>, records: &Records) -> Result<()> {
     let spelling = |key: &Value| key.as_name().map_or_else(|| key.to_string(), str::to_owned);
     let steps = records.records.iter().filter_map(|record| record.value.as_seq()).flatten();

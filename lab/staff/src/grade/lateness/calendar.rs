@@ -22,7 +22,7 @@ const MONTHS: [&str; 12] = [
     "december dezember decembre diciembre dicembre dezembro",
 ];
 
-/// In seconds. A late day always has 24 hours.
+/// The lengths of an hour and a day, in seconds. A late day always has 24 hours.
 pub const HOUR: u64 = 60 * 60;
 pub const DAY: u64 = 24 * HOUR;
 
@@ -36,7 +36,7 @@ pub struct Moment {
 }
 
 impl Moment {
-    /// `None` unless the value has a date, a time and a time zone.
+    /// Converts a TOML time. Returns `None` unless it has a date, a time of day and a time zone.
     pub fn of_toml(value: &Datetime) -> Option<Moment> {
         let (date, time) = (value.date?, value.time?);
         let clock = [time.hour, time.minute, time.second];
@@ -44,7 +44,7 @@ impl Moment {
         Some(Moment { seconds, text: value.to_string() })
     }
 
-    /// Whether its source gave a time of day without a time zone.
+    /// Whether `text` lacks a time zone, in which case its meaning depends on the zone assumed.
     pub fn is_local(&self) -> bool {
         Moment::parse(&self.text, 0) != Moment::parse(&self.text, 60)
     }
@@ -102,7 +102,8 @@ pub fn clocks_may_go_back(from: u64, to: u64) -> bool {
         time.weekday() == Weekday::Sunday
             && matches!(date, (Month::October, 25..) | (Month::November | Month::April, ..=7))
     };
-    // Days are those of UTC, where a Sunday morning in New Zealand is still a Saturday.
+    // The days here are UTC days. Sunday morning in New Zealand is still Saturday in UTC, so extend
+    // the range by half a day to include that Sunday.
     (from / DAY..=to.saturating_add(DAY / 2) / DAY).take(366).any(is_such_a_sunday)
 }
 

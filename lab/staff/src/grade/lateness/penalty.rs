@@ -1,9 +1,10 @@
 //! Late days and penalties, which are derived from the term file whenever they are needed.
 //!
-//! A grading records facts that no later decision changes: what each version of the work has
-//! earned, and when it was submitted. Deadlines and extensions do change, so [`apply`] computes the
-//! rest again for every table. It is the only code that turns a time into a penalty, and applying
-//! it twice changes nothing.
+//! Grading records facts that no later decision changes: the points that each version of a
+//! submission has earned, and when it was submitted. (A version is one of the commits of a
+//! repository that compete for the grade.) Deadlines and extensions do change, so [`apply`]
+//! recomputes late days and penalties whenever a table of grades is written. It is the only code
+//! that turns a time into a penalty, and applying it twice changes nothing.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,25 +15,27 @@ use crate::grade::output::notes::{BEST_VERSION, count, with_advice};
 use crate::grade::output::report::{Report, Status};
 use crate::grade::students::names::Label;
 
-/// What precedes the time of a submission at the end of [`Report::state`].
+/// Separates the description of a submission from its time in [`Report::state`], as in
+/// `ann.zip, sent 2026-10-09 23:59`.
 pub const SENT: &str = ", sent ";
 const UNKNOWN: &str = ", time unknown";
 const ENTER_TIME: &str = "enter the time under `arrived` in the term file";
 
-/// One of several states of a repository that compete for the grade.
+/// One of the commits of a repository that compete for the grade.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Version {
     pub state: String,
     pub digest: String,
     pub sent: Moment,
-    /// Whether the assignment's own files changed on its day, and no later commit undid that.
+    /// Whether the student changed this assignment's files on the day of this version, and no later
+    /// version went back to an earlier one. [`best`] prefers such versions while none has a grade.
     pub is_work: bool,
-    /// `Unfinished` if its tests were not run.
+    /// The outcome of grading this version, which is `Unfinished` until its tests have run.
     pub status: Status,
-    /// Its points before the penalty.
+    /// The points that this version has earned, before the late penalty.
     pub earned: f64,
-    /// Where its files and its report are, relative to the student's folder.
+    /// The folder with this version's files and report, relative to the student's folder.
     pub folder: String,
 }
 
@@ -41,7 +44,7 @@ impl Version {
         due.arrived.as_ref().unwrap_or(&self.sent).seconds
     }
 
-    /// Its points after the penalty; `None` without a grade.
+    /// Returns the points after the late penalty, or `None` if this version has no grade.
     fn points(&self, due: &Due) -> Option<f64> {
         (self.status == Status::Graded).then(|| after(self.earned, due.cost(self.time(due))))
     }
@@ -49,15 +52,16 @@ impl Version {
 
 /// The points that remain after a penalty of `cost`, from 0 to 1.
 pub fn after(earned: f64, cost: f64) -> f64 {
-    // Shares of points have rounding errors; two decimals are shown.
+    // Round to four decimals, so that floating-point errors do not affect comparisons or the two
+    // decimals that are shown.
     (earned * (1.0 - cost) * 1e4).round() / 1e4
 }
 
-/// The position of the version that counts, among versions in the order of their times.
+/// Returns the index of the version that counts. `versions` must be sorted by time.
 ///
-/// That is the one with the most points after its penalty; [`by_preference`] breaks ties. While
-/// none has a grade, it is the newest work that costs nothing, or else the newest that can still
-/// earn points.
+/// That is the version with the most points after its penalty; [`by_preference`] breaks ties. While
+/// no version has a grade, we choose among those with `is_work`: the newest without a penalty, or
+/// else the newest that can still earn points, or else simply the newest.
 pub fn best(versions: &[Version], due: &Due) -> usize {
     let graded =
         by_preference(versions, due).filter_map(|at| Some((at, versions[at].points(due)?)));
@@ -79,7 +83,9 @@ pub fn by_preference(versions: &[Version], due: &Due) -> std::vec::IntoIter<usiz
     all.into_iter()
 }
 
-/// Whether the tests of a version have yet to be run, because it could change the grade.
+/// Whether version `at` is untested and could still change the grade, so that its tests have to
+/// run. A late version is skipped if even full marks, less its penalty, would not beat the best
+/// result so far.
 pub fn may_win(versions: &[Version], at: usize, max_points: f64, due: &Due) -> bool {
     let most = after(max_points, due.cost(versions[at].time(due)));
     let best = best(versions, due);
@@ -87,11 +93,12 @@ pub fn may_win(versions: &[Version], at: usize, max_points: f64, due: &Due) -> b
         && (at == best || most > versions[best].points(due).unwrap_or(0.0))
 }
 
-/// Whether, under the current term file, a commit that this grading has not tested could count.
+/// Whether the repository must be graded again, because a change to the term file may have made an
+/// untested commit the one that counts.
 pub fn needs_grading(report: &Report, due: &Due) -> bool {
     let Report { versions, commit_times, max_points, .. } = report;
-    // Each version is the last commit of a late day, so if the day boundaries have moved, another
-    // commit may have to be tested.
+    // Only the last commit of each day was a candidate. If the deadline has moved, a day may now
+    // end between two commits that used to share a day, and the first of them becomes a candidate.
     let ends_a_day =
         |pair: &[u64], deadline| Due::days(deadline, pair[0]) != Due::days(deadline, pair[1]);
     let is_new_end = |pair: &[u64]| {
@@ -105,8 +112,8 @@ pub fn needs_grading(report: &Report, due: &Due) -> bool {
 
 /// Computes the late days, the penalty, the points and the notes about them.
 ///
-/// If another version counts now, the report gets its summary, and the caller has to load its
-/// tests.
+/// If a change to the term file has made another version the best, the report gets that version's
+/// description and points. The caller must then load that version's test results.
 pub fn apply(report: &mut Report, due: &Due, listed: Listed) {
     let mut notes = Vec::new();
     let mut earned = report.earned();
@@ -145,7 +152,8 @@ pub fn apply(report: &mut Report, due: &Due, listed: Listed) {
             )
         }));
     }
-    // A late version may have lost only because of its penalty, so all versions are checked.
+    // The notes below question whether a submission was really late. Check all versions, not just
+    // the one that counts, because a late version may have lost only through its penalty.
     let times = || time.iter().chain(report.versions.iter().map(|version| &version.sent));
     let latest = times().map(|time| time.seconds).max().unwrap_or(0);
     notes.extend(platform_disagrees(report, due, &listed, latest));
@@ -189,10 +197,13 @@ fn platform_disagrees(report: &Report, due: &Due, listed: &Listed, time: u64) ->
     Some(with_advice(&note, "enter the extension under `extensions` in the term file"))
 }
 
-/// A note if `time` misses the end of a day only by the hour that the clocks may have gone back.
+/// Returns a note if the end of daylight saving time may have cost the student a late day. Late
+/// days last 24 hours, so after the clocks go back, a day that used to end at 23:59 ends at 22:59
+/// local time. A submission at 23:30 then unexpectedly falls on the next late day.
 fn lost_hour(time: &Moment, due: &Due) -> Option<String> {
     let hour_earlier = time.seconds.saturating_sub(HOUR);
-    // A local time was read in the deadline's zone, so it has not lost the hour.
+    // A time without a zone was parsed with the deadline's UTC offset, so the change of the clocks
+    // has not shifted it.
     let is_affected = due.days_late(hour_earlier) < due.days_late(time.seconds)
         && hour_earlier > due.common_deadline
         && !time.is_local()
@@ -222,7 +233,9 @@ fn time_of(
     if report.upload.is_empty() && report.sent.is_none() {
         read_earlier_release(report, due);
     }
-    // The same text denotes a different time once the deadline or its time zone has been corrected.
+    // If the recorded time came from the roster, take it from there again. The roster's text may be
+    // interpreted relative to the deadline or its time zone, and the staff may have corrected
+    // either since.
     let is_from_roster =
         |sent: &Moment| listed.time.as_ref().is_some_and(|it| it.text == sent.text);
     if report.sent.as_ref().is_none_or(is_from_roster) {
@@ -240,7 +253,8 @@ fn time_of(
     })
 }
 
-/// Releases up to 0.1.5 recorded the file and its time only in the words of [`Report::state`].
+/// Fills in `sent` and `upload` for a report of release 0.1.5 or earlier, which recorded the file
+/// and its time only as text in [`Report::state`].
 fn read_earlier_release(report: &mut Report, due: &Due) {
     let what = untimed(&report.state);
     let committed = what.strip_prefix("commit ").and_then(|rest| rest.split_once(" of "));

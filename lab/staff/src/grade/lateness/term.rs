@@ -14,7 +14,8 @@ use crate::grade::output::report::Report;
 use crate::grade::output::results;
 use crate::grade::students::class::{Class, Matches};
 
-/// The members of each team. They have one submission, and a line each in `class.csv`.
+/// Maps each team to its members. A team has one submission, but each member gets a line in
+/// `class.csv`.
 pub type Teams = BTreeMap<String, Vec<String>>;
 
 #[derive(Debug, Default, Deserialize)]
@@ -24,7 +25,8 @@ pub struct Term {
     /// deadlines.
     #[serde(default)]
     late_days: u64,
-    /// The fraction of its earned points that a submission loses for each further day: 0 to 1.
+    /// The fraction of its earned points that a submission loses for each day that the student's
+    /// late days do not cover, from 0 to 1.
     #[serde(default)]
     late_cost: f64,
     /// The roster of the whole term.
@@ -32,10 +34,11 @@ pub struct Term {
     /// The teams of all assignments that do not name their own.
     #[serde(default)]
     teams: Teams,
-    /// By the title in the `grade.toml`.
+    /// The settings of each assignment, keyed by the title in that assignment's `grade.toml`.
     #[serde(default)]
     assignment: BTreeMap<String, Assignment>,
-    /// The assignment that is graded, and all others in the order of their deadlines.
+    /// `title` names the assignment being graded, and `others` holds the other assignments in the
+    /// order of their deadlines. [`Term::select`] sets both.
     #[serde(skip)]
     title: String,
     #[serde(skip)]
@@ -51,10 +54,12 @@ struct Assignment {
     /// Extensions in days, by student or team.
     #[serde(default)]
     extensions: BTreeMap<String, u64>,
-    /// When submissions arrived. This overrides all other dates.
+    /// Submission times that the staff has entered, by student or team. They override the times
+    /// from commits and from the roster.
     #[serde(default)]
     arrived: BTreeMap<String, Datetime>,
-    /// Replaces the teams of the term. Empty for individual work.
+    /// If present, replaces the term's teams for this assignment. An empty table means that
+    /// students work alone.
     teams: Option<Teams>,
 }
 
@@ -71,7 +76,8 @@ pub struct Other {
     /// Whether it is due before the assignment that is graded.
     pub is_earlier: bool,
     pub results: Vec<Report>,
-    /// The students whose penalties in its own tables no longer agree with the term file.
+    /// The students for whom that assignment's tables show a penalty that no longer agrees with the
+    /// term file.
     pub outdated: Vec<String>,
     pub by_hand: Vec<Change>,
 }
@@ -110,7 +116,8 @@ impl Term {
         others.sort_by_key(|(_, other)| other.deadline());
         for (other_title, other) in others {
             let mut results = results::summaries(&other.results)?;
-            // Two assignments may name the same folder, by mistake or as a placeholder.
+            // Two assignments may name the same folder, by mistake or as a placeholder. Keep only
+            // the other assignment's results then, so that no late day is counted twice.
             let is_shared = other.results == assignment.results;
             results.retain(|summary| !is_shared || summary.title == *other_title);
             self.others.push(Other {
@@ -200,8 +207,8 @@ struct Named<'a, T> {
     value: &'a T,
 }
 
-/// Values by the name under which their student is graded. Those whose name matches no student, or
-/// several, are under `None`.
+/// Values grouped by the name under which their student or team is graded. A value whose name
+/// matches no student, or several, is stored under `None`.
 type Values<'a, T> = BTreeMap<Option<&'a str>, Vec<Named<'a, T>>>;
 
 fn by_student<'a, T>(all: impl Iterator<Item = Named<'a, T>>) -> Values<'a, T> {
@@ -218,8 +225,8 @@ fn named<'a, T>(class: &'a Class, values: &'a BTreeMap<String, T>) -> Values<'a,
     by_student(values.iter().map(named))
 }
 
-/// The values for the student or team that is graded under `name`. A value whose name is only
-/// similar is used if it is the only value for that student.
+/// Returns the values for the student or team that is graded under `name`. A value whose name only
+/// resembles a student's is a guess, so it is used only if that student has no other value.
 fn values_of<'a, T>(all: &'a Values<'a, T>, name: &'a str) -> Vec<&'a Named<'a, T>> {
     let (guessed, sure): (Vec<_>, Vec<_>) =
         all.get(&Some(name)).into_iter().flatten().partition(|it| it.matches.is_guess);
@@ -230,13 +237,13 @@ fn values_of<'a, T>(all: &'a Values<'a, T>, name: &'a str) -> Vec<&'a Named<'a, 
     sure.iter().copied().chain(guessed.iter().copied().filter(is_alone)).collect()
 }
 
-/// A term whose names are resolved for a class.
+/// A term file in which the names have been matched to the students of a class.
 pub struct Resolved<'a> {
     term: &'a Term,
     assignment: &'a Assignment,
     extensions: Values<'a, u64>,
     arrived: Values<'a, Datetime>,
-    /// The title of each earlier assignment, and the late days that it has used.
+    /// For each earlier assignment, holds its title and the late days that each student used on it.
     days_used: Vec<(&'a str, Values<'a, u64>)>,
 }
 
@@ -245,7 +252,8 @@ impl Resolved<'_> {
     pub fn due(&self, name: &str) -> Due {
         let assignment = self.assignment;
         let (mut notes, mut late_notes) = (Vec::new(), Vec::new());
-        // The late days that each member has used; `None` has those of results under a team's name.
+        // Add up the late days that each team member has used on earlier assignments. Days from
+        // results under a team's name apply to all members, and are counted under `None`.
         let mut used: BTreeMap<Option<&str>, u64> = BTreeMap::new();
         for (title, all) in &self.days_used {
             let results = values_of(all, name);
@@ -266,7 +274,8 @@ impl Resolved<'_> {
             }
             here.into_iter().for_each(|(member, days)| *used.entry(member).or_default() += days);
         }
-        // A team has the days that all its members still have.
+        // A team has only the late days that all its members still have, so the member who has used
+        // the most decides.
         let by_all = used.remove(&None).unwrap_or(0);
         let most = used.values().copied().max().unwrap_or(0);
         let team_note = used.values().any(|days| *days < most).then(|| {
@@ -301,7 +310,8 @@ impl Resolved<'_> {
         }
     }
 
-    /// A sentence for each name of this assignment in the term file that has no effect.
+    /// Returns a warning for each entry under `extensions` or `arrived` that has no effect, because
+    /// its name does not clearly identify a student.
     pub fn unused(&self) -> Vec<String> {
         fn unused<T>(setting: &str, all: &Values<T>) -> Vec<String> {
             let sentence = |it: &Named<T>| {
@@ -326,19 +336,21 @@ impl Resolved<'_> {
 /// When an assignment is due for one student or team.
 #[derive(Debug, Default)]
 pub struct Due {
-    /// The deadline of the class, and then this student's with any extension, in seconds since
-    /// 1970.
+    /// `common_deadline` is the deadline of the class, and `deadline` includes this student's
+    /// extension. Both are in seconds since 1970.
     pub common_deadline: u64,
     pub deadline: u64,
     /// The time zone of the deadline, in minutes east of UTC.
     pub zone: i64,
     /// The late days that remain after the earlier assignments.
     pub days_left: u64,
-    /// The share of the points that each further day costs.
+    /// The fraction of the points that each day beyond `days_left` costs.
     pub day_cost: f64,
     /// When the submission arrived, if the term file has the time.
     pub arrived: Option<Moment>,
-    /// Notes on the names that were guessed for the deadline, and for the remaining late days.
+    /// Notes for the report about uncertain matches of names. `notes` concerns extensions and
+    /// arrival times. `late_notes` concerns earlier results, and is shown only if the submission is
+    /// late.
     pub notes: Vec<String>,
     pub late_notes: Vec<String>,
     /// Explains a team's penalty if one of its members has more late days left.
@@ -362,7 +374,7 @@ impl Due {
         Due::days(self.deadline, time)
     }
 
-    /// The same for any deadline.
+    /// Like [`Due::days_late`], but counts from the given deadline.
     pub fn days(deadline: u64, time: u64) -> u64 {
         time.saturating_sub(deadline).div_ceil(DAY)
     }

@@ -6,15 +6,21 @@
 //!                   ▲                  ▲                           ▲      these versions compete
 //! ```
 //!
-//! 1. If there is a tag with the assignment's name, that commit is graded.
-//! 2. Otherwise the candidates, or *versions*, are the newest state at the deadline and at the end
-//!    of each late day. The best result after its penalty counts. So a student gets at least the
-//!    points of an archive that she could have sent on any of these days.
-//! 3. A version's submission time is when the graded files first had its content, on any branch.
+//! 1. If a tag has the assignment's name, the tagged commit is graded.
+//! 2. Otherwise several commits compete, which we call *versions*: the newest commit at the
+//!    deadline, and the newest at the end of each late day. The best result after its late penalty
+//!    counts. So a student gets at least the points of an archive that she could have sent on any
+//!    of these days.
+//! 3. A version counts as submitted when its graded files first appeared with that content, on any
+//!    branch.
 //!
-//! *Work* is a commit of the student that changes a file of this assignment. The handout, its
-//! corrections and other labs do not count as work, so they are never graded instead of it. Every
-//! guess, and all newer work that is not graded, gets a note.
+//! The *graded files* are all files that students may edit; the grader copies them from the
+//! submission. The assignment's *own files* are the subset that belongs to this assignment, as
+//! opposed to other labs. *Work* means a commit in which the student changes one of the own files.
+//! The handout, the staff's corrections to it and commits for other labs are not work, so they are
+//! never graded in place of the student's solution. A *step* ([`Step`]) is any commit that changes
+//! the graded files. Whenever the grader guesses, or passes over newer work, it adds a note to the
+//! student's report.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -34,26 +40,29 @@ use crate::grade::students::names::fold;
 /// all tests.
 const MAX_VERSIONS: usize = 16;
 
-/// A state of a submission that may be graded.
+/// One version of a submission that may be graded: the files of a commit, a folder or an archive.
 #[derive(Debug)]
 pub struct Candidate {
     pub submission: Submission,
-    /// The commit or the file, as the report names it.
+    /// Describes this version in the report, by its commit and branch or by its file name.
     pub state: String,
-    /// When it counts as sent; `None` if it has no date.
+    /// The submission time of this version, or `None` if it has no date.
     pub time: Option<Moment>,
-    /// Whether the assignment's own files changed on its day, and no later commit undid that.
+    /// Whether the student changed this assignment's own files on the day of this version, and no
+    /// later version went back to an earlier one. False, for example, if that day's commits only
+    /// concern the next lab. Versions with this flag are tested first.
     pub is_work: bool,
 }
 
-/// What is graded of a submission.
+/// The versions of a submission that were chosen for grading.
 #[derive(Debug)]
 pub struct Chosen {
-    /// At least one, the oldest first. If there are several, each has a time.
+    /// Holds at least one version, oldest first. If there are several, each has a time.
     pub versions: Vec<Candidate>,
-    /// The times of all commits from which the versions were chosen, in ascending order.
+    /// The times of all commits from which the versions were chosen, in ascending order. If the
+    /// deadline changes later, they show whether another commit has to be graded.
     pub commit_times: Vec<u64>,
-    /// What was guessed or ignored, a sentence or two each.
+    /// Notes for the report, which tell the student what the grader has guessed or ignored.
     pub notes: Vec<String>,
 }
 
@@ -63,8 +72,10 @@ impl Chosen {
         Chosen { versions, commit_times: Vec::new(), notes: Vec::new() }
     }
 
-    /// Whether one of the versions has the graded files of `other`. A file that is only added, as
-    /// by a correction of the handout, has no effect until a graded file uses it.
+    /// Whether grading `other` would add nothing, because every file of some chosen version is
+    /// unchanged in `other`. Additional files in `other`, such as one that a correction of the
+    /// handout adds, are ignored: a new file is not compiled until an existing file is changed to
+    /// use it.
     fn includes(&self, other: Result<Submission>) -> bool {
         let is_in = |files: &BTreeMap<String, String>, other: &Submission| {
             files.iter().all(|(path, text)| other.files.get(path) == Some(text))
@@ -75,11 +86,13 @@ impl Chosen {
 
 /// The settings of an assignment that affect which commits are graded.
 pub struct Assignment<'a> {
-    /// Its `editable` lists the files that are taken.
+    /// The handout. Its field `editable` lists the graded files, which the grader copies from a
+    /// submission.
     pub handout: &'a Plan,
-    /// The files that decide how late a submission is.
+    /// The graded files that belong to this assignment. Only changes to these count as work on it.
     pub own: &'a [String],
-    /// The names of tags that select a commit. Notes recommend the first one.
+    /// The tag names with which a student can select the commit to grade. Notes recommend the first
+    /// name.
     pub tags: &'a [String],
 }
 
@@ -91,13 +104,14 @@ struct Chooser<'a> {
     repository: &'a Repository,
     folder: &'a Path,
     due: Option<&'a Due>,
-    /// By path: git's hash of the file in the handout.
+    /// Maps the path of each graded file to git's hash of its content in the handout.
     handed_out: BTreeMap<String, String>,
     notes: Vec<String>,
 }
 
-/// Reads the submission at `path`. Without `due`, commit dates do not matter: a folder is graded as
-/// it is, unless it has a tag.
+/// Reads the submission at `path`, and chooses the versions to grade. Without a deadline (`due`),
+/// commit dates do not matter, so a folder is graded as it is, unless its repository has a tag for
+/// this assignment.
 ///
 /// # Errors
 /// As for [`intake::read`], and if git cannot read a repository whose dates matter.
@@ -164,7 +178,8 @@ impl Chooser<'_> {
         Ok(chosen)
     }
 
-    /// The history up to the tag of this assignment, and its name.
+    /// Finds the tag that selects a commit for this assignment, and returns the history up to that
+    /// commit with the tag's name. A tag whose history has no work is ignored, with a note.
     fn tagged(&mut self) -> Result<Option<Branch>> {
         let tags = self.repository.tags()?;
         for wanted in self.assignment.tags {
@@ -187,7 +202,8 @@ impl Chooser<'_> {
         self.due.map_or(0, |due| due.days_late(time))
     }
 
-    /// The versions of a branch that compete.
+    /// Chooses the competing versions from the branch `history`. `all` holds every branch, and
+    /// `place` names this branch in the report.
     fn versions(&mut self, history: &History, all: &[Branch], place: &str) -> Result<Chosen> {
         let mut ends = history.ends_of_days(|time| self.day(time));
         if self.due.is_none() {
@@ -216,7 +232,9 @@ impl Chooser<'_> {
                     continue;
                 }
             };
-            // A commit may only have moved the files, or restored them and undone those in between.
+            // An earlier version may have the same files, if this commit only moved them or
+            // reverted later changes. Keep the earlier version, and treat the versions after it as
+            // undone.
             match versions.iter().position(|it| it.submission.files == new.submission.files) {
                 Some(same) => versions[same + 1..].iter_mut().for_each(|it| it.is_work = false),
                 None => versions.push(new),
@@ -238,7 +256,8 @@ impl Chooser<'_> {
         Ok(Chosen { versions, commit_times, notes: Vec::new() })
     }
 
-    /// The version that a tag names.
+    /// Returns the tagged commit as the only version. If the same files were already there at the
+    /// end of an earlier day, that earlier commit is used, because it is less late.
     fn tagged_version(&mut self, history: &History, all: &[Branch], place: &str) -> Result<Chosen> {
         let tip = &history.steps[history.tip.unwrap_or(history.steps.len() - 1)];
         let mut version = self.version(tip, history, all, place)?;
@@ -252,7 +271,8 @@ impl Chooser<'_> {
         Ok(Chosen::one(version.submission, version.state, version.time))
     }
 
-    /// Reads the files of a step, from the first commit that had them.
+    /// Builds the version for `step`. Its submission time is that of the earliest commit with the
+    /// same graded files, in the history `own` or on any other branch.
     fn version(
         &self,
         step: &Step,
@@ -272,10 +292,12 @@ impl Chooser<'_> {
         })
     }
 
-    /// Notes why the times may be wrong. `oldest` is the oldest version that is graded.
+    /// Adds notes on anything that may have made a submission time wrong. `oldest` is the oldest
+    /// version that is graded.
     fn note_doubts(&mut self, history: &History, oldest: &Candidate) {
         let Some(due) = self.due else { return };
-        // An ambiguous time matters only if the alternative falls on another late day.
+        // A rebased or amended commit has two possible times. That is worth a note only if they
+        // give different numbers of late days.
         let doubts = history.steps.iter().filter_map(|step| Some((step, step.doubt.as_ref()?)));
         let mut doubts = doubts
             .filter(|(step, (_, other))| due.days_late(*other) != due.days_late(step.time.seconds));
@@ -283,7 +305,8 @@ impl Chooser<'_> {
         if oldest.time.as_ref().is_none_or(|time| due.days_late(time.seconds) == 0) {
             return;
         }
-        // A first commit that solves only a part of the lab looks like a handout.
+        // Even the oldest version is late. If the repository's first commit is on time and solves
+        // only part of the lab, it may have been mistaken for the handout, so tell the student.
         let is_in_time = |time: u64| due.days_late(time) == 0;
         let first = &history.steps[0];
         if first.is_first
@@ -303,7 +326,8 @@ impl Chooser<'_> {
         }
     }
 
-    /// Reads a repository in which no work was found.
+    /// Handles a repository in which no commit counts as work, by grading the newest commit of its
+    /// default branch.
     fn without_work(&mut self, default: Option<&str>, branch: Option<&Branch>) -> Result<Chosen> {
         let Some((id, (history, name))) =
             default.and_then(|it| self.repository.resolve(it)).zip(branch)
@@ -312,7 +336,8 @@ impl Chooser<'_> {
         };
         self.notes.push("No commit seems to have work on this assignment.".to_owned());
         let state = format!("commit {id:.12}, branch {name}");
-        // A first commit that looked like a handout may in fact contain all the work.
+        // If the files differ from the handout after all, the work must be in the first commit,
+        // which was mistaken for the handout. Use that commit's time.
         let submission = self.read(&id)?;
         let first = history.steps.first().filter(|_| !self.is_unchanged(&submission));
         Ok(Chosen::one(submission, state, first.map(|step| step.time.clone())))
@@ -326,7 +351,8 @@ impl Chooser<'_> {
             let Some(Step { id, time, .. }) = history.tip.map(|at| &history.steps[at]) else {
                 continue;
             };
-            // A rebase leaves the old commits on other branches, with the same times.
+            // An equal time counts as newer only on the default branch (index 0). On other
+            // branches, such a commit is probably the old copy that a rebase has left behind.
             let is_newer = time.seconds > graded || at == 0 && time.seconds == graded;
             if !is_newer || seen.contains(&id) || chosen.includes(self.read(id)) {
                 continue;
@@ -357,9 +383,12 @@ impl Chooser<'_> {
         own.all(|(path, text)| original(path).is_some_and(|file| file.text() == text))
     }
 
-    /// Whether a first commit is a copy of the handout. A repository made from a template lacks the
-    /// staff's commit, and may come from an earlier release. Such a copy is recognised because
-    /// files that students do not edit differ too, and every stub is still there.
+    /// Whether the first commit of a repository is just a copy of the handout. A repository made
+    /// from a template does not contain the staff's commit, so we have to judge by the files.
+    ///
+    /// The template may come from an earlier release, whose files differ from today's handout. We
+    /// assume so if each own file that should have a `todo!` still has one, and files that students
+    /// do not edit differ too.
     fn is_handout(&self, first: &Submission) -> bool {
         const STUB: &str = "todo!(";
         let mut stubs = Vec::from_iter(first.files_in(self.assignment.own));
@@ -381,7 +410,7 @@ impl Chooser<'_> {
     }
 }
 
-/// `main` of `refs/heads/main`.
+/// Shortens the name of a git reference: `refs/heads/main` becomes `main`.
 fn short(reference: &str) -> &str {
     let prefixes = ["refs/heads/", "refs/remotes/"];
     prefixes.iter().find_map(|prefix| reference.strip_prefix(prefix)).unwrap_or(reference)

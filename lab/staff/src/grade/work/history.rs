@@ -1,8 +1,10 @@
-//! The states that the graded files have had on a branch, and when.
+//! Finds the commits of a branch that changed the graded files, and the time of each change.
 //!
-//! Git does not record which parent of a merge was the branch: after `git pull`, the server's
-//! history is the second one. So all parents are followed, and only the content counts. A commit is
-//! a *step* if its graded files differ from those of each of its parents.
+//! Git does not record which parent of a merge was the branch: after `git pull`, the commits from
+//! the server are behind the second parent. So we follow all parents, and compare only the content
+//! of the files. We call a commit a *step* if its graded files differ from those of each of its
+//! parents. A step is *work* if the student changed a file of this assignment in it, as opposed to
+//! a file of another lab.
 //!
 //! ```text
 //!                               deadline
@@ -18,55 +20,62 @@ use sha2::{Digest as _, Sha256};
 use super::repository::{Change, Commit};
 use crate::grade::lateness::calendar::Moment;
 
-/// A commit that gives the graded files a new content.
+/// A commit that changes the graded files.
 pub struct Step {
     pub id: String,
-    /// Its submission time, which is never earlier than that of a step that it builds on.
+    /// When this commit counts as submitted. This is never earlier than the time of an ancestor
+    /// step.
     pub time: Moment,
-    /// Equal for steps with equal graded files.
+    /// A fingerprint of the graded files, which is equal for steps whose graded files are equal.
     pub content: u128,
-    /// The time of the newest work that it includes: a student's change to this assignment's files.
+    /// When the student last changed this assignment's files, in this commit or an ancestor, in
+    /// seconds since 1970. `None` if the student had not started on the assignment yet.
     pub worked: Option<u64>,
-    /// Whether it only merges a correction of the handout.
+    /// Whether this commit merges a correction that the staff has made to the handout.
     pub is_correction: bool,
-    /// Whether it is the first commit of the repository.
+    /// Whether this is the first commit of the repository, which has no parent.
     pub is_first: bool,
-    /// The time of the last commit that replaced its files, on any line of history. Git cannot tell
-    /// which line was the branch at the deadline, so all lines count.
+    /// When a child commit changed the graded files again, or `None` if none did. If the history
+    /// forks here, this is the latest such time: git cannot tell which fork was the branch at the
+    /// deadline, so the step stays a candidate as long as any fork had its files.
     pub replaced: Option<u64>,
-    /// Why `time` is a guess, and the alternative time.
+    /// Present if `time` is a guess, as after a rebase. Holds a note that explains the guess, and
+    /// the other possible time.
     pub doubt: Option<(String, u64)>,
 }
 
-/// The steps of a branch. Each comes after those on which it builds.
+/// The steps of a branch, with ancestors before their descendants.
 #[derive(Default)]
 pub struct History {
     pub steps: Vec<Step>,
-    /// The step whose files the branch has now.
+    /// The index in `steps` of the step whose graded files the branch has now.
     pub tip: Option<usize>,
 }
 
 /// The files of an assignment, as entries of `editable.txt`.
 pub struct Files<'a> {
-    /// Those that are graded, and those among them that belong to this assignment.
+    /// `taken` lists the graded files, which the grader copies from a submission. `own` lists those
+    /// among them that belong to this assignment rather than to another lab.
     pub taken: &'a [String],
     pub own: &'a [String],
-    /// By path: git's hash of the file in the handout.
+    /// Maps the path of each graded file to git's hash of its content in the handout.
     pub handed_out: &'a BTreeMap<String, String>,
 }
 
-/// The graded files of a commit.
+/// The fingerprints of a commit's files: `taken` covers all graded files, and `own` covers only
+/// this assignment's.
 #[derive(Clone, Copy, Default)]
 struct State {
     taken: u128,
     own: u128,
-    /// The step that gave them this content.
+    /// The index of the step that gave the graded files this content.
     step: Option<usize>,
 }
 
 impl History {
-    /// `commits` has parents before their children. `is_handout` tells whether a first commit is
-    /// a copy of the handout.
+    /// Finds the steps among `commits`, which must list parents before their children. `is_handout`
+    /// gets the id of a commit without parents, and says whether that commit is just a copy of the
+    /// handout.
     pub fn new(commits: &[Commit], files: &Files, is_handout: impl Fn(&str) -> bool) -> History {
         let mut history = History::default();
         let mut states: Vec<State> = Vec::new();
@@ -126,9 +135,9 @@ impl History {
         self.steps.iter().any(|step| step.worked.is_some())
     }
 
-    /// Returns the steps that contain work and were the tip of a line of history at the end of some
-    /// day, oldest first. `day` numbers the days, and gives all times before the deadline the same
-    /// number.
+    /// Returns the steps that the student could have submitted at the end of some day, oldest
+    /// first. Such a step includes work on this assignment, and was not replaced on the same day.
+    /// `day` maps a time to its number of days late, so all times before the deadline form one day.
     pub fn ends_of_days(&self, day: impl Fn(u64) -> u64) -> Vec<&Step> {
         let is_end = |(at, step): &(usize, &Step)| {
             let own = day(step.time.seconds);
@@ -150,15 +159,18 @@ impl Files<'_> {
     }
 }
 
-/// The path in the handout of a source among `files`. The labs may be in a subfolder.
+/// If `path` is a Rust source that `files` covers, returns its path within the handout. A student
+/// may keep the labs in a subfolder, so leading folders are dropped until the rest matches:
+/// `labs/raft/src/lib.rs` becomes `raft/src/lib.rs`.
 fn name_in<'a>(path: &'a str, files: &[String]) -> Option<&'a str> {
     let starts = [0].into_iter().chain(path.match_indices('/').map(|(at, _)| at + 1));
     let mut tails = starts.map(|start| &path[start..]).filter(|_| path.contains(".rs"));
     tails.find(|tail| files.iter().any(|file| lies_in(tail, file)))
 }
 
-/// How a commit changes the fingerprint of `files`. The fingerprint is the XOR of a hash of each
-/// file, so it follows from the changes alone, and no commit has to be unpacked.
+/// Returns the value to XOR into the fingerprint of `files` for this commit. A fingerprint is the
+/// XOR of one hash per file, so a change removes the old hash and adds the new one, and no commit
+/// has to be unpacked.
 fn difference(commit: &Commit, files: &[String]) -> u128 {
     let hash = |path: &str, blob: &str| {
         if blob.bytes().all(|digit| digit == b'0') {
@@ -171,12 +183,14 @@ fn difference(commit: &Commit, files: &[String]) -> u128 {
     changes.fold(0, |all, it| all ^ hash(&it.path, &it.old) ^ hash(&it.path, &it.new))
 }
 
-/// The time that counts for each commit, and the alternative if that is a guess.
+/// Returns the submission time of each commit. If that time is a guess, it comes with a note and
+/// the other possible time.
 ///
-/// A rebase gives old work a new commit time, so the author's time counts. `--amend` adds new work
-/// under an old author's time, so the commit time counts. Git records neither. A commit is assumed
-/// to be rebased if it follows a correction of the handout, or if it or its child is older than its
-/// parent.
+/// A commit has an author time and a commit time, which differ once it has been rewritten. A rebase
+/// gives old work a new commit time, so the author time should count. `--amend` adds new work under
+/// the old author time, so the commit time should count. Git does not record which of the two
+/// happened. We assume a rebase if the commit follows a correction of the handout. If a commit was
+/// authored before its parent was committed, we assume that both were rebased.
 fn dates(commits: &[Commit]) -> Vec<(Moment, Option<(String, u64)>)> {
     let mut is_rebased = vec![false; commits.len()];
     for (at, commit) in commits.iter().enumerate() {
