@@ -7,7 +7,8 @@ use std::io;
 
 use runner::{Cause, Failed, Specificity, some_of};
 
-/// The maximum number of lines in the detailed report, not counting its first line and the files.
+/// The maximum number of lines in the detailed report, not counting its first line and the paths of
+/// the run's output files.
 const MAX_DETAIL_LINES: usize = 8;
 /// The maximum number of causes shown after the detailed one.
 const MAX_OTHER_CAUSES: usize = 5;

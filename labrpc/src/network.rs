@@ -1,9 +1,9 @@
 //! The simulated network: client ends, servers, the connections between them, and statistics.
 //!
-//! One lock guards the whole state. It is held only briefly and never across a switch point, so it
-//! does not have to be one of labrt's locks, which the simulator tracks. No user code runs under
-//! it: handlers and pending answers are taken out while it is held, and dropped after it is
-//! released.
+//! One lock guards the whole state. It is held only briefly and never across a call at which the
+//! simulator may switch to another task, so it does not have to be one of labrt's locks, which the
+//! simulator tracks. No user code runs under it: handlers and pending answers are taken out while
+//! it is held, and dropped after it is released.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -78,8 +78,8 @@ pub struct Changes {
     pub own_snapshot: bool,
     /// The step has replaced the beginning of the log by a snapshot: its own, or one from a leader.
     pub snapshot: bool,
-    /// A term and an index, if the step's reply acknowledges that term's leader's log up to that
-    /// index, as [`Message::Matched`] does.
+    /// `Some((term, index))` if the step's reply tells the leader of `term` that this server's log
+    /// matches the leader's up to `index`, as [`Message::Matched`] does.
     pub acknowledged: Option<(u64, u64)>,
     /// The step's term and vote are not on disk yet, and no message has revealed them, so a crash
     /// may undo them. Call [`Server::promises`] once they are saved.
@@ -89,7 +89,8 @@ pub struct Changes {
 /// How a step has changed the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Log {
-    /// The server does not describe them. The checker compares the whole log with the last one.
+    /// The server does not say what has changed, so the checker compares the whole log with the
+    /// previous one.
     #[default]
     Unknown,
     /// No change, except that a snapshot may have replaced the beginning.

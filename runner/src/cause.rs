@@ -78,8 +78,8 @@ pub enum Specificity {
     Symptom,
     /// The report names a broken rule.
     Rule,
-    /// The report names the moment of the mistake: a violated invariant, the earlier event that an
-    /// observation contradicts, or the line at which a server panics.
+    /// The report names the moment of the mistake: a violated invariant, an earlier event that
+    /// conflicts with what the test observed, or the line at which a server panics.
     Cause,
     /// The report names a lock that blocks other tasks, and the task that holds it.
     Lock,

@@ -16,7 +16,7 @@ use crate::run::Case;
 use crate::settings::Backend;
 use crate::worker::run_seed;
 
-/// Executes the runs that the grader orders. Failures are in the records; the process itself
+/// Executes the runs that the grader requests. Failures are in the records; the process itself
 /// passes.
 ///
 /// # Errors

@@ -359,7 +359,7 @@ fn first_difference(case: Case<'_>, seed: u64) -> String {
 }
 
 /// Writes all files of a run, whether it passed or failed. Returns the report and whether the run
-/// repeats.
+/// is reproducible.
 pub(crate) fn replay(case: Case<'_>, outcome: &Outcome, expect: Option<u64>) -> (String, bool) {
     let test = case.test;
     let Files { lines, divergence, second, explanation } = write_files(case, outcome);

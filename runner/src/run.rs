@@ -101,8 +101,8 @@ impl TestOptions {
     }
 }
 
-/// Added to the time limit, because a cluster checks the limit itself and then checks for leaked
-/// tasks.
+/// The runner stops a test only this long after its time limit. A cluster enforces the limit itself
+/// and then checks for leaked tasks, and it needs this extra time to finish and report.
 const GRACE: Duration = Duration::from_secs(15);
 
 /// The grace period on threads, where a busy machine needs more.

@@ -38,7 +38,7 @@ pub struct Run {
     pub story: Option<Story>,
     pub histories: Vec<HistoryFile>,
     pub annotation_files: Vec<String>,
-    /// Faults and checks from these files.
+    /// The faults and checks that were read from `annotation_files`.
     #[serde(skip)]
     pub annotations: Vec<Annotation>,
     /// Operations of clerks from the histories, in order.

@@ -114,7 +114,8 @@ struct First<'a> {
     record: &'a Record,
 }
 
-/// What the first line can have in addition to an event, or in place of one.
+/// The header fields of a trace. They are on its first line, either alone or together with the
+/// first event.
 #[derive(Deserialize)]
 struct Head {
     #[serde(default, rename = "format")]

@@ -111,11 +111,11 @@ pub struct Config {
     pub id: u32,
     pub members: BTreeMap<u32, String>,
     pub name: String,
-    /// `None`: everything is in memory.
+    /// The data directory, or `None` if the server keeps everything in memory.
     pub data: Option<PathBuf>,
     pub listen: Vec<SocketAddr>,
     pub log_bytes: usize,
-    /// `None`: nothing is encrypted or authenticated.
+    /// The certificates, or `None` if nothing is encrypted or authenticated.
     pub tls: Option<Tls>,
     pub record: Option<PathBuf>,
 }

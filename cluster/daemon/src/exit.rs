@@ -56,7 +56,8 @@ fn code_of(problem: &anyhow::Error, otherwise: u8) -> u8 {
     match otherwise {
         _ if problem.is::<Unfit>() => 2,
         _ if problem.is::<Removed>() => 3,
-        // On a machine that has just booted, the network may not be up yet.
+        // On a machine that has just booted, the network may not be up yet, so let systemd try
+        // again.
         _ if problem.is::<Unresolved>() => 1,
         otherwise => otherwise,
     }

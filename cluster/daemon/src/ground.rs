@@ -22,7 +22,8 @@ const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(120);
 pub struct Ground {
     /// The connections to the other servers. Requests are accepted after [`wire::Endpoint::serve`].
     pub endpoint: wire::Endpoint,
-    /// For [`rsm::Rsm::start`]: client ends to all servers, the number of this one, its disk.
+    /// The options for [`rsm::Rsm::start`]. They hold a `ClientEnd` for each server, this server's
+    /// number in Raft, and its disk.
     pub options: rsm::Options,
     /// The port for clients and servers. Pass it to [`wire::Endpoint::listen`], or to a front end
     /// with several protocols.
@@ -100,7 +101,8 @@ pub(crate) fn open_site_within(
     mut deadlines: BTreeMap<String, Duration>,
     limits: wire::Limits,
 ) -> anyhow::Result<Site> {
-    // This comes first, so that starting the same server twice fails here.
+    // Lock the data directory before binding the port, so that starting the same server twice
+    // reports that the directory is in use.
     let (directory, persister) = identity::open_data(config, after_sync)?;
     if let Some(dir) = &config.record {
         recording::start(dir, config.id)

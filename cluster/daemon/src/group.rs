@@ -48,7 +48,7 @@ pub struct Group {
     peers: Mutex<Arc<Vec<Peer>>>,
     /// The last committed change that was handled.
     committed: Mutex<Option<Command>>,
-    /// Set once the server has started serving.
+    /// The server's disk, which is set once the server has started serving.
     pub(crate) disk: OnceLock<Persister>,
     /// The time since 1970 at which this server's certificate expires. `None` without TLS.
     pub(crate) certificate_expires: Option<Duration>,

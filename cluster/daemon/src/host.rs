@@ -139,7 +139,8 @@ fn prepare<P: Program>(
     let clients = process.client_limit(options.max_clients)?;
     let ServerOptions { mut settings, join, metrics, wait_for_all, .. } = options;
     let metrics = metrics.map(|at| resolve(&at, "--metrics")).transpose()?;
-    // If the server was started twice, `run` gives the better error: the directory is in use.
+    // Ignore a failure to bind here. If the server was started twice, `run` gives the more useful
+    // error that the data directory is in use.
     let probes = metrics.as_deref().and_then(|at| Probes::start(bind(at).ok()?).ok());
     let lookup = join.map(|servers| program.join(&settings, &servers)).transpose()?;
     let found = find_cluster(&mut settings, P::NAME, lookup.as_deref())?;

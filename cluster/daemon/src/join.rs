@@ -93,6 +93,7 @@ pub(crate) fn find_cluster(
         warn!(target: "server", "{}", replace_cluster_by_join(id));
     }
     // The address in the log may be mistyped, and it can only be corrected while the cluster runs.
+    // So the server's own address in `--cluster` serves as a fallback.
     let written = written.and_then(|mut written| written.remove(&id));
     let is_from_log = |own: &&mut String| Some(&**own) != written.as_ref();
     if let Some(own) =
@@ -159,7 +160,8 @@ impl Search<'_> {
         match (identity::directory_state(self.dir)?, known) {
             (DirectoryState::Empty, known) => self.for_empty_directory(known, saved.is_some()),
             (DirectoryState::Restored(_), Some(known)) => Ok(Ok(known)),
-            // The servers at `--join` may still run the cluster from before the restore.
+            // Do not ask the servers at `--join`, because they may still run the cluster from
+            // before the restore.
             (DirectoryState::Restored(ids), None) => match identity::addresses(self.dir)? {
                 Some(last) => Ok(Ok(last)),
                 None => self.addresses_of(Some(&ids), None),
@@ -253,9 +255,9 @@ impl Search<'_> {
         }))
     }
 
-    /// Replaces addresses that have changed while this server was down. It cannot wait for the log,
-    /// because its own old address may no longer exist. `saved` is the list of members in its
-    /// directory, with the log index of that list.
+    /// Replaces addresses that have changed while this server was down. The server cannot wait to
+    /// learn them from the log, because its own old address may no longer exist. `saved` is the
+    /// list of members in its directory, with the log index of that list.
     fn newer_addresses(
         &self,
         mut known: Addresses,

@@ -156,7 +156,8 @@ fn replace(
     let former = peers.iter().find(|peer| peer.id == old).cloned();
     let former = former.with_context(|| format!("server {old} is not a member"))?;
     let counts = Wish::Promote(id).is_true(&peers);
-    // If the new server is already a voter, the command would only remove the old one.
+    // If the new server is already a voter, the command would only remove the old one and shrink
+    // the cluster, so refuse it.
     ensure!(
         id != old && !(counts && former.is_member()),
         "server {id} is a member already, and a new server needs a new id. If only the disk of \
@@ -168,14 +169,15 @@ fn replace(
         ensure!(former.is_member(), Problem::NoMember(old));
         peers = change(cluster, &add, tell)?;
     }
-    // From now on, the new server may lead.
+    // From now on the new server may become the leader, so connect to it as well.
     add_members(&mut options, &peers);
     let cluster = Cluster::at(options)?;
     if !counts {
         wait_for(id, &peers, &cluster, tell)?;
     }
     if former.is_member() {
-        // A concurrent command may already have replaced the old server.
+        // This removal can fail, for example if a concurrent command has already replaced the old
+        // server. The new server is then left as a learner, so the error says what to do with it.
         change(&cluster, &Wish::Remove(old), tell)
             .with_context(|| format!("server {id} is still a learner: promote or remove it"))?;
     }

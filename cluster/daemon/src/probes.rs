@@ -23,7 +23,7 @@ const MAX_REQUEST: usize = 16 << 10;
 pub(crate) struct Probes {
     listener: Listener,
     acceptor: Arc<Acceptor>,
-    /// Empty until the server has started.
+    /// The source of the server's readiness and metrics. Empty until the server has started.
     pages: Arc<OnceLock<Box<dyn Pages>>>,
 }
 

@@ -139,7 +139,8 @@ impl Process {
     ) -> anyhow::Result<()> {
         *self.shut_down.lock() = Some(Arc::new(shut_down));
         if self.is_real {
-            // labrt starts its timer thread on first use, when clients may have taken all threads.
+            // labrt starts its timer thread on first use. Start it now, because later the clients
+            // may have used up the limit on threads.
             labrt::later(Duration::from_millis(1), || ());
             let this = self.clone();
             ctrlc::set_handler(move || _ = this.stop())
@@ -178,7 +179,8 @@ pub fn prepare_process() -> usize {
     return_freed_memory();
     keep_ignoring_hangups();
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
-    // The allocator keeps memory for each thread. With huge pages, it takes ten times as much.
+    // The allocator keeps memory for each thread, and ten times as much with huge pages, so turn
+    // those off.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true); // a kernel may not know it
     let limit = getrlimit(Resource::Nofile);

@@ -31,11 +31,12 @@ pub(crate) struct Report {
     pub(crate) latest: Vec<Peer>,
     /// The term in which this server leads, or `None` if it is not the leader.
     pub(crate) leads: Option<u64>,
-    /// Its commit index.
+    /// The server's commit index.
     pub(crate) commit: u64,
     /// See [`has_room`].
     pub(crate) has_room: bool,
-    /// The opposite of `has_room`, except that both are false for an earlier release.
+    /// Whether the server's disk is full. This is the opposite of `has_room`, except in a report
+    /// from an earlier release, which sends neither field, so that both are false.
     pub(crate) is_full: bool,
     /// The server is new, or is still recovering from the leader.
     pub(crate) lacks_data: bool,

@@ -22,7 +22,8 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The command fails if a snapshot is not on the disk after this time.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The pause between two requests doubles up to this value, because each one adds an entry.
+/// The pause between two requests doubles up to this value, because each request adds an entry to
+/// the log.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
 /// The RPC `Cluster.Snapshot`. The argument is the index that the snapshot should cover, or 0 to

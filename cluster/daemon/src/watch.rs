@@ -24,8 +24,8 @@ const CERTIFICATE_WARNING_DAYS: u32 = 30;
 /// Supervises a server until it stops: saves its members, and stops it if the other servers reveal
 /// that it must not take part in the cluster.
 ///
-/// `duties` is called every 100 ms. It receives an additional listener if the server's address has
-/// changed.
+/// `duties` is called every 100 ms. If the server's address has changed, `duties` receives a
+/// listener at the new address, and should accept connections there too.
 pub fn watch<S: StateMachine>(
     config: &Config,
     group: &Group,

@@ -499,7 +499,8 @@ fn a_timed_machine_started_as_plain_refuses_to_bootstrap() {
         cluster.serve(1, &format!("--cluster {}", list(&[1])));
         let Exit { code, text, .. } = cluster.exit(1);
         assert!(code == 2 && text.contains("App::timed"), "{code}: {text}");
-        // An earlier release did start it, and its data must stay accessible.
+        // An earlier release did allow a timed machine to be started as a plain one. Data that was
+        // written that way must stay accessible, so only a bootstrap is refused.
         cluster.program = PLAIN;
         cluster.start(&[1], "");
         cluster.add(&[1], 5);

@@ -49,7 +49,8 @@ fn is_reachable(address: &str) -> bool {
 /// [`options`] for a client. `certs` is the directory with its certificate.
 ///
 /// # Errors
-/// Those of the client, or a message that names an unusable file.
+/// If a request of `client` fails, or if a certificate file is unusable. In that case the message
+/// names the file.
 pub fn options_for_client(
     client: &mut Client,
     name: String,

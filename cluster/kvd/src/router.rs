@@ -88,8 +88,8 @@ impl Method for Forward {
     type Reply = Outcome;
 }
 
-/// A transaction on its way to the leader. Its definition is that of [`Txn`] and one more field, so
-/// servers also understand the earliest builds, which sent a plain `Txn`.
+/// A transaction on its way to the leader. It is encoded as a [`Txn`] with one more, optional
+/// field, so servers also understand the earliest builds, which sent a plain `Txn`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename = "Txn")]
 pub struct Forwarded {

@@ -46,7 +46,8 @@ impl Medium for ReadOnly {
 #[non_exhaustive]
 pub struct Leftover {
     pub name: String,
-    /// The header and the number of records at the end of this file. `None` if it is unreadable.
+    /// The state that replaying this file to its end gives: the last header that was saved, and the
+    /// number of records in the log. `None` if the file is unreadable.
     pub end: Option<(Vec<u8>, u64)>,
 }
 

@@ -25,7 +25,8 @@ pub(crate) fn number_of(name: &str, kind: &str) -> Option<u64> {
     (digits.len() == 16).then(|| digits.parse().ok()).flatten()
 }
 
-/// The state that the log describes, up to a certain group.
+/// The state that results from replaying the log up to the end of some group. A group is the data
+/// of one write to the log.
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) header: Vec<u8>,

@@ -103,8 +103,9 @@ impl Tls {
         }
     }
 
-    /// Verifies this certificate as a peer would, but for a name that it may lack. The name is
-    /// checked last, so any other problem is reported first.
+    /// Verifies this certificate as a peer would. The verifier needs a host name, so we pass
+    /// 127.0.0.1, for which the certificate need not be valid. The name is checked last, so an
+    /// error about the name means that all other checks have passed.
     fn verify(&self, now: Duration) -> Result<(), rustls::Error> {
         let verifier =
             WebPkiServerVerifier::builder_with_provider(Arc::clone(&self.roots), provider());

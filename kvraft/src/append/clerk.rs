@@ -18,7 +18,8 @@ use crate::marks::Mark;
 pub struct Clerk {
     servers: Servers,
     turns: Turns,
-    /// Held during a write, by the task that has the turn.
+    /// The clerk's session. Tasks that share the clerk write one at a time (`turns`), and the
+    /// writing task holds this lock until its write returns.
     session: labrt::Mutex<Client>,
 }
 

@@ -16,11 +16,13 @@
 //!     - }
 //! ```
 //! [`edits`] describes the format. Whole lines are replaced. The old lines must occur exactly once
-//! in the file, or once after the only line that contains the text of `after`. Their common
-//! indentation does not matter, and the new lines get it, too. Lines that have a replacement are
-//! listed in full, so that any change to them is noticed.
+//! in the file. If they occur more often, `after` gives the text of a unique line, and they must
+//! occur once below that line. The old lines match at any indentation, and the new lines are
+//! indented by the same amount. Lines that have a replacement are listed in full, so that any
+//! change to them is noticed.
 //!
-//! Files that exist only for handouts mark their regions with comments, which never appear there:
+//! Files that exist only for handouts mark their regions with comments instead. These marker
+//! comments are removed from the handout:
 //!
 //! ```text
 //!   // handout 3B: task               in TOML `# …`, in Markdown `<!-- … -->`
@@ -29,9 +31,10 @@
 //!   // todo!("3B: …")                 what takes its place, as comments
 //!   // end
 //! ```
-//! All conditions of a region must hold. A condition is a part of the labs, which holds while the
-//! part is to be done; a track; `without-1`, `without-5` or `without-kv3`, which hold if the
-//! handout leaves that lab out; or `all`.
+//! A region is cut only if all its conditions hold. A condition is one of the following: a part of
+//! the labs, such as `3B`, which holds if learners have to write that part; the name of a track,
+//! which holds in that track's handout; `without-1`, `without-5` or `without-kv3`, which hold if
+//! the handout leaves that lab out; or `all`, which always holds.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

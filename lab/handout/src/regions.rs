@@ -1,5 +1,5 @@
-//! Cuts regions that comments mark out of a text, and puts them back. Handouts are no longer made
-//! this way: [`Plan`](crate::Plan) applies the lists `lab/handout/data/*.cuts`.
+//! Removes regions from a text, and puts them back. Marker comments delimit each region. Handouts
+//! are no longer made this way: [`Plan`](crate::Plan) applies the lists `lab/handout/data/*.cuts`.
 //!
 //! ```text
 //!   // handout 3B: task          the words before the colon are conditions; all must hold

@@ -16,7 +16,8 @@ const VENDORED: &str = "directory = \"vendor\"\n";
 /// The files under version control, and new ones that are not ignored, in the order of their paths.
 /// If `root` is not the top of a git repository, these are all files that no `.gitignore` names.
 pub fn tracked(root: &Path) -> Result<Vec<String>> {
-    // Git would also answer for a repository around `root`, which may well ignore all of it.
+    // Ask git only if `root` has its own `.git`. Otherwise git would use an enclosing repository,
+    // which may ignore every file in `root`.
     let arguments = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
     let listed = root.join(".git").exists().then(|| git(root, &arguments).ok()).flatten();
     let mut names = BTreeSet::new();

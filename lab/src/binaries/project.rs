@@ -9,8 +9,9 @@ use cargo_metadata::{MetadataCommand, Package};
 /// The cargo that has started this program, otherwise the one on the path.
 pub fn cargo() -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    // `cargo run` describes this program's package in variables. Some build scripts depend on them,
-    // so `cargo test` would build their crates again after each `cargo lab`.
+    // `cargo run` sets environment variables that describe this program's package. Some build
+    // scripts depend on those variables, so if cargo inherited them here, `cargo test` would
+    // rebuild their crates after each `cargo lab`.
     let describes_package =
         |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     for (name, _) in std::env::vars_os() {

@@ -25,7 +25,8 @@ use crate::worker::{describe_end, report_key};
 
 #[derive(Default)]
 pub struct Output<'a> {
-    /// The selected tests that the test runner has not reported as passed; empty for documentation.
+    /// The selected tests that the test runner has not reported as passed. Empty when doctests are
+    /// run.
     open: BTreeSet<&'a str>,
     selected: u64,
     /// Lab tests that have begun and not ended.

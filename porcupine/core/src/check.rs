@@ -67,9 +67,9 @@ pub struct PartitionReport {
     /// included only if another operation depends on its effect.
     ///
     /// For [`Verdict::Illegal`], these are partial linearizations, up to the point at which the
-    /// search [got stuck](PartitionReport::stuck). The longest comes first. It is followed, for
-    /// each operation that is open at that point and not yet listed, by the longest one that
-    /// contains it.
+    /// search [got stuck](PartitionReport::stuck). The longest comes first. Then, for each
+    /// operation that is open at that point and appears in no linearization so far, the list has
+    /// the longest linearization that contains that operation.
     ///
     /// Empty if a [decision procedure](Model::decide) found the verdict and searching for an order
     /// would take too long.

@@ -206,8 +206,9 @@ impl Event {
         Event { process, kind, function, key: field("key"), value, time, index, line }.checked()
     }
 
-    /// Compares this return with its call, in every field that both have. The model compares the
-    /// value of an operation that happened.
+    /// Checks that this return agrees with its call in every field that both have. The value of a
+    /// successful operation is not compared here, because only the model knows whether it should
+    /// repeat the argument.
     fn check_against(&self, call: &Record, function: &str, notes: &mut Notes) -> Result<(), Error> {
         if *call.function != *function {
             return Err(self.problem(|process| Problem::OtherFunction {
@@ -298,8 +299,9 @@ fn is_transaction(value: &Value) -> bool {
     super::answers::transaction(value).is_ok()
 }
 
-/// Whether the value with which a call failed or timed out is the argument of another call. A name
-/// or a string in place of the argument may just be the reason, such as `:timed-out`.
+/// Whether a `:fail` or `:info` event carries a different argument than its call, which suggests
+/// that it belongs to another call. A name or a string in place of the argument does not count,
+/// because it may just be the reason, such as `:timed-out`.
 fn is_other_argument(called: &Value, answered: &Value) -> bool {
     match (called, answered) {
         (Value::Int(called), Value::Int(answered)) => called != answered,
@@ -377,7 +379,7 @@ impl Events {
         }
         let scale = Scale::of(self.list.iter().filter_map(|event| event.time));
         let (mut records, mut callers): (Vec<Record>, Vec<Value>) = (Vec::new(), Vec::new());
-        // The open operation of each process.
+        // Maps each process to the index of the record whose return it is waiting for.
         let mut open: BTreeMap<Value, usize> = BTreeMap::new();
         for (position, event) in (1..).zip(self.list) {
             let time = event.time.and_then(|time| scale.time(time));
@@ -411,7 +413,9 @@ impl Events {
             event.check_against(&records[at], &function, notes)?;
             records[at].outcome = match event.kind {
                 Kind::Ok => {
-                    // The whole history may be on a single line.
+                    // The whole history may be on a single line. Equal line numbers would make the
+                    // call and its return look like one JSON object, so record the return's line as
+                    // 0.
                     let line = if event.line == records[at].line { 0 } else { event.line };
                     Outcome::Ok { time, value: event.value, line }
                 }

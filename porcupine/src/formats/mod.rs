@@ -182,8 +182,8 @@ impl Records {
     }
 }
 
-/// The whole text. Jepsen's files may contain the output of any program, so their text need not be
-/// valid (`lossy`).
+/// Reads the whole input as text. With `lossy`, invalid UTF-8 is tolerated, because Jepsen's files
+/// may contain the output of any program.
 fn text(from: impl BufRead, lossy: bool) -> Result<String, Error> {
     let mut bytes = Vec::new();
     plain(from)

@@ -194,7 +194,8 @@ fn plain(value: &Value) -> Result<Arc<str>, Problem> {
     }
 }
 
-/// One key; [`keyed_history`](super::keyed_history) reads a whole store. Nil stands for no value.
+/// Reads the operations on one key, where nil stands for no value. To read a whole store, use
+/// [`keyed_history`](super::keyed_history).
 impl Readable for KeyValue<Value> {
     const FUNCTIONS: &'static [&'static str] = &["get", "put", "delete", "cas"];
     const READS: &'static [&'static str] = &["get"];

@@ -82,7 +82,7 @@ pub enum Outcome {
 /// All calls of a file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Records {
-    /// In the order of their calls in the file.
+    /// The records, in the order in which their calls appear in the file.
     pub records: Vec<Record>,
     pub unit: Unit,
 }
@@ -113,8 +113,8 @@ impl Scale {
 pub struct Renames(BTreeMap<String, Arc<str>>);
 
 impl Renames {
-    /// Reads the function `name` of the file as `function`. Replaces an earlier call with this
-    /// `name`.
+    /// Makes the reader treat the file's function `name` as `function`. If `name` was already
+    /// renamed, the new renaming replaces the old one.
     pub fn add(&mut self, name: &str, function: &str) {
         self.0.insert(name.into(), function.into());
     }
@@ -143,8 +143,9 @@ pub(super) fn client_numbers(clients: &[Value], notes: &mut Notes) -> Vec<i64> {
     numbers
 }
 
-/// Gives a client a new number after each of its calls with an unknown outcome, as Jepsen does.
-/// That call keeps the old number, so it stays ordered after the client's earlier calls.
+/// Gives a client a new number after each of its calls with an unknown outcome, as Jepsen does. The
+/// call with the unknown outcome keeps the old number, so it stays ordered after the client's
+/// earlier calls.
 pub(super) fn renumber<I, O>(operations: &mut [Operation<I, O>], notes: &mut Notes) {
     if operations.iter().all(|operation| operation.returned.is_some()) {
         return;

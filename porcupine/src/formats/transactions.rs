@@ -10,8 +10,9 @@ use super::{Call, Problem, Readable, Records, Value};
 type Request<M> = <M as Model>::Input;
 type Answer<M> = <M as Model>::Output;
 
-/// Extracts the results of a transaction's reads from the copy of the transaction in its answer.
-/// `access` converts the steps.
+/// Extracts the results of a transaction's reads. The answer repeats the transaction with these
+/// results filled in: `[[:r :x nil]]` is answered with `[[:r :x 3]]`. `access` converts the steps
+/// to the model's type.
 fn found<'a, A: PartialEq>(
     called: &[A],
     answer: &'a Value,
@@ -45,7 +46,8 @@ fn register_access(
 ) -> Result<multi_register::Access<Value, Value>, Problem> {
     match name {
         "r" | "read" => Ok(multi_register::Access::Read(key.clone())),
-        // Before the first write, a read finds no value.
+        // A read returns nil for a register that was never written, so a written nil would be
+        // ambiguous.
         "w" | "write" if *value == Value::Nil => Err(wrong("a written value", value, "not nil")),
         "w" | "write" => Ok(multi_register::Access::Write(key.clone(), value.clone())),
         other => Err(Problem::unknown_name("step", other, &["r", "read", "w", "write"])),

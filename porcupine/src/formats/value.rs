@@ -116,7 +116,8 @@ impl Value {
         }
     }
 
-    /// The value and the version, if this is a map of the two. Otherwise the version is 0.
+    /// Splits a map with the fields `value` and `version` into the two. Any other value is returned
+    /// whole, with version 0.
     pub(super) fn unversioned(&self) -> (&Value, i64) {
         match (self.get("value"), self.get("version").and_then(Value::as_int)) {
             (Some(value), Some(version)) => (value, version),

@@ -78,7 +78,8 @@ impl<V: Clone + Eq + Hash + Debug + Send + Sync> Model for KeyValue<V> {
         )
     }
 
-    /// A key that is never deleted is a register.
+    /// A key that is never deleted behaves like a register, so the register's decision procedure
+    /// can be used.
     fn decide(&self, partition: &Partition<'_, Input<V>, Output<V>>) -> Option<bool> {
         let mut operations = Vec::new();
         for (input, output) in partition.answers() {

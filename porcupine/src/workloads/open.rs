@@ -1,19 +1,22 @@
-//! A prefix of an order, for decision procedures whose state depends only on which operations are
-//! done.
+//! Tracks which operations a partial linearization contains. This is for decision procedures whose
+//! state depends only on which operations are done, and not on their order.
 
 /// The interval in which an operation may take effect, as positions in its partition.
 #[derive(Clone, Copy)]
 pub(super) struct Span {
     pub(super) call: u32,
     pub(super) end: u32,
-    /// The index of the operation that must come first although the two overlap.
+    /// The index of an operation that must precede this one, although their intervals overlap.
     pub(super) link: Option<usize>,
 }
 
-/// A set of operations that are done. Operations are indices of spans, in the order of the calls.
+/// The set of operations that are done, that is, already linearized. An operation is identified by
+/// the index of its [`Span`], and spans are sorted by call. To stay small, the set stores only its
+/// boundary: every operation before `next` is done, except for those in `list`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Open {
-    /// The first operation that is called only after an open one has returned.
+    /// The first operation that cannot take effect yet, because it was called after an operation in
+    /// `list` returned.
     pub(super) next: usize,
     /// The operations before `next` that are not done, in the order of their returns.
     pub(super) list: Vec<usize>,
@@ -27,7 +30,8 @@ impl Open {
         open
     }
 
-    /// The first return of an operation that is not done. Calls before it may take effect.
+    /// Returns the position of the earliest return among the operations that are not done. Only an
+    /// operation that was called before that position can be linearized next.
     pub(super) fn horizon(&self, spans: &[Span]) -> u32 {
         self.list.first().map_or(u32::MAX, |first| spans[*first].end)
     }

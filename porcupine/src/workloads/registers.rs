@@ -1,11 +1,11 @@
 //! Decides histories of register transactions, provided that no value is written twice to a
 //! register.
 //!
-//! Each read then identifies the write that it saw. An order is valid if every transaction comes
-//! after the writes that it reads, and overwrites no value that another transaction has yet to
-//! read. Both depend only on the *set* of the transactions before it, not on their order (Gibbons
-//! and Korach, *Testing Shared Memories*, 1997). So the search visits each such set once, and keeps
-//! no values.
+//! Each read then identifies the write that it saw. A sequence of transactions is valid if every
+//! transaction comes after the writes that it reads, and overwrites no value that another
+//! transaction has yet to read. Both conditions depend only on the *set* of earlier transactions,
+//! not on their order (Gibbons and Korach, *Testing Shared Memories*, 1997). So the search visits
+//! each such set once, and keeps no values.
 //!
 //! A transaction whose values nobody reads cannot obstruct any other, so it is placed as early as
 //! possible. A transaction that never returned is left out, unless a read shows one of its values.
@@ -40,7 +40,8 @@ pub(super) fn decide<K: Ord, V: Ord>(
     let mut registers: BTreeMap<&K, usize> = BTreeMap::new();
     let mut writers: BTreeMap<(usize, &V), usize> = BTreeMap::new();
     let mut transactions: Vec<Transaction> = Vec::new();
-    // The values that transactions found before they wrote to the register.
+    // Collects the values that each transaction read from a register before writing to that
+    // register itself. Only these reads depend on other transactions.
     let mut found: Vec<(usize, &K, Option<&V>)> = Vec::new();
     for (at, (interval, _)) in intervals.iter().enumerate() {
         partition.count(interval.input.len())?;
@@ -96,7 +97,7 @@ pub(super) fn decide<K: Ord, V: Ord>(
 /// The part of a transaction that other transactions can observe.
 struct Effect<'a, K, V> {
     read: BTreeMap<&'a K, Option<&'a V>>,
-    /// The last value for each register.
+    /// The last value that the transaction wrote to each register.
     written: BTreeMap<&'a K, &'a V>,
 }
 
@@ -130,7 +131,7 @@ struct Search<'a> {
     spans: &'a [Span],
     /// For each register, the number of transactions that have yet to read its present value.
     unread: Vec<usize>,
-    /// The order so far.
+    /// The transactions that have been linearized so far, in sequence.
     done: Vec<usize>,
 }
 
@@ -138,8 +139,8 @@ impl Search<'_> {
     /// Searches depth first.
     fn run<I, O>(mut self, partition: &Partition<'_, I, O>) -> Option<bool> {
         let (mut seen, mut bytes) = (BTreeSet::new(), 0);
-        // Each entry is a set of done transactions, the length of its order, and the transactions
-        // that remain to be tried next.
+        // Each entry is a set of done transactions, the length of `done` at that point, and the
+        // transactions that remain to be tried next.
         let mut stack: Vec<(Open, usize, Vec<usize>)> = Vec::new();
         let mut open = Open::new(self.spans);
         loop {

@@ -2,9 +2,9 @@
 //!
 //! An add that timed out stays open forever, so the general search tries it at every return. This
 //! procedure instead keeps such adds in a *reserve*, where only their amounts matter. It always
-//! extends the order that has got furthest, and charges a penalty (a *setback*) for each add that
-//! it takes from the reserve. So it takes one only if no other order of the recent operations
-//! explains a read.
+//! extends the partial linearization that has got furthest, and charges a penalty (a *setback*) for
+//! each add that it takes from the reserve. So it takes such an add only if no other ordering of
+//! the recent operations explains a read.
 //!
 //! Before that, each read is compared with the least and the greatest sum that is possible at its
 //! time. This finds a lost or a doubled add at once, unless the reserve can make up for it.
@@ -21,7 +21,8 @@ use porcupine_core::models::counter::{Input, Output};
 
 use super::open::{Open, Span};
 
-/// The search gives up after trying `TRIES_EACH` orders for each operation, plus `TRIES`.
+/// The search gives up after trying `TRIES_EACH` partial linearizations for each operation, plus
+/// `TRIES`.
 const TRIES_EACH: usize = 64;
 const TRIES: usize = 100_000;
 /// The largest total of a reserve that is divided into adds of 1.
@@ -42,9 +43,9 @@ struct Sums {
     spans: Vec<Span>,
     /// The adds that never returned, by amount, in the order of their calls.
     reserve: Vec<(i128, Vec<Span>)>,
-    /// Whether no amount is negative.
+    /// Whether no amount is negative, so that the counter never decreases.
     grows: bool,
-    /// The changes that another operation is linked to, and so must wait for.
+    /// The indices of the changes that some overlapping operation must follow ([`Span::link`]).
     awaited: BTreeSet<usize>,
 }
 
@@ -85,27 +86,28 @@ pub(super) fn decide(initial: i64, partition: &Partition<'_, Input, Output>) -> 
     if !sums.are_within_bounds(initial.into(), partition.positions() as usize) {
         return Some(false);
     }
-    // The coarse search can only refute a history, so the exact one gets the budget first.
+    // The search with a divisible reserve can only prove a violation, never that the history is
+    // linearizable. So the exact search gets the budget first.
     sums.search(initial.into(), partition).or_else(|| {
         let is_legal = sums.with_divisible_reserve()?.search(initial.into(), partition)?;
         (!is_legal).then_some(false)
     })
 }
 
-/// A prefix of an order.
+/// A partial linearization, which the search extends by one operation at a time.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Order {
     open: Open,
     sum: i128,
-    /// How many adds it has taken from each part of the reserve.
+    /// For each amount in the reserve, the number of its adds that this linearization has used.
     taken: Rc<[usize]>,
 }
 
 impl Sums {
     /// The same history, except that any fraction of an add in the reserve may take effect. That
-    /// allows more orders, so a violation here is also a violation of the real history. It is found
-    /// much sooner, because the many ways to take the same total from the reserve collapse into
-    /// one. Returns `None` if the counter can decrease, or if there is nothing to gain.
+    /// allows more linearizations, so a violation here is also a violation of the real history. It
+    /// is found much sooner, because the many ways to take the same total from the reserve collapse
+    /// into one. Returns `None` if the counter can decrease, or if there is nothing to gain.
     fn with_divisible_reserve(&self) -> Option<Sums> {
         let total: i128 = self.reserve.iter().map(|(by, spans)| by * spans.len() as i128).sum();
         if !self.grows || self.reserve.len() < 2 || total > MAX_UNITS {
@@ -168,8 +170,9 @@ impl Sums {
         };
         let taken = vec![0; self.reserve.len()].into();
         let mut reached = vec![Order { open: Open::new(&self.spans), sum: initial, taken }];
-        // Each order is queued twice: once to be extended without the reserve, and once with it.
-        // Its score is its number of operations minus its setbacks. Ties go to the newest order.
+        // Each partial linearization is queued twice: once to be extended without the reserve, and
+        // once with it. Its score is its number of operations minus its setbacks. Ties go to the
+        // newest entry.
         let mut queue: BinaryHeap<(i64, usize, bool, Rc<Order>)> = BinaryHeap::new();
         let (mut seen, mut bytes, mut setbacks) = (BTreeSet::new(), 0, 0);
         loop {
@@ -195,8 +198,9 @@ impl Sums {
                 return None;
             }
             let Some((score, _, from_reserve, order)) = queue.pop() else {
-                // If an add in the reserve has a link, it may have held back later adds, so running
-                // out of orders proves nothing.
+                // An add in the reserve that must follow another operation may have blocked later
+                // adds of the same amount. The search was then incomplete, so its failure does not
+                // prove a violation.
                 let mut reserve = self.reserve.iter().flat_map(|(_, spans)| spans);
                 return reserve.all(|span| span.link.is_none()).then_some(false);
             };
@@ -206,7 +210,7 @@ impl Sums {
         }
     }
 
-    /// Appends to the order all operations that are legal now and change nothing.
+    /// Appends to `order` all operations that are legal now and leave the counter unchanged.
     fn pass_reads(&self, order: &mut Order) {
         let passes = |at: &usize| {
             let Update { amount, found } = self.changes[*at];
@@ -222,7 +226,7 @@ impl Sums {
         order.open.list.iter().any(|at| self.changes[*at].found.is_some())
     }
 
-    /// Extends the order by one operation that returned, in every possible way, trying the earliest
+    /// Extends `order` by one operation that returned, in every possible way, trying the earliest
     /// return first.
     fn without_reserve(&self, order: &Order) -> Vec<Order> {
         let mut tried: Vec<Update> = Vec::new();
@@ -245,7 +249,7 @@ impl Sums {
         orders
     }
 
-    /// Extends the order by one add from the reserve, in every possible way. Such an add can always
+    /// Extends `order` by one add from the reserve, in every possible way. Such an add can always
     /// be postponed until an operation observes the sum.
     fn with_reserve(&self, order: &Order) -> Vec<Order> {
         if !self.waits_for_a_sum(order) {

@@ -25,8 +25,8 @@ use crate::{Action, members};
 const ELECTION_TICKS: u64 = 1_000;
 /// The first number for the requests of a step, before they are renumbered.
 const FIRST_NUMBER: u64 = 1 << 32;
-/// The range of request numbers for each disk of a server. It sends fewer requests than this before
-/// it loses that disk.
+/// Each time a server loses its disk, it continues with a new range of this many request numbers. A
+/// server sends fewer requests than this with one disk, so no number is reused.
 const NUMBERS: u64 = 1 << 16;
 
 /// A server that runs `raft_core::consensus::Node`.

@@ -83,7 +83,8 @@ pub(crate) enum Origin {
     Step(CoreId, Cause),
     /// The `nth` message that a server sent to server `to` when it handled an event.
     Sent { core: CoreId, event: Input, to: usize, nth: usize },
-    /// The substitute that [`Server::rest_of`] returned for a message.
+    /// The canonical message that replaces one which can never change its receiver again, as
+    /// returned by [`Server::rest_of`].
     Rest(CoreId, MessageId),
 }
 
@@ -289,7 +290,8 @@ impl<S: Server, const N: usize> Locals<S, N> {
         })
     }
 
-    /// Merges states that differ only in messages between two servers, with the numbers `at`.
+    /// Merges states that differ only in messages between two servers. `pair` holds the local
+    /// states of the two servers, and `at` holds their server numbers.
     ///
     /// - A message that does not change its receiver is delivered immediately. That only adds
     ///   replies to the network, which a run may ignore, so every run from the old state is still

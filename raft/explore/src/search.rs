@@ -31,7 +31,8 @@ struct State<const N: usize> {
 pub(crate) struct Search<S: Server, const N: usize> {
     locals: Locals<S, N>,
     promises: Vec<Promises>,
-    /// The first step that led to each of the `promises`, except for the first ones.
+    /// For each element of `promises`, the step that first produced it. Element 0 belongs to the
+    /// initial state, so its origin is a placeholder.
     promise_origins: Vec<PromiseOrigin>,
     promise_ids: HashMap<Promises, u32>,
     /// The permutations of the servers' names under which the initial state is symmetric.
@@ -45,7 +46,9 @@ pub(crate) struct Search<S: Server, const N: usize> {
     steps: u64,
 }
 
-/// The promises before a step, the server that took it, its state after it, and the lowest term.
+/// Describes the step that produced a set of promises. The fields are the id of the promises before
+/// the step, the server that took the step, that server's state afterwards, and the lowest term for
+/// which promises are still kept.
 type PromiseOrigin = (u32, usize, LocalId, u32);
 
 /// Messages, each with its sender and its receiver.
@@ -66,14 +69,16 @@ impl<S: Server, const N: usize> Search<S, N> {
         Search::with_messages(servers, Vec::new(), limits)
     }
 
-    /// A search that starts with messages in flight. Each of them must change its receiver at the
-    /// start, because [`Locals::settle`] delivers the others only after a step.
+    /// Creates a search that starts with messages in flight. Each message must be one that would
+    /// change its receiver's initial state. A message that changes nothing is delivered by
+    /// [`Locals::settle`], which runs only after a step and so would miss it at the start.
     pub(crate) fn with_messages(
         servers: Vec<S>,
         in_flight: InFlight<S::Message>,
         limits: &Limits,
     ) -> Search<S, N> {
-        // The state of a server, and the number of servers that count its vote.
+        // Two servers are interchangeable only if they are of the same kind: they have the same
+        // state, and the same number of servers count them as a voter.
         let kinds = std::array::from_fn(|at| {
             let counts = |it: &&S| it.voters().is_none_or(|voters| voters.contains(&at));
             (servers[at].view(), servers.iter().filter(counts).count())

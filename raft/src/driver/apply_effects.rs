@@ -142,8 +142,9 @@ impl Shared {
         StepResult { reply, proposed, rejected, transfer, read, confirmed, ended }
     }
 
-    /// Reports a step to the status, the observers and the operator before any of its messages is
-    /// sent. Returns the resulting view if an observer will compare it with the disk later.
+    /// Publishes the outcome of a step before any of its messages is sent: updates the status,
+    /// notifies the observers, and logs what an operator should know. Returns a view of the node's
+    /// new state if an observer will later compare that state with the disk.
     #[inline(always)] // a part of `take_step`
     fn report(
         &self,

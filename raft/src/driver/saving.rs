@@ -97,7 +97,8 @@ impl Saving {
         self.last_snapshot > self.durable
     }
 
-    /// Records that the step itself has written save `number`.
+    /// Records that the changes numbered `number` are durable, because the step wrote them to the
+    /// disk directly instead of queueing them for the background task.
     pub(super) fn written_at_once(&mut self, number: u64) {
         self.durable = number;
     }

@@ -31,8 +31,8 @@ const FIRST_INSTALL_LIMIT: Duration = Duration::from_secs(5);
 const DELETE_LIMIT: Duration = Duration::from_secs(2);
 /// The same limit for a group that has left, because such a group is usually shut down.
 const DEPARTED_DELETE_LIMIT: Duration = Duration::from_millis(500);
-/// The number of changes during which a group that has left and does not answer is asked to delete
-/// its shards.
+/// A group that has left may be shut down, and so never confirm that it has deleted its shards. The
+/// controller stops asking such a group after this many further configuration changes.
 const SWEEPS_AFTER_LEAVING: u64 = 4;
 
 /// A client that stores and changes the configuration. Several controllers can work at the same

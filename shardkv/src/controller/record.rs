@@ -163,8 +163,9 @@ impl Record {
         }
     }
 
-    /// The record in which the change in progress accepts the loss of this group's data. `None` if
-    /// no shard moves away from the group, or if the loss was already accepted.
+    /// Returns a copy of this record that marks the data of group `gid` as lost, so that the change
+    /// in progress can finish without that group. `None` if no shard moves away from the group, or
+    /// if the loss was already accepted.
     pub(crate) fn accept_loss(&self, gid: Gid) -> Option<Record> {
         let mut next = self.next.clone()?;
         let gives = moves(&self.current, &next.config).any(|step| step.from == gid);

@@ -216,8 +216,9 @@ impl<'a> Draft<'a> {
         *calls = calls.iter().copied().rfind(is_regular).into_iter().chain([duplicate]).collect();
     }
 
-    /// The last requests that clients with a role have sent since `since`, other than Gets. If some
-    /// have gone to one of these `lanes`, only they count. Returns their receivers.
+    /// Adds to the story the last requests, other than Gets, that special clients such as
+    /// controllers have sent since `since`. If any of these requests went to one of `lanes`, the
+    /// requests to other lanes are left out. Returns the receivers of the requests.
     pub(super) fn changes_by_roles(
         &mut self,
         weight: Weight,

@@ -87,9 +87,9 @@ pub struct Story {
 pub struct Evidence {
     /// The name of the broken rule, if the check has one.
     pub rule: Option<String>,
-    /// What the check has observed, in one line. It becomes the last step, unless the `steps` of a
-    /// broken rule end with the failure. If the check has named no nodes, the story is about the
-    /// servers in this text.
+    /// What the check has observed, in one line. This line becomes the last step of the story. It
+    /// is left out if a rule was broken and `steps` already ends with the failure. If the check has
+    /// named no nodes, the story is about the servers in this text.
     pub observed: String,
     pub steps: Vec<Step>,
     /// Tasks that are blocked, each at the time at which it began to wait. They join any story.
@@ -105,8 +105,9 @@ pub struct Evidence {
 pub enum Topic {
     /// The requests that have this field with this value, such as `shard: 5`.
     Calls(String),
-    /// From this time on, in nanoseconds, the group of this server should have been sent one of the
-    /// [`Calls`](Topic::Calls). If it was not, that becomes a step.
+    /// The check expects that some server in the group of `server` was sent one of the requests in
+    /// [`Calls`](Topic::Calls) at or after `since`, in nanoseconds. If no such request was sent,
+    /// the story gets a step that says so.
     ExpectedCall { since: u64, server: String },
     /// Where the tasks of the nodes involved are blocked.
     Tasks,

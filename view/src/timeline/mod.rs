@@ -527,7 +527,8 @@ impl Timeline {
 pub(crate) struct OpRow {
     /// The number of the clerk in the history.
     clerk: i64,
-    /// The number of the text of its key, if it comes from a key/value history.
+    /// The operation's key, as an index into the timeline's `texts`. `None` unless the operation
+    /// comes from a key/value history.
     pub(crate) key: Option<usize>,
     pub(crate) lane: usize,
     pub(crate) call: u64,

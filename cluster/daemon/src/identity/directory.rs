@@ -28,7 +28,7 @@ const FILE_BYTES: RangeInclusive<usize> = 64 << 10..=64 << 20;
 pub(crate) struct DataDir {
     pub(super) path: PathBuf,
     pub(super) files: Arc<dyn Folder>,
-    /// Empty until the log is opened.
+    /// The files that a restart would need. Empty until the log is opened.
     needed: wal::NeededFiles,
 }
 

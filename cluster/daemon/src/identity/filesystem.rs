@@ -40,7 +40,8 @@ pub(super) fn has_file(dir: &Path, name: &str) -> bool {
     }
 }
 
-/// Files with an extension, such as `log-2024.txt`, belong to somebody else.
+/// Whether `name` is a file of the log. Names with an extension, such as `log-2024.txt`, belong to
+/// somebody else.
 pub(super) fn is_log(name: &str) -> bool {
     name.starts_with("log-") && !name.contains('.')
 }
@@ -80,7 +81,7 @@ pub(super) fn check_location(dir: &Path) -> Result<(), Unfit> {
 }
 
 /// Gives a data directory and the server's files in it to the owner of `other`, if this command
-/// runs as root. The server usually does not, and could not read them otherwise.
+/// runs as root. The server usually runs as another user, and could not read files that root owns.
 pub(super) fn give_to_owner_of(other: &Path, dir: &Path) -> anyhow::Result<()> {
     if files::mounted(dir).is_some() || !rustix::process::geteuid().is_root() {
         return Ok(());

@@ -49,8 +49,9 @@ pub fn change_members(config: &Config) -> anyhow::Result<String> {
         Stored { addresses: config.members.clone(), ..stored }.write(&directory)?;
         give_to_owner_of(dir, dir)
     };
-    // Record unchanged addresses too, because the log may have changes that this server has not
-    // saved yet.
+    // Record an entry for every member, even if its address seems unchanged. The log may hold an
+    // address change that `identity.json` does not show yet, and the operator's list must override
+    // that change too.
     let moves_from = |known: &BTreeMap<u32, String>| {
         let pair =
             |(id, new): (&u32, &String)| (*id, (known.get(id).unwrap_or(new).clone(), new.clone()));
@@ -179,7 +180,7 @@ pub fn join(dir: &Path, cluster: &str, id: u32, mut peers: Vec<Peer>) -> anyhow:
     }
     let new = Stored::new(cluster, id, present(&peers).keys(), None);
     let stored = Stored { roster: Some(Roster { first: 0, peers, index: 0 }), ..new };
-    // A volume may have been mounted since the caller found the directory empty.
+    // A volume may have been mounted since the caller found the directory empty, so check again.
     let directory = DataDir::create(dir)?;
     let is_unused = match Stored::read_in(&directory)? {
         Some(present) => present.is_new && present.origin().is_none(),

@@ -149,7 +149,7 @@ pub(crate) struct Identity {
     /// connections with heartbeats, so they must not wait for a slow disk.
     file: Mutex<File>,
     pub(crate) stored: Mutex<Stored>,
-    /// Locked after `stored`.
+    /// To avoid deadlock, lock this after `stored`.
     handshakes: Mutex<HandshakeState>,
     /// When the current epoch began, and the version of the data at that time.
     renewed: Mutex<(Instant, Version)>,
@@ -284,7 +284,8 @@ impl Identity {
             stored.is_changed = false;
         }
         if let Err(problem) = stored.write(&directory) {
-            // A server with a full disk must still vote, so it keeps its last epoch.
+            // A server with a full disk must still be able to vote. So if the new epoch cannot be
+            // saved, the server may continue with its last one.
             let is_enough = |saved: &Stored| {
                 stored
                     == Stored {
@@ -512,7 +513,8 @@ impl Identity {
     /// Saves the membership that is committed at `index`. Returns whether it has changed.
     pub(crate) fn follow(&self, peers: &[Peer], index: u64) -> bool {
         let mut stored = self.stored.lock();
-        // After a restart, the log may not be committed up to the saved change yet.
+        // After a restart, Raft's commit index may still be behind the saved membership. Do not
+        // replace that membership with an older one.
         let is_old = |roster: &Roster| {
             roster.peers == peers
                 || (changes(&roster.peers), roster.index) > (changes(peers), index)

@@ -218,14 +218,15 @@ fn initialize(config: &Config, content: Content, mut roster: Option<Roster>) -> 
     let remove =
         |name: &str| opened.remove(name).with_context(|| cannot("remove", &dir.join(name)));
     sync()?;
-    // An earlier attempt may have been interrupted.
+    // Remove any files that an interrupted earlier attempt has left behind.
     for name in directory.own_files()?.iter().filter(|name| *name != RESTORING) {
         remove(name)?;
     }
     let mut disk = directory.open_log(wal::Options::default())?;
     let writing = || cannot("write the log in", dir);
     let mut origin = content.write_to(&disk).with_context(writing)?;
-    // The members of the old cluster may be permanently lost.
+    // The members of the old cluster may be permanently lost, so replace them with those in
+    // `config`.
     if let Some(Roster { peers, index, .. }) = &mut roster {
         *index = 0; // the log may begin anew
         replace(peers, &config.members);

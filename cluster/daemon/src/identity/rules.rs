@@ -11,9 +11,9 @@
 //!    It saves nothing until another server has accepted the offer. An empty server that hears from
 //!    a server with data never bootstraps. Restored directories count as new, and bootstrap a
 //!    cluster with others that were restored from the same backup.
-//! 2. **A server of a foreign cluster can make this one wait, but never save anything.** So the
-//!    clusters are compared first, and the rest of a foreign handshake is used only in messages. A
-//!    server exits only if most of its voters belong to a foreign cluster.
+//! 2. **A server of a foreign cluster can make this server wait, but can never make it save
+//!    anything.** So the clusters are compared first, and the rest of a foreign handshake is used
+//!    only in messages. A server exits only if most of its voters belong to a foreign cluster.
 //! 3. **Only committed memberships count.** Neither the file nor a handshake ever contains an
 //!    uncommitted one.
 //! 4. **Otherwise, only its own cluster can make a server exit**: because it was removed, its
@@ -50,8 +50,8 @@ pub(super) struct Handshake {
     /// The index of the last log entry, for messages.
     #[serde(default)]
     pub(super) last: Option<u64>,
-    /// Present if the sender is new and may bootstrap: the founders that it offers, which are empty
-    /// until it makes an offer.
+    /// Present if the sender is new and may bootstrap a cluster. Holds the founders that the sender
+    /// proposes, and is empty until it makes such an offer.
     #[serde(default)]
     pub(super) offer: Option<Founders>,
     /// A random id of the sender's process. `None` from earlier releases.
@@ -72,7 +72,7 @@ pub(super) struct Situation<'a> {
     pub(super) pending: &'a BTreeMap<u32, Handshake>,
     /// Whether every running server has had time to call this one.
     pub(super) has_waited: bool,
-    /// Whether its Raft has started, with the members in `stored`.
+    /// Whether this server's Raft has already started, using the members in `stored`.
     pub(super) raft_runs: bool,
 }
 
@@ -94,7 +94,7 @@ pub(super) struct Decision {
     pub(super) offer: Founders,
     /// Whether this server should call the refused caller now, to see if it answers at its address.
     pub(super) calls_back: bool,
-    /// `Ok`: the server belongs to a cluster, and admits the caller if there is one.
+    /// `Ok` means that this server belongs to a cluster, and admits the caller if there is one.
     pub(super) ruling: Result<(), Objection>,
 }
 
@@ -351,7 +351,8 @@ fn bootstrap(now: Situation<'_>, me: &mut Stored, offer: &mut Founders) -> Resul
     let lowest = new().find(is_compatible).filter(|peer| peer.stored.id < id);
     let agreed = match lowest {
         Some(peer) => peer.offer.clone().filter(|it| me.is_among(it) && is_enough(it)),
-        // An empty server that lists only itself may be the first one of a cluster that has grown.
+        // An empty server that lists only itself may be the original member of a cluster that has
+        // since grown. So it first waits to see whether other members call.
         None if me.members.len() == 1 => {
             Some(founders.clone()).filter(|_| now.has_waited || now.disk.has_data)
         }
@@ -392,7 +393,8 @@ fn join_cluster(now: Situation<'_>, me: &mut Stored, peer: &Handshake) -> Result
         let finding = format!("the cluster of server {} has removed server {id}", theirs.id);
         return refuse(finding, Advice::Retire);
     }
-    // A restored directory has its members in its own log.
+    // Only an empty directory adopts the peer's members, because a restored directory has its
+    // members in its own log.
     if !now.disk.has_data {
         let is_joining = me.roster.is_some();
         match &theirs.roster {
@@ -416,8 +418,10 @@ fn join_cluster(now: Situation<'_>, me: &mut Stored, peer: &Handshake) -> Result
         }
     }
     (me.founders, me.is_new) = (theirs.founders.clone(), false);
-    // If Raft has started with too few members, empty servers could mistake themselves for a
-    // majority.
+    // Raft may already be running with the members from the options. If the cluster has more voters
+    // than that, a few empty servers could mistake themselves for a majority. So if the list has
+    // grown, or this server's number in Raft has changed, exit and restart with the members that
+    // were just saved.
     let before = now.stored;
     let has_grown = before.roster.is_none() && me.voters().len() > before.members.len();
     if now.raft_runs && (me.number(id) != before.number(id) || has_grown) {
@@ -514,7 +518,7 @@ fn admit(
     if let Some(refusal) = &peer.refusal {
         return refuse(format!("refused by server {from}: {refusal}"), Advice::Wait);
     }
-    // An earlier release drops the founders when it writes the file.
+    // An earlier release drops the founders when it writes the file, so recover them from the peer.
     if me.founders.is_empty() && is_certain {
         me.founders.clone_from(&theirs.founders);
     }

@@ -20,9 +20,9 @@ const TEMPORARY: &str = "identity.tmp";
 
 const VERSION: u32 = 1;
 
-/// A key in `known` that is not the id of any server. Its entry holds the digest of the backup from
-/// which the cluster was restored, or 0 if the cluster has had servers of the first release, which
-/// has no identity file.
+/// A reserved key in `known`, which no server has as its id. Its entry records where the cluster
+/// came from. For a restored cluster, it holds the digest of the backup. It holds 0 if the cluster
+/// has had servers of the first release, which kept no identity file.
 pub(super) const ORIGIN: u32 = 0;
 
 /// A version of a data directory. Peers remember the latest one, in order to detect stale copies.
@@ -60,9 +60,10 @@ pub(crate) struct Stored {
     /// its servers that have not been removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) roster: Option<Roster>,
-    /// By server id: its address before the command `members`, and the new one. No leader could log
-    /// the new addresses, because all servers were stopped. They override the log until
-    /// [`settle_moves`](Stored::settle_moves) finds that it has caught up.
+    /// The address changes that the offline command `members` has made, as (old, new) by server id.
+    /// All servers were stopped then, so no leader could write the changes to the log. The new
+    /// addresses therefore override those in the log, until [`settle_moves`](Stored::settle_moves)
+    /// finds that the log has caught up.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) moved: BTreeMap<u32, (String, String)>,
     /// The address of the server at its last start.
@@ -84,13 +85,15 @@ pub(crate) struct Stored {
     /// The directory is empty or restored, and does not belong to a cluster yet.
     #[serde(default)]
     pub(crate) is_new: bool,
-    /// Empty while the directory is new, and if an earlier release bootstrapped its cluster.
+    /// The directories that bootstrapped this cluster. Empty while this directory is new, and if an
+    /// earlier release bootstrapped the cluster.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) founders: Founders,
     /// The term and the last entry of the disk after the command `restore`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) restored: Option<(u64, u64)>,
-    /// A leader has contradicted this committed entry. The server does not start again.
+    /// The index of a committed entry that a leader has contradicted. Once this is set, the server
+    /// refuses to start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) contradicted: Option<u64>,
 }
@@ -98,9 +101,10 @@ pub(crate) struct Stored {
 /// All members and former members of a cluster.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub(crate) struct Roster {
-    /// The number of members at the beginning of this server's log. 0 if it has joined later.
+    /// The number of members at the beginning of this server's log, or 0 if the server joined
+    /// later.
     pub(crate) first: usize,
-    /// Indexed by the servers' numbers in Raft.
+    /// The current and former members, indexed by their numbers in Raft.
     pub(crate) peers: Vec<Peer>,
     /// The commit index at which the list was read from the log. 0 if it is not known. If two lists
     /// differ only in an address, this shows which is newer.
@@ -119,8 +123,8 @@ impl Epoch {
         Epoch { dir: labrt::random_u64(), number, random: labrt::random_u64() }
     }
 
-    /// Whether both are the same epoch. Its number is ignored, because it may have been raised
-    /// since.
+    /// Whether both are the same epoch. `number` is not compared, because [`after`](Epoch::after)
+    /// may have raised it in one of the two copies.
     fn is(&self, other: &Epoch) -> bool {
         (self.dir, self.random) == (other.dir, other.random)
     }

@@ -19,11 +19,12 @@ const REMEMBERED: usize = 32;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Terms {
-    /// By term: the first and the last index that this server has seen committed in it. There are
-    /// gaps where the server received a snapshot.
+    /// Maps each term to the first and the last index that this server has seen committed in it.
+    /// Entries that the server received only as part of a snapshot are not covered.
     committed: BTreeMap<u64, (u64, u64)>,
-    /// By term: the random number of the process that has committed entries as its leader. A
-    /// server's id would not do, because a stale server may win the same term again.
+    /// Maps each term to the random id of the process that committed entries as its leader. The
+    /// server's id would not be enough, because a server with a stale directory may win the same
+    /// term again.
     leaders: BTreeMap<u64, u64>,
 }
 

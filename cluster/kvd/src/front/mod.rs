@@ -67,9 +67,10 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(2500);
 /// sends the status of a call shortly after its message.
 const SHUTDOWN_QUIET_TIME: Duration = Duration::from_millis(50);
 
-/// This many connections beyond the limit are accepted until their type is known. Clients are then
-/// rejected, but servers are not. Beyond this number, each new connection closes the oldest idle
-/// one.
+/// The number of extra connections that are accepted once the client limit is reached, because a
+/// new connection may come from another server. As soon as a connection turns out to be a client's,
+/// it is rejected. If the extra connections are used up too, each new connection closes the oldest
+/// idle one.
 const SPARE: usize = 100;
 
 /// TCP keepalive probes a client that has sent nothing for this long. Otherwise the connections of

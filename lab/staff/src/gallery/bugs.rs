@@ -15,10 +15,10 @@
 //! does not matter. It must occur exactly once, or be the first after the text of `after`.
 //!
 //! `harmless` instead of `bug` begins a variant that must pass all tests. `switch` begins a change
-//! that belongs to no bug. `caught by` lists words from the first line of reports that name the
-//! rule or the cause. Optional lines `seen in:` name systems or people with this bug. An optional
-//! line `part: 3a` is for a mistake that the guide names in this part: only the tests of the part
-//! run on it. Lines with `#` are comments.
+//! that is not a bug itself, but that a run can enable in addition to a bug. `caught by` lists
+//! words from the first line of reports that name the rule or the cause. Optional lines `seen in:`
+//! name systems or people with this bug. An optional line `part: 3a` marks a mistake that the guide
+//! to part 3A warns about; only that part's tests then run on the bug. Lines with `#` are comments.
 
 use std::path::Path;
 
@@ -49,7 +49,8 @@ pub struct Bug {
     /// The wrong belief behind the bug.
     pub believed: String,
     pub breaks: String,
-    /// Words that name the rule or the cause, which are expected in the first line of a report.
+    /// The words that are expected in the first line of a failure report, because they name the
+    /// broken rule or the cause.
     pub caught_by: Vec<String>,
     /// The packages whose lab tests run on this bug.
     pub tests: Vec<String>,

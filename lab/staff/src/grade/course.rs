@@ -52,8 +52,9 @@ impl Course {
         let has_term = args.term.is_some() || before.term.is_some();
         let grades = args.again.is_none() && !args.table && !args.prepare;
         if grades && !has_term && !args.no_term {
-            // Earlier releases wrote no settings. Their reports name a commit without a branch only
-            // if a term file was used.
+            // Earlier releases wrote no `settings.json`, so infer from their reports whether they
+            // used a term file. They did if a report mentions lateness, or if it names a commit
+            // without a branch, a form that they wrote only with a term file.
             let had_term = |report: &&Report| {
                 let Report { late, state, .. } = report;
                 !late.is_empty() || state.starts_with("commit ") && !state.contains(',')

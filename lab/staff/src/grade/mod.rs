@@ -197,7 +197,8 @@ impl Grader {
         }
     }
 
-    /// Grades the entries of this command's part. Returns false if `--full` is not met.
+    /// Grades the submissions, or only the share of them that `--part I/N` selects. Returns false
+    /// if `--full` was given and a submission did not get full points.
     fn grade_all(
         &mut self,
         entries: &BTreeMap<String, Entry>,

@@ -12,13 +12,13 @@ const MAX_TITLE_ROWS: usize = 50;
 #[derive(Debug)]
 pub struct Sheet {
     pub header: Vec<String>,
-    /// Without empty rows. Each is as long as the header.
+    /// The rows below the header, except for empty ones. Each has as many cells as the header.
     pub rows: Vec<Row>,
 }
 
 #[derive(Debug)]
 pub struct Row {
-    /// Its first line in the file, from 1.
+    /// The line of the file on which this row begins, counted from 1.
     pub line: usize,
     pub cells: Vec<String>,
 }

@@ -22,7 +22,7 @@ use super::work::intake::{self, Submission};
 pub struct Task<'a> {
     pub name: &'a str,
     pub entry: &'a Entry,
-    /// `None` without a term file.
+    /// This student's deadline and late days, or `None` without a term file.
     pub due: Option<Due>,
     pub course: &'a Course,
     pub tree: &'a Tree,
@@ -280,7 +280,8 @@ impl Grader {
         report.notes.clone_from(&entry.notes);
         let tags = &self.points.tags();
         let assignment = Assignment { handout: &tree.plan, own: &tree.own, tags };
-        // A repository with a time of arrival is graded like an archive.
+        // If the term file gives a time under `arrived`, commit dates do not matter, so the
+        // repository is graded like an archive.
         let has_arrived = due.as_ref().is_some_and(|due| due.arrived.is_some());
         let by_commits = due.as_ref().filter(|_| !has_arrived);
         let (mut chosen, sent) = attempts::read(&entry.sent, &assignment, by_commits)?;

@@ -97,9 +97,10 @@ struct Open<const N: usize> {
     before: usize,
 }
 
-/// A search tries this many configurations for each one that it may keep after a return.
+/// A search may keep only a limited number of configurations after each return. To find them, it
+/// tries up to this many times that number.
 const TRIED: usize = 16;
-/// A search collects this many candidates for each configuration that it may keep after a return.
+/// A search collects up to this many times as many candidates as it may keep after a return.
 const FOUND: usize = 4;
 
 /// The search with `64 * N` slots for open operations.

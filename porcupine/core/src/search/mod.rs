@@ -110,8 +110,8 @@ pub(crate) trait Solve: Sync {
     fn solve(&self, width: usize, spent: u64, memory: usize) -> Found;
 }
 
-/// The same search for 4, 16 and 64 times as many open operations. This is a static so that it is
-/// compiled here, rather than again in each crate that has a model.
+/// The search with room for 256, 1024 and 4096 open operations, instead of the usual 64. This is a
+/// static so that it is compiled here, rather than again in each crate that has a model.
 static WIDER: [fn(&mut dyn StateSpace, &Plan<'_>) -> Ending; 3] = [
     |space, plan| Search::<_, 4>::run(space, plan),
     |space, plan| Search::<_, 16>::run(space, plan),

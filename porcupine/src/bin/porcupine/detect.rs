@@ -97,7 +97,8 @@ fn answer(record: &Record) -> Option<&Value> {
     }
 }
 
-/// A value without its key, if keys are `inside`.
+/// Returns the second element of a `[key value]` pair if `inside` is set, and otherwise the whole
+/// value.
 pub(crate) fn without_key(value: &Value, inside: bool) -> &Value {
     value.as_pair().filter(|_| inside).map_or(value, |(_, value)| value)
 }

@@ -247,7 +247,9 @@ impl Node {
                 VoteKind::PreVote => answer != Some(&true),
                 VoteKind::Vote | VoteKind::Transfer => answer.is_none(),
             };
-            // Repeating a granted vote restarts the voter's timer, while slower disks catch up.
+            // While the candidate waits for voters with slow disks, it also repeats its request to
+            // servers that have already voted for it. Granting the vote again restarts their
+            // election timers, so they do not start an election of their own.
             let keeps_voter = self.now < candidate.keeps_term_until && answer == Some(&true);
             if ask || keeps_voter {
                 self.call(peer, what, Request::Vote(args.clone()), effects);

@@ -156,8 +156,9 @@ fn a_leader_refills_a_follower_and_does_not_count_it() {
 }
 
 /// In a group of five, S2 and S3 confirm the leader for the recovery of S1. That confirmation can
-/// go stale: S3 may later give S4 a third vote, on top of one that S1 has forgotten. So the leader
-/// asks them again whenever S1 reports a new nonce.
+/// go stale. Suppose that S1 later votes for S4 and then loses its disk again: with its own vote
+/// and that of S3, S4 has a majority, although S1 no longer remembers voting. So the leader asks
+/// them again whenever S1 reports a new nonce.
 #[test]
 fn a_new_nonce_needs_new_answers() {
     let mut actor = leader(5, &[1]);

@@ -82,8 +82,8 @@ impl Stamp {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RequestId {
     pub session: SessionId,
-    /// A lower bound on when the session was opened or renewed. No copy of this request was sent
-    /// earlier.
+    /// A lower bound on when the session was opened or renewed. The client did not send the request
+    /// with this id, or any retry of it, before this time.
     pub opened: Stamp,
     /// The sequence number within the session, which starts at 1 or higher. A new number means that
     /// the client has stopped waiting for earlier requests.

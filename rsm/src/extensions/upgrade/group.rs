@@ -60,7 +60,8 @@ impl Group {
 /// How to write a snapshot that all members can read.
 #[derive(Default)]
 pub(crate) struct Layout {
-    /// The bytes before the state: the group's release, if there is one.
+    /// The bytes that precede the state in the snapshot. They record which release the group has
+    /// activated, and are empty if there is none.
     header: Vec<u8>,
     /// The definitions of the values, if they differ from those of this build.
     older: Option<Vec<Fingerprint>>,

@@ -224,7 +224,9 @@ impl Plan {
         let (edits_options, is_dead) = (random_bool(0.3), random_bool(0.5));
         let history = match servers {
             _ if random_bool(0.3) => vec![],
-            // Afterwards, neither the options nor the logs of these servers list the members.
+            // Replace every machine. The new servers have only `join` in their options, and the
+            // membership has never changed, so neither their options nor their logs list the
+            // members.
             3.. if random_bool(0.2) => vec![Action::ReplaceInPlace { count: servers as usize }],
             1 => vec![
                 Action::Add { edits_options },

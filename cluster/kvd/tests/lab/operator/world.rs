@@ -77,8 +77,9 @@ pub struct World {
     pub has_fault: bool,
     /// See [`Step::is_rough`].
     pub is_rough: bool,
-    /// A machine that has moved in a step with crashes. If the leader went down before the others
-    /// learned of the commit, its server cannot listen until they have elected a new one.
+    /// A machine whose address was changed during a step that also crashed servers. If the leader
+    /// crashed before the others learned that the change was committed, this machine's server
+    /// cannot listen at its new address until they have elected a new leader.
     pub may_lack_address: Option<usize>,
     planned: Vec<(Instant, Planned)>,
     /// See [`FaultKind::InNextStart`].

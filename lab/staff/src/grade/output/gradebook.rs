@@ -37,12 +37,12 @@ pub struct GradebookTarget {
 /// The evidence that a Moodle worksheet belongs to this assignment.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Evidence {
-    /// The numbers of its participants are those of the submissions.
+    /// The worksheet's participant numbers match those in the names of the submitted files.
     SameNumbers,
     OtherNumbers,
-    /// Only that it was given for this assignment, with `--roster`.
+    /// The only evidence is that the worksheet was given for this assignment, with `--roster`.
     Given,
-    /// Nothing: it is the roster of the whole term.
+    /// There is no evidence, because the worksheet serves as the roster of the whole term.
     Missing,
 }
 

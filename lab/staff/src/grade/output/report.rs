@@ -93,8 +93,9 @@ pub struct Report {
     pub platform_late_s: Option<u64>,
     /// The versions of a repository that compete, the oldest first; empty if there is only one.
     pub versions: Vec<Version>,
-    /// The deadline for which the versions were chosen, and the times of the commits among which
-    /// they were. All are in seconds since 1970.
+    /// The deadline that applied when the versions were chosen, and the times of all commits that
+    /// were considered, in seconds since 1970. They show whether a changed deadline requires
+    /// another grading.
     pub deadline: Option<u64>,
     pub commit_times: Vec<u64>,
     /// Those of the `notes` that depend on the term file, and are replaced when it changes.
@@ -116,7 +117,7 @@ pub struct Report {
     pub findings: Vec<Finding>,
     pub ignored: Vec<String>,
     pub tests: Vec<Scored>,
-    /// By test: the page of its first failing run.
+    /// Maps each failed test to the page that shows its first failing run.
     pub pictures: BTreeMap<String, String>,
     pub cpu_s: f64,
     /// Wall-clock seconds of the build.

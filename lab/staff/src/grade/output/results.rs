@@ -50,7 +50,7 @@ pub struct Counted {
     pub report: Report,
     /// Its number among the gradings of the submission, from 1.
     pub number: u64,
-    /// The number of the newest one, and its report if it gives no grade.
+    /// The number of the newest grading, and that grading's report if it did not produce a grade.
     pub newest: u64,
     pub later: Option<Report>,
     /// The folder with the files of `report`.
@@ -74,7 +74,8 @@ pub struct Results {
     /// The students whose top-level files are known to be current, each with the manual adjustments
     /// that these files show.
     shown: BTreeMap<String, String>,
-    /// The students whose grades the term file has changed during this command: from what, to what.
+    /// Maps each student whose grade the term file has changed during this command to the old and
+    /// the new result.
     pub changed: BTreeMap<String, (String, String)>,
 }
 

@@ -21,7 +21,8 @@ const EDITED: &str = ".edited-";
 /// The tables of a folder. The folder must be locked while this value exists.
 pub struct Tables {
     folder: PathBuf,
-    /// By path, relative to the folder if it is inside: the hash.
+    /// Maps the path of each table to its hash when it was written. Paths inside the folder are
+    /// relative to it.
     written: BTreeMap<String, String>,
 }
 
@@ -32,7 +33,8 @@ fn hash(bytes: &[u8]) -> String {
 impl Tables {
     pub fn open(folder: &Path) -> Tables {
         let bytes = fs::read(folder.join(WRITTEN)).unwrap_or_default();
-        // Without the hashes, tables count as edited, which loses nothing.
+        // If the hashes cannot be read, every table counts as edited. That is safe, because an
+        // edited table is copied before it is replaced.
         let written = serde_json::from_slice(&bytes).unwrap_or_default();
         Tables { folder: folder.to_path_buf(), written }
     }

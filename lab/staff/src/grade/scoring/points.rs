@@ -47,7 +47,8 @@ pub struct Points {
     /// earlier one: 0 to 1.
     #[serde(default = "default_broken_safety")]
     pub broken_safety: f64,
-    /// The largest fraction of the total that such a submission can get: 0 to 1.
+    /// The largest fraction of the total that a submission can get after a safety violation: 0 to
+    /// 1.
     #[serde(default = "default_unsafe_most")]
     pub unsafe_most: f64,
     /// The optimisation level for the code of a submission: 0 to 3. By default, the level at which
@@ -113,12 +114,12 @@ pub struct Item {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Scoring {
-    /// Everything if all runs pass, else nothing.
+    /// A test gets all its points if every run passes, and otherwise none.
     All,
-    /// The share of runs that pass.
+    /// A test gets points in proportion to the runs that pass.
     #[default]
     Rate,
-    /// As [`Item::steps`] say.
+    /// A test gets the share of its points that [`Item::steps`] gives for its pass rate.
     Steps,
 }
 

@@ -22,7 +22,7 @@ use crate::grade::output::report::{Report, Status};
 /// How many runs a worker takes from the queue at a time.
 const RUNS_PER_BATCH: usize = 25;
 
-/// Bytes of a test's output that are written.
+/// At most this many bytes of a test's output are saved.
 const MAX_OUTPUT_BYTES: usize = 256 << 10;
 
 impl Grader {
@@ -49,7 +49,8 @@ impl Grader {
         graded.sort_by_key(item_of);
         report.status = Status::Unfinished;
         let all: Vec<Vec<RunSpec>> = graded.iter().map(|test| self.runs(test)).collect();
-        // By test: its runs, by their number.
+        // For each test, holds the results that have arrived so far, keyed by the number of the
+        // run.
         let mut open: Vec<BTreeMap<usize, Graded>> = vec![BTreeMap::new(); graded.len()];
         let results = self.start(&graded, &all);
         for result in results.iter() {

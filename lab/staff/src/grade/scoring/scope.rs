@@ -17,7 +17,8 @@ pub struct Scope {
     pub parts: Vec<&'static Part>,
     /// The files that students write for these parts. They decide how late a submission is.
     pub own: Vec<String>,
-    /// The files that are taken from a submission: `own`, and those of the labs below.
+    /// The files that the grader copies from a submission: `own`, and those of the labs that this
+    /// assignment builds on.
     pub taken: Vec<String>,
 }
 

@@ -75,7 +75,7 @@ pub struct Graded {
     pub wanted: RunSpec,
     /// `pass`, `fail` or `inconclusive`.
     pub verdict: String,
-    /// Equal for failures of one cause; empty for a pass.
+    /// Identifies the cause of a failure, so that runs can be grouped by it. Empty for a pass.
     pub cause: String,
     /// First line of the report.
     pub what: String,
@@ -338,7 +338,9 @@ impl Process {
             Some(problem) => Err(problem),
             None => self.shut_down(),
         };
-        // Wait only for a process that has closed its socket, because no other is about to exit.
+        // A process that has shut down or closed its socket is about to exit, so wait for its exit
+        // status. After any other failure, the process is probably still running, and is killed
+        // without waiting.
         let is_ending = end.as_ref().err().is_none_or(|problem| problem.cause.is_empty());
         let begin = labrt::now();
         let status = loop {

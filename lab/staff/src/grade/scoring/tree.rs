@@ -47,7 +47,8 @@ enum Network {
 
 /// A handout, and where it is built.
 pub struct Tree {
-    /// Its `editable` lists only the files that this assignment takes.
+    /// The handout. Its field `editable` lists only the files that this assignment copies from a
+    /// submission.
     pub plan: Plan,
     /// See [`Scope::own`].
     pub own: Vec<String>,
@@ -81,7 +82,8 @@ impl Tree {
             own,
             // All tracks use the same folder, so the crates that they share are built once.
             folder: root.join("target/grade"),
-            // Third-party crates are shared with the build of this repository.
+            // Use this repository's own target directory, so that third-party crates that are
+            // already compiled there can be reused.
             target: root.join("target"),
             optimise: points.optimise.unwrap_or_else(|| cheapest_level(&parts, points)),
             selection: Selection::Parts(parts),
@@ -105,7 +107,8 @@ impl Tree {
                 Err(error) => return Err(error).context(path.display().to_string()),
             }
             (self.folder, self.lock) = (base.join(&name), Some(file));
-            // Cargo builds one thing at a time in a target folder.
+            // Cargo runs only one build at a time in a target folder, so each further grader gets
+            // its own.
             self.target = if number == 1 { base } else { base.join(format!("{name}-target")) };
             return Ok(());
         }

@@ -20,7 +20,7 @@ pub struct Member {
     /// The name of the results directory. For a team member, this is the team's name.
     pub graded_as: String,
     pub is_team: bool,
-    /// The position in the roster.
+    /// The student's index in the roster, if the roster has this student.
     pub person: Option<usize>,
     form: Form,
 }
@@ -37,7 +37,8 @@ struct Form {
 
 impl Form {
     fn new(name: &str, is_from_moodle: bool) -> Form {
-        // Results of earlier releases are named after the whole file.
+        // Earlier releases named a result after the whole uploaded file, so `name` may still
+        // contain what the platform added. Reduce it to the student's name.
         let is_from_moodle = is_from_moodle || name.contains(MOODLE);
         let student = Label::of(name, true).student;
         let core = without_assignment(&student);

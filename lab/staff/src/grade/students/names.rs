@@ -83,7 +83,8 @@ pub fn stem(name: &str, is_folder: bool) -> &str {
     }
 }
 
-/// `raft.rs` of `raft-2.rs`: Canvas counts the uploads of a name.
+/// Removes the counter that Canvas adds when a name is uploaded again: `raft-2.rs` becomes
+/// `raft.rs`.
 fn without_counter(file: &str) -> String {
     let counted = file.strip_suffix(".rs").and_then(|stem| stem.rsplit_once('-'));
     counted
@@ -95,12 +96,13 @@ pub fn is_number(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit())
 }
 
-/// The two parts of `Ada_Byron_1234`.
+/// Splits off the platform's number: `Ada_Byron_1234` gives `Ada_Byron` and `1234`.
 pub fn numbered(name: &str) -> Option<(&str, &str)> {
     name.rsplit_once('_').filter(|(_, number)| is_number(number))
 }
 
-/// `ada` of `lab2-ada`, `cs1-lab-2-ada` and `ada_lab3b_report`.
+/// Removes the assignment from a name: `lab2-ada`, `cs1-lab-2-ada` and `ada_lab3b_report` all
+/// become `ada`.
 pub fn without_assignment(name: &str) -> String {
     const WORDS: [&str; 7] = ["lab", "labs", "hw", "assignment", "handin", "report", "final"];
     let words: Vec<&str> = name.split(['-', '_']).collect();

@@ -65,9 +65,9 @@ pub struct Roster {
     pub points_possible: Vec<String>,
     /// Its columns, if it is a grading worksheet of Moodle.
     pub worksheet: Option<Worksheet>,
-    /// The header, folded.
+    /// The column names in lower case, with only their letters and digits ([`fold`]).
     folded: Vec<String>,
-    /// The positions of the students, in ascending order.
+    /// Maps each lookup key to the indices of the students who have it, in ascending order.
     index: BTreeMap<(By, String), Vec<usize>>,
 }
 
@@ -329,7 +329,8 @@ impl Roster {
         if let Some(found) = found.into_iter().find(|found| !found.is_empty()) {
             return found;
         }
-        // Results of earlier releases are named after the whole file.
+        // Earlier releases named a result after the whole uploaded file, so extract the student's
+        // name from it.
         let student = Label::of(text, true).student;
         let Some((name, number)) = names::numbered(&student) else { return plainly(&student) };
         if self.is_canvas {

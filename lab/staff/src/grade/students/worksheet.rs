@@ -38,7 +38,8 @@ impl Worksheet {
         let all = |at: usize, fits: &dyn Fn(&str) -> bool| rows.iter().all(|row| fits(&row[at]));
         let named = |names: &[&str]| header.iter().position(|it| names.contains(&&*fold(it)));
 
-        // The grades may all be equal, too, and then the maximum is the second such column.
+        // The maximum is the same in every row. If all grades happen to be equal too, the maximum
+        // is the second such column.
         let is_constant = |at: &usize| {
             sheet::number(&first[*at]).is_some_and(|number| number > 0.0)
                 && !is_number(&first[*at])

@@ -14,13 +14,13 @@
 //! 3. A version counts as submitted when its graded files first appeared with that content, on any
 //!    branch.
 //!
-//! The *graded files* are all files that students may edit; the grader copies them from the
-//! submission. The assignment's *own files* are the subset that belongs to this assignment, as
-//! opposed to other labs. *Work* means a commit in which the student changes one of the own files.
-//! The handout, the staff's corrections to it and commits for other labs are not work, so they are
-//! never graded in place of the student's solution. A *step* ([`Step`]) is any commit that changes
-//! the graded files. Whenever the grader guesses, or passes over newer work, it adds a note to the
-//! student's report.
+//! The *graded files* are the files that the grader copies from a submission: those of this
+//! assignment and of the labs that it builds on. The assignment's *own files* are the subset that
+//! belongs to this assignment, as opposed to other labs. *Work* means a commit in which the student
+//! changes one of the own files. The handout, the staff's corrections to it and commits for other
+//! labs are not work, so they are never graded in place of the student's solution. A *step*
+//! ([`Step`]) is any commit that changes the graded files. Whenever the grader guesses, or passes
+//! over newer work, it adds a note to the student's report.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -50,7 +50,7 @@ pub struct Candidate {
     pub time: Option<Moment>,
     /// Whether the student changed this assignment's own files on the day of this version, and no
     /// later version went back to an earlier one. False, for example, if that day's commits only
-    /// concern the next lab. Versions with this flag are tested first.
+    /// concern the next lab. The first version to be tested is chosen among those with this flag.
     pub is_work: bool,
 }
 

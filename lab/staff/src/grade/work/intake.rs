@@ -52,7 +52,8 @@ pub struct Submission {
     /// Files that were changed or added and do not count, with the reason.
     pub ignored: Vec<String>,
     pub findings: Vec<Finding>,
-    /// Where its files were taken from or put, if that is a guess.
+    /// Notes for the report, wherever the grader had to guess which folder or path a file belongs
+    /// to.
     pub guesses: Vec<String>,
 }
 
@@ -90,12 +91,12 @@ struct Entry {
 enum Content {
     Bytes(Vec<u8>),
     OnDisk(PathBuf),
-    /// Too large to be kept.
+    /// The file was too large to keep in memory.
     Dropped,
     Link,
 }
 
-/// By path, with `/` and without `.` and `..`.
+/// The files of a submission, keyed by path. Paths use `/` and contain no `.` or `..`.
 type Entries = BTreeMap<String, Entry>;
 
 impl Entry {
@@ -240,7 +241,7 @@ fn select(entries: &Entries, handout: &Plan) -> Result<Submission> {
         } else if !handout.is_editable(Path::new(&name)) {
             let bytes = entry.read(MAX_COMPARED_BYTES).map(|bytes| with_lf(&bytes)).ok();
             match original {
-                // Cargo writes it.
+                // Cargo rewrites this file by itself, so a change to it is not worth reporting.
                 _ if name == "Cargo.lock" => {}
                 Some(original) if bytes == Some(with_lf(&original.bytes)) => {}
                 Some(_) => others.push(name),

@@ -36,7 +36,8 @@ pub struct Commit {
     pub id: String,
     /// The positions of its parents in the history.
     pub parents: Vec<usize>,
-    /// Whether `cargo handout` made it.
+    /// Whether the staff made this commit with `cargo handout`, as the handout or a correction to
+    /// it.
     pub is_staffs: bool,
     /// When it was first made, by the student's clock. A rebase and `--amend` keep this time.
     pub authored: Moment,

@@ -82,7 +82,8 @@ fn about_roster(roster: &Roster, class: &Class, rows: &[Row]) -> Vec<String> {
             member.name
         ));
     }
-    // By repository: its first student, and the name under which that one is graded.
+    // Maps each repository to the first student who lists it, and the name under which that student
+    // is graded.
     let mut owners = BTreeMap::new();
     let people = roster.people.iter().enumerate();
     for (at, person) in people.filter(|(_, person)| !person.repository.is_empty()) {

@@ -20,7 +20,8 @@ impl Lists<'_> {
         let others = self.course.term.as_ref().map_or(&[][..], |term| &term.others);
         let own_at = others.iter().filter(|other| other.is_earlier).count();
         let later = self.later(results, &others[..own_at], &others[own_at..]);
-        // Its students begin with those of `rows`, in their order.
+        // This class lists the students of `rows` first and in the same order, so their indices
+        // agree.
         let mut class = self.course.graded(results);
         self.course.complete(&mut class);
         let mut columns = Vec::new();
