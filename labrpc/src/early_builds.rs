@@ -101,7 +101,7 @@ pub(crate) fn encode_reply<M: Method>(reply: &M::Reply) -> Option<Vec<u8>> {
     Some(encoded)
 }
 
-/// Remembers, during one retry loop of a clerk, which servers run a build that is too old for the
+/// Remembers, during a clerk's retry loop, which servers run a build that is too old for the
 /// request. Servers are identified by their indices in the clerk's list.
 #[derive(Default)]
 pub(crate) struct OlderServers(Vec<usize>);
