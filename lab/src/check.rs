@@ -96,11 +96,11 @@ mod tests {
         write(rules::EDITABLE, "raft/src/raft.rs\nraft/src/raft/\n");
         write("raft/src/raft.rs", "mod log;");
         write("raft/src/lib.rs", "mod raft;");
-        assert!(check(&root).unwrap());
+        assert!(check(root).unwrap());
         let git = |arguments: &[&str]| {
             let who = ["-c", "user.name=a", "-c", "user.email=a@localhost"];
             let mut command = Command::new("git");
-            let run = command.args(who).args(arguments).current_dir(&root).output().unwrap();
+            let run = command.args(who).args(arguments).current_dir(root).output().unwrap();
             assert!(run.status.success(), "{run:?}");
         };
         git(&["init", "--quiet"]);
@@ -110,17 +110,17 @@ mod tests {
         write("raft/src/lib.rs", "mod raft; mod util;");
         write("raft/src/util.rs", "");
         write("raft/tests/lab/main.rs", "");
-        let mut others = changed(&root);
+        let mut others = changed(root);
         others.sort();
         let code = ["raft/src/lib.rs", "raft/src/raft/log.rs", "raft/src/util.rs"];
         assert_eq!(others, [&code[..], &["raft/tests/lab/main.rs"]].concat());
-        let objections = objections(&root, &rules::of_tree(&root)).join("\n");
+        let objections = objections(root, &rules::of_tree(root)).join("\n");
         assert_eq!(
             objections,
             "the grader rejects 1 of the lines above\n\
              the grader ignores your changes to raft/src/lib.rs and 1 more"
         );
-        assert!(!check(&root).unwrap());
-        assert!(check(&root).is_err());
+        assert!(!check(root).unwrap());
+        assert!(check(root).is_err());
     }
 }

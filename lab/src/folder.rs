@@ -147,7 +147,7 @@ mod tests {
     fn two_machines_never_write_the_same_new_file() {
         let temporary = tempfile::tempdir().unwrap();
         let folder = temporary.path();
-        let [one, other] = [(), ()].map(|()| new_file(&folder, ".part-1").unwrap());
+        let [one, other] = [(), ()].map(|()| new_file(folder, ".part-1").unwrap());
         assert_ne!(one, other);
     }
 }

@@ -234,10 +234,10 @@ mod tests {
         }
     }
 
-    fn written(name: &str, half: u64, events: &[Record]) -> (String, u64, Vec<Record>) {
+    fn written(half: u64, events: &[Record]) -> (String, u64, Vec<Record>) {
         let temporary = tempfile::tempdir().unwrap();
         let folder = temporary.path();
-        let writer = Writer::with_half(&folder, half).unwrap();
+        let writer = Writer::with_half(folder, half).unwrap();
         events.iter().for_each(|record| writer.record(record));
         writer.finish().unwrap();
         let text = std::fs::read_to_string(folder.join(TEXT_FILE)).unwrap();
@@ -253,7 +253,7 @@ mod tests {
             record(1_500_000, log("two\nlines \"quoted\"")),
             record(2_000_000_000, Cluster::Started { node: "server-0-1".to_owned() }),
         ];
-        let (text, cut, records) = written("whole", 10, &events);
+        let (text, cut, records) = written(10, &events);
         assert_eq!((cut, records.as_slice()), (0, events.as_slice()));
         assert_eq!(
             text,
@@ -276,7 +276,7 @@ mod tests {
         let member = Member::Server { group: 0, server: 1 };
         let mut events = vec![record(0, Cluster::Member { node: "server-0-1".to_owned(), member })];
         events.extend((1..10).map(|t| record(t, log(&t.to_string()))));
-        let (text, cut, records) = written("cut", 3, &events);
+        let (text, cut, records) = written(3, &events);
         assert!(text.starts_with("(the first 6 lines were left out)\n"), "{text}");
         assert_eq!(cut, 6);
         assert_eq!(records[0], events[0]);

@@ -201,8 +201,8 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let dir = temporary.path();
         let address = "10.0.0.1:7001/kv1.example.com:7001";
-        create(&dir, &format!("1={address}").parse().unwrap(), 1).unwrap();
-        let tls = load(&dir, "server-1").unwrap();
+        create(dir, &format!("1={address}").parse().unwrap(), 1).unwrap();
+        let tls = load(dir, "server-1").unwrap();
         assert_eq!(missing_name(&tls, address), None);
         assert_eq!(missing_name(&tls, "10.0.0.9:7001"), Some("10.0.0.9"));
         assert_eq!(missing_name(&tls, "10.0.0.1:7001/kv9:7001"), Some("kv9"));
@@ -212,7 +212,7 @@ mod tests {
     fn a_certificate_and_its_key_are_renewed_together() {
         let temporary = tempfile::tempdir().unwrap();
         let dir = temporary.path();
-        let create = || create(&dir, &"1=a:1,2=b:1,3=c:1,4=d:1".parse().unwrap(), 1).unwrap();
+        let create = || create(dir, &"1=a:1,2=b:1,3=c:1,4=d:1".parse().unwrap(), 1).unwrap();
         create();
         let kept = std::fs::read(dir.join("server-4.pem")).unwrap();
         for name in ["server-1.pem", "server-2.key", "ca.pem"] {
@@ -221,7 +221,7 @@ mod tests {
         std::fs::copy(dir.join("client.key"), dir.join("server-3.key")).unwrap();
         create();
         for id in 1..=4 {
-            assert_eq!(problem(&load(&dir, &format!("server-{id}")).unwrap()), None, "{id}");
+            assert_eq!(problem(&load(dir, &format!("server-{id}")).unwrap()), None, "{id}");
         }
         assert_eq!(std::fs::read(dir.join("server-4.pem")).unwrap(), kept);
     }

@@ -8,7 +8,6 @@
 //! afterwards. All of this code also runs in the simulator, except for a program's [`Front`].
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +18,6 @@ use labrt::net::Listener;
 use labrt::{Instant, Persister};
 use log::{error, info, warn};
 use raft::{ChangeMembers, Directory, Raft, ServerId};
-use rsm::{Rsm, StateMachine};
 
 use crate::config::{Config, Founding, Members, ServerOptions, Settings, resolve};
 use crate::exit::Exit;

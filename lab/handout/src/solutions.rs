@@ -92,10 +92,10 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let root = temporary.path();
         let (original, link) = (root.join("solutions/a.rs"), root.join("target/solutions/a.rs"));
-        crate::write([("solutions/a.rs", "first")], &root).unwrap();
+        crate::write([("solutions/a.rs", "first")], root).unwrap();
         let write = || {
             let file = File { source: "solutions/a.rs".into(), bytes: fs::read(&original)? };
-            write_linked(&root, [("a.rs".into(), file)].into())
+            write_linked(root, [("a.rs".into(), file)].into())
         };
         write().unwrap();
         fs::write(&link, "second").unwrap();

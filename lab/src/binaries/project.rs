@@ -94,13 +94,13 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let folder = temporary.path();
         let (target, copy) = (folder.join("target"), folder.join("target/copy"));
-        write_workspace(&folder);
+        write_workspace(folder);
         let builds = |folder: &Path| {
             let mut command = cargo();
             command.args(["build", "--quiet", "--offline"]).env("CARGO_TARGET_DIR", &target);
             command.current_dir(folder).output().unwrap().status.success()
         };
-        assert!(builds(&folder));
+        assert!(builds(folder));
         write_workspace(&copy);
         mark_versions(&copy, "copy").unwrap();
         assert!(builds(&copy));

@@ -11,8 +11,8 @@ fn profile_of(arguments: &[&str], variables: &[(&str, &str)]) -> String {
     let folder = temporary.path();
     fs::write(folder.join("test"), "echo \"$@\" >&2; exit 1").unwrap();
     let mut lab = command(true, arguments);
-    lab.current_dir(&folder).env("CARGO", "/bin/sh").envs(variables.iter().copied());
-    let said = text(&lab.env("LAB_RUNS", &folder).output().unwrap());
+    lab.current_dir(folder).env("CARGO", "/bin/sh").envs(variables.iter().copied());
+    let said = text(&lab.env("LAB_RUNS", folder).output().unwrap());
     let (_, rest) = said.split_once("--no-run --profile ").unwrap_or_else(|| panic!("{said}"));
     rest.split(' ').next().unwrap().to_owned()
 }

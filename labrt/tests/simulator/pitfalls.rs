@@ -333,7 +333,7 @@ fn a_build_that_aborts_on_panic_is_refused() {
         Command::new(rustc)
             .args(["--crate-type", "lib", "--emit=metadata", "--edition=2024", source])
             .args(["-C", &format!("panic={panic}"), "--out-dir"])
-            .arg(&out)
+            .arg(out)
             .output()
             .unwrap()
     };

@@ -373,7 +373,7 @@ fn only_a_later_move_overrides_the_command_members() {
         |port: u32| Peer::first(&format!("1=a:{port},2=b:1,3=c:1").parse::<Members>().unwrap().0);
     // If all others still override the address with port 2, the entry predates the command.
     for (waiting, port) in [(3, 2), (2, 3)] {
-        let group = Group::new(&format!("moves-{waiting}"));
+        let group = Group::new();
         for server in &group.servers[..waiting] {
             server.stored.lock().moved = [(1, ("a:1".into(), "a:2".into()))].into();
         }

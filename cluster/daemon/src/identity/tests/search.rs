@@ -20,8 +20,8 @@ use std::rc::Rc;
 
 use crate::advice::Advice;
 use crate::config::Founding;
-use crate::identity::rules::{Caller, Disk, Handshake, Situation, decide, handshake, majority};
-use crate::identity::stored::{Epoch, Founders, Roster, Stored};
+use crate::identity::rules::{Caller, Handshake, Situation, decide, handshake, majority};
+use crate::identity::stored::{Disk, Epoch, Founders, Roster, Stored};
 use crate::peer::{Peer, Role, present};
 
 /// The numbers of three histories: that of the operator's cluster, that of another cluster, and
