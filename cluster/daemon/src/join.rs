@@ -98,16 +98,24 @@ pub(crate) fn find_cluster(
     let is_from_log = |own: &&mut String| Some(&**own) != written.as_ref();
     if let Some(own) =
         members.get_mut(&id).filter(is_from_log).filter(|_| settings.listen.is_none())
+        && !can_listen_at(own)
     {
         let earlier = [identity::last_address(&dir)?, written];
         let mut others =
             earlier.into_iter().flatten().filter(|old| for_servers(old) != for_servers(own));
-        if let Some(old) = others.find(|old| !can_listen_at(own) && can_listen_at(old)) {
+        if let Some(old) = others.find(|old| can_listen_at(old)) {
             warn!(
                 target: "server",
                 "this server cannot listen at its address {own}, and uses {old}"
             );
             *own = old;
+        } else {
+            warn!(
+                target: "server",
+                "the list of members gives this server the address {own}, where it cannot listen: \
+                 check that {} is its own data directory, and that the address is right and free",
+                dir.display()
+            );
         }
     }
     settings.cluster = Some(Members(members));
