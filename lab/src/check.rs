@@ -121,6 +121,7 @@ mod tests {
              the grader ignores your changes to raft/src/lib.rs and 1 more"
         );
         assert!(!check(root).unwrap());
+        fs::remove_dir_all(root).unwrap();
         assert!(check(root).is_err());
     }
 }

@@ -265,7 +265,7 @@ mod tests {
         assert!(error("1:7001").contains("1=host:port"));
         assert!(error("0=a:1").contains("start at 1"));
         assert!(error("1=a:1,1=b:1").contains("twice"));
-        assert!(error("1=a").contains("no port"));
+        assert!(error("1=a").contains("expected host:port"));
         assert!(error("1=a:1;2=b:1").contains("host:port") && error("1=a:70000").contains("65535"));
         assert!(error("1=a:1,2=a:1").contains("two servers have the address a:1"));
         let missing = Settings { id: Some(3), ..settings("127.0.0.1:1") }.complete("kv");

@@ -83,7 +83,7 @@ fn parsing() {
 
 #[cfg(unix)]
 #[test]
-fn a_process_exit_is_described() {
+fn the_status_of_a_process_is_described() {
     use std::os::unix::process::ExitStatusExt as _;
     let end = |raw, lines: &[&str]| {
         let lines: Vec<String> = lines.iter().map(|line| (*line).to_owned()).collect();

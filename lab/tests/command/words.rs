@@ -91,7 +91,7 @@ fn the_makefile_names_all_parts_and_crates() {
         names.sort_unstable();
         names.join(", ")
     };
-    assert_eq!(words("LAB_PARTS := "), list("take one of ", " or all"));
+    assert_eq!(words("LAB_PARTS := "), list("choose one of ", " or all"));
     assert_eq!(words("CRATES := "), list("or a crate: ", "\n"));
 }
 

@@ -55,7 +55,8 @@ fn another_key_is_noticed() {
     // Earlier releases kept only the seeds.
     course.write("old/ada/report.json", include_str!("report-80358a1.json"));
     course.write("old/ada/grade.toml", course.read("grade.toml"));
-    assert!(refusal(&course, "--again ada --out @/old --secret @@/one").contains("another key"));
+    let again = "--again ada --out @/old --read-only --secret @@/one";
+    assert!(refusal(&course, again).contains("another key"));
 }
 
 #[test]

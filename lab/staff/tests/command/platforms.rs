@@ -134,7 +134,7 @@ fn without_a_roster_names_are_guessed_and_the_guesses_are_noted() {
     course.write(&format!("in/kim/{SERVER}"), "another");
     course.grade("--term @/term.toml");
     assert_eq!(course.outcome("Ada_Byron_1301"), outcome("a", 0, 30));
-    assert!(course.notes("Ada_Byron_1301").contains("In Lab 1, Ada_Byron_1234 is taken"));
+    assert!(course.notes("Ada_Byron_1301").contains("In Lab 1, Ada_Byron_1234 is assumed"));
     assert_eq!(course.outcome("Wei_Li_8"), outcome("a", 3, 0));
     assert!(course.notes("Wei_Li_8").contains("No result of Lab 1"));
     assert_eq!(course.outcome("Eve"), outcome("a", 0, 0));

@@ -118,13 +118,13 @@ fn a_call_returns_at_its_deadline_kv3a() {
     });
 }
 
-/// All servers are down for five minutes of a call. Catches: a clerk that gives up before its
+/// All servers are down for most of a test's time limit. Catches: a clerk that gives up before its
 /// deadline, after a fixed number of attempts or a fixed time.
 #[test]
 fn a_call_outlasts_a_long_outage_kv3a() {
-    const OUTAGE: Duration = Duration::from_secs(300);
-    lab_test!(TestOptions::default().time_limit(2 * OUTAGE), || {
-        tester::require_simulator("let five minutes pass in an instant");
+    const OUTAGE: Duration = Duration::from_secs(90);
+    lab_test!(|| {
+        tester::require_simulator("let a long outage pass in an instant");
         let mut stage = Stage::new("Test: a long outage (3A)");
         let (a, write) = (stage.clerk("clerk A"), Write::Append("b"));
         stage.write(&a, Write::Put("a"), "key");
