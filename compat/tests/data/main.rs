@@ -204,9 +204,14 @@ fn old_failures_can_be_repeated() {
         let replayed = succeeds(lab(&["replay", "--schedule"]).arg(schedule));
         assert!(replayed.contains(": pass; both runs are equal"), "{replayed}");
         let folder = Folder::copy(&kept, "runs");
-        let mut hunt = lab(&["hunt", "--lab", "2", "--canary", "no", "--minutes", "0.02"]);
-        hunt.args(["--profile", "test"]);
-        let hunted = succeeds(hunt.arg("--file").arg(folder.0.join("seeds.jsonl")));
-        assert!(hunted.contains("fixed: "), "{hunted}");
+        let hunt = |minutes: &str| {
+            let mut hunt = lab(&["hunt", "--lab", "2", "--canary", "no", "--minutes", minutes]);
+            hunt.args(["--profile", "test", "--file"]).arg(folder.0.join("seeds.jsonl"));
+            hunt.output().unwrap()
+        };
+        // A hunt uses all its time, so allow more only if a busy machine needs it.
+        let mut hunts = ["0.02", "0.2", "1"].into_iter().map(hunt);
+        let hunted = hunts.find(|it| !text(it).contains("the time was too short")).unwrap();
+        assert!(hunted.status.success() && text(&hunted).contains("fixed: "), "{}", text(&hunted));
     }
 }

@@ -201,9 +201,8 @@ struct IdleTime {
     cpu_then: Option<Duration>,
     cpu: Duration,
     wall: Duration,
-    samples: u32,
-    /// The number of checks at which the thread was sleeping.
-    asleep: u32,
+    /// The part of `wall` in which the thread was found sleeping.
+    asleep: Duration,
 }
 
 impl IdleTime {
@@ -214,8 +213,9 @@ impl IdleTime {
             return;
         }
         self.wall += step;
-        self.samples += 1;
-        self.asleep += u32::from(asleep == Some(true));
+        if asleep == Some(true) {
+            self.asleep += step;
+        }
         if let (Some(cpu), Some(then)) = (cpu, self.cpu_then) {
             self.cpu = cpu.saturating_sub(then);
         }
@@ -226,8 +226,9 @@ impl IdleTime {
         if self.cpu >= cpu {
             return Some(format!("{cpu:?} of CPU time"));
         }
-        // The thread was sleeping in at least nine out of ten checks.
-        if self.asleep >= self.samples - self.samples / 10 && self.wall >= asleep {
+        // The thread has slept at least nine times as long as it has computed. Time in which it has
+        // waited for a processor counts as neither, so a busy machine does not change the verdict.
+        if self.asleep >= asleep && self.asleep >= 9 * self.cpu {
             return Some(format!(
                 "{asleep:?}, in which its OS thread slept (a real sleep, a lock that is not \
                  labrt's, or blocking I/O)"

@@ -58,7 +58,7 @@ fn a_real_sleep_in_a_loop_that_takes_a_lock_is_reported_with_its_line() {
     let failure = failure_of(Config::new(1).runaway(ms(100)), || {
         let lock = Mutex::new(0_u64);
         loop {
-            really_sleep(ms(1));
+            really_sleep(ms(5));
             *lock.lock() += 1; // sleeper
         }
     });

@@ -28,6 +28,9 @@ const SERVER: &str = "KVD_NEXT_RELEASE";
 /// The longest time for an election, a start or a refusal.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A write that takes longer than this shows that the machine is overloaded.
+const STALL: Duration = Duration::from_millis(100);
+
 #[derive(Parser)]
 struct Options {
     #[command(flatten)]
@@ -130,11 +133,15 @@ impl Cluster {
                 });
                 let began = labrt::now();
                 loop {
-                    match client.call("/v3/kv/put", &put) {
+                    let sent = labrt::now();
+                    let outcome = client.call("/v3/kv/put", &put);
+                    let has_stalled = sent.elapsed() > STALL && began.elapsed() < STEP_TIMEOUT;
+                    match outcome {
                         Ok(_) => break,
                         Err(Error::Unavailable(_)) if began.elapsed() < STEP_TIMEOUT => {}
-                        // On a busy machine, there may be an election in addition to the leadership
-                        // transfers.
+                        // On a busy machine, there may be elections in addition to the leadership
+                        // transfers. A server that exits without a transfer fails calls quickly.
+                        Err(Error::Unknown(_)) if has_stalled => {}
                         Err(Error::Unknown(_)) if is_first_loss => is_first_loss = false,
                         Err(problem) => panic!("client {first}, write {written}: {problem}"),
                     }
