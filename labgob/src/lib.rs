@@ -123,9 +123,9 @@
 //!
 //! Releases up to 0.1.4 stopped at the first rejected value, so their fingerprint of
 //! `BTreeMap<Uuid, T>` does not cover `T`. We call it a *shallow* fingerprint. Those releases read
-//! no other kind, but you can write it for them with [`Fingerprint::shallow_of`] and [`encode_as`].
-//! They cannot notice that `T` has changed, so leave `T` alone while they are running or their data
-//! is still on a disk.
+//! only shallow fingerprints. To write values for them, use [`Fingerprint::shallow_of`] and
+//! [`encode_as`]. They cannot notice that `T` has changed, so leave `T` alone while they are
+//! running or their data is still on a disk.
 //!
 //! A value with a shallow fingerprint is read with the current definition if that fits, so data
 //! whose types have not changed is always read correctly. If `T` has grown regardless, old bytes

@@ -62,7 +62,8 @@ fn judge_body(case: Case<'_>) -> Judgement {
     judgement.count(&outcome);
     judgement.passed = outcome.verdict.is_pass();
     if outcome.kind == Some(FailureKind::TimeLimit) && outcome.cpu >= Some(HANG_CPU_TIME) {
-        let _ = HUNG_TEST.set(test.name().to_owned()); // the report takes as long again
+        // Set this now, because writing the report repeats the run, which takes just as long.
+        let _ = HUNG_TEST.set(test.name().to_owned());
     }
     match settings.mode {
         Mode::Replay { expect } => {
@@ -145,7 +146,7 @@ fn run_body(test: &TestId, options: &TestOptions, body: &Body) {
     if settings.report.is_none() {
         print!("{}", judgement.text);
     } else if judgement.failures.is_empty() {
-        // The name that `TEST=` takes, in the form in which `go test -v` prints it in the course.
+        // Print the test's name as `TEST=` accepts it, in the format of the course's `go test -v`.
         let text = match settings.mode {
             Mode::Once if !judgement.text.is_empty() => {
                 format!("=== RUN   {}\n{}", test.name(), judgement.text)

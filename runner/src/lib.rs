@@ -5,20 +5,20 @@
 //!   #[test] fn name()          settings.rs   LAB_SEED, LAB_SEEDS, LAB_BACKEND, ...: a Mode
 //!     lab_test!(|| ..) ──▶ judge.rs ──┬─ Once ───▶ run.rs ──▶ Outcome
 //!                                     ├─ Replay ─▶ run.rs, twice
-//!                                     ├─ Sweep ──▶ sweep.rs ──▶ run.rs, one a core
-//!                                     ├─ Worker ─▶ worker.rs ─▶ run.rs, a record a run
+//!                                     ├─ Sweep ──▶ sweep.rs ──▶ run.rs, one run per core
+//!                                     ├─ Worker ─▶ worker.rs ─▶ run.rs, one record per run
 //!                                     ├─ Graded ─▶ graded.rs ─▶ run.rs, as the grader orders
 //!                                     └─ Play ───▶ play.rs ───▶ run.rs, as the user's page asks
 //!                              │
-//!                 passed: its lines, in one piece
-//!                 failed: report.rs repeats the run traced, writes everything about it to
+//!                 passed: prints its output in one write
+//!                 failed: report.rs repeats the run with tracing, writes its files to
 //!                         target/lab/, and ends with the command that repeats it
 //! ```
 //!
-//! A body reaches its run through [`current`] ([`Run`]). With it, the body prints lines, counts
-//! RPCs, and registers files to write ([`Run::artifact`]), clean-ups ([`on_clean_up`]) and actions
-//! after a failure ([`Run::on_failure`]). Clusters, histories and fault schedules use these
-//! functions, so this crate does not depend on them.
+//! The body of a test calls [`current`] to get a handle to its [`Run`]. With that, the body prints
+//! lines, counts RPCs, and registers files to write ([`Run::artifact`]), clean-ups
+//! ([`on_clean_up`]) and actions after a failure ([`Run::on_failure`]). Clusters, histories and
+//! fault schedules use these functions, so this crate does not depend on them.
 //!
 //! # Rules
 //! - A verdict is pass, fail or inconclusive; inconclusive is never a pass.

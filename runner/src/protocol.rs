@@ -86,7 +86,8 @@ pub enum Line {
     TestEnded {
         test: String,
         passed: bool,
-        /// Time of all runs on their own clock, in seconds.
+        /// The total duration of all runs, in seconds: virtual time for simulated runs, wall-clock
+        /// time on threads.
         time_s: f64,
         rpcs: u64,
         /// The runs that failed, by cause. The test has not printed them.

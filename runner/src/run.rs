@@ -146,7 +146,7 @@ pub(crate) struct Keep {
     /// Whether a simulated run continues after a broken invariant.
     pub(crate) goes_on: bool,
     /// Whether a simulated run [polls](labrt::sim::look_between_steps) its nodes between steps.
-    /// That can change its course, if the code that is polled does more than read.
+    /// Polling can change how the run proceeds if the polled code has side effects.
     pub(crate) looks: bool,
 }
 

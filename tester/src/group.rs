@@ -1,8 +1,8 @@
 //! A group of servers, which a test can start, shut down, crash, restart, connect and disconnect.
 //!
 //! ```text
-//!   start_server(i)      fresh ends (all cut), a copy of the saved disk
-//!                        ──▶ starter ──▶ services under the old name
+//!   start_server(i)      new client ends (all disabled), and a copy of the saved disk
+//!                        ──▶ the test's start function ──▶ its services, under the server's name
 //!   connect_one(i)       both directions between i and every server that is connected
 //!   partition(a, b)      full mesh inside a and inside b, nothing across; all count as connected
 //!   shutdown_server(i)   cut off ▸ no more replies ▸ copy of the disk ▸ kill     (in this order)

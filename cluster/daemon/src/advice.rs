@@ -94,8 +94,9 @@ impl fmt::Display for Advice {
             Advice::Wait => f.write_str("This resolves itself"),
             Advice::Start(ids) => write!(
                 f,
-                "Start server {}. If there was data, check that the volumes are mounted. If these \
-                 are no longer members, give this server --join with a running one",
+                "Start server {}. If the cluster had data, check that the volumes are mounted. If \
+                 those servers are no longer members, start this one with --join and the address \
+                 of a running member",
                 list(ids)
             ),
             Advice::Restart(id) => write!(f, "Restart server {id} without changing anything"),

@@ -125,7 +125,8 @@ pub struct Config {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum Founding {
-    /// All listed servers immediately, or a majority after 3 s.
+    /// Bootstrap as soon as all listed servers are present, or with a majority of them after
+    /// waiting 3 s.
     #[default]
     Majority,
     /// Only all listed servers together (`--wait-for-all`).

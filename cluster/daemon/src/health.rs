@@ -119,10 +119,10 @@ impl Group {
 
     /// The last step of a readiness check: could this follower find a majority without its leader?
     ///
-    /// A voter that is down must not make the check fail, or the remaining servers would get no
-    /// clients. So it fails only if the leader can reach a voter that this follower cannot. The two
-    /// may notice a crash or a restart at different times, which is why the check is repeated up to
-    /// `until`.
+    /// The check must not fail merely because a voter is down, or the remaining servers would get
+    /// no clients. It therefore fails only if the leader can reach a voter that this follower
+    /// cannot. The two may notice a crash or a restart at different times, so the check is repeated
+    /// until the deadline `until`.
     fn check_peers(self: Arc<Group>, raft: Raft, until: Instant, then: Readiness) {
         let Some(leader) = self.leader(&raft).filter(|leader| *leader != self.id) else {
             return then(Ok(()));

@@ -31,7 +31,7 @@ impl Method for AskCapacity {
     type Reply = u64;
 }
 
-/// The writes that this server accepts as the leader.
+/// The disk space limit that decides which writes this server accepts as the leader.
 #[derive(Debug)]
 pub(crate) struct Limit {
     /// The store may grow as long as it is smaller than this many bytes.

@@ -286,8 +286,8 @@ impl Load {
     }
 }
 
-/// The caller of a request that arrived over the network. The answer is sent when it is dropped, so
-/// that every call completes, even if its handler never answers.
+/// The caller of a request that arrived over the network. Dropping a `Remote` sends the answer, so
+/// every call completes, even if its handler never answers.
 struct Remote {
     direction: Direction,
     /// The flags from the connection's hello.

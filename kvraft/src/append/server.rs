@@ -54,7 +54,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// The usual window.
+    /// Options with the default session window, [`SESSION_WINDOW`].
     pub fn new(replica: rsm::Options) -> Options {
         Options { replica, session_window: SESSION_WINDOW }
     }

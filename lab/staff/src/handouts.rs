@@ -176,7 +176,8 @@ fn check_texts(root: &Path, tracks: &[Track]) -> Result<Vec<String>> {
     Ok(found)
 }
 
-/// The handout of all labs, with the model solutions among the lines that it must not show.
+/// Plans the handout of all labs, and adds the lines of the model solutions to those that it must
+/// not show.
 fn unsolved(root: &Path, track: Track) -> Result<Plan> {
     let labs = handout::names(root, ALL_PARTS)?;
     let mut plan = Plan::new(root, Asked { track, labs, solved: Vec::new() })?;
@@ -194,8 +195,8 @@ fn unsolved(root: &Path, track: Track) -> Result<Plan> {
     Ok(plan)
 }
 
-/// Builds and runs the tests of a part, and those before it in the same crates. The tree is the
-/// current folder.
+/// Builds and runs the tests of a part, and those before it in the same crates. The handout must be
+/// in the current folder.
 fn check_tests(plan: &Plan, name: &str) -> Result<Vec<String>> {
     let tested = if name == "5a" { "5a-5c" } else { name };
     let tested = parts::parse("labs", tested)?;

@@ -14,7 +14,8 @@ use handout::solutions::{self as model, FOLDER as MODEL};
 use handout::{Asked, Plan, Track};
 use lab::binaries::Test;
 
-/// Each folder in it is a solution of labs 4 and 5, or of the classic lab if it has [`CLASSIC`].
+/// Each subfolder is a solution: of the classic lab if it contains [`CLASSIC`], and otherwise of
+/// labs 4 and 5.
 const VARIANTS: &str = "lab/handout/variants";
 
 /// The folder that learners write in the classic lab.

@@ -89,8 +89,8 @@ impl Description {
     /// Checks that this type can decode values that another build encoded with the definition
     /// `then`. `self` must come from [`Description::of`] in this process, not from storage.
     ///
-    /// After a successful check, this process can read and write the definition `then`, however
-    /// many of its structs and enums have grown.
+    /// After a successful check, this process can read and write values of the older definition, no
+    /// matter how many of its structs and enums have grown since.
     ///
     /// # Errors
     /// The first incompatible [`Change`].

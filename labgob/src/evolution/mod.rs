@@ -166,8 +166,8 @@ pub(crate) struct OlderState {
     /// During such a conversion, the variants that the older definition lacks and that are not
     /// inside a removed range, each with the position after its index.
     new_variants: Vec<(usize, Cause)>,
-    /// Set during a trial reading of a value whose fingerprint, from release 0.1.4 or earlier,
-    /// leaves out some structs. It records what the reading finds out about them.
+    /// Fingerprints from release 0.1.4 or earlier leave out some structs. During a trial decoding
+    /// of such a value, this log records what is learned about those structs.
     pub(crate) reading_log: Option<ReadingLog>,
 }
 

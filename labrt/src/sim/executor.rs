@@ -349,8 +349,8 @@ fn pause(waiter: Waiter, until: u64, at: Line) {
     block(waiter, Wait::Pause, at, Some(until));
 }
 
-/// A point at which a lock is taken. `take` tries to take it, unless another task runs first.
-/// Returns the result of `take`.
+/// The switch point before a lock is acquired. Returns `None` if the task yields here; otherwise
+/// calls `take`, which tries to acquire the lock, and returns its result.
 #[inline]
 pub(crate) fn lock_point<R>(at: Line, take: impl FnOnce(&mut World) -> Option<R>) -> Option<R> {
     maybe_yield(at, |world| world.config.lock_yield_one_in, take)

@@ -336,7 +336,8 @@ impl<S: Server, const N: usize> Locals<S, N> {
         (is_quiet && back).then_some(effect.sent)
     }
 
-    /// The messages `sent` by a server, and its answers to those that do not change it.
+    /// Returns `sent` plus the server's replies to those messages in `got` that do not change its
+    /// state.
     fn with_answers(&mut self, got: SetId, core: CoreId, mut sent: SetId, sender: usize) -> SetId {
         for &id in Rc::clone(self.sets.shared(got)).iter() {
             for &(_, answer) in self.answers(core, id, sender).iter().flat_map(|it| it.iter()) {

@@ -33,7 +33,7 @@ pub(super) struct Calls {
 /// An open call, to be passed to [`Calls::end`] when it completes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Open {
-    /// A snapshot that counts this many bytes.
+    /// An InstallSnapshot call, which counts this many bytes against `MAX_SNAPSHOT_BYTES`.
     Snapshot(usize),
     Other,
 }

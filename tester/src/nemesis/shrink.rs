@@ -71,7 +71,8 @@ fn fewer_faults(best: &mut Schedule, fails: &mut impl FnMut(&Schedule) -> Option
     }
 }
 
-/// Tries smaller numbers, the smallest first.
+/// Tries to reduce the schedule's parameters, such as the numbers of clients and operations, while
+/// the run still fails.
 fn smaller(best: &mut Schedule, fails: &mut impl FnMut(&Schedule) -> Option<Schedule>) {
     for clients in 1..best.clients {
         if let Some(smaller) = fails(&Schedule { clients, ..best.clone() }) {

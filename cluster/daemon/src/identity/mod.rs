@@ -8,7 +8,7 @@
 //! | A server gets the directory of another server. | Count one log and one vote twice. | It does not start. |
 //! | It gets a directory of another cluster, such as one from before a restore. | Mix two logs whose indexes and terms happen to match. | The two clusters refuse each other. |
 //! | It starts from a stale copy of its own directory. | Forget votes and entries that others rely on. | It exits when it meets a server that has seen a later state. |
-//! | Volumes are not mounted yet, so the directories look empty. | Bootstrap a second, empty cluster. | The empty servers wait once a server with data has called. |
+//! | Volumes are not mounted yet, so the directories look empty. | Bootstrap a second, empty cluster. | The empty servers wait once a server with data has contacted them. |
 //! | The servers have different lists of members. | Form two majorities that do not overlap. | They refuse each other. |
 //! | The other servers have lost acknowledged writes. | Overwrite the last copy of them. | The server that has them exits and keeps them. |
 //!
@@ -153,8 +153,8 @@ pub(crate) struct Identity {
     handshakes: Mutex<HandshakeState>,
     /// When the current epoch began, and the version of the data at that time.
     renewed: Mutex<(Instant, Version)>,
-    /// Whether this server has joined a cluster, changed its bootstrap offer or decided to call a
-    /// peer back since wire last asked.
+    /// Whether anything has changed since the crate `wire` last asked: this server has joined a
+    /// cluster, changed its bootstrap offer, or decided to call a peer back.
     has_news: AtomicBool,
     /// Whether connected peers need a new handshake, because of a new term or a finished move.
     must_resend: AtomicBool,

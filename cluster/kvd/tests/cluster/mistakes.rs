@@ -87,8 +87,7 @@ fn late_volumes_bootstrap_no_cluster_with_wait_for_all() {
     let aside = [1, 2].map(|id| servers.move_data_aside(id));
     let options = ["--wait-for-all", "--cluster", &servers.list(&[1, 2, 3]).join(",")];
     (1..=2).for_each(|id| servers.run_with(id, &options));
-    servers
-        .wait_for_log(1, "Start server 3. If there was data, check that the volumes are mounted");
+    servers.wait_for_log(1, "Start server 3. If the cluster had data, check that the volumes");
     servers.run_with(3, &options);
     for id in 1..=2 {
         servers.kill(id);

@@ -155,7 +155,7 @@ pub(crate) enum FormatName {
 /// Where a file stores the key of an operation.
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 pub(crate) enum Keys {
-    /// Use `inside` if all values are pairs and some of them cannot be plain arguments
+    /// Use `inside` if every value is a pair, and at least one would be invalid without a key
     Auto,
     /// Each value is [key value], as jepsen.independent writes it
     Inside,

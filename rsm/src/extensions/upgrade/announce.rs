@@ -398,8 +398,9 @@ impl<M: StateMachine> Rsm<M> {
             return;
         }
         let raft = self.raft();
-        // Whoever holds the lock is appending an entry, which is all that is needed. It may even be
-        // this task, because a proposal can run the callbacks of reads, so waiting could deadlock.
+        // If the lock is held, its holder is already appending an entry, which is all we need. Do
+        // not wait for it: a proposal can run the callbacks of reads, so the holder may be this
+        // very task.
         let Some(_proposing) = self.releases().proposing.try_lock() else { return };
         let (term, last) = raft.inspect(|node| (node.term(), node.last()));
         if !is_needed(term, last.term) {

@@ -308,7 +308,7 @@ impl World {
         answer
     }
 
-    /// This server and the running voters with which it has a mutually admitted connection.
+    /// This server, and the running voters that it has admitted and that have admitted it.
     fn connected(&self, id: u32) -> Vec<u32> {
         let own = self.get(id);
         let is_mutual = |other: &u32| {

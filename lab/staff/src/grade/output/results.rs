@@ -444,7 +444,8 @@ mod tests {
         for number in 0..30 {
             grade(&format!("s{number}"), Status::Graded, f64::from(number));
         }
-        // A late one, a better one, and a search for forbidden names after the grading.
+        // Grade a late submission, and regrade s1 with a better result. Then s2 and s3 get an
+        // unfinished and a rejected grading, which must not replace their earlier points.
         grade("late", Status::Graded, 7.0);
         grade("s1", Status::Graded, 9.0);
         grade("s2", Status::Unfinished, 0.0);

@@ -35,7 +35,8 @@ impl Scope {
         if own.contains(&"kvsrv") {
             own.push("kvapi");
         }
-        // Raft does not depend on lab 2.
+        // Labs that build on Raft also take every folder below them in `STACK`. Raft itself takes
+        // none, because it does not depend on lab 2.
         let top = STACK.iter().rposition(|folder| *folder != "raft" && own.contains(folder));
         let is_on_raft = top.is_some_and(|top| STACK[..top].contains(&"raft"));
         let below = if is_on_raft { &STACK[..top.unwrap_or(0)] } else { &[] };

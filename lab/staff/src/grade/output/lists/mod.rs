@@ -101,7 +101,8 @@ impl Lists<'_> {
         self.course.remember(&results.folder)
     }
 
-    /// Reads what other commands have added, and writes all lists.
+    /// Reloads the results, to which another `lab grade` process may have added, and writes all
+    /// lists.
     pub fn write(&self, results: &mut Results) -> Result<ToReview> {
         let _lock = results.lock()?;
         results.refresh()?;
