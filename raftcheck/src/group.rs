@@ -116,9 +116,10 @@ impl Group {
         self.blank_starts.insert(me, self.leaders.keys().next_back().copied().unwrap_or(0));
     }
 
-    /// Whether server `peer` has started with an empty disk since `term` had its leader.
-    pub(crate) fn lost_disk_in(&self, peer: usize, term: u64) -> bool {
-        self.blank_starts.get(&peer).is_some_and(|since| *since >= term)
+    /// Whether server `peer` has started with an empty disk after the group's first election. Its
+    /// recovery can outlast the leader of that time, so the answer holds for all later terms.
+    pub(crate) fn may_be_recovering(&self, peer: usize) -> bool {
+        self.blank_starts.get(&peer).is_some_and(|since| *since > 0)
     }
 
     /// Checks the term in which server `me` starts or restarts.
@@ -397,6 +398,19 @@ mod tests {
         group.leads(0, 1).expect("the only leader");
         group.vote(2, 1, 0).expect("a vote for the leader");
         assert!(group.vote(1, 1, 2).is_err(), "a second vote for another than the leader");
+    }
+
+    /// `tally_survives_its_operator`, seed 694: a server joins in term 1, and the leader of term 2
+    /// starts its recovery over.
+    #[test]
+    fn a_recovery_may_outlast_a_leader() {
+        let mut group = Group::new("group 0".to_owned(), 3);
+        group.starts_blank(1);
+        group.leads(0, 1).expect("the only leader");
+        group.starts_blank(2);
+        group.leads(1, 2).expect("the only leader");
+        assert!(group.may_be_recovering(2));
+        assert!(!group.may_be_recovering(1), "it has started with the group");
     }
 
     /// A second vote does not count towards the leader's majority.

@@ -549,8 +549,9 @@ impl Observed {
                 continue;
             }
             // A match index may fall to 0 when the leader notices that the other server has lost
-            // its disk. The leader may not notice until it gets the reply to a snapshot.
-            if matched < before && matched > 0 && !group.lost_disk_in(peer, term) {
+            // its disk. The reply that makes the leader start over may also acknowledge entries or
+            // a snapshot, and then the index falls less far.
+            if matched < before && matched > 0 && !group.may_be_recovering(peer) {
                 let detail = format!(
                     "its match index for S{peer} fell from {before} to {matched} in T{term}"
                 );
