@@ -1,4 +1,5 @@
-//! Tests that were added after the first release. `grading/kvsrv.toml` counts a test for the lock if
-//! its path contains `lock`, so tests of the lock belong in a module with such a name.
+//! Tests that were added after the first release. `grading/kvsrv.toml` counts a test for the lock
+//! if its path contains `lock`, so tests of the lock belong in a module with such a name.
 
 mod lock_names;
+mod retries;

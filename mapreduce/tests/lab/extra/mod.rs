@@ -1,9 +1,31 @@
 //! Tests beyond those of the course. Each creates a situation that the others meet only by chance.
 
-use mapreduce::WordCount;
+use mapreduce::{App, WordCount};
 use tester::lab_test;
 
 use crate::job::{Conditions, run};
+
+/// Counts the files, under a single key.
+struct FileCount;
+
+impl App for FileCount {
+    fn map(&self, _file: &str, _content: &str) -> Vec<(String, String)> {
+        vec![("files".to_owned(), "1".to_owned())]
+    }
+
+    fn reduce(&self, _key: &str, values: Vec<String>) -> String {
+        values.len().to_string()
+    }
+}
+
+/// All reduce tasks but one get no key. Catches: a task that then writes no output file, or that
+/// fails because a map task has written no intermediate file for it.
+#[test]
+fn a_reduce_task_without_keys_writes_its_file_1() {
+    lab_test!(|| {
+        run("Test: a single key", FileCount, Conditions::default());
+    });
+}
 
 /// A worker reports the last map task after another worker has completed it, while the first reduce
 /// tasks are running. No worker has the reduce task of the same number yet.

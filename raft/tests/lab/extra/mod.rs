@@ -4,6 +4,7 @@ mod backing_up_3b;
 mod interface_3b;
 mod interface_3d;
 mod late_requests_3b;
+mod later_terms_3d;
 mod leader_crash_3c;
 mod refusals_3b;
 mod roles_3a;

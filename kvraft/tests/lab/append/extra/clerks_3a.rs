@@ -53,7 +53,8 @@ fn each_clerk_has_its_own_id_kv3a() {
 }
 
 /// One write times out although it was executed, and another without having reached a server.
-/// Catches: a number that is used again after a timeout, and a server that tolerates no gaps.
+/// Catches: a number that is used again after a timeout, a server that tolerates no gaps, and one
+/// that counts a clerk's writes instead of keeping the last number.
 #[test]
 fn a_write_follows_one_that_timed_out_kv3a() {
     lab_test!(|| {
@@ -63,6 +64,7 @@ fn a_write_follows_one_that_timed_out_kv3a() {
         stage.write(&a, Write::Put("a"), "key");
         stage.write(&a, Write::Append("b"), "key");
         stage.expect("key", "ab", &Write::Append("b").on("key"), Hints::default());
+        stage.retry(&a, Write::Append, "key0", "", |_, _| {});
         for (key, lost) in [("key1", "replies"), ("key2", "requests")] {
             stage.next_scenario();
             stage.write(&a, Write::Put("a"), key);
@@ -82,6 +84,45 @@ fn a_write_follows_one_that_timed_out_kv3a() {
                         and which numbers does the state machine accept?";
             stage.expect(key, "ab", &Write::Append("b").on(key), Hints::if_lost(hint));
         }
+        let hint = "an earlier write of this clerk timed out without reaching a server: does the \
+                    table hold the number of the last write, even after a gap?";
+        stage.retry(&a, Write::Append, "key3", hint, |_, _| {});
+        stage.finish();
+    });
+}
+
+/// Fails the test if clerk `by` has sent no request for longer than the guide allows, between
+/// `began` and now.
+#[track_caller]
+fn check_retries(stage: &mut Stage, by: &Tapped, began: Duration, hint: &'static str) {
+    // 2 s for one server, 100 ms for a pause, and some slack.
+    const LONGEST: Duration = Duration::from_millis(2500);
+    let sent = by.sent_since(began);
+    let next = sent.iter().skip(1).map(|request| request.at).chain([run_time()]);
+    let late = sent.iter().zip(next).find(|(request, next)| *next - request.at > LONGEST);
+    if let Some((request, next)) = late {
+        let (to, seconds) = (short(request.to), (next - request.at).as_secs_f64());
+        let text = format!("{} sends a request to {to}", by.name);
+        stage.tell(request.at, &[&by.node(), &request.to], text);
+        stage.tell(next, &[&by.node()], "it has no answer, and has sent nothing since");
+        let observed = format!("after a request to {to}, it sends nothing for {seconds:.1} s");
+        stage.fail(Finding::new("a clerk tries again within 2.1 s", observed).hint(hint));
+    }
+}
+
+/// No server replies. Catches: a timeout that is too long.
+#[test]
+fn a_clerk_waits_two_seconds_at_most_kv3a() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        tester::require_simulator("measure how long a clerk waits");
+        let mut stage = Stage::new("Test: the timeout of a clerk (3A)");
+        let (a, latency) = (stage.clerk("clerk A"), Duration::from_secs(5));
+        stage.write_quietly(&a, Write::Put("a"), "key");
+        a.client.set_links(&LinkFaults { latency, ..LinkFaults::default() });
+        let began = run_time();
+        stage.tell(began, &[&a.node()], "from now on, every reply to clerk A takes ten seconds");
+        let _ = Write::Append("b").call(&a, "key", labrt::now() + Duration::from_secs(3));
+        check_retries(&mut stage, &a, began, "how long does the clerk wait for one server?");
         stage.finish();
     });
 }
@@ -105,7 +146,8 @@ fn a_call_returns_at_its_deadline_kv3a() {
             };
             let took = run_time() - began;
             if result != Err(Error::TimedOut) || took.abs_diff(LIMIT) > slack {
-                let outcome = format!("returns {result:?} after {} ms", took.as_millis());
+                let result = result.map_or_else(|error| error.to_string(), |()| "OK".to_owned());
+                let outcome = format!("returns {result} after {} ms", took.as_millis());
                 let text = format!("clerk A calls {what}, with a deadline in {LIMIT:?}");
                 stage.tell(began, &[&a.node()], text);
                 stage.tell(run_time(), &[&a.node()], format!("the call {outcome}"));
@@ -119,11 +161,11 @@ fn a_call_returns_at_its_deadline_kv3a() {
 }
 
 /// All servers are down for most of a test's time limit. Catches: a clerk that gives up before its
-/// deadline, after a fixed number of attempts or a fixed time.
+/// deadline, after a fixed number of attempts or a fixed time, and one whose pauses keep growing.
 #[test]
 fn a_call_outlasts_a_long_outage_kv3a() {
     const OUTAGE: Duration = Duration::from_secs(90);
-    lab_test!(|| {
+    lab_test!(TestOptions::default().without_pauses(), || {
         tester::require_simulator("let a long outage pass in an instant");
         let mut stage = Stage::new("Test: a long outage (3A)");
         let (a, write) = (stage.clerk("clerk A"), Write::Append("b"));
@@ -148,6 +190,7 @@ fn a_call_outlasts_a_long_outage_kv3a() {
             let observed = format!("{what} had {limit:?} while no server was up, and {outcome}");
             stage.fail(Finding::new("a call retries until its deadline", observed));
         }
+        check_retries(&mut stage, &a, began, "do the clerk's pauses grow with each attempt?");
         stage.answer(&a, &what, began, result);
         stage.expect("key", "ab", &what, Hints::default());
         stage.finish();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use labrpc::LinkFaults;
-use tester::{lab_test, run_time};
+use tester::{Finding, lab_test, run_time};
 
 use super::stage::{Stage, Write, short};
 use crate::harness::{MAX_RAFT_STATE, Servers};
@@ -69,6 +69,31 @@ fn a_retry_reaches_a_server_that_installed_a_snapshot_kv3b() {
             let text = format!("{}, which missed all this, installs a snapshot", short(away));
             stage.tell(run_time(), &[&away], text + " and becomes leader");
         });
+        stage.finish();
+    });
+}
+
+/// Catches: a snapshot format in which some characters have a meaning.
+#[test]
+fn any_text_survives_a_snapshot_kv3b() {
+    const TEXT: &str = "a=b,c: \"d\"\n\\e\0é ";
+    lab_test!(|| {
+        let mut stage = with_snapshots("Test: punctuation in a snapshot (3B)");
+        let (a, write) = (stage.clerk("clerk A"), Write::Put(TEXT));
+        stage.write_quietly(&a, write, TEXT);
+        let put = format!("Put({TEXT:?}, {TEXT:?})");
+        stage.tell(run_time(), &[&a.node()], format!("clerk A: {put} returns OK"));
+        fill_log(&mut stage);
+        let leader = stage.leader();
+        stage.tell(run_time(), &[&leader], "all servers take snapshots, and restart from them");
+        stage.group.shutdown();
+        stage.group.start_servers();
+        let found = stage.read(TEXT);
+        if found != TEXT {
+            let observed = format!("after {put} and a restart, a Get returns {found:?}");
+            stage.tell(run_time(), &[&stage.reader.node()], format!("clerk B gets {found:?}"));
+            stage.fail(Finding::new("an acknowledged write is not lost", observed));
+        }
         stage.finish();
     });
 }
