@@ -3,6 +3,7 @@
 use mapreduce::{App, WordCount};
 use tester::lab_test;
 
+use crate::failures::Failure;
 use crate::job::{Conditions, run};
 
 /// Counts the files, under a single key.
@@ -24,6 +25,23 @@ impl App for FileCount {
 fn a_reduce_task_without_keys_writes_its_file_1() {
     lab_test!(|| {
         run("Test: a single key", FileCount, Conditions::default());
+    });
+}
+
+/// One worker crashes, and three are idle when its task is due again. Catches: a coordinator that
+/// does not restart the task's timer when it hands the task out for the second time.
+#[test]
+fn an_overdue_task_goes_to_one_worker_1() {
+    lab_test!(|| {
+        let failures = [vec![Failure::Crash], Vec::new()];
+        let conditions =
+            Conditions { workers: 4, map_ms: 1500..=2000, failures, ..Conditions::default() };
+        for (file, (times, _)) in run("Test: an overdue task", WordCount, conditions).maps {
+            assert!(
+                times <= 2,
+                "{file} is mapped {times} times, though only one worker has failed"
+            );
+        }
     });
 }
 

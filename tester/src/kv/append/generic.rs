@@ -105,7 +105,12 @@ impl GenericTest {
                 if !self.random_keys && value != last {
                     // The values are long, so name the element that differs if there is one.
                     check_appends(me, &value, written);
-                    fatal!("get wrong value, key {key}, wanted:\n{last}\n, got\n{value}");
+                    fatal!(
+                        "get wrong value, key {key}: it has {} bytes, and the client's writes \
+                         should have left {}\nwanted: {last}\ngot: {value}",
+                        value.len(),
+                        last.len()
+                    );
                 }
             }
             harness.pause();
