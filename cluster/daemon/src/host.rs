@@ -18,6 +18,8 @@ use labrt::net::Listener;
 use labrt::{Instant, Persister};
 use log::{error, info, warn};
 use raft::{ChangeMembers, Directory, Raft, ServerId};
+#[cfg(doc)]
+use rsm::Rsm;
 
 use crate::config::{Config, Founding, Members, ServerOptions, Settings, resolve};
 use crate::exit::Exit;
