@@ -113,6 +113,13 @@ pub trait Medium: Send + Sync {
         true
     }
 
+    /// [`has_room`](Medium::has_room) for bytes that are only appended to the log. A medium may
+    /// still take those when it has no room for a snapshot.
+    #[doc(hidden)]
+    fn has_room_in_log(&self, bytes: usize) -> bool {
+        self.has_room(bytes)
+    }
+
     /// Whether [`read_snapshot`](Medium::read_snapshot) works. Otherwise the snapshot stays in
     /// memory.
     fn can_read(&self) -> bool {
@@ -332,6 +339,13 @@ impl Persister {
     pub fn has_room(&self, bytes: usize) -> bool {
         let mounted = self.lock().mounted.clone();
         mounted.is_none_or(|mounted| mounted.medium.has_room(bytes))
+    }
+
+    /// See [`Medium::has_room_in_log`].
+    #[doc(hidden)]
+    pub fn has_room_in_log(&self, bytes: usize) -> bool {
+        let mounted = self.lock().mounted.clone();
+        mounted.is_none_or(|mounted| mounted.medium.has_room_in_log(bytes))
     }
 
     /// Whether a fault delays writes or makes one fail.

@@ -47,6 +47,7 @@ mod records;
 mod replay;
 mod sectors;
 mod snapshots;
+mod space;
 
 use std::io;
 use std::path::Path;
@@ -70,36 +71,13 @@ pub use options::{AfterSync, Options};
 use replay::{End, State, Visit, log_name, number_of, replay};
 use sectors::{Builder, Position};
 use snapshots::{TEMPORARY, snapshot_name};
+use space::Space;
+pub use space::free_bytes;
 
 const LOCK: &str = "lock";
 
-/// Bytes of the disk that entries and snapshots leave free, for votes and other small files.
-const RESERVE: u64 = 64 << 10;
-
-/// The free bytes that a write without entries or a snapshot needs.
-const MIN_FREE_BYTES: u64 = 8 << 10;
-
-/// With fewer free inodes than this, a disk counts as full. The last ones are left for a snapshot
-/// that is being written, and for the next log files.
-const MIN_FREE_FILES: u64 = 8;
-
 /// The interval at which a paused write checks for free disk space.
 const DISK_SPACE_POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Free bytes on the disk with this directory. `u64::MAX` if the system does not know. A disk
-/// that has run out of inodes counts as full, with at most 8 KiB free.
-pub fn free_bytes(dir: &Path) -> u64 {
-    // A file lies on the same disk as its directory.
-    let dir = dir.parent().filter(|_| dir.is_file()).unwrap_or(dir);
-    files::open(dir).map_or(u64::MAX, |folder| usable_bytes(&*folder))
-}
-
-/// Without inodes no snapshot can be written, so the log must stop growing as on a full disk. A
-/// vote needs no new file, so enough bytes for one remain usable.
-fn usable_bytes(folder: &dyn Folder) -> u64 {
-    let (bytes, files) = folder.free_bytes_and_files();
-    if files < MIN_FREE_FILES { bytes.min(MIN_FREE_BYTES) } else { bytes }
-}
 
 /// Opens the directory at `dir` as a disk. Creates the directory if it does not exist. The
 /// directory is locked until the last handle of the disk is dropped. In a simulation, `dir` may be
@@ -141,7 +119,7 @@ pub fn open_watched(
     options: Options,
     needed: NeededFiles,
 ) -> Result<Persister, OpenError> {
-    let waits_for_room = options.waits_for_room;
+    let space = Space::new(options.waits_for_room.then(|| Arc::clone(&folder)));
     let lock = lock(&*folder)?;
     let names = Names::list(&*folder)?;
     let (state, end, snapshot) = load(&*folder, &names, &mut |_, _, _| {})?;
@@ -174,7 +152,7 @@ pub fn open_watched(
     }
     log.publish_needed_files();
     let last_snapshot = Mutex::new(state.snapshot);
-    let wal = Wal { waits_for_room, folder, log: Mutex::new(log), last_snapshot, _lock: lock };
+    let wal = Wal { space, folder, log: Mutex::new(log), last_snapshot, _lock: lock };
     let content = Content { header: state.header, records: state.entries, snapshot };
     Ok(Persister::on(Box::new(wal), content))
 }
@@ -311,7 +289,7 @@ fn is_out_of_descriptors(error: &io::Error) -> bool {
 }
 
 struct Wal {
-    waits_for_room: bool,
+    space: Space,
     folder: Arc<dyn Folder>,
     log: Mutex<Log>,
     /// The number of the last snapshot file, or 0. This lock is held while a snapshot is written,
@@ -321,15 +299,8 @@ struct Wal {
 }
 
 impl Wal {
-    fn free_bytes(&self) -> u64 {
-        if self.waits_for_room { usable_bytes(&*self.folder) } else { u64::MAX }
-    }
-
     fn wait_for_disk_space(&self, write: &Write) {
-        let entries: usize = write.append.iter().map(|entry| entry.len()).sum();
-        let bytes = entries + write.snapshot.as_ref().map_or(0, |snapshot| snapshot.data.len());
-        let needed = if bytes == 0 { MIN_FREE_BYTES } else { RESERVE + bytes as u64 };
-        let must_wait = || self.free_bytes() < needed && self.log.lock().failed.is_none();
+        let must_wait = || !self.space.try_take(write) && self.log.lock().failed.is_none();
         if must_wait() {
             let at = self.folder.describe();
             ::log::warn!(
@@ -369,7 +340,11 @@ impl Medium for Wal {
     }
 
     fn has_room(&self, bytes: usize) -> bool {
-        self.free_bytes() >= RESERVE + bytes as u64
+        self.space.has_room(bytes)
+    }
+
+    fn has_room_in_log(&self, bytes: usize) -> bool {
+        self.space.has_room_in_log(bytes)
     }
 
     fn can_read(&self) -> bool {

@@ -159,14 +159,15 @@ fn lacks_room(shared: &Shared, state: &mut State, request: &Request) -> bool {
     if shared.persister.is_instant() {
         return false;
     }
-    let bytes: usize = match request {
+    let (disk, queued) = (&shared.persister, state.saving.log_bytes());
+    let lacks_room = match request {
         Request::Append(args) if !args.entries.is_empty() => {
-            args.entries.iter().map(|entry| Record::HEAD + entry.command.len()).sum()
+            let sizes = args.entries.iter().map(|entry| Record::HEAD + entry.command.len());
+            !disk.has_room_in_log(sizes.sum::<usize>() + queued)
         }
-        Request::Snapshot(args) => args.snapshot.data.len(),
+        Request::Snapshot(args) => !disk.has_room(args.snapshot.data.len() + queued),
         _ => return false,
     };
-    let lacks_room = !shared.persister.has_room(bytes + state.saving.log_bytes());
     if lacks_room && !state.lacks_room {
         warn!(
             target: "raft::disk",

@@ -10,7 +10,7 @@ use labrt::sim::{self, Config};
 use labrt::{Content, Medium, Persister, Write, WriteError, sleep};
 use raft::{ApplyMsg, Index, Options, Raft, ServerId, Tuning};
 
-/// A disk that has room for small entries only while it is full. A larger write never returns.
+/// A disk that has room only for small entries while it is full. A larger write waits.
 struct Limited(Arc<AtomicBool>);
 
 const SMALL: usize = 1000;
@@ -18,14 +18,18 @@ const SMALL: usize = 1000;
 impl Medium for Limited {
     fn write(&self, write: &Write) -> Result<(), WriteError> {
         let bytes: usize = write.append.iter().map(|record| record.len()).sum();
-        while !self.has_room(bytes) {
+        while !self.has_room_in_log(bytes) {
             sleep(Duration::from_millis(10));
         }
         Ok(())
     }
 
-    fn has_room(&self, bytes: usize) -> bool {
-        bytes <= SMALL || !self.0.load(Ordering::Relaxed)
+    fn has_room(&self, _bytes: usize) -> bool {
+        !self.0.load(Ordering::Relaxed)
+    }
+
+    fn has_room_in_log(&self, bytes: usize) -> bool {
+        bytes <= SMALL || self.has_room(bytes)
     }
 }
 
@@ -63,11 +67,11 @@ fn full_followers_vote_and_confirm_reads() {
             }
         }
         let committed = |at: usize| group[at].0.inspect(|node| node.commit());
+        is_full.store(true, Ordering::Relaxed);
         let small = last.propose(b"small".to_vec()).unwrap();
         sleep(Duration::from_secs(1));
         assert_eq!(committed(0), small.index);
 
-        is_full.store(true, Ordering::Relaxed);
         let large = last.propose(vec![0; 2 * SMALL]).unwrap();
         for _ in 0..20 {
             sleep(Duration::from_millis(500));

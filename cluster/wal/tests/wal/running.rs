@@ -102,20 +102,20 @@ fn a_write_or_a_read_that_meets_damage_reports_it() {
 #[derive(Default)]
 struct Scarce {
     folder: SimFolder,
-    lacks_inodes: bool,
+    lacks_inodes: AtomicBool,
     lacks_descriptors: AtomicBool,
 }
 
 impl Folder for Scarce {
     fn create(&self, name: &str) -> io::Result<Box<dyn File>> {
-        if self.lacks_inodes {
+        if self.lacks_inodes.load(Ordering::SeqCst) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         self.folder.create(name)
     }
 
     fn free_bytes_and_files(&self) -> (u64, u64) {
-        (1 << 30, if self.lacks_inodes { 0 } else { 1000 })
+        (1 << 30, if self.lacks_inodes.load(Ordering::SeqCst) { 0 } else { 1000 })
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
@@ -150,21 +150,56 @@ impl Folder for Scarce {
     }
 }
 
+/// Opens a log whose writes wait for space, and then takes all inodes away.
+fn without_inodes() -> (Persister, Arc<Scarce>) {
+    let scarce = Arc::new(Scarce::default());
+    let options = Options { waits_for_room: true, ..options() };
+    let disk = wal::open_in(Arc::<Scarce>::clone(&scarce), options).unwrap();
+    scarce.lacks_inodes.store(true, Ordering::SeqCst);
+    (disk, scarce)
+}
+
 #[test]
 fn a_disk_without_inodes_is_full_but_saves_votes() {
     simulate(|| {
-        let folder = SimFolder::new();
-        drop(open(&folder).unwrap());
-        let options = Options { waits_for_room: true, ..options() };
-        let scarce = Scarce { folder: folder.clone(), lacks_inodes: true, ..Scarce::default() };
-        let disk = wal::open_in(Arc::new(scarce), options).unwrap();
+        let (disk, scarce) = without_inodes();
         assert!(!disk.has_room(1));
         // These writes are more than one file should hold.
         for vote in 1..=20 {
             disk.write(Write { header: Some(vec![vote]), ..Write::default() }).unwrap();
         }
         drop(disk);
-        assert_eq!(open(&folder).unwrap().header(), [20]);
+        assert_eq!(open(&scarce.folder).unwrap().header(), [20]);
+    });
+}
+
+#[test]
+fn a_disk_without_inodes_logs_64_mib_and_no_snapshot() {
+    simulate(|| {
+        let (disk, scarce) = without_inodes();
+        let start = |write: Write| {
+            let disk = disk.clone();
+            let task = labrt::spawn(move || disk.write(write).unwrap());
+            labrt::sleep(Duration::from_secs(10));
+            task
+        };
+        let large = || Write { append: vec![vec![7; 32 << 20].into()], ..Write::default() };
+        for _ in 0..2 {
+            assert!(disk.has_room_in_log(32 << 20));
+            assert!(start(large()).is_finished(), "an accepted entry waits");
+        }
+        assert!(!disk.has_room_in_log(1));
+        assert!(start(Write { header: Some(vec![1]), ..Write::default() }).is_finished());
+
+        for write in [entry(), snapshot(2)] {
+            scarce.lacks_inodes.store(true, Ordering::SeqCst);
+            let waiting = start(write);
+            assert!(!waiting.is_finished());
+            scarce.lacks_inodes.store(false, Ordering::SeqCst);
+            waiting.join().unwrap();
+        }
+        scarce.lacks_inodes.store(true, Ordering::SeqCst);
+        assert!(disk.has_room_in_log(64 << 20), "each shortage has its own limit");
     });
 }
 
