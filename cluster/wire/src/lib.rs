@@ -251,12 +251,8 @@ impl Endpoint {
                 continue;
             }
             let link = Link::new(options, Arc::downgrade(&self.shared), *id, address.clone());
-            match link.start(node) {
-                Ok(()) => drop(links.insert(*id, LinkHandle::new(link))),
-                Err(problem) => {
-                    log::error!(target: "wire", "cannot start a thread for server {id}: {problem}")
-                }
-            }
+            link.start_eventually(node);
+            links.insert(*id, LinkHandle::new(link));
         }
         drop(links);
         former.iter().for_each(|(_, link)| link.retire());

@@ -148,6 +148,16 @@ impl Link {
         tasks::start(node, "wire-to", Some(self.to), move || running.run()).map(drop)
     }
 
+    /// Like [`start`](Link::start), but if the system refuses a thread, the link waits for one of
+    /// labrt's pool. Otherwise the server would stay unreachable until the members change again.
+    pub(crate) fn start_eventually(self: &Arc<Link>, node: &Node) {
+        if let Err(problem) = self.start(node) {
+            warn!(target: "wire", "the link to server {} waits for a thread: {problem}", self.to);
+            let running = Arc::clone(self);
+            node.spawn_detached("wire-to", move || running.run());
+        }
+    }
+
     pub(crate) fn move_to(&self, address: &str) {
         let before = std::mem::replace(&mut *self.address.lock(), address.to_owned());
         if before != address {
