@@ -12,8 +12,9 @@ use tester::{Client, Cluster, Group, Waiting, fatal};
 /// A [`Clerk`] whose waits the [oracle](tester::oracle) judges: while a nemesis runs, the test
 /// fails if a call or a query takes too long although a majority of the group is healthy.
 ///
-/// It dereferences to the clerk for `wait` and its variants, which may rightly take any time. Calls
-/// through a `&Clerk` are not judged either, so let your own client code accept a [`Requester`].
+/// It dereferences to the clerk for `wait` and its variants, which may rightly take any time. The
+/// `async` methods and calls through a `&Clerk` are not judged either, so let your own client code
+/// accept a [`Requester`].
 pub struct TestClerk<M> {
     clerk: Clerk<M>,
     client: Client,
