@@ -48,8 +48,15 @@ pub fn await_commit(group: &[(Raft, Receiver<ApplyMsg>)]) -> &Raft {
 
 #[test]
 fn slow_disks_elect_a_leader_and_keep_it_under_load() {
-    let groups: [&[u64]; 6] =
-        [&[300; 3], &[400; 3], &[1000; 3], &[1, 900, 900], &[700; 5], &[1, 1, 800, 900, 1000]];
+    let groups: [&[u64]; 7] = [
+        &[300; 3],
+        &[400; 3],
+        &[1000; 3],
+        &[1, 900, 900],
+        &[700; 5],
+        &[1000; 5],
+        &[1, 1, 800, 900, 1000],
+    ];
     for (write_times, seed) in groups.into_iter().flat_map(|it| (0..8).map(move |seed| (it, seed)))
     {
         let run = sim::run(Config::new(seed), move || {

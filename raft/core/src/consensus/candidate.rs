@@ -29,7 +29,7 @@ use super::{Effects, Node, Past, Role, Servers};
 use crate::marks::cover;
 use crate::messages::{Request, RequestVoteArgs, VoteKind};
 use crate::timing::{Rng, Time};
-use crate::types::ServerId;
+use crate::types::{ServerId, Term};
 
 /// The state of a candidate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -129,6 +129,22 @@ impl Node {
     pub(super) fn note_support(&mut self, from: ServerId) {
         if let Role::Candidate(candidate) = &mut self.role {
             candidate.doubtful = candidate.doubtful.without(from);
+        }
+    }
+
+    /// The term in the answer to a vote request that does not change this server's term.
+    ///
+    /// A candidate that waits for slow disks refuses a pre-vote for its term in the sender's old
+    /// term. If the refusal overtook the vote request and revealed the new term, the sender would
+    /// save first that term and then its vote. The second save would give a rival that has lost the
+    /// time to start the next election, and so to depose the winner.
+    pub(super) fn term_to_reveal(&self, args: &RequestVoteArgs) -> Term {
+        let Role::Candidate(candidate) = &self.role else { return self.term() };
+        let is_for_this_term = args.kind == VoteKind::PreVote && args.term == self.term();
+        if is_for_this_term && self.now < candidate.keeps_term_until {
+            Term::new(args.term.get().saturating_sub(1))
+        } else {
+            self.term()
         }
     }
 

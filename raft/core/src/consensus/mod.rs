@@ -353,7 +353,7 @@ impl Node {
         if granted {
             self.note_rival(args);
         }
-        Some(RequestVoteReply { term: self.term(), granted })
+        Some(RequestVoteReply { term: self.term_to_reveal(args), granted })
     }
 
     /// Handles an answer. It counts only if its request was sent in the current term and in the

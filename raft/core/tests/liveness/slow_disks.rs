@@ -2,8 +2,8 @@
 
 use raft_core::consensus::{Config, Effects, RoleKind};
 
-use crate::server;
-use crate::stage::{Actor, id, saved, term, to, vote_reply};
+use crate::stage::{Actor, at, id, saved, term, to, vote_reply};
+use crate::{pre_vote, server};
 
 /// A candidate in term 2, in a group of five. Pre-vote is off, so the candidate starts a new term
 /// if it gives up.
@@ -81,4 +81,14 @@ fn a_split_vote_waits_for_a_server_whose_pre_vote_came_late() {
         outlast_timeout(&mut actor);
         assert_eq!((actor.role(), actor.node.term()), (RoleKind::Candidate, term(2)));
     }
+}
+
+/// A voter that learned the term from this refusal would need a second save for its vote.
+#[test]
+fn a_candidate_reveals_its_term_only_to_a_pre_vote_that_lags_behind() {
+    let (mut actor, _) = candidate();
+    assert_eq!(actor.ask(pre_vote(2, 1, at(1, 1))), vote_reply(1, false));
+    assert_eq!(actor.ask(pre_vote(1, 1, at(1, 1))), vote_reply(2, false));
+    actor.wait(actor.node.config().timing.disk_patience);
+    assert_eq!(actor.ask(pre_vote(2, 1, at(1, 1))), vote_reply(2, false));
 }
