@@ -20,6 +20,10 @@ const UNSAFE: [&str; 11] = [
 /// Rules about progress, timing, sizes and details of an interface. A test reports them as broken
 /// invariants too, but breaking one loses no data and gives nobody a wrong value.
 const NOT_SAFETY: &[&str] = &[
+    // The checks that watch a Raft in every test.
+    "never block while holding the lock",
+    "a leader starts no election",
+    "size of a request",
     // Lab 3.
     "servers start as followers in term 0",
     "heartbeats are at least 50 ms apart",
@@ -28,6 +32,7 @@ const NOT_SAFETY: &[&str] = &[
     "a leader that steps down restarts its election timer",
     "a candidate follows the leader of its term",
     "a killed server does nothing more",
+    "`propose` returns `NotLeader` unless it leads",
     "`propose` returns `ShutDown` after `kill`",
     "`persist_bytes` is the size of the saved Raft state",
     "a follower catches up",
@@ -98,14 +103,20 @@ mod tests {
         let breaks = |rule: &str| is_violation("invariant broken", Some(rule), "");
         assert!(breaks("a server votes at most once per term"));
         assert!(!breaks("heartbeats are at least 50 ms apart"));
+        assert!(!breaks("never block while holding the lock"));
     }
 
     /// A rule that is reworded in a test would otherwise begin to lower whole grades.
     #[test]
     fn the_tests_still_have_the_listed_rules() {
         let root = handout::root().unwrap();
-        let folders =
-            ["raft/tests/lab/", "rsm/tests/lab/", "kvraft/tests/lab/", "shardkv/tests/lab/"];
+        let folders = [
+            "raft/tests/lab/",
+            "rsm/tests/lab/",
+            "kvraft/tests/lab/",
+            "shardkv/tests/lab/",
+            "tester/src/checks/",
+        ];
         let mut sources = String::new();
         for name in handout::tracked(&root).unwrap() {
             if name.ends_with(".rs") && folders.iter().any(|folder| name.starts_with(folder)) {
