@@ -109,6 +109,13 @@ impl Run {
         self.seed
     }
 
+    /// Whether the run has this seed, and none of `LAB_RULES`, `LAB_DISK` and `LAB_LOAD` changes
+    /// its course. Only then can a test that is pinned to the seed expect to reach its situation.
+    pub fn is_pinned_to(&self, seed: u64) -> bool {
+        let is_unset = |name| std::env::var_os(name).is_none_or(|value| value.is_empty());
+        self.seed == Some(seed) && crate::report::CHOICES.into_iter().all(is_unset)
+    }
+
     /// The input of the run besides its seed, such as a schedule of faults. It comes from
     /// [`TestOptions::input`](crate::TestOptions::input) or from the file in `LAB_SCHEDULE`.
     pub fn input(&self) -> Option<Arc<str>> {

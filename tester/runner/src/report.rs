@@ -164,7 +164,7 @@ pub(crate) fn repeat_command(test: &TestId, settings: &Settings, run: &str) -> S
 
 /// Variables that change how the servers of a test run. The command that repeats a run must include
 /// them.
-const CHOICES: [&str; 3] = ["LAB_RULES", "LAB_DISK", "LAB_LOAD"];
+pub(crate) const CHOICES: [&str; 3] = ["LAB_RULES", "LAB_DISK", "LAB_LOAD"];
 
 /// The result of writing the files of a run.
 #[derive(Default)]

@@ -2,7 +2,7 @@
 //! available during such a fault.
 
 use kvraft::Reads;
-use tester::nemesis::{self, Lasting};
+use tester::nemesis::{self, Lasting, Schedule};
 use tester::{TestOptions, lab_test};
 
 use super::append::append;
@@ -50,15 +50,30 @@ lasting! {
     Crowd: nemesis_crowd, nemesis_append_crowd, nemesis_reads_crowd;
 }
 
-/// Under these seeds, all servers ran for leader within the time of one message, and votes split
-/// again and again.
+/// Under this seed and the next two, all servers ran for leader within the time of one message, and
+/// votes split again and again.
 #[test]
-fn nemesis_distant_candidates() {
-    let options = |seed| TestOptions::default().seed(seed);
-    let schedule = || nemesis::lasting(Lasting::DistantServers, &[3, 5]);
-    lab_test!(options(20), move || with_rivals(20, || versioned("distant servers", &schedule())));
-    lab_test!(options(24), move || with_rivals(24, || append(Reads::Logged, &schedule())));
-    lab_test!(options(107), move || with_rivals(107, || append(Reads::Logged, &schedule())));
+fn nemesis_distant_seed_20() {
+    let test = || with_rivals(20, || versioned("distant servers", &distant()));
+    lab_test!(TestOptions::default().seed(20), test);
+}
+
+/// See above.
+#[test]
+fn nemesis_append_distant_seed_24() {
+    let test = || with_rivals(24, || append(Reads::Logged, &distant()));
+    lab_test!(TestOptions::default().seed(24), test);
+}
+
+/// See above.
+#[test]
+fn nemesis_append_distant_seed_107() {
+    let test = || with_rivals(107, || append(Reads::Logged, &distant()));
+    lab_test!(TestOptions::default().seed(107), test);
+}
+
+fn distant() -> Schedule {
+    nemesis::lasting(Lasting::DistantServers, &[3, 5])
 }
 
 /// Runs a test. If the run has this `seed`, also checks that several servers still want to be
@@ -68,7 +83,7 @@ fn with_rivals(seed: u64, test: impl FnOnce()) {
     let rivals =
         labrt::mark::counts()["raft: server that would be elected gives way to another one"];
     assert!(
-        rivals > 0 || runner::current().seed() != Some(seed),
+        rivals > 0 || !runner::current().is_pinned_to(seed),
         "no candidate has a rival in this run any more, so choose another seed"
     );
 }

@@ -14,7 +14,7 @@ fn agree_despite_late_rejections(seed: u64) {
     let before = labrt::mark::counts()[LATE_REJECTION];
     f.one(&small_command(), f.n, true);
     assert!(
-        labrt::mark::counts()[LATE_REJECTION] > before || runner::current().seed() != Some(seed),
+        labrt::mark::counts()[LATE_REJECTION] > before || !runner::current().is_pinned_to(seed),
         "no rejection is late in the last agreement any more, so choose another seed"
     );
     f.finish();
