@@ -40,17 +40,22 @@ fn a_retry_arrives_after_a_restart_from_a_snapshot_kv3b() {
 }
 
 /// A follower that knows the clerk's earlier writes misses the next one, catches up by a snapshot,
-/// and becomes leader. Catches: a `restore` that keeps a table, or values, that it already has.
+/// and becomes leader. Catches: a `restore` that keeps a table, or values, that it already has,
+/// including a key that the snapshot lacks because an empty Put has removed it.
 #[test]
 fn a_retry_reaches_a_server_that_installed_a_snapshot_kv3b() {
     lab_test!(|| {
         let mut stage = with_snapshots("Test: a retry after an installed snapshot (3B)");
         let a = stage.clerk("clerk A");
         stage.plain_retry(&a);
+        let b = stage.reader.clone();
+        stage.write_quietly(&b, Write::Put("a"), "emptied");
         labrt::sleep(Duration::from_millis(500)); // until the followers have executed all this
         let leader = stage.leader().index;
         let (away, third) = ((leader + 1) % 3, (leader + 2) % 3);
         stage.group.disconnect_all(away);
+        stage.write_quietly(&b, Write::Put(""), "emptied");
+        let emptied_at = run_time();
         let hint = "the server knew this clerk before the snapshot: does `restore` replace all \
                     that it knew, with all that the leader knew?";
         stage.retry(&a, Write::Append, "key2", hint, |stage, _| {
@@ -69,6 +74,20 @@ fn a_retry_reaches_a_server_that_installed_a_snapshot_kv3b() {
             let text = format!("{}, which missed all this, installs a snapshot", short(away));
             stage.tell(run_time(), &[&away], text + " and becomes leader");
         });
+
+        stage.next_scenario();
+        let found = stage.read("emptied");
+        if !found.is_empty() {
+            let (put, away) = (Write::Put("").on("emptied"), stage.group.server_name(away));
+            let text = format!("clerk B: {put} returns OK, while {} is cut off", short(away));
+            stage.tell(emptied_at, &[&b.node(), &away], text);
+            let text = format!("{} has installed a snapshot, and is the leader", short(away));
+            stage.tell(run_time(), &[&away], text);
+            let observed = format!("after {put}, a Get returns the stale value {found:?}");
+            stage.tell(run_time(), &[&b.node()], format!("clerk B: {observed}"));
+            let finding = Finding::new("an acknowledged write is not lost", observed);
+            stage.fail(finding.hint("does `restore` keep a key that the machine already has?"));
+        }
         stage.finish();
     });
 }
