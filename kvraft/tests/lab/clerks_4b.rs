@@ -19,7 +19,7 @@ fn times_out(
     let (clerk, (to, outcome)) = (clerk.clone(), labrt::oneshot::channel());
     tester::spawn(move || _ = to.send(call(&clerk, labrt::now() + Duration::from_millis(700))));
     let Ok(outcome) = outcome.recv_timeout(Duration::from_secs(60)) else {
-        tester::fatal!("a call ends at its deadline: `{name}` has 700 ms, and waits for a minute");
+        tester::fatal!("`{name}` still waits after a minute, but its deadline was in 700 ms");
     };
     assert_eq!(outcome, Err(Error::TimedOut), "no majority runs");
 }

@@ -143,8 +143,8 @@ fn compare_answers(h: &tester::kv::KvHarness, server: usize, keys: &[String]) {
         _ => "",
     };
     tester::fatal!(
-        "the same log gives the same state: Get({}) returns {} at S{server}, and {} at \
-         S{other}{hint}",
+        "Get({}) returns {} at S{server}, and {} at S{other}; this breaks the rule \"the same log \
+         gives the same state\"{hint}",
         keys[at],
         in_words(&own[at]),
         in_words(&others[at])

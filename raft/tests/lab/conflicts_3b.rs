@@ -44,8 +44,8 @@ fn round(f: &Fixture) -> Option<()> {
     let (next, _) = f.start(a, &random_command())?;
     assert!(
         next <= index + 1,
-        "conflicting entries must be removed: S{a} should have a log up to {index}, but its next \
-         entry gets index {next}"
+        "S{a} should have a log up to {index}, but its next entry gets index {next}: conflicting \
+         entries must be removed"
     );
     Some(())
 }

@@ -134,8 +134,8 @@ fn a_clerk_pauses_between_rounds_4b() {
             // A round has three requests, or four if the last leader is also asked out of turn.
             if requests > 10 * (pauses.len() + 1) {
                 fatal!(
-                    "a clerk pauses after trying every server: `{name}` sent {requests} requests \
-                     to 3 servers in {} ms, and paused {} times",
+                    "`{name}` sent {requests} requests to 3 servers in {} ms, and paused {} \
+                     times; this breaks the rule \"a clerk pauses after trying every server\"",
                     took.as_millis(),
                     pauses.len()
                 );
@@ -143,7 +143,7 @@ fn a_clerk_pauses_between_rounds_4b() {
             let longest = pauses.into_iter().max().unwrap_or_default();
             if tester::simulator_can("measure short times") && longest > SLACK {
                 fatal!(
-                    "a clerk pauses for at most 100 ms: `{name}` was idle for {} ms",
+                    "`{name}` was idle for {} ms, but a clerk pauses for at most 100 ms",
                     longest.as_millis()
                 );
             }

@@ -24,8 +24,8 @@ fn create(clerk: &TestClerk, key: &str, first_copy: &str, meanwhile: impl FnOnce
     match outcome {
         Ok(()) | Err(Error::Maybe) => {}
         Err(Error::Version) => fatal!(
-            "a Put that returns ErrVersion has no effect: the only Put of {key} returns it, and a \
-             Get then returns {found:?}\n\
+            "the only Put of {key} returns ErrVersion, and a Get then returns {found:?}; this \
+             breaks the rule \"a Put that returns ErrVersion has no effect\"\n\
              hint: {first_copy}. Must the result be ErrMaybe?"
         ),
         Err(error) => fatal!("Put({key}, version 0) gave {error}"),
