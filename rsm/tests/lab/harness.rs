@@ -24,6 +24,10 @@ pub const SEARCH_TIME: Duration = Duration::from_secs(10);
 /// this time, a timeout cannot explain an error.
 const IN_TIME: Duration = Duration::from_millis(300);
 
+// Rules about progress. Unlike those of the witness, they are not safety rules for the grader.
+const EXECUTES: &str = "every server executes every committed request";
+const LEADER_REPLIES: &str = "a server that stays leader returns the reply";
+
 /// The conditions of a test.
 #[derive(Clone, Copy, Default)]
 pub struct Conditions {
@@ -186,7 +190,7 @@ impl Fixture {
         let hint = "can the reply come before the caller is registered? Can another entry, or the \
                     change to this term, end a caller of this term?";
         let finding =
-            Finding::new(OWN_REPLY, observed).hint(hint).nodes([self.group().server_name(i)]);
+            Finding::new(LEADER_REPLIES, observed).hint(hint).nodes([self.group().server_name(i)]);
         let finding = self.witness.with_predecessor(finding, number);
         Findings::of_run().fail(self.witness.with_request(finding, number))
     }
@@ -260,25 +264,28 @@ impl Fixture {
     }
 
     /// Fails the test, because fewer than `servers` servers have executed `value` increments.
+    /// That is only a lack of progress, unless the witness has already seen a safety violation.
     pub fn fail_to_reach(&self, value: u64, servers: usize) -> ! {
         let counters = self.counters();
         let missed =
             |&i: &usize| counters[i] < value && self.group().node(i).has_received_snapshot();
         let behind = (0..SERVERS).min_by_key(|&i| counters[i]).unwrap_or_default();
-        let (i, rule) = (0..SERVERS).find(missed).map_or((behind, ONCE), |i| (i, SNAPSHOT));
+        let (i, has_snapshot) = (0..SERVERS).find(missed).map_or((behind, false), |i| (i, true));
+        let safety_rule = if has_snapshot { SNAPSHOT } else { ONCE };
+        let rule = if self.witness.has_seen_violation() { safety_rule } else { EXECUTES };
         let others = (0..SERVERS).filter(|&other| other != i);
         let others: Vec<String> = others.map(|it| format!("S{it} has {}", counters[it])).collect();
         let observed = format!(
             "S{i} has {}executed {} of {value} increments, while {}; the test waited for \
              {servers} servers to reach {value}",
-            if rule == SNAPSHOT { "received a snapshot, but has " } else { "" },
+            if has_snapshot { "received a snapshot, but has " } else { "" },
             counters[i],
             others.join(" and ")
         );
         let mut finding =
             Finding::new(rule, observed).nodes([self.group().server_name(i)]).with_tasks();
         let leads = |i: usize| self.state(i).is_leader();
-        if rule == SNAPSHOT && !self.read(i, Counter::has_restored) {
+        if has_snapshot && !self.read(i, Counter::has_restored) {
             finding = finding.hint("is the machine restored from each `ApplyMsg::Snapshot`?");
         } else if (0..SERVERS).all(|i| (counters[i] >= value) == leads(i)) && counters[i] == 0 {
             finding = finding.hint("does a server execute commands whether it leads or not?");

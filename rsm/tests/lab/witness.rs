@@ -381,6 +381,11 @@ impl Witness {
         table.order.iter().filter(|it| table.requests[it.number].failed).count() as u64
     }
 
+    /// Whether a safety rule was broken earlier in this run.
+    pub fn has_seen_violation(&self) -> bool {
+        self.table.lock().broken
+    }
+
     fn report(&self, finding: Option<Finding>) {
         let Some(finding) = finding else { return };
         if self.ends_run {

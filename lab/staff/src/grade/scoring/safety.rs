@@ -31,9 +31,14 @@ const NOT_SAFETY: &[&str] = &[
     "`propose` returns `ShutDown` after `kill`",
     "`persist_bytes` is the size of the saved Raft state",
     "a follower catches up",
+    "a leader starts no election",
+    "never block while holding the lock",
+    "size of a request",
     "Raft does not deliver the saved snapshot",
     "`snapshot` discards entries on the disk too",
     // Lab 4.
+    "every server executes every committed request",
+    "a server that stays leader returns the reply",
     "every caller returns",
     "callers that cannot be answered return within 500 ms",
     "a server that does not lead returns `WrongLeader` without waiting",
@@ -56,6 +61,8 @@ const NOT_SAFETY: &[&str] = &[
     "a change with a used number returns Superseded",
     "a change waits for its groups, and then finishes",
     "a change succeeds unless another one competes with it",
+    "one of two competing changes is made",
+    "a new controller finishes the change",
     // The classic lab.
     "a clerk that reaches a majority gets an answer",
     "a clerk tries again within 2.1 s",
@@ -98,14 +105,21 @@ mod tests {
         let breaks = |rule: &str| is_violation("invariant broken", Some(rule), "");
         assert!(breaks("a server votes at most once per term"));
         assert!(!breaks("heartbeats are at least 50 ms apart"));
+        assert!(breaks("each request is executed once and in order"));
+        assert!(!breaks("every server executes every committed request"));
     }
 
     /// A rule that is reworded in a test would otherwise begin to lower whole grades.
     #[test]
     fn the_tests_still_have_the_listed_rules() {
         let root = handout::root().unwrap();
-        let folders =
-            ["raft/tests/lab/", "rsm/tests/lab/", "kvraft/tests/lab/", "shardkv/tests/lab/"];
+        let folders = [
+            "raft/tests/lab/",
+            "rsm/tests/lab/",
+            "kvraft/tests/lab/",
+            "shardkv/tests/lab/",
+            "tester/src/checks/",
+        ];
         let mut sources = String::new();
         for name in handout::tracked(&root).unwrap() {
             if name.ends_with(".rs") && folders.iter().any(|folder| name.starts_with(folder)) {
