@@ -137,6 +137,16 @@ pub fn stall_task(nth: u32, time: Duration) {
     }
 }
 
+/// Tells the watchdog that a long computation is making progress, so that its task is not a
+/// [runaway](Config::runaway). This is not a switch point, and does not change the run.
+///
+/// Returns `false` if the computation must end, because the run has been asked to stop, for example
+/// at its [standstill](Config::standstill) limit. Always returns `true` on threads.
+#[doc(hidden)]
+pub fn keep_alive() -> bool {
+    if_simulated(|world| world.keep_alive()).unwrap_or(true)
+}
+
 /// Fails the run, because a task is about to wait at `at` for an object outside of this simulation.
 /// Such a wait would block all tasks.
 #[cold]

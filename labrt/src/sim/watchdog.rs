@@ -27,7 +27,7 @@ use crate::threads::ThreadTimes;
 /// State that a simulation shares with the thread that watches it.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// Incremented whenever a task or a callback is scheduled.
+    /// Incremented whenever a task or a callback is scheduled, and by `keep_alive`.
     switch_count: AtomicU64,
     /// Virtual time in nanoseconds.
     now: AtomicU64,
@@ -69,6 +69,12 @@ impl Progress {
     #[inline]
     pub(super) fn switched(&self, slot: u32) {
         self.running.store(slot, Ordering::Relaxed);
+        self.keep_alive();
+    }
+
+    /// Restarts the time after which the running task counts as a runaway.
+    #[inline]
+    pub(super) fn keep_alive(&self) {
         // Only one thread writes, so a slower atomic addition is not needed.
         self.switch_count.store(self.switch_count.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }

@@ -49,14 +49,14 @@ use std::time::Duration;
 use labrt::events::{self, Operation as Event};
 use parking_lot::Mutex;
 use porcupine::{Budget, Model, Operation, Options, Verdict, check_operations};
-use runner::{Highlight, Stopwatch, current, fatal};
+use runner::{Highlight, Stopwatch, current, fatal, inconclusive};
 
 use crate::cluster::Cluster;
 use crate::recording::{self, CHECKER_STEP, Contradiction, Recorder};
 
-/// The wall-clock limit for a check inside a run. The search never lets other tasks run, and a
-/// simulated task that runs for 10 s of CPU time without a switch counts as an endless loop.
-const TIME: Duration = Duration::from_secs(8);
+/// The wall-clock limit for a check on threads, where its time counts towards the test's limit. A
+/// simulation has no such limit, because the verdict would depend on the load of the machine.
+const TIME_ON_THREADS: Duration = Duration::from_secs(8);
 
 /// The recorded operations on a cluster. Clones are handles to the same history.
 ///
@@ -195,13 +195,21 @@ where
     /// Checks the history so far, and fails the test if it is not linearizable. If the checker runs
     /// out of budget, the test is inconclusive, which is not a pass. The explanation is written
     /// after the run.
+    ///
+    /// The budget is 20 million steps and 1 GiB for each partition, so a seed repeats its verdict.
+    /// As a backstop for slow models, the check also gives up at the simulation's
+    /// [standstill](labrt::sim::Config::standstill) limit, and on threads after 8 s.
     #[track_caller]
     pub fn check(&self) {
         let operations = operations(&self.ops.lock());
         let annotations = self.cluster.annotations();
         annotations.checker_begin("linearizability");
-        let watch = Stopwatch::start();
-        let stop = move || watch.elapsed() >= TIME;
+        let watch = (!labrt::is_simulated()).then(Stopwatch::start);
+        let stop = move || match watch {
+            Some(watch) => watch.elapsed() >= TIME_ON_THREADS,
+            // The search never lets other tasks run, so it would look like an endless loop.
+            None => !labrt::sim::keep_alive(),
+        };
         let budget = Budget { stop: Some(&stop), ..recording::budget() };
         let options = Options { budget, ..Options::default() };
         let report = match check_operations(&*self.model, &operations, &options) {
@@ -226,6 +234,10 @@ where
                 let message = format!(
                     "the linearizability checker ran out of budget on a history of {n} operations"
                 );
+                if !labrt::sim::keep_alive() {
+                    // An annotation reads the clock, which would end the run as a livelock.
+                    inconclusive(&message);
+                }
                 recording::undecided(annotations, "", &message);
             }
         }

@@ -8,6 +8,7 @@ mod course_lines;
 mod failure;
 mod findings;
 mod harness;
+mod history;
 mod kv;
 mod lives;
 mod nemesis;

@@ -271,6 +271,12 @@ impl World {
         self.progress.is_watched() && self.count_line(at)
     }
 
+    /// See [`sim::keep_alive`](crate::sim::keep_alive).
+    pub(in crate::sim) fn keep_alive(&self) -> bool {
+        self.progress.keep_alive();
+        !self.progress.is_stopped()
+    }
+
     #[cold]
     fn count_line(&mut self, at: Line) -> bool {
         *self.lines.entry(at).or_default() += 1;
