@@ -1,4 +1,4 @@
-//! Moved data is freed, even if its controller crashed before it could send the Delete request.
+//! Moved data is freed, in memory and on disk.
 
 use std::time::Duration;
 
@@ -58,40 +58,6 @@ fn moved_data_leaves_the_disk_5b() {
         labrt::sleep(Duration::from_millis(200)); // the followers, too
         let disk = s.kv.cluster().group(1).snapshot_size();
         assert!(disk < MAX_RAFT_STATE, "group 1 has left and keeps a snapshot of {disk} bytes");
-        s.finish();
-    });
-}
-
-/// The old group is down for four seconds during a change. If it has missed the Delete, the next
-/// controller must delete the data.
-#[test]
-fn deletion_is_made_up_for_5b() {
-    lab_test!(|| {
-        let s = Sharded::new("Test (5B): deletion is made up for ...", true, None);
-        let ck = s.kv.make_clerk();
-        let spread = s.spread_puts(&ck);
-        let gid = s.new_gid();
-        // The new group starts together with the change, and the old group is shut down at a random
-        // moment in the first 60 ms. Whatever the exact moment, no data may be left in the end.
-        s.start_group(gid);
-        let (joins, sck) = (s.clone(), s.sck.clone());
-        let joined = crate::harness::background(move || joins.join(&sck, gid));
-        labrt::sleep(Duration::from_millis(labrt::random_range(0..60)));
-        s.shutdown(1);
-        labrt::sleep(Duration::from_secs(4));
-        s.start_servers(1);
-        assert_eq!(joined.recv(), Ok(Change::Done));
-        assert_eq!(s.controller().0.init_controller(), Ok(()));
-        labrt::sleep(Duration::from_millis(200));
-        let total = size(&spread);
-        for i in 0..3 {
-            assert_eq!(
-                s.data_bytes(1)[i] + s.data_bytes(gid)[i],
-                total,
-                "bytes on servers {i} of both groups: the old group must delete what has moved"
-            );
-        }
-        s.check_all(&ck, &spread);
         s.finish();
     });
 }

@@ -252,6 +252,32 @@ fn each_loss_has_to_be_accepted_5b() {
 
 // ---- deleting moved shards ----
 
+/// A controller stops before its first Delete, and the old group is down while the next controller
+/// takes over. A third one must delete the data.
+#[test]
+fn deletion_is_made_up_for_5b() {
+    lab_test!(|| {
+        let (s, spread) = start("Test (5B): deletion is made up for ...", 1);
+        let all = s.data_bytes(1).into_iter().max().expect("the group has servers");
+        s.start_group(2);
+        let change = hold_change(&s, PUBLISHED, &joining(&s, group(2)));
+        assert!(s.is_member(&s.sck, 2), "the controller was stopped before it published");
+        s.shutdown(1);
+        assert_eq!(s.controller().0.init_controller(), Ok(()));
+        s.start_servers(1);
+        // After a restart, this also makes the group apply its log again.
+        s.check_all(&s.kv.make_clerk(), &spread);
+        sleep(SETTLE);
+        assert_eq!(s.data_bytes(1), [all; 3], "group 1 was meant to miss every Delete");
+
+        assert_eq!(s.controller().0.init_controller(), Ok(()));
+        assert_stores_only_its_shards(&s, 1, 1, &spread);
+        assert_eq!(change.resume(), Ok(Change::Done));
+        s.check_all(&s.kv.make_clerk(), &spread);
+        s.finish();
+    });
+}
+
 /// The controller gives up on a silent group only if that group has left.
 #[test]
 fn a_member_that_was_silent_for_many_changes_deletes_its_shards_5b() {
