@@ -6,6 +6,7 @@ use kvsrv::{Lock, NotAcquired};
 use tester::kv::TestClerk;
 use tester::{assert_eq, fatal, lab_test};
 
+use super::lock_handover::release_with_a_lost_reply;
 use crate::harness::set_up;
 
 /// Acquires the lock of this name, which is free.
@@ -40,7 +41,8 @@ fn reliable_basic_2() {
     });
 }
 
-/// One clerk holds two locks, and the release of either one leaves the other one held.
+/// One clerk holds two locks, and the release of either one leaves the other one held. On an
+/// unreliable network, the test ends with a release whose reply is certain to be lost.
 fn nested(reliable: bool) {
     let h = set_up("Test: one client, two locks", reliable);
     let (clerk, other) = (h.make_clerk(), h.make_clerk());
@@ -52,6 +54,9 @@ fn nested(reliable: bool) {
             check_held(&other, name);
             assert_eq!(lock.release(), Ok(()), "the release of the lock {name}");
         }
+    }
+    if !reliable {
+        release_with_a_lost_reply(&h);
     }
     h.cleanup();
 }
