@@ -39,6 +39,8 @@ const NOT_SAFETY: &[&str] = &[
     "Raft does not deliver the saved snapshot",
     "`snapshot` discards entries on the disk too",
     // Lab 4.
+    "every server executes every committed request",
+    "a server that stays leader returns the reply",
     "every caller returns",
     "callers that cannot be answered return within 500 ms",
     "a server that does not lead returns `WrongLeader` without waiting",
@@ -61,6 +63,8 @@ const NOT_SAFETY: &[&str] = &[
     "a change with a used number returns Superseded",
     "a change waits for its groups, and then finishes",
     "a change succeeds unless another one competes with it",
+    "one of two competing changes is made",
+    "a new controller finishes the change",
     // The classic lab.
     "a clerk that reaches a majority gets an answer",
     "a clerk tries again within 2.1 s",
@@ -104,6 +108,8 @@ mod tests {
         assert!(breaks("a server votes at most once per term"));
         assert!(!breaks("heartbeats are at least 50 ms apart"));
         assert!(!breaks("never block while holding the lock"));
+        assert!(breaks("each request is executed once and in order"));
+        assert!(!breaks("every server executes every committed request"));
     }
 
     /// A rule that is reworded in a test would otherwise begin to lower whole grades.
