@@ -54,6 +54,8 @@ events = { opt-level = 1 }
 labgob = { opt-level = 1 }
 labrpc = { opt-level = 1 }
 labrt = { opt-level = 1 }
+# Cargo also reads the repository's settings, which would compile all of it after each change.
+tester = { codegen-units = 256, incremental = true }
 "#;
 
 /// Added to [`PROFILE`] for the tests of the services. The course's Raft encodes its whole log for
