@@ -224,13 +224,18 @@ fn check_tests(plan: &Plan, name: &str) -> Result<Vec<String>> {
     let tested = if name == "5a" { "5a-5c" } else { name };
     let tested = parts::parse("labs", tested)?;
     let part = tested[0];
-    let core = plan.files.contains_key(Path::new(RULES)).then_some("raft-core");
-    let packages = part.packages.iter().copied().chain(core).flat_map(|package| ["-p", package]);
+    let core = plan.files.contains_key(Path::new(RULES)).then_some(&["raft-core"][..]);
     let all_targets = ["test", "--profile=dev", "--quiet", "--no-run", "--lib", "--tests"];
-    let mut problems = match build(&all_targets.into_iter().chain(packages).collect::<Vec<_>>())? {
-        Ok(warnings) => warnings,
-        Err(errors) => return Ok(vec![format!("it does not build:\n{errors}")]),
-    };
+    let mut problems = Vec::new();
+    // raft-core is built alone, as in `rule_tests`, which would otherwise build it with other
+    // features once more.
+    for packages in [part.packages].into_iter().chain(core) {
+        let packages = packages.iter().copied().flat_map(|package| ["-p", package]);
+        match build(&all_targets.into_iter().chain(packages).collect::<Vec<_>>())? {
+            Ok(warnings) => problems.extend(warnings),
+            Err(errors) => return Ok(vec![format!("it does not build:\n{errors}")]),
+        }
+    }
     let listed: Vec<&String> = plan.parts.iter().flat_map(|it| &it.needs_nothing).collect();
     let is_listed = |test: &Test| listed.iter().any(|name| *name == test.name());
     let (passing, mut failing): (Vec<Test>, Vec<Test>) =
