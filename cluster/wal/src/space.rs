@@ -1,0 +1,110 @@
+//! Free disk space, and which writes fit into it.
+//!
+//! A disk runs out of bytes or of inodes, and counts as full either way. Without inodes no snapshot
+//! can be written, but the last log file can still grow. It may do so by a limited amount, because
+//! the cluster can serve reads only while it can commit the writes that it has already accepted,
+//! and the empty entry of each new leader.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use labrt::Write;
+use labrt::files::{self, Folder};
+
+/// Bytes of the disk that entries and snapshots leave free, for votes and other small files.
+const RESERVE: u64 = 64 << 10;
+
+/// The free bytes that a write without entries or a snapshot needs.
+const MIN_FREE_BYTES: u64 = 8 << 10;
+
+/// With fewer free inodes than this, a disk counts as full. The last ones are left for a snapshot
+/// that is being written, and for the next log files.
+const MIN_FREE_FILES: u64 = 8;
+
+/// The bytes of entries that the log takes once the inodes have run out. This must exceed the
+/// largest entry. It needs a limit because no snapshot compacts the log, which is also in memory.
+const MAX_LOGGED_WITHOUT_INODES: u64 = 64 << 20;
+
+/// Free bytes on the disk with this directory. `u64::MAX` if the system does not know. A disk
+/// that has run out of inodes counts as full, with at most 8 KiB free.
+pub fn free_bytes(dir: &Path) -> u64 {
+    // A file lies on the same disk as its directory.
+    let dir = dir.parent().filter(|_| dir.is_file()).unwrap_or(dir);
+    files::open(dir).map_or(u64::MAX, |folder| Free::of(&*folder).for_snapshots())
+}
+
+/// One measurement of a disk.
+#[derive(Clone, Copy)]
+struct Free {
+    bytes: u64,
+    has_inodes: bool,
+}
+
+impl Free {
+    const UNLIMITED: Free = Free { bytes: u64::MAX, has_inodes: true };
+
+    fn of(folder: &dyn Folder) -> Free {
+        let (bytes, files) = folder.free_bytes_and_files();
+        Free { bytes, has_inodes: files >= MIN_FREE_FILES }
+    }
+
+    fn for_snapshots(self) -> u64 {
+        if self.has_inodes { self.bytes } else { self.bytes.min(MIN_FREE_BYTES) }
+    }
+}
+
+/// The space that is left for one log.
+pub(crate) struct Space {
+    /// `None` if writes do not wait for space. Everything then seems to fit.
+    folder: Option<Arc<dyn Folder>>,
+    /// The bytes of entries that were written since the inodes ran out.
+    logged_without_inodes: AtomicU64,
+}
+
+impl Space {
+    pub(crate) fn new(folder: Option<Arc<dyn Folder>>) -> Space {
+        Space { folder, logged_without_inodes: AtomicU64::new(0) }
+    }
+
+    /// Whether a snapshot of this size fits.
+    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+        self.measure().for_snapshots() >= RESERVE + bytes as u64
+    }
+
+    /// Whether entries of this size fit.
+    pub(crate) fn has_room_in_log(&self, bytes: usize) -> bool {
+        self.for_entries(self.measure()) >= RESERVE + bytes as u64
+    }
+
+    /// Whether `write` fits. If so, the caller must carry it out, because it is counted.
+    pub(crate) fn try_take(&self, write: &Write) -> bool {
+        let entries: u64 = write.append.iter().map(|entry| entry.len() as u64).sum();
+        let free = self.measure();
+        let fits = match &write.snapshot {
+            Some(stored) => free.for_snapshots() >= RESERVE + entries + stored.data.len() as u64,
+            None if entries > 0 => self.for_entries(free) >= RESERVE + entries,
+            None => free.bytes >= MIN_FREE_BYTES,
+        };
+        if fits && !free.has_inodes {
+            self.logged_without_inodes.fetch_add(entries, Ordering::Relaxed);
+        }
+        fits
+    }
+
+    fn measure(&self) -> Free {
+        let free = self.folder.as_deref().map_or(Free::UNLIMITED, Free::of);
+        if free.has_inodes {
+            self.logged_without_inodes.store(0, Ordering::Relaxed);
+        }
+        free
+    }
+
+    fn for_entries(&self, free: Free) -> u64 {
+        if free.has_inodes {
+            return free.bytes;
+        }
+        let logged = self.logged_without_inodes.load(Ordering::Relaxed);
+        free.bytes.min(RESERVE + MAX_LOGGED_WITHOUT_INODES.saturating_sub(logged))
+    }
+}
