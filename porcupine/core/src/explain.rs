@@ -103,7 +103,9 @@ pub fn explain_with_failed<M: Model<Input: Clone, Output: Clone>>(
 
 /// Like [`explain`], but all its checks together take at most about `steps` [steps](Budget::steps).
 /// Preparing a check counts as one step for each operation. On return, `steps` holds the number of
-/// steps that are left.
+/// steps that are left. It begins with the smallest partition, as
+/// [`check_operations`](crate::check_operations) does, so that it explains the one which that check
+/// has reported, unless a smaller one is illegal too but hard to decide.
 ///
 /// If the steps run out before an illegal partition is found, the result is `None` and `steps` is
 /// 0. If they run out later, the explanation is still correct, but it may not be
@@ -119,7 +121,9 @@ pub fn explain_within<M: Model<Input: Clone, Output: Clone>>(
     steps: &mut u64,
 ) -> Result<Option<Explanation>, HistoryError> {
     // The budget of a check applies to each partition, so they are checked one after the other.
-    for timeline in split(model, history)? {
+    let mut timelines = split(model, history)?;
+    timelines.sort_by_key(|timeline| timeline.operations.len());
+    for timeline in timelines {
         if *steps == 0 {
             break;
         }

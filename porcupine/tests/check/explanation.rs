@@ -58,6 +58,17 @@ fn all_checks_of_an_explanation_share_one_budget() {
     assert!(found.iter().all(|it| it.operations.last() == Some(&600)), "{found:?}");
 }
 
+/// A test's first line comes from the check, and its story from the explanation.
+#[test]
+fn a_budgeted_explanation_is_about_the_key_that_the_check_reports() {
+    let read = |at, key| Operation::new(1, at, Input::get(key), at + 5, Output::value("x", 1));
+    let history = [read(0, "first"), read(10, "first"), read(20, "smaller")];
+    let options = Options::default();
+    let report = porcupine::check_operations(&VersionedKv, &history, &options).unwrap();
+    let found = explain_within(&VersionedKv, &history, &options, &mut 1000).unwrap();
+    assert_eq!(found.unwrap().partition, report.first_illegal().unwrap().name);
+}
+
 #[test]
 fn a_linearizable_history_has_no_explanation() {
     let history = [Operation::new(1, 0, Input::get("k"), 10, Output::NoKey)];
