@@ -193,11 +193,13 @@ impl<'a> Draft<'a> {
         let attempts: Vec<&Call> = self.calls_of(op).filter(|_| op.write).collect();
         let decided = self.answered_by(op).map(|(call, _)| call);
         self.earlier_attempt(Helpful, &attempts, decided);
-        // All attempts of a write should be the same request.
+        // All attempts of a write at one group should be the same request. At another group, the
+        // clerk may have another session.
+        let timeline = self.timeline;
+        let group = |call: &Call| timeline.group_of(usize::try_from(call.to).ok()?);
         let is_changed = |last: &&Call| {
-            attempts
-                .iter()
-                .any(|it| it.method == last.method && it.request_text != last.request_text)
+            let mut same = attempts.iter().filter(|it| it.method == last.method);
+            same.any(|it| group(it) == group(last) && it.request_text != last.request_text)
         };
         if let Some(last) = decided.filter(is_changed) {
             self.exchange(Essential, last, "; its first attempt was a different request");
