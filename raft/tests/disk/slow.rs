@@ -114,5 +114,5 @@ fn failover(seed: u64) -> Duration {
 #[test]
 fn a_split_vote_after_a_crash_is_repeated_promptly() {
     let (longest, seed) = (0..400).map(|seed| (failover(seed), seed)).max().unwrap();
-    assert!(longest < Duration::from_secs(2), "seed {seed} takes {longest:?}");
+    assert!(longest < Duration::from_millis(1600), "seed {seed} takes {longest:?}");
 }
