@@ -17,7 +17,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Servers refuse a client with another name, so the groups cannot be mixed up.
         let name = format!("bank-{number}");
         let client = daemon::Client::<Bank>::connect_to(&name, members, Some(certs.as_ref()))?;
-        groups.push(move |request| client.call_within(Duration::from_secs(30), request));
+        groups.push(move |request| {
+            let reply = client.call_within(Duration::from_secs(30), request);
+            reply.inspect_err(|error| eprintln!("{name}: {}", client.explain(error.clone())))
+        });
     }
     match command.as_str() {
         "deposit" => {

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use labrt::random_range;
 use porcupine::{Model, Step};
+use rsm::Request as _;
 use rsm::exactly_once::Server;
 use service_tester::{Harness, Setup};
 use shardbank::client::{deposit, move_shard};
-use shardbank::machine::{Bank, Deposit, SHARDS};
+use shardbank::machine::{Bank, Delete, Deposit, Install, SHARDS};
 use tester::nemesis::{self, Limits};
 use tester::{History, lab_test};
 
@@ -82,4 +83,14 @@ fn deposits_are_linearizable_while_shards_move() {
         history.check();
         harness.end();
     });
+}
+
+/// The shard has left in epoch 2, and has come back in epoch 3.
+#[test]
+fn late_steps_of_a_move_change_nothing() {
+    let mut bank = Bank::default();
+    Install { shard: 0, epoch: 3, balances: [(0, 100)].into() }.execute(&mut bank);
+    Install { shard: 0, epoch: 2, balances: [(0, 40)].into() }.execute(&mut bank);
+    Delete { shard: 0, epoch: 2 }.execute(&mut bank);
+    assert_eq!(Deposit { account: 0, amount: 5 }.execute(&mut bank), Some(105));
 }
