@@ -6,11 +6,15 @@ use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
 use kvraft::{Replica, versioned};
-use labrpc::LinkFaults;
+use labrpc::{ClientEnd, LinkFaults};
+use labrt::Instant;
 use raft::Raft;
 use rsm::StateMachine;
 use tester::kv::{GenericTest, KvHarness};
-use tester::{Cluster, ClusterOptions, Hosted, OnNode, ServerSetup, fatal, hosted};
+use tester::{
+    Client, Cluster, ClusterOptions, Finding, Findings, Hosted, OnNode, ServerSetup, fatal, hosted,
+    run_time,
+};
 
 /// The size of the Raft state, in bytes, at which servers take snapshots in the tests of snapshots.
 pub const MAX_RAFT_STATE: usize = 1000;
@@ -76,8 +80,64 @@ impl Servers {
         } else {
             cluster.begin(title)
         }
-        let clerk = |_: &_, servers| versioned::Clerk::new(servers).expect("there are servers");
-        (KvHarness::new(cluster, clerk, random_keys), running)
+        (KvHarness::new(cluster, CheckedClerk::new, random_keys), running)
+    }
+}
+
+/// A clerk of the versioned service that fails the test if a call gives up before its deadline
+/// (4B, requirement 3). The check of the history would accept that as an unknown outcome.
+pub struct CheckedClerk {
+    clerk: versioned::Clerk,
+    /// Its node, as a finding names it.
+    node: String,
+}
+
+impl CheckedClerk {
+    pub fn new(client: &Client, servers: Vec<ClientEnd>) -> CheckedClerk {
+        let clerk = versioned::Clerk::new(servers).expect("there are servers");
+        CheckedClerk { clerk, node: format!("client-{}", client.number()) }
+    }
+
+    fn check<T>(
+        &self,
+        method: &str,
+        deadline: Instant,
+        call: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        /// The guide allows a call to miss its deadline by this much.
+        const SLACK: Duration = Duration::from_millis(200);
+        let (called, result) = (run_time(), call());
+        if matches!(result, Err(Error::TimedOut)) && deadline - labrt::now() > SLACK {
+            let (node, took) = (&self.node, (run_time() - called).as_millis());
+            let observed = format!(
+                "`{method}` returns ErrTimedOut after {took} ms, more than {} ms before its \
+                 deadline",
+                SLACK.as_millis()
+            );
+            let finding = Finding::new("a clerk retries until its deadline", observed)
+                .nodes([node])
+                .step(called, [node], format!("{node} calls `{method}`"))
+                .step(run_time(), [node], "the call returns ErrTimedOut, although it has time left")
+                .hint("does the clerk limit its attempts, or pass on the timeout of a server?");
+            Findings::of_run().fail(finding);
+        }
+        result
+    }
+}
+
+impl kvapi::Clerk for CheckedClerk {
+    fn get_until(&self, deadline: Instant, key: &str) -> Found {
+        self.check("get_until", deadline, || self.clerk.get_until(deadline, key))
+    }
+
+    fn put_until(
+        &self,
+        deadline: Instant,
+        key: &str,
+        value: &str,
+        version: Version,
+    ) -> Result<(), Error> {
+        self.check("put_until", deadline, || self.clerk.put_until(deadline, key, value, version))
     }
 }
 

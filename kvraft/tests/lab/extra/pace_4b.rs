@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvapi::{Error, Version};
-use kvraft::versioned::Clerk;
 use labrpc::{Answer, ClientEnd, LinkFaults, Request, Transport};
 use labrt::Instant;
 use parking_lot::Mutex;
@@ -12,7 +11,7 @@ use tester::{
     Client, Finding, Findings, ServerName, TestOptions, assert_eq, fatal, lab_test, run_time,
 };
 
-use crate::harness::Servers;
+use crate::harness::{CheckedClerk, Servers};
 
 /// The guide's limit for a pause is 100 ms. This leaves room for a clerk that sleeps in two places,
 /// and is still well below the 500 ms for which a clerk waits for one server.
@@ -110,13 +109,13 @@ impl Transport for Metered {
 }
 
 /// A clerk that has the servers in this order, and the record of its requests.
-pub fn metered_clerk(client: &Client, servers: &[ServerName]) -> (Clerk, Arc<Mutex<Pace>>) {
+pub fn metered_clerk(client: &Client, servers: &[ServerName]) -> (CheckedClerk, Arc<Mutex<Pace>>) {
     let pace = Arc::<Mutex<Pace>>::default();
     let metered = |&server: &ServerName| {
         let (end, pace) = (client.end_to(server), Arc::clone(&pace));
         ClientEnd::new(Arc::new(Metered { end, server, pace }))
     };
-    (Clerk::new(servers.iter().map(metered).collect()).expect("there are servers"), pace)
+    (CheckedClerk::new(client, servers.iter().map(metered).collect()), pace)
 }
 
 /// No server can be elected, so all of them reply `WrongLeader` immediately. Catches: a clerk that
