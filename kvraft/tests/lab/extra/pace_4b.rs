@@ -15,11 +15,11 @@ use crate::harness::{CheckedClerk, Servers};
 
 /// The guide's limit for a pause is 100 ms. This leaves room for a clerk that sleeps in two places,
 /// and is still well below the 500 ms for which a clerk waits for one server.
-pub const SLACK: Duration = Duration::from_millis(200);
+const SLACK: Duration = Duration::from_millis(200);
 
 /// Makes a Get and a Put that get no answer, and calls `check` after each with the method's name
 /// and the time that it took.
-fn time_out(clerk: &impl kvapi::Clerk, limit: Duration, check: impl Fn(&str, Duration)) {
+pub fn time_out(clerk: &impl kvapi::Clerk, limit: Duration, check: impl Fn(&str, Duration)) {
     let timed = |name, call: &dyn Fn(Instant) -> Result<(), Error>| {
         let begun = labrt::now();
         assert_eq!(call(begun + limit), Err(Error::TimedOut), "`{name}` while no leader answers");

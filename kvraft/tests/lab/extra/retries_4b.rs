@@ -6,7 +6,7 @@ use kvapi::{Clerk as _, Error, Version};
 use labrpc::LinkFaults;
 use tester::{Finding, Findings, TestOptions, fatal, lab_test, run_time};
 
-use super::pace_4b::{SLACK, metered_clerk};
+use super::pace_4b::{metered_clerk, time_out};
 use crate::harness::Servers;
 
 /// Fails the test if a call without a deadline has returned although no server has decided it.
@@ -70,7 +70,8 @@ fn a_clerk_stays_with_the_leader_4b() {
 }
 
 /// The leader's reply takes 400 ms. Catches: a timeout so short that a Put which takes effect
-/// returns `ErrMaybe`, or never returns, although nothing fails.
+/// returns `ErrMaybe`, or never returns, although nothing fails. Also catches a shorter timeout for
+/// Gets, which look harmless to repeat.
 #[test]
 fn a_clerk_waits_for_a_slow_reply_4b() {
     const LATENCY: Duration = Duration::from_millis(200);
@@ -80,38 +81,42 @@ fn a_clerk_waits_for_a_slow_reply_4b() {
         let (clerk, pace) = metered_clerk(&client, &group.server_names());
         check_decided("Get", clerk.get("k").map(drop));
         let state = || running.replica(running.leader()).call(|it| it.rsm().raft().state());
-        let (before, leader) = (state(), group.server_name(running.leader()));
         client.set_links(&LinkFaults { latency: LATENCY, ..LinkFaults::default() });
-        pace.lock().sent.clear();
-        let result = clerk.put_until(labrt::now() + 10 * LATENCY, "k", "v", Version::ZERO);
-        let sent = std::mem::take(&mut pace.lock().sent);
-        if let [(first_at, first), (second_at, second), ..] = sent[..]
-            && first == leader
-            && second != leader
-            && state() == before
-            && second_at - first_at < 2 * LATENCY
-        {
-            let (old, new) = (first.index, second.index);
-            let observed = format!(
-                "the clerk sends a Put to the leader S{old}, and {} ms later to S{new}",
-                (second_at - first_at).as_millis()
-            );
-            let finding = Finding::new("a clerk waits at least 500 ms for a reply", observed)
-                .nodes([first, second])
-                .step(
-                    first_at,
-                    [first],
-                    format!("the Put goes to S{old}, whose reply takes 400 ms"),
-                )
-                .step(second_at, [second], format!("the clerk moves on to S{new}"))
-                .step(run_time(), [first], format!("the Put returns {result:?}"));
-            Findings::of_run().fail(finding);
+        for method in ["Put", "Get"] {
+            let (before, leader) = (state(), group.server_name(running.leader()));
+            pace.lock().sent.clear();
+            let deadline = labrt::now() + 10 * LATENCY;
+            let result = match method {
+                "Put" => clerk.put_until(deadline, "k", "v", Version::ZERO),
+                _ => clerk.get_until(deadline, "k").map(drop),
+            };
+            let sent = std::mem::take(&mut pace.lock().sent);
+            if let [(first_at, first), (second_at, second), ..] = sent[..]
+                && first == leader
+                && second != leader
+                && state() == before
+                && second_at - first_at < 2 * LATENCY
+            {
+                let (old, new) = (first.index, second.index);
+                let observed = format!(
+                    "the clerk sends a {method} to the leader S{old}, and {} ms later to S{new}",
+                    (second_at - first_at).as_millis()
+                );
+                let asks = format!("the {method} goes to S{old}, whose reply takes 400 ms");
+                let finding = Finding::new("a clerk waits at least 500 ms for a reply", observed)
+                    .nodes([first, second])
+                    .step(first_at, [first], asks)
+                    .step(second_at, [second], format!("the clerk moves on to S{new}"))
+                    .step(run_time(), [first], format!("the {method} returns {result:?}"));
+                Findings::of_run().fail(finding);
+            }
         }
         h.cleanup();
     });
 }
 
-/// All servers are down. Catches: a clerk with a time limit or a number of attempts of its own.
+/// All servers are down. Catches: a clerk with a time limit or a number of attempts of its own,
+/// even if only its Gets have one.
 #[test]
 fn a_clerk_retries_until_a_distant_deadline_4b() {
     lab_test!(|| {
@@ -119,23 +124,9 @@ fn a_clerk_retries_until_a_distant_deadline_4b() {
         let (clerk, group) = (h.make_clerk(), h.cluster().group(0));
         let _ = h.get(&clerk, "k");
         group.shutdown();
-        let (down_at, all) = (run_time(), &group.server_names());
         let limit = Duration::from_secs(if labrt::is_simulated() { 40 } else { 1 });
-        let deadline = labrt::now() + limit;
-        let result = clerk.put_until(deadline, "k", "v", Version::ZERO);
-        if result != Err(Error::TimedOut) || deadline - labrt::now() > SLACK {
-            let observed = format!(
-                "`put_until` was given {} s while all servers were down, and returns {result:?} \
-                 after {} ms",
-                limit.as_secs(),
-                (run_time() - down_at).as_millis()
-            );
-            let finding = Finding::new("a clerk retries until its deadline", observed)
-                .step(down_at, all, "all servers are shut down")
-                .step(down_at, all, format!("a Put begins, with a deadline in {limit:?}"))
-                .step(run_time(), all, format!("the Put returns {result:?}"));
-            Findings::of_run().fail(finding);
-        }
+        // The harness fails a call that returns too early.
+        time_out(&clerk, limit, |_, _| {});
         h.cleanup();
     });
 }
