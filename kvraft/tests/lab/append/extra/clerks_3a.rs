@@ -1,14 +1,16 @@
 //! Part KV3A: writes that must not be mistaken for duplicates, and clerks that get no answer.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use kvapi::Error;
 use kvapi::append::Clerk as _;
 use labrpc::LinkFaults;
+use tester::kv::append::AppendHarness;
 use tester::{Finding, TestOptions, lab_test, run_time};
 
 use super::stage::{
-    ANSWER_TIME, Hints, NO_DETECTION, NO_STALE_GET, Stage, THROUGH_THE_LOG, Write, short,
+    ANSWER_TIME, Call, Hints, NO_DETECTION, NO_STALE_GET, Stage, THROUGH_THE_LOG, Write, short,
 };
 use super::tap::Tapped;
 use crate::harness::Servers;
@@ -58,9 +60,10 @@ fn each_clerk_has_its_own_id_kv3a() {
     });
 }
 
-/// One write times out although it was executed, and another without having reached a server.
-/// Catches: a number that is used again after a timeout, a server that tolerates no gaps, and one
-/// that counts a clerk's writes instead of keeping the last number.
+/// One write times out although it was executed, and another without having reached a server. Then
+/// a Get times out. Catches: a number that is used again after a timeout, even if only after that
+/// of a numbered Get, a server that tolerates no gaps, and one that counts a clerk's writes instead
+/// of keeping the last number.
 #[test]
 fn a_write_follows_one_that_timed_out_kv3a() {
     lab_test!(|| {
@@ -71,7 +74,10 @@ fn a_write_follows_one_that_timed_out_kv3a() {
         stage.write(&a, Write::Append("b"), "key");
         stage.expect("key", "ab", &Write::Append("b").on("key"), Hints::default());
         stage.retry(&a, Write::Append, "key0", NO_DETECTION, |_, _| {});
-        for (key, lost) in [("key1", "replies"), ("key2", "requests")] {
+        let put = Call::Write(Write::Put("-"));
+        let cases =
+            [("key1", put, "replies"), ("key2", put, "requests"), ("key3", Call::Get, "replies")];
+        for (key, call, lost) in cases {
             stage.next_scenario();
             stage.write(&a, Write::Put("a"), key);
             stage.expect(key, "a", &Write::Put("a").on(key), Hints::default());
@@ -79,10 +85,9 @@ fn a_write_follows_one_that_timed_out_kv3a() {
                 "replies" => a.lose_replies_from("other"),
                 _ => a.cut_off(),
             }
-            let write = Write::Put("-");
-            let result = write.call(&a, "other", labrt::now() + Duration::from_millis(700));
+            let result = call.make(&a, "other", labrt::now() + Duration::from_millis(700));
             let text =
-                format!("clerk A's {lost} are lost: {} returns {result:?}", write.on("other"));
+                format!("clerk A's {lost} are lost: {} returns {result:?}", call.on("other"));
             stage.tell(run_time(), &[&a.node()], text);
             a.reconnect();
             stage.write(&a, Write::Append("b"), key);
@@ -92,19 +97,20 @@ fn a_write_follows_one_that_timed_out_kv3a() {
         }
         let hint = "an earlier write of this clerk timed out without reaching a server: does the \
                     table hold the number of the last write, even after a gap?";
-        stage.retry(&a, Write::Append, "key3", hint, |_, _| {});
+        stage.retry(&a, Write::Append, "key4", hint, |_, _| {});
         stage.finish();
     });
 }
 
-/// Fails the test if clerk `by` has sent no request for longer than the guide allows, between
-/// `began` and now.
+/// Fails the test if clerk `by` has sent no request for longer than the guide allows, during a call
+/// that took this `time`.
 #[track_caller]
-fn check_retries(stage: &mut Stage, by: &Tapped, began: Duration, hint: &'static str) {
+fn check_retries(stage: &mut Stage, by: &Tapped, time: Range<Duration>, hint: &'static str) {
     // 2 s for one server, 100 ms for a pause, and some slack.
     const LONGEST: Duration = Duration::from_millis(2500);
-    let sent = by.sent_since(began);
-    let next = sent.iter().skip(1).map(|request| request.at).chain([run_time()]);
+    let mut sent = by.sent_since(time.start);
+    sent.retain(|request| request.at <= time.end);
+    let next = sent.iter().skip(1).map(|request| request.at).chain([time.end]);
     let late = sent.iter().zip(next).find(|(request, next)| *next - request.at > LONGEST);
     if let Some((request, next)) = late {
         let (to, seconds) = (short(request.to), (next - request.at).as_secs_f64());
@@ -117,7 +123,7 @@ fn check_retries(stage: &mut Stage, by: &Tapped, began: Duration, hint: &'static
     }
 }
 
-/// No server replies. Catches: a timeout that is too long.
+/// No server replies. Catches: a timeout that is too long, even if only that of Gets.
 #[test]
 fn a_clerk_waits_two_seconds_at_most_kv3a() {
     lab_test!(TestOptions::default().without_pauses(), || {
@@ -126,10 +132,18 @@ fn a_clerk_waits_two_seconds_at_most_kv3a() {
         let (a, latency) = (stage.clerk("clerk A"), Duration::from_secs(5));
         stage.write_quietly(&a, Write::Put("a"), "key");
         a.client.set_links(&LinkFaults { latency, ..LinkFaults::default() });
-        let began = run_time();
-        stage.tell(began, &[&a.node()], "from now on, every reply to clerk A takes ten seconds");
-        let _ = Write::Append("b").call(&a, "key", labrt::now() + Duration::from_secs(3));
-        check_retries(&mut stage, &a, began, "how long does the clerk wait for one server?");
+        stage.tell(
+            run_time(),
+            &[&a.node()],
+            "from now on, every reply to clerk A takes ten seconds",
+        );
+        for call in [Call::Write(Write::Append("b")), Call::Get] {
+            let began = run_time();
+            stage.tell(began, &[&a.node()], format!("clerk A calls {}", call.on("key")));
+            let _ = call.make(&a, "key", labrt::now() + Duration::from_secs(3));
+            let hint = "how long does the clerk wait for one server?";
+            check_retries(&mut stage, &a, began..run_time(), hint);
+        }
         stage.finish();
     });
 }
@@ -145,12 +159,9 @@ fn a_call_returns_at_its_deadline_kv3a() {
         a.client.set_links(&LinkFaults { latency, ..LinkFaults::default() });
         // A loaded machine can delay a thread for much longer.
         let slack = if labrt::is_simulated() { Duration::from_millis(200) } else { latency };
-        for write in [None, Some(Write::Put("b")), Some(Write::Append("c"))] {
+        for call in [Call::Get, Call::Write(Write::Put("b")), Call::Write(Write::Append("c"))] {
             let (began, deadline) = (run_time(), labrt::now() + LIMIT);
-            let (what, result) = match write {
-                None => ("Get(key)".to_owned(), a.clerk.get_until(deadline, "key").map(drop)),
-                Some(write) => (write.on("key"), write.call(&a, "key", deadline)),
-            };
+            let (what, result) = (call.on("key"), call.make(&a, "key", deadline));
             let took = run_time() - began;
             if result != Err(Error::TimedOut) || took.abs_diff(LIMIT) > slack {
                 let result = result.map_or_else(|error| error.to_string(), |()| "OK".to_owned());
@@ -167,8 +178,9 @@ fn a_call_returns_at_its_deadline_kv3a() {
     });
 }
 
-/// All servers are down for most of a test's time limit. Catches: a clerk that gives up before its
-/// deadline, after a fixed number of attempts or a fixed time, and one whose pauses keep growing.
+/// All servers are down for most of a test's time limit, during an Append and a Get. Catches: a
+/// clerk that gives up before its deadline, after a fixed number of attempts or a fixed time, and
+/// one whose pauses keep growing, even if it does so only in Gets.
 #[test]
 fn a_call_outlasts_a_long_outage_kv3a() {
     const OUTAGE: Duration = Duration::from_secs(90);
@@ -185,21 +197,33 @@ fn a_call_outlasts_a_long_outage_kv3a() {
             group.start_servers();
         });
         let limit = OUTAGE + ANSWER_TIME;
-        let result = write.call(&a, "key", labrt::now() + limit);
-        let (what, took) = (write.on("key"), run_time() - began);
-        if took < OUTAGE {
-            let text = format!("clerk A calls {what}, with a deadline in {limit:?}");
-            stage.tell(began, &[&a.node()], text);
-            let (seconds, requests) = (took.as_secs_f64(), a.sent_since(began).len());
-            let outcome =
-                format!("returns {result:?} after {seconds:.1} s and {requests} requests");
-            stage.tell(run_time(), &[&a.node()], format!("the call {outcome}"));
-            let observed = format!("{what} had {limit:?} while no server was up, and {outcome}");
-            stage.fail(Finding::new("a call retries until its deadline", observed));
+        let deadline = labrt::now() + limit;
+        // The time limit has room for only one outage, so two clerks make the calls concurrently.
+        let begin = |(by, call): (Tapped, Call)| {
+            let theirs = by.clone();
+            let task = tester::spawn(move || (call.make(&theirs, "key", deadline), run_time()));
+            (by, call.on("key"), task)
+        };
+        let calls = [(a, Call::Write(write)), (stage.reader.clone(), Call::Get)].map(begin);
+        for (by, what, task) in calls {
+            let (result, ended) = AppendHarness::join(task);
+            let took = ended - began;
+            if took < OUTAGE {
+                let text = format!("{} calls {what}, with a deadline in {limit:?}", by.name);
+                stage.tell(began, &[&by.node()], text);
+                let (seconds, requests) = (took.as_secs_f64(), by.sent_since(began).len());
+                let outcome =
+                    format!("returns {result:?} after {seconds:.1} s and {requests} requests");
+                stage.tell(ended, &[&by.node()], format!("the call {outcome}"));
+                let observed =
+                    format!("{what} had {limit:?} while no server was up, and {outcome}");
+                stage.fail(Finding::new("a call retries until its deadline", observed));
+            }
+            let hint = "do the clerk's pauses grow with each attempt?";
+            check_retries(&mut stage, &by, began..ended, hint);
+            stage.answer(&by, &what, began, result);
         }
-        check_retries(&mut stage, &a, began, "do the clerk's pauses grow with each attempt?");
-        stage.answer(&a, &what, began, result);
-        stage.expect("key", "ab", &what, Hints::default());
+        stage.expect("key", "ab", &write.on("key"), Hints::default());
         stage.finish();
     });
 }

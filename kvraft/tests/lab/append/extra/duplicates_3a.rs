@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use kvapi::append::Clerk as _;
 use labrpc::LinkFaults;
-use tester::kv::append::AppendHarness;
-use tester::{Finding, ServerName, lab_test, run_time};
+use tester::{ServerName, lab_test, run_time};
 
-use super::stage::{ANSWER_TIME, Hints, Pending, Stage, Write, short};
+use super::stage::{ANSWER_TIME, DUPLICATE_GET, Hints, Pending, Stage, Write, short};
 
 /// The reply is lost, and the same leader gets the retry. Catches: no duplicate detection, a new
 /// number for each retry, and a table that remembers only the last write of any clerk.
@@ -60,23 +59,7 @@ fn a_put_of_the_same_value_is_recorded_kv3a() {
 fn a_get_is_retried_kv3a() {
     lab_test!(|| {
         let mut stage = Stage::new("Test: a retried Get (3A)");
-        let a = stage.clerk("clerk A");
-        stage.write(&a, Write::Put("a"), "key");
-        stage.expect("key", "a", &Write::Put("a").on("key"), Hints::default());
-        a.lose_replies_from("key");
-        let (began, theirs, deadline) = (run_time(), a.clone(), labrt::now() + ANSWER_TIME);
-        let get = tester::spawn(move || theirs.clerk.get_until(deadline, "key"));
-        labrt::sleep(Duration::from_millis(500));
-        a.reconnect();
-        stage.tell(began, &[&a.node()], "clerk A sends Get(key), but replies are lost for 500 ms");
-        let result = AppendHarness::join(get);
-        let found = stage.answer(&a, "Get(key)", began, result);
-        if found != "a" {
-            stage.tell(run_time(), &[&a.node()], format!("a retry gets the answer {found:?}"));
-            let observed = format!("Get(key) returns {found:?} instead of \"a\"");
-            let finding = Finding::new("a retried Get returns the value", observed);
-            stage.fail(finding.hint("what does the state machine reply to a duplicate Get?"));
-        }
+        stage.retry_get(&stage.clerk("clerk A"), "key", DUPLICATE_GET, |_| {});
         stage.finish();
     });
 }
@@ -178,9 +161,10 @@ fn two_copies_arrive_together_kv3a() {
     });
 }
 
-/// Copies of a clerk's earlier requests arrive after its later ones: first right away, and again
-/// after many more writes and a minute. Catches: request numbers that are compared only for
-/// equality, a table entry that an old request can roll back, and a table that forgets requests.
+/// Copies of a clerk's earlier requests arrive after its later ones: right away, after many more
+/// writes and a minute, and after a restart. Catches: request numbers that are compared only for
+/// equality, a table entry that an old request can roll back, a table that forgets requests, and
+/// old requests that only the RPC handler filters out, from what it has seen since its start.
 #[test]
 fn a_late_copy_is_ignored_kv3a() {
     const WRITES: usize = 150;
@@ -223,6 +207,17 @@ fn a_late_copy_is_ignored_kv3a() {
         deliver_all(
             &mut stage,
             "the same copy was recognised earlier: what have the servers forgotten?",
+        );
+
+        stage.next_scenario();
+        stage.tell(began, &[&a.node()], "clerk A has appended \"a\" and \"b\" to key2");
+        let leader = stage.leader();
+        stage.tell(run_time(), &[&leader], "all servers restart, and replay their logs");
+        stage.group.shutdown();
+        stage.group.start_servers();
+        deliver_all(
+            &mut stage,
+            "the same copy was recognised before the restart: is that decided in `do_op`?",
         );
         stage.finish();
     });

@@ -5,7 +5,7 @@ use std::time::Duration;
 use labrpc::LinkFaults;
 use tester::{Finding, lab_test, run_time};
 
-use super::stage::{Stage, Write, short};
+use super::stage::{DUPLICATE_GET, Stage, Write, short};
 use crate::harness::{MAX_RAFT_STATE, Servers};
 
 fn with_snapshots(title: &str) -> Stage {
@@ -21,7 +21,17 @@ fn fill_log(stage: &mut Stage) {
     labrt::sleep(Duration::from_millis(200)); // snapshots may have a task of their own
 }
 
-/// Catches: a table that is missing from the snapshot.
+/// Fills the log, and restarts all servers from their snapshots.
+fn restart_from_snapshots(stage: &mut Stage) {
+    fill_log(stage);
+    let leader = stage.leader();
+    stage.tell(run_time(), &[&leader], "all servers take snapshots, and restart from them");
+    stage.group.shutdown();
+    stage.group.start_servers();
+}
+
+/// An Append is retried, and then a Get. Catches: a table that is missing from the snapshot, and a
+/// snapshot that has the number of each clerk's last Get, but not the reply that was kept for it.
 #[test]
 fn a_retry_arrives_after_a_restart_from_a_snapshot_kv3b() {
     lab_test!(|| {
@@ -29,12 +39,10 @@ fn a_retry_arrives_after_a_restart_from_a_snapshot_kv3b() {
         let a = stage.clerk("clerk A");
         stage.plain_retry(&a);
         let hint = "the first copy is no longer in the log: what does the snapshot know about it?";
-        stage.retry(&a, Write::Append, "key2", hint, |stage, leader| {
-            fill_log(stage);
-            stage.tell(run_time(), &[&leader], "all servers take snapshots, and restart from them");
-            stage.group.shutdown();
-            stage.group.start_servers();
-        });
+        stage.retry(&a, Write::Append, "key2", hint, |stage, _| restart_from_snapshots(stage));
+        stage.retry_get(&a, "key3", DUPLICATE_GET, |_| {});
+        let hint = "a running server answers a duplicate Get: does the snapshot have its reply?";
+        stage.retry_get(&a, "key4", hint, restart_from_snapshots);
         stage.finish();
     });
 }
@@ -102,11 +110,7 @@ fn any_text_survives_a_snapshot_kv3b() {
         stage.write_quietly(&a, write, TEXT);
         let put = format!("Put({TEXT:?}, {TEXT:?})");
         stage.tell(run_time(), &[&a.node()], format!("clerk A: {put} returns OK"));
-        fill_log(&mut stage);
-        let leader = stage.leader();
-        stage.tell(run_time(), &[&leader], "all servers take snapshots, and restart from them");
-        stage.group.shutdown();
-        stage.group.start_servers();
+        restart_from_snapshots(&mut stage);
         let found = stage.read(TEXT);
         if found != TEXT {
             let observed = format!("after {put} and a restart, a Get returns {found:?}");

@@ -26,6 +26,8 @@ pub const THROUGH_THE_LOG: &str = "does each Get go through the log?";
 /// The hint for a solution that executes a plain retry.
 pub const NO_DETECTION: &str =
     "how does the state machine recognise a write that it has already executed?";
+/// The hint for a solution that answers a plain retry of a Get wrongly.
+pub const DUPLICATE_GET: &str = "what does the state machine reply to a duplicate Get?";
 
 /// A write, with its letter.
 #[derive(Clone, Copy)]
@@ -47,6 +49,30 @@ impl Write {
         match self {
             Write::Put(value) => by.clerk.put_until(deadline, key, value),
             Write::Append(value) => by.clerk.append_until(deadline, key, value),
+        }
+    }
+}
+
+/// A call of either kind, for scenarios in which the value that a Get returns does not matter.
+#[derive(Clone, Copy)]
+pub enum Call {
+    Get,
+    Write(Write),
+}
+
+impl Call {
+    /// The call, as a report shows it.
+    pub fn on(self, key: &str) -> String {
+        match self {
+            Call::Get => format!("Get({key})"),
+            Call::Write(write) => write.on(key),
+        }
+    }
+
+    pub fn make(self, by: &Tapped, key: &str, deadline: Instant) -> Result<(), Error> {
+        match self {
+            Call::Get => by.clerk.get_until(deadline, key).map(drop),
+            Call::Write(write) => write.call(by, key, deadline),
         }
     }
 }
@@ -337,6 +363,35 @@ impl Stage {
     pub fn plain_retry(&mut self, a: &Tapped) {
         self.retry(a, Write::Append, "key", NO_DETECTION, |_, _| {});
         self.next_scenario();
+    }
+
+    /// The replies to a Get of clerk A are lost until `meanwhile` has happened. `hint` is given if
+    /// its retry then returns a wrong value.
+    #[track_caller]
+    pub fn retry_get(
+        &mut self,
+        a: &Tapped,
+        key: &'static str,
+        hint: &'static str,
+        meanwhile: impl FnOnce(&mut Stage),
+    ) {
+        self.next_scenario();
+        self.write(a, Write::Put("a"), key);
+        self.expect(key, "a", &Write::Put("a").on(key), Hints::default());
+        a.lose_replies_from(key);
+        let (what, began, theirs) = (Call::Get.on(key), run_time(), a.clone());
+        let deadline = labrt::now() + 2 * ANSWER_TIME;
+        let get = tester::spawn(move || theirs.clerk.get_until(deadline, key));
+        self.tell(began, &[&a.node()], format!("clerk A sends {what}, but the replies are lost"));
+        labrt::sleep(Duration::from_millis(500));
+        meanwhile(self);
+        a.reconnect();
+        let found = self.answer(a, &what, began, AppendHarness::join(get));
+        if found != "a" {
+            self.tell(run_time(), &[&a.node()], format!("a retry gets the answer {found:?}"));
+            let observed = format!("{what} returns {found:?} instead of \"a\"");
+            self.fail(Finding::new("a retried Get returns the value", observed).hint(hint));
+        }
     }
 }
 
