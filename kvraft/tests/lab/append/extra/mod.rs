@@ -3,7 +3,7 @@
 //! They know nothing about the RPCs or the state of a solution. They lose, delay and repeat the
 //! requests of one clerk (`tap.rs`), and another clerk reads what has become of them (`stage.rs`).
 
-mod any_workload_3a;
+mod any_workload;
 mod clerks_3a;
 mod duplicates_3a;
 mod snapshots_3b;
