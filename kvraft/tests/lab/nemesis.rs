@@ -10,16 +10,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kvapi::{Error, Version};
+use labrpc::LinkFaults;
 use rsm::StateMachine;
 use tester::kv::make_keys;
 use tester::nemesis::{self, LIVENESS, Limits, Nemesis, Schedule};
-use tester::{Cluster, lab_test};
+use tester::{Cluster, TestOptions, lab_test};
 
-use crate::harness::{MAX_RAFT_STATE, Running, Servers, in_words, read_at};
+use crate::harness::{MAX_RAFT_STATE, Running, Servers, Versioned, in_words, read_at};
 
 labrt::marks! {
     enum Mark in "nemesis" {
         Operation = "an operation is completed before the faults end",
+    }
+}
+
+labrt::marks! {
+    enum Idle in "an idle group" {
+        Differs = "only the former leader has executed the last entry",
     }
 }
 
@@ -53,11 +60,38 @@ pub fn lab_schedule() -> Schedule {
 
 /// A regression test. The test used to require all servers to agree while the clients were idle.
 /// But after a new leader's election, no server could know that the last entries were committed
-/// (§5.4.2). Seed 197 found this; its schedule is reduced here to two faults.
+/// (§5.4.2). Here a leader commits a Put, and is replaced before it can tell its followers.
+///
+/// A Raft whose new leaders commit an empty entry never gets into that situation, so the test does
+/// not demand it. `lab/marks.txt` does, for this repository's Raft.
 #[test]
 fn nemesis_agreement_needs_a_new_entry_4c() {
-    lab_test!(nemesis::replay(include_str!("schedules/agreement_needs_a_new_entry.json")), || {
-        versioned("a new leader without new entries", &nemesis::schedule(&Limits::default()))
+    const LATENCY: Duration = Duration::from_millis(40);
+    lab_test!(TestOptions::default().without_pauses(), || {
+        Idle::declare();
+        let servers = Servers { max_raft_state: Some(MAX_RAFT_STATE), ..Servers::new(3) };
+        let (h, running) =
+            servers.set_up_versioned("Test: a new leader without new entries (4C)", false);
+        let (clerk, group, keys) = (h.make_clerk(), h.cluster().group(0), make_keys(KEYS));
+        let _ = h.get(&clerk, &keys[0]); // the clerk now knows the leader
+        labrt::sleep(Duration::from_millis(250)); // until no call is in flight
+        let leader = running.leader();
+        let set_links = |faults: LinkFaults| {
+            (0..3).for_each(|to| group.set_link(leader, to, faults.clone()));
+        };
+        set_links(LinkFaults { latency: LATENCY, ..LinkFaults::default() });
+        let (theirs, key) = (h.clone(), keys[0].clone());
+        let put = tester::spawn(move || _ = theirs.put(&clerk, &key, "v", Version::ZERO));
+        // The entry is on its way, and calls in flight still get their replies.
+        labrt::sleep(LATENCY);
+        set_links(LinkFaults { cut_requests: true, ..LinkFaults::default() });
+        labrt::sleep(Duration::from_secs(3));
+        set_links(LinkFaults::default());
+        labrt::sleep(Duration::from_secs(1));
+        if running.differing() == Some(leader) {
+            Idle::Differs.reach();
+        }
+        finish(&h, &running, &[put], &keys);
     });
 }
 
@@ -171,8 +205,18 @@ pub fn versioned_on(servers: Servers, faults: &str, schedule: &Schedule) {
     nemesis.finish();
     Mark::declare();
     (0..h.cluster().ops()).for_each(|_| Mark::Operation.reach());
+    finish(&h, &running, &clients, &keys_of(schedule));
+}
+
+/// Checks [`liveness`] after the faults, and that the servers agree on these keys. Then cleans up.
+fn finish(
+    h: &tester::kv::KvHarness,
+    running: &Versioned,
+    clients: &[labrt::JoinHandle<()>],
+    keys: &[String],
+) {
     let last = h.clone();
-    let differing = liveness(&running, &clients, move || {
+    let differing = liveness(running, clients, move || {
         let clerk = last.make_clerk();
         for key in make_keys(KEYS) {
             let version = last.get(&clerk, &key).map_or(Version::ZERO, |(_, version)| version);
@@ -181,7 +225,7 @@ pub fn versioned_on(servers: Servers, faults: &str, schedule: &Schedule) {
         }
     });
     if let Some(server) = differing {
-        compare_answers(&h, server, &keys_of(schedule));
+        compare_answers(h, server, keys);
     }
     h.cleanup();
 }

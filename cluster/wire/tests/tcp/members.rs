@@ -3,13 +3,25 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use labrpc::CallError;
+use labrpc::{CallError, ClientEnd};
 use labrt::oneshot;
 use wire::{Endpoint, Limits, Options};
 
 use super::{Echo, Hang, local_listener, on_both, server, test_server, wait_for};
 
-/// Under seed 5, the last call is made while the link of the former member is closing.
+/// Makes `calls` calls that get no reply, each from the callback of the one before, and sends the
+/// result of the last.
+fn call_in_a_chain(end: &ClientEnd, calls: u32, last: oneshot::Sender<Result<(), CallError>>) {
+    let again = end.clone();
+    end.call_then::<Hang>(&(), move |reply| {
+        if calls > 1 {
+            call_in_a_chain(&again, calls - 1, last);
+        } else {
+            let _ = last.send(reply);
+        }
+    });
+}
+
 #[test]
 fn members_come_move_and_go() {
     on_both(|| {
@@ -40,9 +52,10 @@ fn members_come_move_and_go() {
         drop(three);
         wait_for("an answer at the new address", || end.call::<Echo>(&vec![2]) == Ok(vec![2]));
 
-        // Calls to a former member fail without waiting for their deadline.
+        // Calls to a former member fail without waiting for their deadline. The link runs the
+        // callbacks while it closes, so the later calls of the chain are made during that time.
         let (to, ended) = oneshot::channel();
-        end.call_then::<Hang>(&(), move |reply| drop(to.send(reply)));
+        call_in_a_chain(&end, 5, to);
         one.set_members(&BTreeMap::new());
         let limit = Duration::from_secs(if labrt::is_simulated() { 1 } else { 20 });
         let reply = ended.recv_timeout(limit);
