@@ -26,7 +26,7 @@ const IN_TIME: Duration = Duration::from_millis(300);
 
 // Rules about progress. Unlike those of the witness, they are not safety rules for the grader.
 const EXECUTES: &str = "every server executes every committed request";
-const LEADER_REPLIES: &str = "a server that stays leader returns the reply";
+pub const LEADER_REPLIES: &str = "a server that stays leader returns the reply";
 
 /// The conditions of a test.
 #[derive(Clone, Copy, Default)]
@@ -156,7 +156,10 @@ impl Fixture {
                 self.cluster.op();
                 self.witness.answered(number, *value);
             }
-            Ok(other) => fatal!("{OWN_REPLY}: `submit` at S{i} returns {other:?} for an increment"),
+            Ok(other) => fatal!(
+                "`submit` at S{i} returns {other:?} for an increment; this breaks the rule \
+                 \"{OWN_REPLY}\""
+            ),
             Err(error) => {
                 let is_timely = labrt::is_simulated() && !self.conditions.has_long_stalls;
                 if let Some(took) = self.witness.failed(number)

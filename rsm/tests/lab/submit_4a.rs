@@ -64,7 +64,10 @@ fn leader_partition_4a() {
         f.group().partition(&majority, &minority);
         let done = when_done(f.spawn(100, move |f| {
             let outcome = f.rsm(leader).call(|rsm| rsm.submit(Request::Dec));
-            assert!(outcome.is_err(), "{OWN_REPLY}: `submit` in a minority returns {outcome:?}");
+            assert!(
+                outcome.is_err(),
+                "`submit` in a minority returns {outcome:?}; this breaks the rule \"{OWN_REPLY}\""
+            );
         }));
         labrt::sleep(Duration::from_millis(10));
         let Some(crate::counter::Reply::Inc(value)) = f.one(Request::Inc, &majority) else {

@@ -13,6 +13,8 @@ use crate::harness::{BETWEEN_GROUPS, Sharded, Spread, background, group, without
 use crate::witness::Controller;
 use crate::writers::Writers;
 
+const FINISHES: &str = "a new controller finishes the change";
+
 /// The change that a controller is about to make.
 #[derive(Clone, Copy)]
 struct Aim {
@@ -98,8 +100,9 @@ pub fn partition_controller(s: &Sharded, ck: &TestClerk, spread: &Spread, comes_
     let config = sck0.query().unwrap();
     if config.num() <= num {
         fatal!(
-            "a new controller finishes the change: a controller began changes after configuration \
-             {num} and was cut off; after the next init_controller, query returns configuration {}",
+            "after init_controller, query returns configuration {}, although an earlier controller \
+             began changes after configuration {num} and was cut off; this breaks the rule \
+             \"{FINISHES}\"",
             config.num()
         );
     }
@@ -111,11 +114,11 @@ pub fn partition_controller(s: &Sharded, ck: &TestClerk, spread: &Spread, comes_
     let present = config.is_member(Gid::new(gid));
     if expected != present {
         fatal!(
-            "a new controller finishes the change: G{gid} was {} when its controller was cut off; \
-             after the next init_controller, it owns {} in configuration {}",
-            if joins { "joining" } else { "leaving" },
+            "after init_controller, G{gid} owns {} in configuration {}, although it was {} when an \
+             earlier controller was cut off; this breaks the rule \"{FINISHES}\"",
             if present { "shards" } else { "no shard" },
-            config.num()
+            config.num(),
+            if joins { "joining" } else { "leaving" }
         );
     }
     if present {
@@ -204,8 +207,8 @@ fn partition_controller_join_5c() {
         assert_eq!(sck0.init_controller(), Ok(()));
         assert!(
             s.is_member(&sck0, gid),
-            "a new controller finishes the change: the join of G{gid} was waiting for this group \
-             when its controller was cut off; after the next init_controller, G{gid} owns no shard"
+            "after init_controller, G{gid} owns no shard, although its join was waiting for it \
+             when an earlier controller was cut off; this breaks the rule \"{FINISHES}\""
         );
         client.connect_all();
         // Another controller has finished the change, so `Done` and `Superseded` are both right.

@@ -408,7 +408,8 @@ pub fn without_error<T>(result: Result<T, impl std::fmt::Debug>) -> T {
     match result {
         Ok(value) => value,
         Err(error) => panic!(
-            "a controller returns no error: it returned {error:?}, and no group has lost data"
+            "a controller returned {error:?}; this breaks the rule \
+             \"a controller returns no error\""
         ),
     }
 }

@@ -54,9 +54,9 @@ fn delete_basic_5a() {
             let config = s.sck.query().unwrap();
             let has_moved = |key: &&String| config.gid_of(ShardId::of_key(key)) != Gid::FIRST;
             fatal!(
-                "a former owner deletes the shard: {} of {KEYS} keys moved from G1 to G{gid}, but \
-                 the snapshot of G1 had {before} bytes before and has {old} now; that of G{gid} \
-                 has {new}",
+                "the snapshots of G1 and G{gid} have {old} and {new} bytes after {} of {KEYS} keys \
+                 moved to G{gid}, and that of G1 had {before} before; this breaks the rule \
+                 \"a former owner deletes the shard\"",
                 keys.iter().filter(has_moved).count()
             );
         }

@@ -6,7 +6,7 @@ use tester::{fatal, lab_test};
 
 use super::{PROGRESS_TIME, strict, within};
 use crate::counter::Request;
-use crate::harness::{Conditions, Fixture};
+use crate::harness::{Conditions, Fixture, LEADER_REPLIES};
 
 const CALLERS: usize = 100;
 
@@ -28,8 +28,9 @@ fn a_leader_answers_a_hundred_slow_requests_4a() {
             let waited = begun.elapsed();
             if waited < LEAST_LIMIT && before.is_leader() && state() == before {
                 fatal!(
-                    "a server that stays leader returns the reply: `submit` at S{leader} returns \
-                     {error:?} after {} ms, and a timeout must be at least 500 ms",
+                    "`submit` at S{leader} returns {error:?} after {} ms, although S{leader} has \
+                     led all that time; this breaks the rule \"{LEADER_REPLIES}\"\n\
+                     hint: does `submit` have a timeout of less than 500 ms?",
                     waited.as_millis()
                 );
             }

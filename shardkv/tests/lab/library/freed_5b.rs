@@ -33,7 +33,8 @@ fn moved_data_is_freed_5b() {
         assert_eq!(
             s.data_bytes(1),
             [0; 3],
-            "a former owner deletes the shard: group 1 has left, and its servers keep these bytes"
+            "group 1 has left, and its servers keep these bytes; this breaks the rule \
+             \"a former owner deletes the shard\""
         );
         assert_eq!(s.data_bytes(gid), [size(&spread); 3]);
         s.check_all(&ck, &spread);

@@ -121,7 +121,12 @@ fn assert_stores_only_its_shards(s: &Sharded, names: u64, gid: u64, spread: &Spr
     let config = s.sck.query().unwrap();
     let owned = spread.in_shards(|shard| config.gid_of(shard).get() == gid);
     let bytes: usize = owned.keys.iter().chain(&owned.values).map(String::len).sum();
-    assert_eq!(s.data_bytes(names), [bytes; 3], "a former owner deletes the shard: group {gid}");
+    assert_eq!(
+        s.data_bytes(names),
+        [bytes; 3],
+        "group {gid} does not store just the bytes of its shards; this breaks the rule \
+         \"a former owner deletes the shard\""
+    );
 }
 
 #[track_caller]
@@ -129,7 +134,8 @@ fn assert_refused_by(s: &Sharded, lost: u64) {
     let result = s.sck.init_controller();
     assert!(
         matches!(result, Err(ControllerError::Refused { gid, .. }) if gid.get() == lost),
-        "no data is given up until the loss of group {lost} is accepted, but got {result:?}"
+        "init_controller returns {result:?} although group {lost} has lost its data; this breaks \
+         the rule \"no data is given up until its loss is accepted\""
     );
 }
 
@@ -149,10 +155,11 @@ fn replace_too_late(point: usize) {
     let progress = s.sck.progress().unwrap().expect("the change is in progress");
     assert_eq!(progress.can_be_withdrawn, point == FROZEN);
 
-    let rule = "a change that has touched a shard is not replaced";
-    assert_eq!(rival.resume(), Ok(Change::Superseded), "{rule}");
+    let message = "another change is not superseded; this breaks the rule \
+                   \"a change that has touched a shard is not replaced\"";
+    assert_eq!(rival.resume(), Ok(Change::Superseded), "{message}");
     s.shutdown(2);
-    assert_eq!(s.sck.change_config_to(&other), Ok(Change::Superseded), "{rule}");
+    assert_eq!(s.sck.change_config_to(&other), Ok(Change::Superseded), "{message}");
     s.start_servers(2);
     assert_eq!(successor.resume(), Ok(()));
     assert_eq!(first.resume(), Ok(Change::Done));
@@ -224,7 +231,11 @@ fn data_that_has_arrived_survives_an_accepted_loss_5b() {
             let expected =
                 if surviving.contains(key) { Ok(value.clone()) } else { Err(Error::NoKey) };
             let got = ck.get_until(labrt::now() + 2 * SETTLE, key).map(|(value, _)| value);
-            assert_eq!(got, expected, "after a loss, a shard serves what has arrived: key {key}");
+            assert_eq!(
+                got, expected,
+                "Get({key}) has the wrong result; this breaks the rule \
+                 \"after a loss, a shard serves what has arrived\""
+            );
         }
         s.finish();
     });
@@ -319,7 +330,8 @@ fn a_reused_gid_does_not_wait_for_its_former_servers_5b() {
         assert_eq!(
             record["garbage"].to_string(),
             "[]",
-            "the controller stops asking servers that have left to delete their shards"
+            "the record still lists shards to delete; this breaks the rule \
+             \"the controller stops asking servers that have left\""
         );
         s.check_all(&s.kv.make_clerk(), &spread);
         s.finish();
@@ -345,7 +357,7 @@ fn the_first_configuration_survives_a_lost_reply_5b() {
         let (s, init) = hold_first_configuration("Test (5B): init_config loses a reply ...");
         init.line.lose_replies();
         sleep(SETTLE);
-        assert_eq!(init.resume(), Ok(()), "init_config copes with Maybe from the store");
+        assert_eq!(init.resume(), Ok(()), "init_config fails after Maybe from the store");
         let ck = s.kv.make_clerk();
         s.check_all(&ck, &s.spread_puts(&ck));
         s.finish();
@@ -364,7 +376,8 @@ fn a_lost_reply_does_not_hide_another_first_configuration_5b() {
         assert_eq!(
             init.resume(),
             Err(ControllerError::Initialised),
-            "after Maybe, init_config checks whose configuration is stored"
+            "init_config has the wrong result; this breaks the rule \
+             \"after Maybe, init_config checks whose configuration is stored\""
         );
         assert_eq!(s.sck.query(), Ok(ShardConfig::new()));
         s.finish();
