@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use raft::Status;
+use raft::{Role, Status};
 use rsm::{Options, Rsm, SubmitError};
 use tester::{
     Cluster, ClusterOptions, Finding, Findings, Group, Hosted, OnNode, ServerSetup, fatal, hosted,
+    run_time,
 };
 
 use crate::counter::witness::{Life, ONCE, OWN_REPLY, SNAPSHOT, Witness};
@@ -27,6 +28,8 @@ const IN_TIME: Duration = Duration::from_millis(300);
 // Rules about progress. Unlike those of the witness, they are not safety rules for the grader.
 const EXECUTES: &str = "every server executes every committed request";
 pub const LEADER_REPLIES: &str = "a server that stays leader returns the reply";
+pub const REFUSES: &str = "a server that does not lead returns `WrongLeader` without waiting";
+pub const TIMEOUT_ERROR: &str = "a timeout returns `TimedOut` or `WrongLeader`";
 
 /// The conditions of a test.
 #[derive(Clone, Copy, Default)]
@@ -79,6 +82,18 @@ fn start(
     vec![hosted([raft.service()], move || raft.kill())]
 }
 
+/// The rule that forbids this error at a server whose state is the same before and after the call.
+/// The guide does not say which error the callers of a deposed or killed server get.
+fn rule_against(error: &SubmitError, state: Status) -> Option<&'static str> {
+    match (state.role, error) {
+        (_, SubmitError::WrongLeader) => None,
+        (Role::Follower, _) => Some(REFUSES),
+        (Role::Leader, SubmitError::ShutDown) => Some(TIMEOUT_ERROR),
+        // A candidate may have led in between, and may be asking for pre-votes by now.
+        _ => None,
+    }
+}
+
 impl Fixture {
     pub fn new(title: &str, max_raft_state: Option<usize>) -> Fixture {
         Fixture::with(title, Conditions { max_raft_state, ..Conditions::default() })
@@ -98,8 +113,38 @@ impl Fixture {
     }
 
     pub fn finish(&self) {
+        if let Some(finding) = self.unwanted_snapshot() {
+            self.note(finding);
+        }
         self.cluster.end();
         self.cluster.cleanup();
+    }
+
+    /// Records a broken rule that is checked in every run, but has a test of its own. A strict run
+    /// then fails at its end, and any other prints a warning. The grader ignores both, so the
+    /// mistake costs only the points of that test.
+    fn note(&self, finding: Finding) {
+        if self.conditions.strict {
+            Findings::of_run().record_violation(finding);
+        } else {
+            Findings::of_run().record(finding);
+        }
+    }
+
+    /// Describes a snapshot that a server has saved although the test has set no limit.
+    pub fn unwanted_snapshot(&self) -> Option<Finding> {
+        if self.conditions.max_raft_state.is_some() {
+            return None;
+        }
+        let size = |i: usize| self.group().persister(i).snapshot_size();
+        let i = (0..SERVERS).find(|&i| size(i) > 0)?;
+        let nodes = [self.group().server_name(i)];
+        let observed = format!("S{i} has saved a snapshot of {} bytes", size(i));
+        let finding = Finding::new("without a limit, no snapshot is taken", observed)
+            .nodes(nodes)
+            .step(Duration::ZERO, nodes, "all servers start with `max_raft_state: None`")
+            .step(run_time(), nodes, format!("the disk of S{i} has a snapshot"));
+        Some(finding)
     }
 
     pub fn group(&self) -> Group {
@@ -169,6 +214,18 @@ impl Fixture {
                     && state() == before
                 {
                     self.fail_needless_error(i, number, error, took);
+                }
+                if let Some(rule) = rule_against(error, before)
+                    && self.group().is_running(i)
+                    && state() == before
+                {
+                    let observed = format!(
+                        "`submit` at S{i} returns {error:?}, although S{i} is running and has been \
+                         a {:?} all the time",
+                        before.role
+                    );
+                    let finding = Finding::new(rule, observed).nodes([self.group().server_name(i)]);
+                    self.note(self.witness.with_request(finding, number));
                 }
             }
         }

@@ -83,21 +83,11 @@ fn the_log_shrinks_after_a_burst_4c() {
 fn no_limit_means_no_snapshot_4c() {
     lab_test!(|| {
         let f = Fixture::with("Test a log without a limit", strict(None));
-        let started_at = run_time();
         for _ in 0..MANY {
             f.inc();
         }
-        let ended_at = run_time();
         labrt::sleep(Duration::from_secs(1)); // snapshots may have a task of their own
-        let size = |server| f.group().persister(server).snapshot_size();
-        if let Some(server) = (0..SERVERS).find(|&server| size(server) > 0) {
-            let nodes = [f.group().server_name(server)];
-            let observed = format!("S{server} has saved a snapshot of {} bytes", size(server));
-            let finding = Finding::new("without a limit, no snapshot is taken", observed)
-                .nodes(nodes)
-                .step(started_at, nodes, "all servers start with `max_raft_state: None`")
-                .step(ended_at, nodes, format!("{MANY} requests have returned"))
-                .step(run_time(), nodes, format!("the disk of S{server} has a snapshot"));
+        if let Some(finding) = f.unwanted_snapshot() {
             Findings::of_run().fail(finding);
         }
         f.finish();

@@ -7,7 +7,7 @@ use tester::{Finding, Findings, TestOptions, lab_test, run_time};
 
 use super::{PROGRESS_TIME, catch_up, strict, within};
 use crate::counter::Request;
-use crate::harness::{Fixture, SERVERS};
+use crate::harness::{Fixture, REFUSES, SERVERS, TIMEOUT_ERROR};
 
 /// The guide's time limit in the simulation. On threads the limit is generous, because a loaded
 /// machine can delay them.
@@ -30,8 +30,7 @@ fn a_follower_refuses_immediately_4a() {
             if !is_right && !before.is_leader() && state() == before {
                 let (nodes, took) = ([f.group().server_name(server)], took.as_millis());
                 let observed = format!("`submit` at S{server} returns {result:?} after {took} ms");
-                let rule = "a server that does not lead returns `WrongLeader` without waiting";
-                let finding = Finding::new(rule, observed)
+                let finding = Finding::new(REFUSES, observed)
                     .nodes(nodes)
                     .step(called_at, nodes, format!("S{server} is a {:?}", before.role))
                     .step(called_at, nodes, "`submit` is called")
@@ -122,7 +121,7 @@ fn a_timeout_is_no_shutdown_4a() {
         {
             let nodes = [f.group().server_name(leader)];
             let observed = format!("S{leader} is running, but its `submit` returns {error:?}");
-            let finding = Finding::new("a timeout returns `TimedOut` or `WrongLeader`", observed)
+            let finding = Finding::new(TIMEOUT_ERROR, observed)
                 .nodes(nodes)
                 .step(cut_at, nodes, format!("the leader S{leader} is cut off"))
                 .step(cut_at, nodes, "`submit` is called, and cannot be answered")
