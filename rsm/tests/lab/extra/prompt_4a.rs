@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use labrpc::LinkFaults;
 use rsm::SubmitError;
 use tester::{Finding, Findings, TestOptions, lab_test, run_time};
 
@@ -15,35 +16,48 @@ fn limit(milliseconds: u64) -> Duration {
     if labrt::is_simulated() { Duration::from_millis(milliseconds) } else { PROGRESS_TIME }
 }
 
-/// Catches: a `submit` that waits for its server to become leader, or returns another error.
+/// Callers reach the followers of a leader, and then servers that are cut off and campaign in vain.
+/// Catches: a `submit` that waits for its server to become leader, one that waits only at a
+/// candidate, for the outcome of its election, and one that returns another error.
 #[test]
 fn a_follower_refuses_immediately_4a() {
     lab_test!(TestOptions::default().without_pauses(), || {
         let f = Fixture::with("Test requests at followers", strict(None));
         catch_up(&f);
-        for server in 0..SERVERS {
-            let state = || f.state(server);
-            let (before, called_at) = (state(), run_time());
-            let result = f.submit(server, Request::Inc);
-            let took = run_time() - called_at;
-            let is_right = result == Err(SubmitError::WrongLeader) && took <= limit(40);
-            if !is_right && !before.is_leader() && state() == before {
-                let (nodes, took) = ([f.group().server_name(server)], took.as_millis());
-                let observed = format!("`submit` at S{server} returns {result:?} after {took} ms");
-                let finding = Finding::new(REFUSES, observed)
-                    .nodes(nodes)
-                    .step(called_at, nodes, format!("S{server} is a {:?}", before.role))
-                    .step(called_at, nodes, "`submit` is called")
-                    .step(run_time(), nodes, format!("`submit` returns {result:?}"));
-                Findings::of_run().fail(finding);
+        for is_cut_off in [false, true] {
+            if is_cut_off {
+                (0..SERVERS).for_each(|server| f.group().disconnect_all(server));
+                labrt::sleep(Duration::from_millis(1200)); // longer than any election timeout
             }
+            (0..SERVERS).for_each(|server| must_refuse(&f, server));
         }
         f.finish();
     });
 }
 
-/// Starts callers at a leader that is cut off, and then calls `end`. `event` describes what `end`
-/// does.
+/// Submits a request to a server, unless it leads.
+fn must_refuse(f: &Fixture, server: usize) {
+    let (before, called_at) = (f.state(server), run_time());
+    if before.is_leader() {
+        return;
+    }
+    let result = f.submit(server, Request::Inc);
+    let took = run_time() - called_at;
+    let is_right = result == Err(SubmitError::WrongLeader) && took <= limit(40);
+    if !is_right && f.state(server) == before {
+        let (nodes, took) = ([f.group().server_name(server)], took.as_millis());
+        let observed = format!("`submit` at S{server} returns {result:?} after {took} ms");
+        let finding = Finding::new(REFUSES, observed)
+            .nodes(nodes)
+            .step(called_at, nodes, format!("S{server} is a {:?}", before.role))
+            .step(called_at, nodes, "`submit` is called")
+            .step(run_time(), nodes, format!("`submit` returns {result:?}"));
+        Findings::of_run().fail(finding);
+    }
+}
+
+/// Starts callers at a leader that cannot commit, and then calls `end`. `event` describes what
+/// `end` does.
 fn callers_return(f: &Fixture, leader: usize, event: &str, end: impl FnOnce()) {
     /// There are more callers than the next leader has entries, so the reader cannot wake all of
     /// them just by executing the entries at their indexes.
@@ -65,12 +79,28 @@ fn callers_return(f: &Fixture, leader: usize, event: &str, end: impl FnOnce()) {
             Finding::new("callers that cannot be answered return within 500 ms", observed)
                 .nodes(nodes)
                 .caused_at(ended_at)
-                .step(called_at, nodes, format!("S{leader} is cut off, and gets {CALLERS} callers"))
+                .step(
+                    called_at,
+                    nodes,
+                    format!("S{leader} cannot commit, and gets {CALLERS} callers"),
+                )
                 .step(ended_at, nodes, event)
                 .step(run_time(), nodes, format!("{waiting} callers are still in `submit`"))
                 .with_tasks();
         Findings::of_run().fail(finding);
     }
+}
+
+/// What the next leader does about the entries of a deposed leader's callers.
+#[derive(Clone, Copy, PartialEq)]
+enum Successor {
+    /// It commits an entry of its own at the first of their indexes.
+    Replaces,
+    /// It gets no request. Catches: callers that are woken only by an entry of a later term.
+    Idles,
+    /// It has these entries, and commits them with a later request. Catches: a reader that expects
+    /// a caller to be waiting still when its entry is executed.
+    Inherits,
 }
 
 /// Catches: callers that poll the term too rarely, or rely on a long timeout instead.
@@ -79,15 +109,39 @@ fn callers_of_a_deposed_leader_return_soon_4a() {
     lab_test!(TestOptions::default().without_pauses(), || {
         let f = Fixture::with("Test how soon callers notice a new term", strict(None));
         catch_up(&f);
-        let leader = f.disconnect_leader();
-        let term = || f.state(leader).term;
-        let before = term();
-        f.inc();
-        callers_return(&f, leader, "its Raft has seen a higher term", || {
-            f.group().connect_one(leader);
-            within(PROGRESS_TIME, || term() > before);
-        });
+        for successor in [Successor::Replaces, Successor::Idles, Successor::Inherits] {
+            depose(&f, successor);
+            catch_up(&f);
+        }
         f.finish();
+    });
+}
+
+fn depose(f: &Fixture, successor: Successor) {
+    let (group, leader) = (f.group(), f.raft_leader());
+    let before = f.state(leader).term;
+    let lose_replies = |cut_replies: bool| {
+        for to in 0..SERVERS {
+            group.set_link(leader, to, LinkFaults { cut_replies, ..LinkFaults::default() });
+        }
+    };
+    if successor == Successor::Inherits {
+        lose_replies(true);
+    } else {
+        group.disconnect_all(leader);
+    }
+    if successor == Successor::Replaces {
+        f.inc();
+    }
+    callers_return(f, leader, "its Raft has seen a higher term", || {
+        if successor == Successor::Inherits {
+            labrt::sleep(Duration::from_millis(150)); // the entries may wait for a heartbeat
+            group.disconnect_all(leader);
+            lose_replies(false);
+        }
+        within(PROGRESS_TIME, || (0..SERVERS).any(|i| i != leader && f.state(i).is_leader()));
+        group.connect_one(leader);
+        within(PROGRESS_TIME, || f.state(leader).term > before);
     });
 }
 
