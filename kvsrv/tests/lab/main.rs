@@ -9,6 +9,7 @@ mod lock_misuse;
 mod lock_story;
 mod reliable_2;
 mod unreliable_2;
+mod witness;
 
 /// A simulation makes many small, short-lived allocations. This allocator is faster for them than
 /// libc's.

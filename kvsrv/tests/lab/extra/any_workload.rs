@@ -2,25 +2,29 @@
 
 use std::time::Duration;
 
-use kvapi::{Clerk as _, Error};
+use kvapi::{Clerk as _, Error, Version};
 use labrpc::LinkFaults;
 use tester::kv::{AnyWorkload, KvHarness};
 use tester::{fatal, lab_test};
 
-use crate::harness::set_up;
+use crate::harness::set_up_strict;
 
 /// A clerk may give up instead of pausing beyond its deadline.
 const EARLY: Duration = Duration::from_millis(200);
 /// A clerk may finish one more attempt after its deadline.
 const LATE: Duration = Duration::from_secs(1);
+/// The latency of a slow network. A reply takes twice as long, which is less than any timeout that
+/// the guide allows.
+const SLOW_LINK: Duration = Duration::from_millis(175);
 
 /// Up to ten clients write any text, while the network twice loses all requests or all replies for
-/// a long time. Catches: a clerk that gives up before its deadline or ignores it, and a store that
-/// takes an empty value for a missing key.
+/// a long time, and is then slow. Catches: a clerk that gives up before its deadline or ignores it,
+/// in Get or only in Put, one whose timeout is too short, and a store that takes an empty value for
+/// a missing key.
 #[test]
 fn any_workload_2() {
     lab_test!(|| {
-        let h = set_up("Test: any workload", labrt::random_bool(0.5));
+        let h = set_up_strict("Test: any workload", labrt::random_bool(0.5));
         let workload = AnyWorkload::versioned(&h, labrt::random_range(1..=10));
         let longest_ms = if labrt::is_simulated() { 25_000 } else { 1000 };
         for cut_requests in [true, false] {
@@ -31,23 +35,36 @@ fn any_workload_2() {
             wait_in_vain(&h, Duration::from_millis(outage));
             h.cluster().set_client_links(LinkFaults::default());
         }
+        h.cluster().set_client_links(LinkFaults { latency: SLOW_LINK, ..LinkFaults::default() });
+        labrt::sleep(Duration::from_secs(1));
+        h.cluster().set_client_links(LinkFaults::default());
         workload.finish();
         h.cleanup();
     });
 }
 
-/// Makes a Get that cannot be answered, with a deadline in `time`.
+/// Makes a Get and a Put that cannot be answered, with a deadline in `time`.
 fn wait_in_vain(h: &KvHarness, time: Duration) {
-    let (clerk, called) = (h.make_clerk(), labrt::now());
-    let get = tester::spawn(move || (clerk.get_until(called + time, "k"), called.elapsed()));
+    let called = labrt::now();
+    let calls = ["get_until", "put_until"].map(|function| {
+        let clerk = h.make_clerk();
+        let call = move || match function {
+            "get_until" => clerk.get_until(called + time, "k").map(drop),
+            // The key never has this version, so the history need not know of this Put.
+            _ => clerk.put_until(called + time, "k", "v", Version::new(1 << 40)),
+        };
+        (function, tester::spawn(move || (call(), called.elapsed())))
+    });
     labrt::sleep(time + LATE);
-    let given = format!("`get_until` was given {:.1} s and no reply", time.as_secs_f64());
-    // On threads, the task may be late through no fault of the clerk.
-    if !get.is_finished() && labrt::is_simulated() {
-        fatal!("{given}, and still waits {} s after its deadline", LATE.as_secs());
-    }
-    let (result, took) = KvHarness::join(get);
-    if result != Err(Error::TimedOut) || took + EARLY < time {
-        fatal!("{given}, and returns {result:?} after {:.1} s", took.as_secs_f64());
+    for (function, call) in calls {
+        let given = format!("`{function}` was given {:.1} s and no reply", time.as_secs_f64());
+        // On threads, the task may be late through no fault of the clerk.
+        if !call.is_finished() && labrt::is_simulated() {
+            fatal!("{given}, and still waits {} s after its deadline", LATE.as_secs());
+        }
+        let (result, took) = KvHarness::join(call);
+        if result != Err(Error::TimedOut) || took + EARLY < time {
+            fatal!("{given}, and returns {result:?} after {:.1} s", took.as_secs_f64());
+        }
     }
 }

@@ -24,6 +24,8 @@ const NOT_SAFETY: &[&str] = &[
     "never block while holding the lock",
     "a leader starts no election",
     "size of a request",
+    // Lab 2. It also has lab 4's rule for how long a clerk waits.
+    "a clerk passes a certain answer on unchanged",
     // Lab 3.
     "servers start as followers in term 0",
     "heartbeats are at least 50 ms apart",
@@ -117,6 +119,7 @@ mod tests {
     fn the_tests_still_have_the_listed_rules() {
         let root = handout::root().unwrap();
         let folders = [
+            "kvsrv/tests/lab/",
             "raft/tests/lab/",
             "rsm/tests/lab/",
             "kvraft/tests/lab/",
