@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kvapi::{Clerk as _, Error};
 use kvsrv::{Lock, NotAcquired};
 use tester::kv::TestClerk;
 use tester::{assert_eq, fatal, lab_test};
@@ -53,6 +54,15 @@ fn nested(reliable: bool) {
         for (name, lock) in [&locks[first], &locks[1 - first]] {
             check_held(&other, name);
             assert_eq!(lock.release(), Ok(()), "the release of the lock {name}");
+        }
+    }
+    // Catches: a lock whose key is its name with a prefix or a suffix.
+    for (name, _) in &locks {
+        if other.get(name) == Err(Error::NoKey) {
+            fatal!(
+                "the lock {name} has been held, but the key {name} does not exist; this breaks the \
+                 rule \"a lock writes only the key that is its name\""
+            );
         }
     }
     if !reliable {
