@@ -34,7 +34,8 @@ impl Files for SharedFolder {
             self.failures.story.fatal_about(
                 name,
                 format!(
-                    "a worker reads {name} half-written: give a file its name when it is complete"
+                    "a worker reads {name} half-written\n\
+                     hint: does a file get its name only when it is complete?"
                 ),
             );
         }

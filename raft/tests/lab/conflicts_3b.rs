@@ -44,8 +44,8 @@ fn round(f: &Fixture) -> Option<()> {
     let (next, _) = f.start(a, &random_command())?;
     assert!(
         next <= index + 1,
-        "S{a} should have a log up to {index}, but its next entry gets index {next}: conflicting \
-         entries must be removed"
+        "S{a}'s next entry gets index {next}, but its log should end at {index}\n\
+         hint: is a conflicting entry removed with all entries after it (AppendEntries, 3)?"
     );
     Some(())
 }
@@ -151,10 +151,15 @@ pub fn stays_a_follower(f: &Fixture, leader: usize, away: usize, gets: &str) {
     labrt::sleep(ms(3000));
     let requests = f.group().rpc_count(away) - sent;
     if term(leader) == before && term(away) > before {
-        assert!(requests > 0, "S{away} is behind, and hears nothing: S{leader} must send {gets}");
+        assert!(
+            requests > 0,
+            "S{away} is behind, and has had no request from its leader S{leader} for 3 s\n\
+             hint: does a leader that gets no reply keep sending {gets}?"
+        );
         panic!(
             "S{away} has started an election, though S{leader} sends {gets}, {requests} times in \
-             3 s: each request must restart the election timer (Figure 2, Followers)"
+             3 s\n\
+             hint: does each of these requests restart the election timer (Figure 2, Followers)?"
         );
     }
     f.split(&[&[0, 1, 2]]);

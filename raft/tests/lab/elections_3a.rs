@@ -157,8 +157,8 @@ fn a_vote_restarts_the_timer_3a() {
                 labrt::sleep(ms(10));
                 assert!(
                     !asks || f.peers.state(voter).is_none_or(|(_, leads)| !leads),
-                    "S{voter} votes several times a second, and was elected meanwhile: a vote must \
-                     restart the election timer (Figure 2, Followers)"
+                    "S{voter} votes several times a second, and was elected meanwhile\n\
+                     hint: does its timer run on? A vote must restart it (Figure 2, Followers)"
                 );
             }
             f.set_clock_rate(candidate, 100);
@@ -206,8 +206,9 @@ fn ask_in_earlier_terms(f: &Fixture) -> Option<()> {
     labrt::sleep(ms(2000));
     assert!(
         term(voter) > before || term(candidate) >= before,
-        "S{voter} hears no leader, and has started no election for 2 s: requests of earlier terms \
-         must not restart its election timer (Figure 2, Followers)"
+        "S{voter} hears no leader, and has started no election for 2 s, while S{candidate} asks \
+         for its vote in earlier terms\n\
+         hint: do requests of earlier terms restart its election timer (Figure 2, Followers)?"
     );
     f.set_clock_rate(candidate, 100);
     Some(())
@@ -236,8 +237,9 @@ fn an_answer_of_a_later_term_ends_a_candidacy_3a() {
         assert!(
             now <= before + 1 || now >= later,
             "S{ahead} has reached T{later}, but after its replies S{candidate} still asks for \
-             votes in T{now}: a reply has its sender's term, and a later term counts in any \
-             message (Figure 2)"
+             votes in T{now}\n\
+             hint: does a reply carry its sender's term? A later term counts in any message \
+             (Figure 2)"
         );
         f.split(&[&[0, 1, 2]]);
         f.leader();

@@ -51,8 +51,9 @@ fn round(f: &Fixture) -> Option<()> {
     labrt::sleep(ms(1500));
     assert!(
         f.peers.committed(index).0 == 0,
-        "S{a} has committed entry {index} without a majority: no acknowledgement of an earlier \
-         term may count, whether it is late or remembered (Figure 2, Leaders)"
+        "S{a} has committed entry {index} without a majority\n\
+         hint: does an acknowledgement of an earlier term count, whether it is late or remembered \
+         (Figure 2, Leaders)?"
     );
     Some(())
 }
@@ -82,8 +83,8 @@ fn a_late_answer_proves_what_its_request_had_3b() {
             let (bytes, rpcs) = (f.cluster.bytes_total() - bytes, f.cluster.rpc_total() - rpcs);
             assert!(
                 bytes <= rpcs * IDLE_BYTES,
-                "{bytes} bytes for {rpcs} RPCs, although all servers have all entries: a late \
-                 answer must not move `matchIndex` back (Figure 2, Leaders)"
+                "{bytes} bytes for {rpcs} RPCs, although all servers have all entries\n\
+                 hint: does a late answer move `matchIndex` back (Figure 2, Leaders)?"
             );
         }
         (1..3).for_each(|i| f.cut(leader + i));
@@ -92,8 +93,9 @@ fn a_late_answer_proves_what_its_request_had_3b() {
             let (count, _) = f.peers.committed(index);
             assert!(
                 count == 0,
-                "S{leader} has committed entry {index}, which no other server has: a late answer \
-                 counts only for the entries of its request (Figure 2, Leaders)"
+                "S{leader} has committed entry {index}, which no other server has\n\
+                 hint: does a late answer count only for the entries of its request (Figure 2, \
+                 Leaders)?"
             );
         }
         (1..3).for_each(|i| f.join(leader + i));

@@ -384,8 +384,9 @@ fn ingest(peer: &mut Peer, bytes: &[u8], index: Option<u64>) -> Result<(), Strin
     }
     if snapshot.last < peer.last_applied {
         return Err(format!(
-            "a snapshot up to {} sets the service back from {}: what the server's own snapshot \
-             includes is committed, also after a restart (§7)",
+            "a snapshot up to {} sets the service back from {}\n\
+             hint: is a snapshot ignored if it ends at or before the commit index? What the \
+             server's own snapshot includes is committed, also after a restart (§7)",
             snapshot.last, peer.last_applied
         ));
     }

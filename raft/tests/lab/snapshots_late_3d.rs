@@ -132,8 +132,8 @@ fn an_installed_snapshot_survives_a_restart_3d() {
             let is_saved = f.disk(away).snapshot_size() > 0;
             assert!(
                 is_saved || f.soon(has_it).is_some() || f.soon(has_it).is_some(),
-                "S{away} has installed a snapshot up to {last}, and has lost it in a restart: it must \
-                 be saved before the answer (Figure 13)"
+                "S{away} has installed a snapshot up to {last}, and has lost it in a restart\n\
+                 hint: is it saved before the reply (Figure 13)?"
             );
             f.wait(last, 3, None);
         }
@@ -163,7 +163,8 @@ fn entries_behind_a_snapshot_stay_3d() {
             assert!(
                 !had_it || has_it() || f.peers.state(follower) != state,
                 "S{follower} has acknowledged entry {last}, and drops it for a snapshot that ends \
-                 earlier: the entries after a snapshot that fits the log stay (Figure 13, 6)"
+                 earlier\n\
+                 hint: do the entries after a snapshot stay if it fits the log (Figure 13, 6)?"
             );
             Some(())
         });

@@ -41,8 +41,9 @@ fn a_term_survives_a_restart_3c() {
             let (after, _) = f.peers.state(joins)?;
             assert!(
                 after >= before,
-                "S{joins} was in T{before}, and starts in T{after}: the term is not saved when a \
-                 server adopts it, or not restored (Figure 2, Persistent state)"
+                "S{joins} was in T{before}, and starts in T{after}\n\
+                 hint: perhaps the term is not saved when a server adopts it, or not restored \
+                 (Figure 2, Persistent state)"
             );
             Some(())
         });

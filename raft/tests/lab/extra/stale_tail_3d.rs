@@ -50,8 +50,9 @@ fn round(f: &Fixture) -> Option<()> {
     let adopted = (0..3).find_map(|_| f.soon(|| term(deposed) >= new_term));
     assert!(
         adopted.is_some() || f.group().rpc_count(deposed) == requests,
-        "S{deposed} stays in T{}, although it gets requests from the leader of T{new_term}: a \
-         later term counts in any message, including InstallSnapshot (Figure 2, All Servers)",
+        "S{deposed} stays in T{}, although it gets requests from the leader of T{new_term}\n\
+         hint: does InstallSnapshot adopt it? A later term counts in any message (Figure 2, All \
+         Servers)",
         term(deposed)
     );
     (1..3).for_each(|i| f.set_requests(deposed + i, deposed, true));
@@ -64,12 +65,12 @@ fn round(f: &Fixture) -> Option<()> {
     let leads = || f.peers.state(deposed).is_some_and(|(_, leads)| leads);
     let elected = (0..10).find_map(|_| f.soon(leads));
     f.set_clock_rate(deposed, 100);
-    let rule = "unless the log contains a snapshot's last entry with the same term, all of it is \
-                discarded (Figure 13, steps 6 and 7)";
+    let hint = "hint: is the whole log discarded unless it contains the snapshot's last entry with \
+                the same term (Figure 13, steps 6 and 7)?";
     if elected.is_none() && stale_end > last && has_saved(&f.disk(deposed), &stale.encode()) {
         panic!(
             "S{deposed} has installed a snapshot up to {last} and kept its conflicting entries up \
-             to {stale_end}, so nobody votes for it: {rule}"
+             to {stale_end}, and is not elected within 10 s\n{hint}"
         );
     }
     assert!(
@@ -82,7 +83,7 @@ fn round(f: &Fixture) -> Option<()> {
     assert!(
         next <= last + 1 || next != stale_end + 1,
         "S{deposed} has installed a snapshot up to {last} and kept its conflicting entries, so its \
-         next entry gets index {next}: {rule}"
+         next entry gets index {next}\n{hint}"
     );
     Some(())
 }

@@ -66,8 +66,9 @@ fn ask_after_a_reply(f: &Fixture, role: Role) -> Option<()> {
     assert!(
         !stepped_down || asked.role != Role::Candidate || status(candidate) != asked,
         "S{candidate} is not elected in T{}, although it has asked S{voter}, which has not voted \
-         in that term: a server that learns of a later term from a reply must clear its vote \
-         (Figure 2, All Servers)",
+         in that term\n\
+         hint: does a server that learns of a later term from a reply clear its vote (Figure 2, \
+         All Servers)?",
         asked.term.get()
     );
     Some(())

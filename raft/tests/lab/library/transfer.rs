@@ -188,7 +188,10 @@ fn a_polite_shutdown_hands_over_first() {
             let leads = |i: &usize| f.is_up(*i) && f.start(*i, &random_command()).is_some();
             assert!((0..5).any(|i| leads(&i)), "nobody has taken over");
             let took = began.elapsed();
-            assert!(took < ms(100), "{took:?} without a leader: the old one must transfer first");
+            assert!(
+                took < ms(100),
+                "{took:?} without a leader\nhint: does the old one transfer first?"
+            );
             f.one(&random_command(), up, true);
         }
         f.finish();
