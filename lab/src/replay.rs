@@ -1,6 +1,7 @@
 //! `lab replay`: repeats one run and saves its files in `target/lab/<test>-<seed>/`.
 
 use std::fs::File;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 
@@ -34,7 +35,7 @@ type Variables = Vec<(&'static str, String)>;
 /// Repeats a run. Returns whether both runs are equal and pass.
 pub fn replay(asked: &Replay) -> Result<bool> {
     let (test, seed, variables) = prepare(asked, asked.seed)?;
-    let (status, ended) = run(&test, &variables)?;
+    let (status, ended) = run(&test, &variables, &mut io::stdout())?;
     if status.code().is_none() {
         log_line_by_line(&test, seed, status)?;
     } else if !ended {
@@ -49,8 +50,7 @@ pub fn record(asked: &Replay) -> Result<PathBuf> {
     let folder = runner::folder_of(test.name(), &seed.unwrap_or(1).to_string());
     // Remove any old trace, so that it is not mistaken for this run's if the run writes none.
     let _ = std::fs::remove_file(folder.join(view::trace::TRACE_FILE));
-    let status = test.command().envs(variables).stdout(Stdio::null()).status();
-    status.with_context(|| format!("cannot start {}", test.binary.display()))?;
+    run(&test, &variables, &mut io::sink())?;
     Ok(folder)
 }
 
@@ -127,14 +127,18 @@ pub(crate) fn only_match<'a>(tests: &'a [Test], name: &str) -> Result<&'a Test> 
     }
 }
 
-/// Runs the test and prints its output, without the lines of the test runner. Returns the exit
-/// status, and whether the test finished before the process exited.
-fn run(test: &Test, variables: &[(&str, String)]) -> Result<(ExitStatus, bool)> {
+/// Runs the test and writes its output to `out`, without the lines of the test runner. Returns the
+/// exit status, and whether the test finished before the process exited.
+fn run(
+    test: &Test,
+    variables: &[(&str, String)],
+    out: &mut dyn Write,
+) -> Result<(ExitStatus, bool)> {
     let mut command = test.command();
     command.envs(variables.iter().map(|(name, value)| (*name, value)));
     let mut output = crate::test::Output::new([test.path.as_str()].into());
     output.quiet = true;
-    let status = output.run(&mut command, &mut std::io::stdout())?;
+    let status = output.run(&mut command, out)?;
     Ok((status, output.has_ended()))
 }
 
