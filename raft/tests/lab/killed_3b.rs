@@ -5,6 +5,7 @@ use raft::{Index, ProposeError, Role};
 use tester::{assert_eq, lab_test};
 
 use crate::harness::{Fixture, ms, random_command};
+use crate::servers::SNAPSHOT_INTERVAL;
 
 /// A service learns that its Raft has stopped because the apply channel closes, even if it still
 /// has a handle to the Raft. Lab 4 depends on this. Catches: a sender that stays in Raft's shared
@@ -57,11 +58,12 @@ fn killed_servers_make_no_majority_3b() {
 
 /// A killed leader reports the role `Stopped`. Whatever reaches it, it must neither vote nor save,
 /// because a restarted instance of the server may already be using the same disk. Catches: handlers
-/// and methods that do not check whether the server has been killed.
+/// and methods that do not check whether the server has been killed, such as an InstallSnapshot
+/// handler that was written after the others got their checks.
 #[test]
 fn a_killed_server_changes_nothing() {
     lab_test!(|| {
-        let f = Fixture::new("Test: a killed server is used", 3, true);
+        let f = Fixture::with_snapshots("Test: a killed server is used", 3, true, true);
         let last = f.one(&random_command(), 3, true);
         let killed = f.leader();
         let (raft, disk) = (f.peers.raft(killed).expect("it runs"), f.disk(killed));
@@ -72,8 +74,12 @@ fn a_killed_server_changes_nothing() {
         assert_eq!(raft.state().role, Role::Stopped, "the role of a killed server");
         assert_eq!(raft.propose("late"), Err(ProposeError::ShutDown), "a killed server's answer");
         raft.snapshot(Index::new(last), b"late".to_vec());
-        f.one(&random_command(), 2, true);
-        assert!(saved() == before, "S{killed} writes to its disk after it was killed");
+        // The next leader sends it entries at first, and its snapshot once those are discarded.
+        for commands in [1, 2 * SNAPSHOT_INTERVAL] {
+            (0..commands).for_each(|_| _ = f.one(&random_command(), 2, true));
+            labrt::sleep(ms(200)); // two heartbeats
+            assert!(saved() == before, "S{killed} writes to its disk after it was killed");
+        }
         f.finish();
     });
 }

@@ -69,7 +69,8 @@ fn a_snapshot_of_an_earlier_term_deposes_nobody_3d() {
 
 /// All replies of a follower are lost, so the leader sends it the snapshot again and again. Each
 /// copy shows that the leader is alive, and restarts the election timer (Figure 2, Followers).
-/// Catches: a server that starts elections while it gets snapshots.
+/// Snapshots of an earlier term must not restart it. Catches: a server that starts elections while
+/// it gets snapshots, and a handler that restarts the timer before it compares the terms.
 #[test]
 fn snapshots_restart_the_timer_3d() {
     lab_test!(TestOptions::default().without_pauses(), || {
@@ -82,8 +83,35 @@ fn snapshots_restart_the_timer_3d() {
         f.cut(away);
         (0..25).for_each(|_| _ = f.one(&random_command(), 2, true));
         stays_a_follower(&f, leader, away, "its snapshot");
+        let _ = send_snapshots_of_an_earlier_term(&f);
         f.finish();
     });
+}
+
+/// Lets a leader send its snapshot to a server that is in a later term, and drops the replies.
+/// `None` if an isolated server stays in its term, as it does with pre-vote.
+fn send_snapshots_of_an_earlier_term(f: &Fixture) -> Option<()> {
+    let term = |i: usize| f.peers.state(i).map_or(0, |(term, _)| term);
+    let leader = f.leader();
+    let away = (leader + 1) % 3;
+    f.split(&[&[leader, (leader + 2) % 3], &[away]]);
+    let first = term(leader).max(term(away));
+    (0..2 * SNAPSHOT_INTERVAL).for_each(|_| _ = f.one(&random_command(), 2, true));
+    // Two elections show that its timer runs, and that it needs nobody to enter a new term.
+    (0..3).find_map(|_| f.soon(|| term(away) >= first + 2))?;
+
+    f.lose_answers(leader, away);
+    labrt::sleep(ms(200)); // two heartbeats
+    let before = term(away);
+    let runs_again = (0..3).find_map(|_| f.soon(|| term(away) > before));
+    let earlier = term(leader);
+    assert!(
+        runs_again.is_some() || earlier >= before,
+        "S{away} has started no election for 3 s, although it is in T{before} and hears only \
+         S{leader}, which is in T{earlier}\n\
+         hint: does an InstallSnapshot of an earlier term restart the election timer?"
+    );
+    Some(())
 }
 
 /// Two servers have snapshots that cover their whole logs. The third server lacks these entries,

@@ -1,4 +1,4 @@
-//! Part 3D: a leader that has a snapshot learns of a later term.
+//! Part 3D: servers that have a snapshot enter a later term.
 
 use tester::lab_test;
 
@@ -6,8 +6,9 @@ use super::{replace_leader, status, three_servers};
 use crate::harness::{ms, random_command};
 use crate::servers::SNAPSHOT_INTERVAL;
 
-/// A deposed leader adopts its successor's term from a heartbeat, and has nothing else to save.
-/// Catches: a `save` for a new term that passes no snapshot, and so deletes it.
+/// A leader is replaced. One server runs for election, one votes, and the deposed leader adopts the
+/// new term from a heartbeat. None of them has anything else to save. Catches: a `save` for a new
+/// term, for a candidacy or for a vote that passes no snapshot, and so deletes it.
 #[test]
 fn a_new_term_is_saved_with_the_snapshot_3d() {
     lab_test!(|| {
@@ -18,17 +19,21 @@ fn a_new_term_is_saved_with_the_snapshot_3d() {
             }
             labrt::sleep(ms(200)); // for the services to take their snapshots
             let old = f.leader();
-            (f.disk(old).snapshot_size() > 0).then_some(())?;
+            let has_snapshot = |i: usize| f.disk(i).snapshot_size() > 0;
+            let had_snapshot = [0, 1, 2].map(has_snapshot);
+            had_snapshot[old].then_some(())?;
             let new = replace_leader(f, old)?;
             let term = status(f, new).term;
             f.set_requests(new, old, true);
             f.soon(|| status(f, old).term >= term)?;
-            assert!(
-                f.disk(old).snapshot_size() > 0,
-                "S{old} had a snapshot on its disk, and has none since it adopted T{}\n\
-                 hint: does every `save` pass the current snapshot? `None` deletes it",
-                term.get()
-            );
+            for (i, did) in [(old, "adopted"), (new, "ran for"), (3 - old - new, "voted in")] {
+                assert!(
+                    has_snapshot(i) || !had_snapshot[i],
+                    "S{i} had a snapshot on its disk, and has none since it {did} T{}\n\
+                     hint: does every `save` pass the current snapshot? `None` deletes it",
+                    term.get()
+                );
+            }
             Some(())
         });
         f.finish();

@@ -1,7 +1,9 @@
 //! Part 3C: a server must save every change of its state, even one that has a less common cause.
 
+use std::time::Duration;
+
 use labrpc::LinkFaults;
-use raft::Role;
+use raft::{Role, Status};
 use tester::{Finding, Findings, TestOptions, lab_test, run_time};
 
 use super::{name, replace_leader, status, three_servers};
@@ -15,48 +17,112 @@ fn restart_once(f: &Fixture) {
     f.restart_all();
 }
 
-/// A deposed leader learns of the new term from a reply, and then acknowledges heartbeats in that
-/// term. Catches: a term that is saved only in the RPC handlers.
+/// The message from which a server learns of a later term.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    HeartbeatReply,
+    VoteReply,
+    RefusedRequest,
+}
+
+/// A server has adopted a term, and has then revealed it in replies to the heartbeats of `leader`.
+struct Revealed {
+    server: usize,
+    leader: usize,
+    term: u64,
+    adopted_at: Duration,
+}
+
+/// A server adopts a later term without voting in it, answers heartbeats in that term, and
+/// restarts. Catches: a term that is saved only in the RPC handlers, one that is saved after the
+/// reply to only one of the two RPCs, and a RequestVote handler that saves only if it grants the
+/// vote.
 #[test]
 fn a_term_from_a_reply_survives_a_restart_3c() {
     lab_test!(|| {
         let f = three_servers("Test (3C): a restart after a reply of a later term", false);
         restart_once(&f);
-        f.attempts(3, restart_a_deposed_leader);
+        for (source, rounds) in
+            [(Source::HeartbeatReply, 3), (Source::VoteReply, 1), (Source::RefusedRequest, 1)]
+        {
+            f.attempts(rounds, |f| restart_in_a_later_term(f, source));
+        }
         f.finish();
     });
 }
 
 /// One attempt. `None` if the terms are not as planned.
-fn restart_a_deposed_leader(f: &Fixture) -> Option<()> {
-    let term = |i| status(f, i).term.get();
-    let old = f.leader();
-    let new = replace_leader(f, old)?;
-    let later = term(new);
-    f.set_requests(old, new, true);
-    f.soon(|| term(old) == later)?;
-    let (deposed_at, requests) = (run_time(), f.group().rpc_count(old));
-    f.set_requests(new, old, true);
-    f.soon(|| f.group().rpc_count(old) >= requests + 3)?;
+fn restart_in_a_later_term(f: &Fixture, source: Source) -> Option<()> {
+    let (revealed, message) = match source {
+        Source::HeartbeatReply => (tell_a_leader(f), "a reply"),
+        Source::VoteReply => (tell_a_follower(f, source), "a reply to RequestVote"),
+        Source::RefusedRequest => (tell_a_follower(f, source), "a refused RequestVote"),
+    };
+    let Revealed { server, leader, term, adopted_at } = revealed?;
     let answered_at = run_time();
-    f.set_requests(new, old, false);
-    f.set_requests(old, new, false);
-    f.down(old);
-    f.restart(old);
-    let restored = term(old);
-    if restored < later {
+    f.set_requests(leader, server, false);
+    f.set_requests(server, leader, false);
+    f.down(server);
+    f.restart(server);
+    let restored = status(f, server).term.get();
+    if restored < term {
+        let nodes = [name(server)];
         let observed =
-            format!("S{old} has answered requests in T{later}, and restarts in T{restored}");
+            format!("S{server} has answered requests in T{term}, and restarts in T{restored}");
         let finding = Finding::new("a term is saved before a message reveals it", observed)
-            .nodes([old, new].map(name))
-            .caused_at(deposed_at)
-            .step(deposed_at, [name(old)], format!("S{old} learns of T{later} from a reply"))
-            .step(answered_at, [name(old)], format!("S{old} has answered heartbeats of S{new}"))
-            .step(run_time(), [name(old)], format!("S{old} is in T{restored} after its restart"))
-            .hint("is the term also saved when a reply changes it?");
+            .nodes([server, leader].map(name))
+            .caused_at(adopted_at)
+            .step(adopted_at, nodes, format!("S{server} learns of T{term} from {message}"))
+            .step(answered_at, nodes, format!("S{server} has answered heartbeats of S{leader}"))
+            .step(run_time(), nodes, format!("S{server} is in T{restored} after its restart"))
+            .hint(format!("is the term also saved when {message} changes it?"));
         Findings::of_run().fail(finding);
     }
     Some(())
+}
+
+/// A deposed leader learns of the new term from a reply, and then hears its successor.
+fn tell_a_leader(f: &Fixture) -> Option<Revealed> {
+    let old = f.leader();
+    let new = replace_leader(f, old)?;
+    let term = status(f, new).term.get();
+    f.set_requests(old, new, true);
+    f.soon(|| status(f, old).term.get() == term)?;
+    let (adopted_at, requests) = (run_time(), f.group().rpc_count(old));
+    f.set_requests(new, old, true);
+    f.soon(|| f.group().rpc_count(old) >= requests + 3)?;
+    Some(Revealed { server: old, leader: new, term, adopted_at })
+}
+
+/// A follower learns of a later term from a server that was isolated: it either times out and asks
+/// that server for a vote, or is asked by it. Its replies then depose the leader, which hears
+/// nobody else, and that proves that they have revealed the term.
+fn tell_a_follower(f: &Fixture, source: Source) -> Option<Revealed> {
+    let leader = f.leader();
+    let (server, ahead) = ((leader + 1) % 3, (leader + 2) % 3);
+    // This is beyond the term of the follower's own next election.
+    let later = status(f, leader).term.get() + 2;
+    f.split(&[&[leader, server], &[ahead]]);
+    f.start(leader, &random_command())?; // `ahead` misses this entry, so it gets no vote
+    (0..3).find_map(|_| f.soon(|| status(f, ahead).term.get() >= later))?;
+
+    f.split(&[&[0], &[1], &[2]]);
+    if source == Source::VoteReply {
+        f.set_requests(server, ahead, true);
+    } else {
+        f.set_requests(ahead, server, true);
+        f.set_requests(leader, server, true);
+    }
+    let adopted_by = |i: usize| {
+        let Status { term, role } = status(f, i);
+        (role == Role::Follower && term.get() >= later).then_some(term.get())
+    };
+    f.soon(|| adopted_by(server).is_some())?;
+    let adopted_at = run_time();
+    f.set_requests(leader, server, true);
+    f.soon(|| adopted_by(leader).is_some())?;
+    let term = adopted_by(leader).filter(|&term| adopted_by(server) == Some(term))?;
+    Some(Revealed { server, leader, term, adopted_at })
 }
 
 /// A server is already in the candidate's term when the RequestVote arrives, so only its vote
