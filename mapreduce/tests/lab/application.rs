@@ -27,6 +27,8 @@ pub struct Watched {
     pub stragglers: [Option<Stragglers>; 2],
     /// The failures in the second phase.
     pub in_reduce: Vec<Failure>,
+    /// Whether a worker stalls in the middle of the first write after `reduce` has been called.
+    pub stalls_in_output: bool,
     /// The first task of each phase, if it is meant to fail.
     pub first_tasks: [Option<Mutex<FirstTask>>; 2],
     pub failures: Arc<Failures>,
@@ -113,6 +115,9 @@ impl App for Watched {
             let mut seen = self.seen.lock();
             if seen.reduces.is_empty() {
                 self.failures.plan(&self.in_reduce);
+                if self.stalls_in_output {
+                    self.failures.plan_stall_in_write();
+                }
             }
             *seen.reduces.entry(key.to_owned()).or_default() += 1;
             if let Some((file, _)) = seen.maps.iter().find(|(_, (_, returned))| *returned == 0) {

@@ -24,6 +24,7 @@ pub struct Failures {
     left: Mutex<Vec<Failure>>,
     /// The nodes of crashed workers.
     crashed: Mutex<BTreeSet<String>>,
+    stalls_in_next_write: AtomicBool,
     over: AtomicBool,
     pub story: Story,
 }
@@ -32,6 +33,20 @@ impl Failures {
     /// Adds failures, the last one first.
     pub fn plan(&self, failures: &[Failure]) {
         self.left.lock().extend(failures);
+    }
+
+    /// Makes the next worker that writes a file stall in the middle of it.
+    pub fn plan_stall_in_write(&self) {
+        self.stalls_in_next_write.store(true, Ordering::SeqCst);
+    }
+
+    /// A [`point`](Failures::point) in the middle of a write.
+    pub fn point_in_write(&self) {
+        if self.stalls_in_next_write.swap(false, Ordering::SeqCst) {
+            self.cause(Some(Failure::StandStill));
+        } else {
+            self.point();
+        }
     }
 
     /// A point at which the calling worker may fail.

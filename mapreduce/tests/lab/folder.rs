@@ -64,7 +64,7 @@ impl Files for SharedFolder {
         file.truncate(0)?;
         let (first, rest) = content.as_bytes().split_at(content.len() / 2);
         file.write_at(0, first)?;
-        self.failures.point();
+        self.failures.point_in_write();
         file.write_at(first.len() as u64, rest)?;
         file.sync()?;
         self.unfinished.lock().remove(&me);

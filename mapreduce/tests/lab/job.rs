@@ -46,6 +46,8 @@ pub struct Conditions {
     pub failures: [Vec<Failure>; 2],
     /// The failures of the first task of each phase, one for each execution, the last one first.
     pub first_task_failures: [Vec<Failure>; 2],
+    /// Whether a worker stalls in the middle of the first write after `reduce` has been called.
+    pub stalls_in_output: bool,
     /// The faults of the links between workers and coordinator.
     pub links: LinkFaults,
 }
@@ -61,6 +63,7 @@ impl Default for Conditions {
             stragglers: [false; 2],
             failures: [Vec::new(), Vec::new()],
             first_task_failures: [Vec::new(), Vec::new()],
+            stalls_in_output: false,
             links: LinkFaults::default(),
         }
     }
@@ -140,6 +143,7 @@ impl Job {
             late_file: conditions.late_file,
             stragglers: conditions.stragglers.map(|has| has.then(Stragglers::default)),
             in_reduce,
+            stalls_in_output: conditions.stalls_in_output,
             first_tasks: conditions.first_task_failures.map(|failures| {
                 (!failures.is_empty()).then(|| Mutex::new(FirstTask { input: None, failures }))
             }),

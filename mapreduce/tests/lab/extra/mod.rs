@@ -8,12 +8,12 @@ use tester::lab_test;
 use crate::failures::Failure;
 use crate::job::{Conditions, run};
 
-/// Counts the files, under a single key.
+/// Counts the files under a single key, except for one file, which yields no pair.
 struct FileCount;
 
 impl App for FileCount {
-    fn map(&self, _file: &str, _content: &str) -> Vec<(String, String)> {
-        vec![("files".to_owned(), "1".to_owned())]
+    fn map(&self, file: &str, _content: &str) -> Vec<(String, String)> {
+        if file == "text-3" { Vec::new() } else { vec![("files".to_owned(), "1".to_owned())] }
     }
 
     fn reduce(&self, _key: &str, values: Vec<String>) -> String {
@@ -21,8 +21,9 @@ impl App for FileCount {
     }
 }
 
-/// All reduce tasks but one get no key. Catches: a task that then writes no output file, or that
-/// fails because a map task has written no intermediate file for it.
+/// All reduce tasks but one get no key, and one map task has no pair. Catches: a reduce task that
+/// then writes no output file, or that fails because a map task has written no intermediate file
+/// for it, and a map task that returns early if it has nothing to write.
 #[test]
 fn a_reduce_task_without_keys_writes_its_file_1() {
     lab_test!(|| {
@@ -30,18 +31,25 @@ fn a_reduce_task_without_keys_writes_its_file_1() {
     });
 }
 
-/// One worker crashes, and three are idle when its task is due again. Catches: a coordinator that
-/// does not restart the task's timer when it hands the task out for the second time.
+/// In each phase one worker fails, and three are idle when its task is due again. The first one
+/// crashes, and the second one stalls while it writes its output. Catches: a coordinator that does
+/// not restart the task's timer when it hands the task out for the second time, and temporary names
+/// that differ between attempts only for map tasks.
 #[test]
 fn an_overdue_task_goes_to_one_worker_1() {
     lab_test!(|| {
         let failures = [vec![Failure::Crash], Vec::new()];
-        let conditions =
-            Conditions { workers: 4, map_ms: 1500..=2000, failures, ..Conditions::default() };
+        let conditions = Conditions {
+            workers: 4,
+            map_ms: 1500..=2000,
+            failures,
+            stalls_in_output: labrt::is_simulated(), // it would cost ten real seconds
+            ..Conditions::default()
+        };
         for (file, (times, _)) in run("Test: an overdue task", WordCount, conditions).maps {
             assert!(
                 times <= 2,
-                "{file} is mapped {times} times, though only one worker has failed"
+                "{file} is mapped {times} times, though only one worker has failed in a map task"
             );
         }
     });
