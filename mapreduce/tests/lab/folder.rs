@@ -26,6 +26,24 @@ impl SharedFolder {
     fn is_unfinished(&self, file: &str) -> bool {
         self.unfinished.lock().iter().any(|(name, _)| name == file)
     }
+
+    /// Fails the test if `from` has the lines of the output file `to` in another order
+    /// (requirement 1).
+    fn check_order(&self, from: &str, to: &str) {
+        let (Some(old), Some(new)) = (self.files.read(to), self.files.read(from)) else { return };
+        if old != new && sorted_lines(&old) == sorted_lines(&new) {
+            self.failures.story.fatal(format!(
+                "two executions of a reduce task write the lines of {to} in different orders\n\
+                 hint: are the keys sorted? A `HashMap` has another order each time"
+            ));
+        }
+    }
+}
+
+fn sorted_lines(text: &[u8]) -> Vec<&[u8]> {
+    let mut lines: Vec<&[u8]> = text.split(|&byte| byte == b'\n').collect();
+    lines.sort_unstable();
+    lines
 }
 
 impl Files for SharedFolder {
@@ -75,6 +93,9 @@ impl Files for SharedFolder {
         if self.is_unfinished(from) {
             self.failures.story.fatal_about(from, format!(
 "{to} is half-written: it is renamed from {from} while a write to that file is open"));
+        }
+        if to.starts_with("mr-out-") {
+            self.check_order(from, to);
         }
         self.files.rename(from, to)?;
         self.failures.story.record(Event::Publishes(to.to_owned()));

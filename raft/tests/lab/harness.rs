@@ -64,9 +64,11 @@ impl Fixture {
         Fixture { cluster, peers, n }
     }
 
-    /// Checks for apply errors and shuts the cluster down. Call it at the end of every test.
+    /// Checks for apply errors, checks the history, and shuts the cluster down. Call it at the end
+    /// of every test.
     pub fn finish(&self) {
         self.peers.check_error();
+        self.peers.history.report();
         self.cluster.end();
         self.cluster.cleanup();
         self.peers.check_error();
@@ -202,7 +204,7 @@ impl Fixture {
 
     /// Proposes a command at one peer. Returns index and term if that peer leads.
     pub fn start(&self, i: usize, command: &Cmd) -> Option<(u64, u64)> {
-        let proposed = self.peers.raft(i % self.n)?.propose(command.encode()).ok()?;
+        let proposed = self.peers.propose(i % self.n, command)?;
         Some((proposed.index.get(), proposed.term.get()))
     }
 

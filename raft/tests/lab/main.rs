@@ -2,6 +2,7 @@
 //!
 //! The tests that come from the course keep their names, and the others go beyond it. `harness`
 //! contains the course's helpers, and `servers` the service that the tests run on each Raft peer.
+//! `history` has checks that apply to all tests.
 
 mod agreement_3b;
 mod budgets;
@@ -14,6 +15,7 @@ mod extra;
 mod failed_disk;
 mod figure8_3c;
 mod harness;
+mod history;
 mod killed_3b;
 mod late_answers_3b;
 mod leadership;

@@ -8,11 +8,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use labrt::Persister;
 use labrt::channel::Receiver;
 use parking_lot::Mutex;
-use raft::{ApplyMsg, Command, Index, Options, Raft, Role};
+use raft::{ApplyMsg, Command, Index, Options, Proposed, Raft, Role};
 use serde::{Deserialize, Serialize};
 use tester::{Hosted, OnNode, ServerSetup, ServiceChecks, hosted};
 
 use crate::causes::{self, Applied};
+use crate::history::History;
 
 /// The commands of the tests.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -64,6 +65,8 @@ struct Peer {
     delivered_snapshot: Option<(u64, u64)>,
     checks: ServiceChecks,
     disk: Persister,
+    /// The size of the snapshot on the disk when it was last measured, in bytes.
+    snapshot_bytes: usize,
 }
 
 impl Peer {
@@ -88,6 +91,7 @@ pub struct Peers {
     late_by: Vec<u64>,
     /// The number of services that receive the messages of a Raft.
     receiving: AtomicUsize,
+    pub history: History,
 }
 
 impl Peers {
@@ -98,13 +102,44 @@ impl Peers {
     /// Peers whose snapshots are late by these numbers of commands.
     pub fn with_late_snapshots(late_by: Vec<u64>, snapshots: bool) -> Arc<Peers> {
         let list = late_by.iter().map(|_| Peer::default()).collect();
-        let (error, first, receiving) = Default::default();
-        Arc::new(Peers { list: Mutex::new(list), error, first, snapshots, late_by, receiving })
+        let (error, first, receiving, history) = Default::default();
+        Arc::new(Peers {
+            list: Mutex::new(list),
+            error,
+            first,
+            snapshots,
+            late_by,
+            receiving,
+            history,
+        })
     }
 
     /// The Raft instance of a running peer. Its methods run on that peer's node.
     pub fn raft(&self, i: usize) -> Option<OnNode<Raft>> {
         self.list.lock()[i].raft.clone()
+    }
+
+    /// Proposes a command at a peer. `None` if it is shut down or rejects the command.
+    pub fn propose(&self, i: usize, command: &Cmd) -> Option<Proposed> {
+        self.measure_snapshot(i);
+        let (raft, command) = (self.raft(i)?, Command::from(command.encode()));
+        let proposed = raft.propose(command.clone()).ok()?;
+        self.history.record_proposal(i, proposed, command);
+        Some(proposed)
+    }
+
+    /// Tells the history if the snapshot on a peer's disk has shrunk. The next save may repair
+    /// that, so this is called whenever the test or the service uses the peer.
+    fn measure_snapshot(&self, i: usize) {
+        if !self.snapshots {
+            return;
+        }
+        let mut list = self.list.lock();
+        let now = list[i].disk.snapshot_size();
+        let before = std::mem::replace(&mut list[i].snapshot_bytes, now);
+        if now < before && list[i].raft.is_some() {
+            self.history.record_smaller_snapshot(i, before, now);
+        }
     }
 
     /// Fails the test if applying went wrong anywhere.
@@ -208,6 +243,7 @@ impl Peers {
         checks: &ServiceChecks,
     ) {
         for message in applied {
+            self.history.record_delivery(me, &message);
             match &message {
                 ApplyMsg::Command { index, term, command } => {
                     if index.get() == 1 {
@@ -243,7 +279,9 @@ impl Peers {
                         text: format!("the service calls snapshot({index})"),
                         fields: BTreeMap::new(),
                     });
+                    self.measure_snapshot(me);
                     raft.snapshot(Index::new(index), snapshot);
+                    self.measure_snapshot(me);
                 }
                 Ok(None) => {}
                 Err(error) => {
@@ -358,6 +396,7 @@ impl Peers {
 
     /// The term of a peer, and whether it believes that it leads. `None` if it is shut down.
     pub fn state(&self, i: usize) -> Option<(u64, bool)> {
+        self.measure_snapshot(i);
         let (raft, checks) = {
             let list = self.list.lock();
             (list[i].raft.clone()?, list[i].checks.clone())

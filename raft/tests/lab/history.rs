@@ -1,0 +1,139 @@
+//! Checks three requirements in every test, and not only in the scenes that aim at them:
+//!
+//! * An entry is delivered with the same term everywhere, as a command or as the end of a snapshot
+//!   (3B, 1 and 3D, 3).
+//! * That term and the index are the ones that `propose` has returned (3B, 2).
+//! * A saved snapshot is neither deleted nor replaced by an older one (3D, 2 and 6).
+//!
+//! A violation is reported only at the end of the test, because the test's own checks know the
+//! situation and describe it better. Recording never switches tasks, so it does not change the run.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use raft::{ApplyMsg, Command, Proposed};
+use tester::{Finding, Findings, ServerName, run_time};
+
+/// An entry, as a server has described it to its service.
+struct Entry {
+    server: usize,
+    at: Duration,
+    index: u64,
+    term: u64,
+    command: Command,
+}
+
+/// What the servers of a test have told their services.
+#[derive(Default)]
+pub struct History {
+    proposed: Mutex<Vec<Entry>>,
+    /// The first delivery of each index, from index 1 on.
+    delivered: Mutex<Vec<Entry>>,
+    /// The first violation.
+    violation: Mutex<Option<Finding>>,
+}
+
+fn node(server: usize) -> [ServerName; 1] {
+    [ServerName::new(0, server)]
+}
+
+/// The entry with this index in a list that begins at index 1.
+fn entry_at(entries: &[Entry], index: u64) -> Option<&Entry> {
+    entries.get(usize::try_from(index.checked_sub(1)?).ok()?)
+}
+
+impl History {
+    fn note(&self, finding: Finding) {
+        let mut violation = self.violation.lock();
+        if violation.is_none() {
+            *violation = Some(finding);
+        }
+    }
+
+    /// Records that `server` has accepted a command.
+    pub fn record_proposal(&self, server: usize, proposed: Proposed, command: Command) {
+        let (index, term) = (proposed.index.get(), proposed.term.get());
+        self.proposed.lock().push(Entry { server, at: run_time(), index, term, command });
+    }
+
+    /// Records that the service of `server` has received a message.
+    pub fn record_delivery(&self, server: usize, message: &ApplyMsg) {
+        let (index, term, command) = match message {
+            ApplyMsg::Command { index, term, command } => (index.get(), term.get(), Some(command)),
+            ApplyMsg::Snapshot { index, term, .. } => (index.get(), term.get(), None),
+        };
+        let mut delivered = self.delivered.lock();
+        if let Some(command) = command
+            && index == delivered.len() as u64 + 1
+        {
+            delivered.push(Entry { server, at: run_time(), index, term, command: command.clone() });
+        }
+        let Some(first) = entry_at(&delivered, index).filter(|it| it.term != term) else { return };
+        let what = if command.is_some() { "entry" } else { "a snapshot up to" };
+        let now = format!("S{server} delivers {what} {index} with T{term}");
+        let before = format!("S{} has delivered entry {index} with T{}", first.server, first.term);
+        let observed = format!("{now}, but {before}");
+        self.note(
+            Finding::new("an `ApplyMsg` has the term of its entry", observed)
+                .step(first.at, node(first.server), before)
+                .step(run_time(), node(server), now),
+        );
+    }
+
+    /// Records that the snapshot on the disk of `server` has shrunk, in bytes. A snapshot of these
+    /// tests contains all commands up to its index, so a smaller one is an older one.
+    pub fn record_smaller_snapshot(&self, server: usize, before: usize, now: usize) {
+        let (has, hint) = if now == 0 {
+            ("none", "does every `save` pass the current snapshot? `None` deletes it")
+        } else {
+            ("an older one", "is a snapshot ignored if the current one covers its index?")
+        };
+        let observed = format!("S{server} had a snapshot on its disk, and now has {has}");
+        let step = format!("the saved snapshot of S{server} has {now} bytes, down from {before}");
+        self.note(
+            Finding::new("only a newer snapshot replaces the saved one", observed)
+                .nodes(node(server))
+                .step(run_time(), node(server), step)
+                .hint(hint),
+        );
+    }
+
+    /// Compares the proposals with the deliveries. A proposal may be lost, and the same command may
+    /// be proposed many times, but an index and a term identify one entry (§5.3).
+    fn check_proposals(&self) {
+        let (proposed, delivered) = (self.proposed.lock(), self.delivered.lock());
+        for proposal in proposed.iter() {
+            let Entry { server, at, index, term, .. } = *proposal;
+            let Some(entry) = entry_at(&delivered, index) else { continue };
+            let is_entry = |it: &Entry| {
+                it.index == index && it.term == entry.term && it.command == entry.command
+            };
+            let is_same_command = proposal.command == entry.command;
+            let what = if term == entry.term && !is_same_command {
+                "another command"
+            } else if term != entry.term && is_same_command && !proposed.iter().any(is_entry) {
+                "that command"
+            } else {
+                continue;
+            };
+            let before = format!("`propose` at S{server} has returned index {index} and T{term}");
+            let then = format!("S{} delivers {what} at {index} with T{}", entry.server, entry.term);
+            let observed = format!("{before}, but {then}");
+            self.note(
+                Finding::new("`propose` returns the index and the term of its entry", observed)
+                    .step(at, node(server), before)
+                    .step(entry.at, node(entry.server), then),
+            );
+            return;
+        }
+    }
+
+    /// Reports the first violation, if there is one. The test then fails at its end.
+    pub fn report(&self) {
+        self.check_proposals();
+        let violation = self.violation.lock().take();
+        if let Some(finding) = violation {
+            Findings::of_run().record_violation(finding);
+        }
+    }
+}
