@@ -106,6 +106,11 @@ fn a_write_shows_its_changed_retry_and_not_the_later_read_of_the_store() {
 fn a_write_may_be_another_request_at_another_group() {
     let names = ["server-0-0", "server-1-0", "client-0"];
     let mut events = synthetic::Run::of(names.map(String::from).to_vec());
+    for group in 0..2_u32 {
+        let (node, member) =
+            (events.node(group), Member::Server { group: group.into(), server: 0 });
+        events.add(0, "test", 0, Cluster::Member { node, member });
+    }
     events.add(0, "test", 0, Operation::Clerk { clerk: 0, node: events.node(2) });
     add_rpc(&mut events, 6100 * MS, (2, 0), ("Put", "{session: 1}"), Some("not here"));
     add_rpc(&mut events, 6200 * MS, (2, 1), ("Put", "{session: 2}"), Some("ok"));
@@ -113,7 +118,7 @@ fn a_write_may_be_another_request_at_another_group() {
     let put = Op { op: "put".into(), key: "k".into(), call, returned, ..Op::default() };
     let run = Run { ops: vec![put], marked: vec![0], ..Run::default() };
     let story = texts(&explain(events, run, &Evidence::default())).join("\n");
-    assert!(story.contains("ok from server-1-0") && !story.contains("different"), "{story}");
+    assert!(story.contains("ok from G1.S0") && !story.contains("different"), "{story}");
 }
 
 #[test]
