@@ -222,6 +222,7 @@ where
                 let stuck = report.first_illegal().and_then(|part| part.stuck);
                 let what = stuck.and_then(|stuck| operations.get(stuck.operation)).map(|op| {
                     let text = self.model.describe_operation(&op.input, op.output());
+                    let text = porcupine::one_line(&text);
                     format!("; the checker stops at this operation of clerk {}: {text}", op.client)
                 });
                 let what = what.unwrap_or_default();

@@ -10,7 +10,6 @@ use kvapi::{Error, Version};
 use labrt::Instant;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use view::history::cut;
 
 use super::text::Text;
 use crate::recording::Recorder;
@@ -77,11 +76,16 @@ impl Answer {
     pub(crate) fn brief(&self) -> String {
         match self {
             Answer::Value(value, version) => format!("{} at version {}", cut(value), version.get()),
-            Answer::Text(text) => text.with(|value| cut(value).into_owned()),
+            Answer::Text(text) => text.with(cut),
             Answer::Done => "ok".to_owned(),
             Answer::Failed(error) => format!("{error}"),
         }
     }
+}
+
+/// A key or a value as a report shows it: short, and on one line whatever it contains.
+fn cut(text: &str) -> String {
+    porcupine::one_line(&view::history::cut(text)).into_owned()
 }
 
 /// The answer of a write.

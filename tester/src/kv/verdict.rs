@@ -153,6 +153,7 @@ fn judge<M: Model>(model: &M, history: &[Operation<M::Input, M::Output>]) -> Leg
                 let at = part.stuck.and_then(|stuck| history.get(stuck.operation));
                 let what = at.map_or_else(String::new, |op| {
                     let text = model.describe_operation(&op.input, op.output());
+                    let text = porcupine::one_line(&text);
                     format!("; the checker stops at this operation of clerk {}: {text}", op.client)
                 });
                 format!("no order of the operations on key {:?} explains it{what}", part.name)

@@ -108,6 +108,22 @@ fn an_illegal_history_is_found_and_written() {
     assert!(matches!(tester::kv::judge_history(&ops), tester::kv::Legality::Illegal(_)));
 }
 
+/// A line break in a key would cut the first line short, and a carriage return would overwrite it.
+#[test]
+fn a_first_line_escapes_the_control_characters_of_a_key() {
+    let judgement = judge("control_characters", 1, || {
+        let cluster = kv_cluster(true, Flaw::StaleVersions);
+        let harness = KvHarness::new(cluster, KvClerk::new, false);
+        let clerk = harness.make_clerk();
+        for i in 0..20 {
+            harness.put(&clerk, "a\r\nb", "v", kvapi::Version::new(i)).unwrap();
+            harness.get(&clerk, "a\r\nb").unwrap();
+        }
+    });
+    let problem = r"Fatal: history is not linearizable: get(a\r\nb) gave v at version 9 although";
+    assert!(judgement.text.contains(problem), "{}", judgement.text);
+}
+
 /// One client, and a service that answers the first get after each put with the old value. While
 /// the clock stands still, the return of the put and the call of the get have the same virtual
 /// time. The get must still count as later.

@@ -30,7 +30,7 @@ pub enum Work {
 impl fmt::Display for Work {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Work::Operation(name, key) => write!(f, "{name}({key})"),
+            Work::Operation(name, key) => write!(f, "{name}({})", key.escape_debug()),
             Work::InitConfig => f.write_str("init_config"),
             Work::InitController => f.write_str("init_controller"),
             Work::Change(num) => write!(f, "change_config_to for configuration {num}"),
@@ -243,10 +243,11 @@ impl Facts {
         let [first, second] = [before, now].map(|seen| seen.server.map(|it| self.gid_of(it)));
         let name = |gid: Option<u64>| gid.map_or("a group".to_owned(), |gid| format!("G{gid}"));
         let answers = format!(
-            "{} {} version {} of {key} at {}, {} {}",
+            "{} {} version {} of {} at {}, {} {}",
             name(first),
             if before.is_write { "accepted" } else { "returned" },
             old.version,
+            key.escape_debug(),
             seconds(before.returned),
             name(second),
             match new.version {
@@ -329,7 +330,8 @@ impl Facts {
         let (version, shard) = (seen.content.version, ShardId::of_key(key));
         let moved = self.moves(shard).first().map(|it| self.describe_move(shard, *it));
         let observed = format!(
-            "Put({key}, version {}) returned ErrVersion, but version {version} has its value{}",
+            "Put({}, version {}) returned ErrVersion, but version {version} has its value{}",
+            key.escape_debug(),
             version - 1,
             moved.as_ref().map_or(String::new(), |moved| format!("; {moved}"))
         );

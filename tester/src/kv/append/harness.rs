@@ -56,7 +56,7 @@ impl Harness<Unversioned> {
         self.cluster().op();
         match result {
             Ok(value) => value,
-            Err(error) => fatal!("Get({key}) gave {error}"),
+            Err(error) => fatal!("Get({}) gave {error}", key.escape_debug()),
         }
     }
 
@@ -68,7 +68,7 @@ impl Harness<Unversioned> {
             self.record(clerk, request, |clerk, until| clerk.put_until(until, key, value), done);
         self.cluster().op();
         if let Err(error) = result {
-            fatal!("Put({key}, {value:?}) gave {error}");
+            fatal!("Put({}, {value:?}) gave {error}", key.escape_debug());
         }
     }
 
@@ -76,7 +76,7 @@ impl Harness<Unversioned> {
     #[track_caller]
     pub fn append(&self, clerk: &TestClerk, key: &str, value: &str) {
         if let Err(error) = self.try_append(clerk, key, value) {
-            fatal!("Append({key}, {value:?}) gave {error}");
+            fatal!("Append({}, {value:?}) gave {error}", key.escape_debug());
         }
     }
 
