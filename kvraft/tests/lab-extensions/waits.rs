@@ -205,8 +205,12 @@ fn a_value_does_not_grow_beyond_the_limit() {
         };
         assert_eq!(append(1, MAX_VALUE_BYTES), Ok(()));
         assert_eq!(append(2, 1), Err(PutAppendError::TooLarge), "an Append beyond the limit");
-        assert_eq!(append(2, 1), Err(PutAppendError::TooLarge), "the same answer again");
-        assert_eq!(append(1, MAX_VALUE_BYTES), Ok(()), "an old copy is not executed");
+        assert_eq!(
+            append(2, 1),
+            Err(PutAppendError::TooLarge),
+            "a repeated Append beyond the limit"
+        );
+        assert_eq!(append(1, MAX_VALUE_BYTES), Ok(()), "an old copy of an Append that has fitted");
         assert_eq!(machine.get("k").map(|value| value.len()), Some(MAX_VALUE_BYTES));
     });
 }

@@ -24,7 +24,8 @@ fn a_voter_with_a_full_disk_does_not_allow_a_removal() {
         assert_eq!(
             remove(healthy),
             Err(ChangeRejected::NoMajority.into()),
-            "a majority of the remaining voters must store entries, and S{full} has a full disk"
+            "the removal of S{healthy} does not fail with NoMajority, although S{full}, one of the \
+             two remaining voters, has a full disk"
         );
         group.commit(leader);
         assert_eq!(remove(full), Ok(()));
@@ -42,7 +43,11 @@ fn a_learner_with_a_full_disk_gets_no_vote() {
         group.set_full(3, true);
         let promote = || raft.change_members(&Change::Promote(id(3)), COMMIT_TIMEOUT);
         let behind = ChangeRejected::Behind { id: id(3), entries: 1 };
-        assert_eq!(promote(), Err(behind.into()), "a new voter must store entries");
+        assert_eq!(
+            promote(),
+            Err(behind.into()),
+            "the wrong answer to the promotion of S3, which has a full disk"
+        );
         group.set_full(3, false);
         sleep(Duration::from_secs(2));
         assert_eq!(promote(), Ok(()));

@@ -186,7 +186,7 @@ impl Group {
                 Err(ChangeError::Rejected(
                     NotLeader | NoMajority | Unreachable(_) | Behind { .. },
                 )) if labrt::now() < until => sleep(Duration::from_millis(50)),
-                Err(error) => fatal!("{change:?} is possible, and is not made: {error}"),
+                Err(error) => fatal!("{change:?} returns the error \"{error}\""),
             }
         }
     }

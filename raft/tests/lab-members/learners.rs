@@ -118,8 +118,9 @@ fn a_server_that_has_missed_its_promotion_votes() {
         while !(0..4).any(|at| at != old && group.raft(at).state().is_leader()) {
             assert!(
                 labrt::now() < until,
-                "a server answers every candidate, even as a learner by its own log: three of four \
-                 voters are connected, S3 has missed its promotion, and there is no leader"
+                "three of four voters are connected, S3 has missed its promotion, and there is no \
+                 leader\n\
+                 hint: does a server answer every candidate, even as a learner by its own log?"
             );
             sleep(Duration::from_millis(20));
         }

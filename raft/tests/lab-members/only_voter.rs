@@ -37,8 +37,8 @@ fn a_read_does_not_wait_for_a_removed_voter() {
             let read = raft.read_index(COMMIT_TIMEOUT);
             assert!(
                 read.is_ok(),
-                "a leader with a majority of its latest voters confirms reads (§8): S{leader} \
-                 removes S{follower}, and a read is not confirmed: {read:?}"
+                "S{leader} removes S{follower}, and a read is not confirmed: {read:?}; this breaks \
+                 the rule \"a leader with a majority of its latest voters confirms reads\" (§8)"
             );
         }
         removal.join().unwrap();
@@ -59,8 +59,8 @@ fn the_only_voter_leads_in_a_new_term_after_a_restart() {
         let after = group.raft(group.leader(None)).state().term;
         assert!(
             after > before,
-            "each leadership has a new term (§5.2): S{only} has led in {before}, and leads in \
-             {after} after a restart"
+            "S{only} has led in {before}, and leads in {after} after a restart; this breaks the \
+             rule \"each leadership has a new term\" (§5.2)"
         );
         group.cluster.end();
     });
@@ -81,8 +81,7 @@ fn a_leader_that_was_the_only_voter_steps_down_when_it_is_cut_off() {
         let stays = raft.inspect(|node| node.is_leader() && node.config().rules.check_quorum);
         assert!(
             !stays,
-            "a leader that no majority answers steps down (check-quorum): S{only} is one of two \
-             voters, is cut off for 3 s, and still leads"
+            "S{only} is one of two voters, is cut off for 3 s, and still leads (check-quorum)"
         );
         group.cluster.end();
     });

@@ -66,10 +66,15 @@ fn a_recovering_voter_does_not_allow_a_removal() {
         assert_eq!(
             remove(),
             Err(ChangeRejected::NoMajority.into()),
-            "S{wiped} is recovering, so it does not count towards a majority of the new voters"
+            "the removal of S{healthy} does not fail with NoMajority, although S{wiped}, one of \
+             the two remaining voters, is recovering"
         );
         assert_recovers(&group, wiped);
-        assert_eq!(remove(), Ok(()), "S{wiped} has recovered, so it counts again");
+        assert_eq!(
+            remove(),
+            Ok(()),
+            "S{wiped} has recovered, but the removal of S{healthy} still fails"
+        );
         group.commit(leader);
         group.cluster.end();
     });
@@ -86,10 +91,10 @@ fn a_recovering_learner_is_not_promoted() {
         assert_eq!(
             promote(),
             Err(ChangeRejected::Behind { id: id(3), entries: 0 }.into()),
-            "S3 is recovering, so it must not become a voter although it has the whole log"
+            "the wrong answer to the promotion of S3, which has the whole log but is recovering"
         );
         assert_recovers(&group, 3);
-        assert_eq!(promote(), Ok(()), "S3 has recovered, so it can become a voter");
+        assert_eq!(promote(), Ok(()), "S3 has recovered, but its promotion still fails");
         group.cluster.end();
     });
 }
@@ -108,7 +113,7 @@ fn a_recovering_voter_can_be_replaced() {
             assert_eq!(
                 outcome,
                 Ok(()),
-                "{change:?} has a majority without the recovering S{wiped}"
+                "{change:?} fails, although it has a majority without the recovering S{wiped}"
             );
         }
         group.commit(leader);
@@ -150,7 +155,8 @@ fn a_recovery_waits_for_an_uncommitted_removal() {
         assert_eq!(
             past(&group, wiped),
             Past::Recovering,
-            "S{wiped} must not complete its recovery while a membership change is uncommitted"
+            "S{wiped} is not recovering, although it must not complete its recovery while a \
+             membership change is uncommitted"
         );
         servers.set_link(leader, 3, LinkFaults::default());
         group.separate(&[]);
@@ -175,7 +181,7 @@ fn early_confirmations_do_not_complete_a_recovery() {
         assert_eq!(
             past(&group, wiped),
             Past::Recovering,
-            "S{wiped} must not complete its recovery, because S{third} last confirmed the leader \
+            "S{wiped} is no longer recovering, although S{third} last confirmed the leader \
              before the election timeout had passed"
         );
         group.connect(third, true);

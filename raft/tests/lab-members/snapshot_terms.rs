@@ -95,7 +95,12 @@ fn retained_entries_keep_their_terms() {
         if labrt::is_simulated() {
             // A heartbeat with a later prevLogIndex may leave before the follower's reply arrives.
             let first = sent.0.lock().iter().find(|prev| prev.index == has.index).copied();
-            assert_eq!(first, Some(has), "prevLogTerm is the term of the entry at prevLogIndex");
+            assert_eq!(
+                first,
+                Some(has),
+                "the request that continues the log of S{distant} has a wrong prevLogTerm, or none \
+                 was sent"
+            );
         }
         group.cluster.end();
     });

@@ -162,7 +162,7 @@ fn a_snapshot_has_all_answers() {
         let new = || ExactlyOnce::new(Tickets::default(), 20);
         let restart = |machine: &ExactlyOnce<Tickets>| {
             let mut restarted = new();
-            restarted.restore(&machine.snapshot()).expect("its own snapshot");
+            restarted.restore(&machine.snapshot()).expect("the machine rejects its own snapshot");
             restarted
         };
         let mut numbers = [1; 4];

@@ -99,13 +99,16 @@ fn copies_are_written_one_at_a_time_and_belong_to_their_index() {
         }
         let (_, calls) = machine(&servers, 0);
         let in_turn = calls.chunks(2).all(|pair| pair == ["snapshot of a copy", "written"]);
-        assert!(in_turn && calls.len() > 2, "{calls:?}");
+        assert!(
+            in_turn && calls.len() > 2,
+            "copies overlap, or fewer than two are written: {calls:?}"
+        );
 
         group.start_server(2);
         group.connect_one(2);
         let (count, calls) = machine(&servers, 2);
         assert_eq!(&calls[..2], ["discard", "restore"], "the calls for a delivered snapshot");
-        assert_eq!(count, 150, "a snapshot has the state after its last entry: the restored count");
+        assert_eq!(count, 150, "S2 has the wrong state after it has restored a snapshot");
 
         (0..3).for_each(|server| group.shutdown_server(server));
         (0..3).for_each(|server| group.start_server(server));

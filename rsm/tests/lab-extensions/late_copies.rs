@@ -22,11 +22,7 @@ impl StateMachine for Executed {
     type Reply = ();
 
     fn do_op(&mut self, request: usize) {
-        assert!(
-            self.0.insert(request),
-            "each request is executed exactly once: request {request} is executed twice, by a late \
-             copy"
-        );
+        assert!(self.0.insert(request), "request {request} is executed twice, by a late copy");
     }
 }
 

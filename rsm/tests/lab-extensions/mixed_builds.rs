@@ -194,8 +194,8 @@ impl Group {
         sleep(Duration::from_secs(1));
         if let Some(at) = (0..SERVERS).find(|at| self.raft(*at).state().is_stopped()) {
             fatal!(
-                "a release is announced only when all members can execute it: S{at} has the older \
-                 build, and has stopped after {after}"
+                "S{at} has the older build, and has stopped after {after}; this breaks the rule \
+                 \"a release is announced only when all members can execute it\""
             );
         }
     }
@@ -257,8 +257,8 @@ fn a_release_does_not_wait_for_a_removed_server() {
         assert_eq!(
             call(&clerk, Request::New),
             Ok(2),
-            "a release begins once all members can execute it: only S3 lacks the new build, and it \
-             was removed"
+            "a request of the new release has the wrong outcome, although only S3 lacks the new \
+             build, and it was removed"
         );
         group.cluster.end();
     });
@@ -281,7 +281,7 @@ fn requests_of_one_task_keep_their_order_at_an_announcement() {
         assert_eq!(
             tickets,
             [Ok(2), Ok(3)],
-            "requests are executed in the order of their submission"
+            "two requests of one task fail, or are executed out of order"
         );
         group.cluster.end();
     });

@@ -79,12 +79,12 @@ fn a_session_that_ends_during_a_call_gives_unknown_and_after_a_pause_no_error() 
         end_sessions();
         client.connect_all();
         let (outcome, slow) = call.join().unwrap();
-        assert_eq!(outcome, Err(CallError::Unknown));
-        assert_eq!(ticket(&slow), Ok(3 * WINDOW + 2), "the next call opens the session again");
+        assert_eq!(outcome, Err(CallError::Unknown), "the outcome of a call whose session ends");
+        assert_eq!(ticket(&slow), Ok(3 * WINDOW + 2), "the first call after the session has ended");
 
         end_sessions();
         labrt::sleep(Duration::from_secs(1));
-        assert_eq!(ticket(&slow), Ok(6 * WINDOW + 3), "a pause renews the session");
+        assert_eq!(ticket(&slow), Ok(6 * WINDOW + 3), "the first call after a pause");
         cluster.end();
     });
 }
@@ -124,8 +124,15 @@ fn a_request_whose_reply_is_unreadable_does_not_count_as_rejected() {
     lab_test!(|| {
         let cluster = cluster();
         let outcome = clerk::<Other>(&cluster).1.call(String::new());
-        assert!(matches!(outcome, Err(CallError::Unreadable(_))), "{outcome:?}");
-        assert_eq!(ticket(&clerk(&cluster).1), Ok(2), "it was executed");
+        assert!(
+            matches!(outcome, Err(CallError::Unreadable(_))),
+            "a call whose reply is unreadable returns {outcome:?}"
+        );
+        assert_eq!(
+            ticket(&clerk(&cluster).1),
+            Ok(2),
+            "the ticket after that of the unreadable reply"
+        );
         cluster.end();
     });
 }

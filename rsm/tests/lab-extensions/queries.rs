@@ -120,11 +120,11 @@ fn a_leader_that_is_cut_off_answers_no_query() {
         let clerk = Clerk::<Counter>::new(ends).unwrap();
         group.partition(&[leader], &[(leader + 1) % 3, (leader + 2) % 3]);
         let soon = || labrt::now() + Duration::from_millis(100);
-        let rule = "needs a majority, because the leader's state may be stale";
+        let problem = "does not time out at a leader that is cut off, whose state may be stale";
         let answer = clerk.query_until(soon(), at_least(1));
-        assert_eq!(answer, Err(CallError::TimedOut), "a query {rule}");
+        assert_eq!(answer, Err(CallError::TimedOut), "a query {problem}");
         let answer = clerk.wait_until(soon(), at_least(1));
-        assert_eq!(answer, Err(CallError::TimedOut), "a wait {rule}");
+        assert_eq!(answer, Err(CallError::TimedOut), "a wait {problem}");
         f.cluster.end();
     });
 }

@@ -121,8 +121,8 @@ fn reads_end_with_the_leadership() {
         let outcome = waiting.recv().unwrap();
         assert!(
             outcome.is_err(),
-            "not linearizable: a deposed leader has answered a read with {outcome:?}, after the \
-             others went on"
+            "a leader that was cut off and deposed has answered a read with {outcome:?}; this \
+             breaks the rule \"a linearizable read needs a majority\""
         );
         assert_eq!(outcome, Err(ReadError::NotLeader));
         f.finish();
@@ -142,9 +142,10 @@ fn reads_end_with_the_server() {
         let answer = waiting.recv().unwrap();
         assert!(
             answer.is_err(),
-            "not linearizable: a leader without a majority answers a read with {answer:?}"
+            "a leader without a majority answers a read with {answer:?}; this breaks the rule \
+             \"a linearizable read needs a majority\""
         );
-        assert!(read(&server, LONG).recv().unwrap().is_err(), "later ones are refused");
+        assert!(read(&server, LONG).recv().unwrap().is_err(), "a killed server answers a read");
         f.finish();
     });
 }
@@ -252,8 +253,8 @@ fn a_snapshot_ends_all_waits() {
         let (writes, wait) = (ended.load(Ordering::Relaxed), reads.map(|read| read.try_recv()));
         assert!(
             writes == 50 && wait.iter().all(Result::is_ok),
-            "2 s after a snapshot has replaced their entries, callers still wait: {writes} of 50 \
-             writes have an answer, and the reads {wait:?}"
+            "2 s after a snapshot has replaced their entries, callers still wait or were dropped: \
+             {writes} of 50 writes have an answer, and the reads {wait:?}"
         );
         f.finish();
     });

@@ -301,7 +301,9 @@ fn a_new_request_that_waits_for_an_absent_member_delays_no_other() {
         labrt::sleep(Duration::from_millis(300));
         old(Request::Old).unwrap();
         assert!(!waits.is_finished(), "the old request has waited for the new one");
-        let Err(CallError::Rejected(why)) = waits.join().unwrap() else { panic!("not rejected") };
+        let Err(CallError::Rejected(why)) = waits.join().unwrap() else {
+            panic!("a new request is not rejected, although S2 is down")
+        };
         assert_eq!(why, "server 3 cannot execute this request yet: it does not answer");
         group.cluster.cleanup();
     });

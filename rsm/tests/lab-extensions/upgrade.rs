@@ -91,7 +91,7 @@ fn start(setup: ServerSetup, servers: &Servers) -> Vec<Box<dyn Hosted>> {
         }
     }
     fn no_server<M: StateMachine>(_: Rsm<M>) -> Server {
-        panic!("this build cannot read the data")
+        panic!("a build that must refuse the saved data has started with it")
     }
     let ServerSetup { peers, me, persister, tuning, .. } = setup;
     let options = Options { peers, me, persister, max_raft_state: Some(600), tuning };
@@ -178,7 +178,10 @@ fn an_old_group_is_upgraded_and_its_data_is_protected() {
         assert_eq!(submit(&servers, None), Ok(sum));
         assert_eq!(submit(&servers, Some(1)), Ok(sum + 1));
         let counted = additions(&servers);
-        assert!(counted.iter().all(|count| *count == counted[0]), "{counted:?}");
+        assert!(
+            counted.iter().all(|count| *count == counted[0]),
+            "the servers differ in the new field `additions`: {counted:?}"
+        );
 
         for (build, why) in [
             ("without request", "Request has no `Read`"),

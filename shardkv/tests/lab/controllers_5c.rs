@@ -244,7 +244,7 @@ fn a_change_that_was_not_stored_5c() {
             before,
             "`init_controller` has changed the configuration, although no change was recorded"
         );
-        assert!(s.join_groups(&other, &gids[1..]));
+        assert!(s.join_groups(&other, &gids[1..]), "a group is no member after its join");
         client.connect_all();
         assert_eq!(joined.recv(), Ok(Ok(Change::Superseded)));
         assert!(!s.is_member(&other, gids[0]));

@@ -18,7 +18,7 @@ fn join_basic_5a() {
         let spread = s.spread_puts(&ck);
         let before = s.sck.query().unwrap();
         let gid = s.new_gid();
-        assert!(s.join_groups(&s.sck, &[gid]));
+        assert!(s.join_groups(&s.sck, &[gid]), "a group is no member after its join");
         let after = s.sck.query().unwrap();
         assert_eq!(after.num(), before.num().next());
         assert!(after.is_member(Gid::new(gid)));
@@ -47,7 +47,7 @@ fn delete_basic_5a() {
         };
         let before = size(1);
         let gid = s.new_gid();
-        assert!(s.join_groups(&s.sck, &[gid]));
+        assert!(s.join_groups(&s.sck, &[gid]), "a group is no member after its join");
         labrt::sleep(Duration::from_secs(1)); // a controller may delete in the background
         let (old, new) = (size(1), size(gid));
         if old + new > before + MAX_RAFT_STATE {
@@ -73,7 +73,7 @@ fn join_leave_basic_5a() {
         let ck = s.kv.make_clerk();
         let spread = s.spread_puts(&ck);
         let gid = s.new_gid();
-        assert!(s.join_groups(&s.sck, &[gid]));
+        assert!(s.join_groups(&s.sck, &[gid]), "a group is no member after its join");
         s.check_shutdown_sharding(1, &spread);
         s.check_all(&ck, &spread);
         assert_eq!(s.leave(&s.sck, 1), Change::Done);
@@ -123,10 +123,14 @@ fn many_join_leave(reliable: bool) {
     let ck = s.kv.make_clerk();
     let spread = s.spread_puts(&ck);
     let gids = s.new_gids(GROUPS);
-    assert!(s.join_groups(&s.sck, &gids));
+    assert!(s.join_groups(&s.sck, &gids), "a group is no member after its join");
     s.check_shutdown_sharding(gids[0], &spread);
     s.check_all(&ck, &spread);
-    assert!(s.leave_groups(&s.sck, &gids));
+    assert!(
+        s.leave_groups(&s.sck, &gids),
+        "a group is still a member after the change that removes it has returned\n\
+         hint: has it returned Superseded without a rival, perhaps after ErrMaybe from the store?"
+    );
     s.check_all(&ck, &spread);
     s.finish();
 }
@@ -151,7 +155,7 @@ fn shutdown_5a() {
         let ck = s.kv.make_clerk();
         let spread = s.spread_puts(&ck);
         let gids = s.new_gids(2);
-        assert!(s.join_groups(&s.sck, &gids));
+        assert!(s.join_groups(&s.sck, &gids), "a group is no member after its join");
         s.check_shutdown_sharding(gids[0], &spread);
         s.check_all(&ck, &spread);
         let all = [1, gids[0], gids[1]];

@@ -18,7 +18,7 @@ fn progress_shutdown_5a() {
         let ck = s.kv.make_clerk();
         let spread = s.spread_puts(&ck);
         let gids = s.new_gids(4);
-        assert!(s.join_groups(&s.sck, &gids));
+        assert!(s.join_groups(&s.sck, &gids), "a group is no member after its join");
         s.shutdown(gids[0]);
         s.shutdown(gids[1]);
         let config = s.sck.query().unwrap();
@@ -47,7 +47,7 @@ fn progress_join_5a() {
         let s = Sharded::new("Test (5A): progress ...", true, None);
         let ck = s.kv.make_clerk();
         let spread = s.spread_puts(&ck);
-        assert!(s.join_groups(&s.sck, &s.new_gids(4)));
+        assert!(s.join_groups(&s.sck, &s.new_gids(4)), "a group is no member after its join");
         let mut with = s.sck.query().unwrap();
         with.join_balance(group(JOINING)).unwrap();
         let mut without = with.clone();

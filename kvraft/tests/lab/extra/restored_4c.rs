@@ -48,7 +48,7 @@ fn check(h: &KvHarness, server: usize, written: &Written, history: &str) {
     );
     let node = [group.server_name(server)];
     let mut finding =
-        Finding::new("a server that uses a snapshot still has the whole state", observed)
+        Finding::new("a Get sees the latest and whole state, also after a snapshot", observed)
             .nodes(node);
     let mut acknowledged = h.log().ops().into_iter().filter(|op| op.request.key() == key);
     if let Some((at, _)) = acknowledged

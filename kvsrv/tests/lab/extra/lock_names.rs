@@ -14,7 +14,10 @@ use crate::harness::set_up;
 #[track_caller]
 fn acquire(lock: &Lock<TestClerk>, name: &str, held: &str) {
     if lock.acquire_until(labrt::now() + Duration::from_secs(10)).is_err() {
-        fatal!("the lock {name} is free, but is not acquired in 10 s while {held} is held");
+        fatal!(
+            "by the results of acquire and release, the lock {name} is free, but it is not \
+             acquired in 10 s while {held} is held"
+        );
     }
 }
 

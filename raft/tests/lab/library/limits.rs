@@ -255,7 +255,8 @@ fn a_confirmation_under_way_confirms_no_later_read() {
         let read = raft.call(|raft| raft.read_index(ms(200)));
         assert!(
             read.is_err(),
-            "a read is confirmed by answers to requests that were sent before it came (§8)"
+            "S{leader} is cut off, but confirms a read that began afterwards: {read:?}\n\
+             hint: do answers to requests that were sent before the read count for it (§8)?"
         );
         f.finish();
     });

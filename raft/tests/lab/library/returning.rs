@@ -97,7 +97,9 @@ fn a_rival_that_cannot_win_holds_up_nobody() {
         let leads = || f.peers.state(able).is_some_and(|(_, leads)| leads);
         assert!(
             (0..3).any(|_| f.soon(leads).is_some()),
-            "no leader within 3 s: S{able} gives way again and again to S{rival}, which cannot win"
+            "S{able} is not elected within 3 s, although it reaches S{behind}, whose log is older\n\
+             hint: does it give way again and again to S{rival}, which cannot win? Or has the old \
+             leader stayed without a majority?"
         );
         f.finish();
     });
@@ -120,8 +122,9 @@ fn an_answer_to_a_pre_vote_brings_the_later_term() {
             f.split(&[&[longer, later], &[gone]]);
             assert!(
                 (0..3).any(|_| f.soon(|| f.leader_now().is_some()).is_some()),
-                "no leader within 3 s: S{longer} does not enter the later term of the answers to \
-                 its pre-votes (Figure 2, All Servers)"
+                "no leader within 3 s, although S{longer} and S{later} are connected\n\
+                 hint: does S{longer} enter the later term of the answers to its pre-votes \
+                 (Figure 2, All Servers)?"
             );
             Some(())
         });

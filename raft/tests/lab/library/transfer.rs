@@ -59,10 +59,18 @@ fn a_transfer_to_a_server_that_is_cut_off_ends() {
         assert_eq!(
             ended,
             Err(TransferError::TimedOut(to)),
-            "a transfer to a server that is cut off"
+            "a transfer to a server that is cut off, after which S{leader} {}",
+            if matches!(f.peers.state(leader), Some((_, true))) {
+                "leads"
+            } else {
+                "has stepped down"
+            }
         );
         let took = began.elapsed();
-        assert!(took <= ms(700), "a transfer that fails ends after an election timeout: {took:?}");
+        assert!(
+            took <= ms(700),
+            "a transfer needs more than {took:?} to fail, longer than an election timeout"
+        );
         f.one(&random_command(), 2, false);
         f.join(target);
         f.finish();

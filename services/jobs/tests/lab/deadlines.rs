@@ -88,7 +88,10 @@ fn time_passes_although_no_leader_lasts_a_second() {
                 }
             }
             let passed = now().unwrap() - before;
-            assert!(passed >= Duration::from_secs(3), "only {passed:?} of 5.6 s have passed");
+            assert!(
+                passed >= Duration::from_secs(3),
+                "only {passed:?} of log time have passed in 5.6 s"
+            );
         });
         harness.end();
     });
@@ -132,7 +135,10 @@ fn a_snapshot_has_the_time() {
         labrt::sleep(Duration::from_secs(1));
         let state = |it: &jobs::Server| it.rsm().with_machine(|state| format!("{state:?}"));
         let states: Vec<String> = harness.servers(0).iter().map(state).collect();
-        assert!(states.iter().all(|state| *state == states[0]), "the servers differ: {states:#?}");
+        assert!(
+            states.iter().all(|state| *state == states[0]),
+            "the states of the servers differ after S2 has missed 30 jobs and returned\n{states:#?}"
+        );
         harness.end();
     });
 }

@@ -85,7 +85,15 @@ fn a_worker_that_dies_when_it_is_woken_passes_the_job_on() {
         labrt::sleep(Duration::from_millis(50));
         put(&producer);
         labrt::sleep(Duration::from_millis(100));
-        assert!(dying.is_finished() && !second.is_finished(), "the wake-up is not for the first");
+        assert!(
+            dying.is_finished() && !second.is_finished(),
+            "100 ms after one job has arrived, the wake-up has reached {}",
+            match (dying.is_finished(), second.is_finished()) {
+                (true, _) => "both waiters",
+                (false, true) => "the second waiter instead of the one that came first",
+                (false, false) => "no waiter",
+            }
+        );
         labrt::sleep(Duration::from_millis(300));
         assert!(second.is_finished(), "a wake-up is lost with the worker that got it");
         harness.end();

@@ -83,7 +83,13 @@ fn a_group_keeps_its_servers_5a() {
             (edited(&now, swapped), ConfigError::ServersReplaced(first)),
             (edited(&now, other_number), taken),
         ] {
-            assert_eq!(s.sck.change_config_to(&new), Err(ControllerError::BadConfig(error)));
+            assert_eq!(
+                s.sck.change_config_to(&new),
+                Err(ControllerError::BadConfig(error)),
+                "the wrong answer to an edit that assumes the balance {shards}, where the join \
+                 has left {:?}",
+                now.shards()
+            );
             assert_eq!(s.sck.query().unwrap(), now);
         }
         let reordered = edited(&now, |text| {

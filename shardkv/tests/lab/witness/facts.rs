@@ -310,7 +310,14 @@ impl Facts {
             None
         };
         let described = moved.map_or(String::new(), |it| self.describe_move(shard, it) + "; ");
-        let finding = self.finding(rule, format!("{described}{answers}{restart}"), hint);
+        // The group may still have the write, if only one of its servers is out of date.
+        let servers = match (before.server, now.server) {
+            (Some(one), Some(other)) if moved.is_none() && first == second && one != other => {
+                format!("; the first answer came from {one}, the second from {other}")
+            }
+            _ => String::new(),
+        };
+        let finding = self.finding(rule, format!("{described}{answers}{servers}{restart}"), hint);
         let mut finding = finding.calls_with("shard", shard);
         if let Some((server, at)) = former_restart {
             finding =

@@ -476,7 +476,7 @@ impl World {
             let least = backup.least;
             let detail = format!(
                 "the restored counters are {counts:?}, but the backup had at least {least:?}, \
-                     and only {most:?} writes were attempted"
+                     and the recorded writes allow at most {most:?}"
             );
             breach("procedures work", &detail);
         }

@@ -279,7 +279,11 @@ fn deletion_is_made_up_for_5b() {
         // After a restart, this also makes the group apply its log again.
         s.check_all(&s.kv.make_clerk(), &spread);
         sleep(SETTLE);
-        assert_eq!(s.data_bytes(1), [all; 3], "group 1 was meant to miss every Delete");
+        assert_eq!(
+            s.data_bytes(1),
+            [all; 3],
+            "the data bytes of group 1 have changed before any Delete was due to reach it"
+        );
 
         assert_eq!(s.controller().0.init_controller(), Ok(()));
         assert_stores_only_its_shards(&s, 1, 1, &spread);
