@@ -275,7 +275,10 @@ impl Stage {
         let text = format!("it returns {error}, after {} requests: {counts}", sent.len());
         self.tell(run_time(), &[&by.node()], text);
         let took = (run_time() - began).as_secs_f64();
-        let observed = format!("{what} returns {error} after {took:.1} s");
+        let observed = format!(
+            "{what} returns {error} after {took:.1} s and {} requests: {counts}",
+            sent.len()
+        );
         let finding = Finding::new("a clerk that reaches a majority gets an answer", observed);
         match by_server.len() {
             1 => self.fail(finding.hint("the clerk asked only one server: when does it move on?")),
@@ -307,6 +310,11 @@ impl Stage {
             ("an acknowledged write is not lost", "a lost write", hints.if_lost)
         };
         self.tell(run_time(), &[&self.reader.node()], format!("clerk B sees {meaning}: {get}"));
+        // The write that is missing may be another one than the write in question.
+        let is_missing = |letter: &char| count(&found, *letter) < count(expected, *letter);
+        let missing = expected.chars().find(is_missing).map(|letter| format!("\"{letter}\""));
+        let other = missing.filter(|letter| !is_twice && !what.contains(letter.as_str()));
+        let what = other.map_or(what.to_owned(), |it| format!("an acknowledged write of {it}"));
         let finding = Finding::new(rule, format!("after {what}, {get}"));
         self.fail(if hint.is_empty() { finding } else { finding.hint(hint) })
     }
@@ -339,7 +347,7 @@ impl Stage {
         let (what, at) = (write("a").on(key), first_copy.map_or(pending.began, |copy| copy.at));
         let text = format!("clerk A sends {what} to the leader {}", short(leader));
         self.tell(at, &[&a.node(), &leader], text + ", but the reply is lost");
-        self.expect(key, "a", &format!("one {what} without a reply"), Hints::default());
+        self.expect(key, "a", &format!("one {what} whose reply was lost"), Hints::default());
         let text = format!("clerk B sees the first execution: Get({key}) returns \"a\"");
         self.tell(run_time(), &[&self.reader.node()], text);
 
