@@ -204,9 +204,20 @@ impl Fixture {
                     "does the leader advance matchIndex and commitIndex, and wake the task that \
                      applies (Figure 2, Leaders)?",
                 )
+            } else if copies > 0 {
+                (format!("and only {copies} of the connected servers saved the command"), "")
             } else {
                 ("and nobody applies more".to_owned(), "")
             }
+        } else if lacks_it(&leader)
+            && let Some(old) = self.peers.history.delivered_term(index)
+            && old < term(leader)
+        {
+            (
+                format!("and an election has ended T{old}, the term of the entry"),
+                "a new leader commits it only with an entry of its own term (§5.4.2). If nothing \
+                 has failed, does each AppendEntries restart the election timer?",
+            )
         } else if lacks_it(&leader) {
             (
                 format!("and the leader S{leader} does not apply what a follower has applied"),
@@ -214,9 +225,9 @@ impl Fixture {
             )
         } else if has_it(&behind) && has_latest(behind) {
             (
-                format!("and S{behind} does not apply an entry that it has saved"),
+                format!("and S{behind} does not catch up, though its disk has the command"),
                 "does it take over the leader's commit index, and wake the task that applies \
-                 (AppendEntries, 5)? Or has a wrong prevLogIndex put the entry at another index?",
+                 (AppendEntries, 5)? Or does the leader send it a wrong prevLogIndex, or nothing?",
             )
         } else if !snapshot.is_empty() && self.disk(behind).read_snapshot() == snapshot {
             (

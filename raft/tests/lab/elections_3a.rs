@@ -157,7 +157,8 @@ fn a_vote_restarts_the_timer_3a() {
                 labrt::sleep(ms(10));
                 assert!(
                     !asks || f.peers.state(voter).is_none_or(|(_, leads)| !leads),
-                    "S{voter} votes several times a second, and was elected meanwhile\n\
+                    "S{voter} has run for election and won, although S{candidate} asks for its \
+                     vote in a new term several times a second\n\
                      hint: does its timer run on? A vote must restart it (Figure 2, Followers)"
                 );
             }

@@ -80,6 +80,11 @@ impl History {
         );
     }
 
+    /// The term with which `index` was first delivered.
+    pub fn delivered_term(&self, index: u64) -> Option<u64> {
+        entry_at(&self.delivered.lock(), index).map(|entry| entry.term)
+    }
+
     /// Records that the snapshot on the disk of `server` has shrunk, in bytes. A snapshot of these
     /// tests contains all commands up to its index, so a smaller one is an older one.
     pub fn record_smaller_snapshot(&self, server: usize, before: usize, now: usize) {

@@ -74,7 +74,9 @@ fn an_answer_of_a_later_term_deposes_a_leader_3a() {
             labrt::sleep(ms(20));
         }
         let cause = if calls() > calls_before {
-            "though all answers to it are of a later term"
+            "though the servers that answer it are in a later term\n\
+             hint: does a reply carry its sender's current term, and does a leader step down for \
+             it (Figure 2, All Servers)?"
         } else {
             "and has sent no heartbeats for two seconds"
         };

@@ -73,8 +73,8 @@ impl Scene {
                 let Some(term) = self.follows_in(voter) else { continue };
                 let Some(&since) = adopted.get(&term) else { continue };
                 let observed = format!(
-                    "S{candidate} has sent S{voter} a request of T{term}, although it is only a \
-                     follower in that term (Figure 2, Rules for Servers)"
+                    "S{candidate} has sent S{voter} a request of T{term}, although it was only a \
+                     follower when it entered that term (Figure 2, Rules for Servers)"
                 );
                 let learnt = format!("S{candidate} has learnt of T{term} from S{ahead}'s reply");
                 let finding = Finding::new("a follower sends no requests", observed)
@@ -83,7 +83,7 @@ impl Scene {
                     .last_call(name(candidate), name(voter))
                     .hint(
                         "are the arguments of a request built under the same lock as the role is \
-                         checked?",
+                         checked? Does a candidate check its term when it becomes leader?",
                     );
                 Findings::of_run().fail(finding);
             }

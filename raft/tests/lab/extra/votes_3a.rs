@@ -137,8 +137,8 @@ fn ask_a_rival(f: &Fixture) -> Option<()> {
     labrt::sleep(ms(100)); // for the reply
     if f.peers.state(second) == Some((next, true)) {
         let observed = format!(
-            "S{second} is elected in T{next} with the vote of S{first}, which was itself a \
-             candidate in that term (§5.2)"
+            "S{second} is elected in T{next}, although it reaches only S{first}, which was itself \
+             a candidate in that term (§5.2)"
         );
         let finding = Finding::new("a server votes at most once per term", observed)
             .nodes([first, second].map(name))
@@ -151,7 +151,10 @@ fn ask_a_rival(f: &Fixture) -> Option<()> {
                 format!("S{second} runs too, and reaches only S{first}"),
             )
             .step(run_time(), [name(second)], format!("S{second} leads T{next}"))
-            .hint("does a candidate record its vote for itself, and keep it for the whole term?");
+            .hint(
+                "does a candidate record its vote for itself, and keep it for the whole term? Does \
+                 it count only the votes that are granted?",
+            );
         Findings::of_run().fail(finding);
     }
     Some(())
