@@ -250,7 +250,12 @@ impl Group {
         };
         let known_before = known.before;
         let follows_another = matches!((known_before, before), (Some(a), Some(b)) if a != b);
-        if follows_another || known.command != command {
+        if !follows_another && known.command != command {
+            let detail =
+                format!("entry {index} of T{term} has different commands in this log and another");
+            return breach_at("log matching", index, detail);
+        }
+        if follows_another {
             let detail = format!(
                 "entry {index} of T{term} follows {} in this log and {} in another{}",
                 or_none(before),

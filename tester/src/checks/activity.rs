@@ -24,6 +24,8 @@ pub(crate) struct Activity {
 
 #[derive(Default)]
 struct Server {
+    /// The latest term in which the server was seen.
+    term: u64,
     /// The terms in which the server has started an election, each with its virtual start time.
     elections: Vec<(u64, Duration)>,
     /// The term in which the server is a candidate, and the time at which it became one.
@@ -64,6 +66,7 @@ impl Activity {
     /// Records the term and the role of a server.
     pub(crate) fn is_in(&self, name: &str, term: u64, role: Role) {
         self.update(name, |server| {
+            server.term = term;
             let runs = matches!(role, Role::Candidate | Role::Leader);
             if runs && server.elections.last().is_none_or(|(last, _)| *last < term) {
                 server.elections.push((term, now()));
@@ -129,7 +132,7 @@ impl Activity {
         let at = |time: Duration| format!("{:.2} s", time.as_secs_f64());
         let mut parts = Vec::new();
         let is_stuck = |(_, (_, since)): &(usize, (u64, Duration))| now() >= *since + STUCK_AFTER;
-        let (leads, led, rejected, committed, waits) = {
+        let (leads, led, rejected, committed, waits, reached) = {
             let servers = self.servers.lock();
             let of = || names.iter().enumerate().filter_map(|(i, it)| Some((i, servers.get(it)?)));
             (
@@ -138,6 +141,7 @@ impl Activity {
                 of().filter_map(|(_, server)| server.rejected.clone()).max(),
                 of().filter_map(|(_, server)| server.committed).max(),
                 of().find_map(|(i, server)| Some((i, server.candidate?)).filter(is_stuck)),
+                of().map(|(_, server)| server.term).max().unwrap_or(0),
             )
         };
         let is_cut_off = |(_, i): &(u64, usize)| !connected.get(*i).copied().unwrap_or(true);
@@ -157,7 +161,18 @@ impl Activity {
             let since = led.map_or(Duration::ZERO, |((time, _), _)| time);
             let mut elections = self.elections(names, since);
             elections.retain(|(_, term, _)| cut_off.is_none_or(|(old, _)| *term > old));
-            parts.push(elections_text(&elections));
+            // Polling misses a candidacy that ends immediately, and the count is then far too low.
+            let seen = elections.len() as u64;
+            if led.is_none() && cut_off.is_none() && reached > 2 * seen + 3 {
+                parts.push(format!(
+                    "the servers have reached T{reached}, but were rarely or never seen as \
+                     candidates"
+                ));
+                let hint = "does a candidate step down for a reply of its own term?";
+                runner::current().hint(hint.to_owned());
+            } else {
+                parts.push(elections_text(&elections));
+            }
             parts.extend(waits.map(|(i, (term, since))| {
                 let waits = now() - since;
                 format!(

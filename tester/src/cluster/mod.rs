@@ -444,8 +444,18 @@ impl Cluster {
                 let task = first.oldest_task().unwrap_or_default();
                 self.inner.annotations.point_of(Kind::Failure, "leak", &list, "");
                 let (name, waited) = (first.name(), LEAK_TIMEOUT.as_secs());
-                let observed =
-                    format!("{waited} s after the kill, {name} still has a task: {task}");
+                // This task belongs to the tests of lab 3, and ends when Raft closes the channel.
+                let observed = if task.starts_with("applier-of-test") {
+                    Findings::of_run().hint_unless_explained(
+                        "is every sender of the apply channel dropped after `kill`?",
+                    );
+                    format!(
+                        "{waited} s after the kill, the task that reads the apply channel of \
+                         {name} has not seen the channel close"
+                    )
+                } else {
+                    format!("{waited} s after the kill, {name} still has a task: {task}")
+                };
                 let finding = Finding::new("the tasks of a killed server end", observed)
                     .nodes([name])
                     .step(killed, [name], "the test is over, and kills all servers")
