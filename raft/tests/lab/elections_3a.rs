@@ -23,7 +23,8 @@ fn split_votes_end_3a() {
                 let is_candidate = f.peers.is_candidate(i);
                 if is_candidate && f.peers.state(i).map(|it| it.0) == term.map(|it| it.0) {
                     panic!(
-                        "S{i} is still a candidate, though it hears S{leader}, which leads its term"
+                        "S{i} is still a candidate, or is one again, though it hears S{leader}, \
+                         which leads its term"
                     );
                 }
             }

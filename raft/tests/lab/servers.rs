@@ -211,8 +211,8 @@ impl Peers {
             ingest(&mut peer, &saved, None).unwrap_or_else(|error| panic!("server {me}: {error}"));
         }
         let options = Options { peers, me, persister, tuning };
-        let (raft, applied) =
-            Raft::start(options).unwrap_or_else(|error| panic!("server {me}: {error}"));
+        let (raft, applied) = Raft::start(options)
+            .unwrap_or_else(|error| panic!("S{me} does not start, and reports \"{error}\""));
         peer.raft = Some(OnNode::new(raft.clone()));
         let life = {
             let mut list = self.list.lock();

@@ -193,7 +193,9 @@ impl Group {
         let is_for_me = |voter: &&usize| cast.is_some_and(|cast| cast.get(voter) == Some(&me));
         let (votes, of) = (voters.iter().filter(is_for_me).count(), voters.len());
         if voters.iter().all(|voter| self.terms.contains_key(voter)) && votes * 2 <= of {
-            let detail = format!("leads T{term} with {votes} votes of {of} servers");
+            let detail = format!(
+                "leads T{term}, but only {votes} of {of} servers have recorded a vote for it"
+            );
             return breach("election safety", detail);
         }
         Ok(())

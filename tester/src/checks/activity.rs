@@ -182,7 +182,7 @@ impl Activity {
             }));
             parts.extend(rejected.map(|(time, why)| format!("at {} {why}", at(time))));
         }
-        parts.extend(committed.map(|time| format!("nothing committed since {}", at(time))));
+        parts.extend(committed.map(|time| format!("the last commit was at {}", at(time))));
         parts.extend(labrt::sim::unread_channel());
         parts.join("; ")
     }

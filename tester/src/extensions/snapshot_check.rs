@@ -19,8 +19,8 @@ pub fn check_snapshots<M, Q: Clone + Debug, R: PartialEq + Debug>(
         if answer != expected {
             let request: String = format!("{request:?}").chars().take(200).collect();
             panic!(
-                "the snapshot lacks a part of the state: after it was restored, {request} gets \
-                 {answer:?}, not {expected:?}"
+                "after a snapshot and its restore, {request} gets {answer:?}, not {expected:?}\n\
+                 hint: either the snapshot lacks a part of the state, or `restore` drops it"
             );
         }
         restarted = restart(&restarted);

@@ -75,7 +75,7 @@ impl<A: Api> Harness<A> {
         // Fail at once. The final check would find this error too, but by then it would have
         // confused the tests that expect a real answer.
         if let Some(error) = redirection {
-            let why = format!("{} gave {error}, which a clerk never returns", self.asked(number));
+            let why = format!("{} gave {error}, which a clerk must not return", self.asked(number));
             let message = format!(
                 "history is not linearizable: {why}\n\
                  hint: does the clerk try another server after this reply?"

@@ -16,7 +16,9 @@ fn acquire(lock: &Lock<TestClerk>, name: &str, held: &str) {
     if lock.acquire_until(labrt::now() + Duration::from_secs(10)).is_err() {
         fatal!(
             "by the results of acquire and release, the lock {name} is free, but it is not \
-             acquired in 10 s while {held} is held"
+             acquired in 10 s while {held} is held\n\
+             hint: who wrote the holder into its key? A Put that returns ErrMaybe may have taken \
+             effect"
         );
     }
 }
