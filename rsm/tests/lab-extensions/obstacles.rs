@@ -66,8 +66,11 @@ fn cluster(title: &str, max_raft_state: Option<usize>) -> (Cluster, Servers, Cle
 #[test]
 fn a_request_that_outlasts_the_timeout_of_its_server_is_not_rejected() {
     lab_test!(|| {
-        let (cluster, _, clerk) = cluster("Test: a slow request", None);
+        let (cluster, servers, clerk) = cluster("Test: a slow request", None);
         assert_eq!(clerk.call(0), Ok(1));
+        // A server waits ten timeouts for the execution of a committed request.
+        let servers = servers.lock().clone();
+        servers.iter().flatten().for_each(|it| it.rsm().set_timeout(Duration::from_millis(100)));
         let outcome = clerk.call(1500);
         let next = clerk.call(0);
         if let Err(CallError::Rejected(why)) = &outcome {
