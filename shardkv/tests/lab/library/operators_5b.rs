@@ -262,13 +262,20 @@ fn a_large_shard_moves_once_5b() {
         s.start_group(gid);
         labrt::sleep(Duration::from_secs(1));
         let before = s.kv.cluster().bytes_total();
-        assert_eq!(s.join(&s.sck, gid), Change::Done);
-        assert_eq!(s.leave(&s.sck, 1), Change::Done);
-        let sent = (s.kv.cluster().bytes_total() - before) as usize;
-        // The data is copied to the controller, installed on the leader, and sent to its two
-        // followers.
-        let data = VALUES * VALUE;
-        assert!(sent < 6 * data, "{sent} bytes sent to move {data}");
+        let its = s.clone();
+        let changes = background(move || [its.join(&its.sck, gid), its.leave(&its.sck, 1)]);
+        // Measure during the move, because copying chunks until the time limit takes a CPU minute.
+        let results = loop {
+            let results = within(Duration::from_millis(10), &changes);
+            let (sent, data) = ((s.kv.cluster().bytes_total() - before) as usize, VALUES * VALUE);
+            // The data is copied to the controller, installed on the leader, and sent to its two
+            // followers.
+            assert!(sent < 6 * data, "{sent} bytes were sent to move a shard of {data}");
+            if let Some(results) = results {
+                break results;
+            }
+        };
+        assert_eq!(results, [Change::Done; 2]);
         for key in &keys {
             let got = ck.get(key);
             let is_there = got == Ok((value.clone(), Version::new(1)));
