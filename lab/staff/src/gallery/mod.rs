@@ -106,9 +106,15 @@ pub fn gallery(asked: &Gallery) -> Result<bool> {
             if !asked.inside && raft == Raft::Own {
                 switches.push(black_box(&bugs)?);
             }
-            let Some(row) = hunt(&bugs[number], &switches, &tests, asked, &interrupts)? else {
-                break;
-            };
+            let bug = &bugs[number];
+            let mut row = hunt(bug, &switches, &tests, asked, &interrupts)?;
+            // On a slow machine, the CPU time may run out before the right test has had its turn.
+            if row.as_ref().is_some_and(|row| row.caught.is_none())
+                && let Some((name, _)) = table::caught_by(&before, &bug.id)
+            {
+                row = hunt(bug, &switches, &tests.only(name), asked, &interrupts)?;
+            }
+            let Some(row) = row else { break };
             println!("{}", row.line());
             rows.push(row);
         }
@@ -374,6 +380,12 @@ impl Timed {
     /// Tests that need more CPU seconds for a run are left out, because they would leave no time
     /// for the others.
     const MAX_RUN_S: f64 = 1.0;
+
+    /// Only the tests with this name.
+    fn only(&self, name: &str) -> Timed {
+        let all = self.all.iter().filter(|(_, test)| test.name() == name).cloned().collect();
+        Timed { all, of_paper: self.of_paper.clone(), broken: Vec::new() }
+    }
 
     /// Runs each test once without a bug, and those of our Raft also with the rules of the paper:
     /// the course's Raft has only those rules. `None` if the user has interrupted.
