@@ -74,7 +74,7 @@ fn a_request_that_outlasts_the_timeout_of_its_server_is_not_rejected() {
         let outcome = clerk.call(1500);
         let next = clerk.call(0);
         if let Err(CallError::Rejected(why)) = &outcome {
-            assert_eq!(next, Ok(2), "a rejected request is not executed; the reason was: {why}");
+            assert_eq!(next, Ok(2), "a request was executed, but got Rejected: {why}");
         }
         assert_eq!((outcome, next), (Ok(2), Ok(3)), "a slow request is executed exactly once");
         cluster.end();
