@@ -26,7 +26,15 @@ ROOT = HERE.parents[2]
 KINDS = SAFETY, PANIC, FIGURE_2, BUDGET = "safety", "panic", "Figure 2", "budget"
 
 # Invariants that the tests watch for the sake of progress. All others are rules of safety.
-OF_PROGRESS = ("a leader starts no election", "never block while holding the lock")
+OF_PROGRESS = (
+    "a leader starts no election",
+    "never block while holding the lock",
+    "while nothing fails, the leader stays in office",
+    "a refused vote does not reset the election timer",
+    "a leader that steps down restarts its election timer",
+    "a candidate follows the leader of its term",
+    "a follower catches up",
+)
 
 # Checks of the tests that only a broken rule of safety can fail.
 UNSAFE = re.compile(
