@@ -39,7 +39,7 @@ impl Delivery {
             self.send_one(snapshot.into());
         }
         for index in committed.into_iter().flatten().filter(|index| !node.is_change(*index)) {
-            let entry = node.entry(index).expect("a committed entry is in the log");
+            let entry = node.entry(index).expect("a committed entry is not in the log");
             let command = entry.command.clone();
             self.send_one(ApplyMsg::Command { index, term: entry.term, command });
             last = Some(index);

@@ -206,7 +206,7 @@ impl Records {
         if let Some(log) = save.log {
             write.append.reserve(log.append.len());
             for index in log.append {
-                let entry = node.entry(index).expect("an entry to be saved is in the log");
+                let entry = node.entry(index).expect("an entry to be saved is not in the log");
                 write.append.push(self.append(index, entry));
             }
         }

@@ -164,7 +164,21 @@ impl Group {
         breach("election safety", format!("voted for S{first} and for S{candidate} in T{term}"))
     }
 
-    /// Records that server `me` leads `term`, as its state, its report or its messages show.
+    /// Records that server `me` reports that it leads `term`. Unlike its state or its messages, the
+    /// report itself may be what is wrong.
+    pub(crate) fn claims(&mut self, me: usize, term: u64) -> Checked {
+        let led_before = self.leaders.range(..term).next_back().is_some_and(|(_, it)| *it == me);
+        self.leads(me, term).map_err(|mut breach| {
+            breach.detail = format!("reports that it leads T{term}, so {}", breach.detail);
+            if led_before && !breach.detail.contains("\nhint:") {
+                breach.detail += "\nhint: it led the term before; does it report a role from then \
+                                  with the term of now?";
+            }
+            breach
+        })
+    }
+
+    /// Records that server `me` leads `term`, as its state or its messages show.
     pub(crate) fn leads(&mut self, me: usize, term: u64) -> Checked {
         let Some(other) = self.leaders.insert(term, me).filter(|other| *other != me) else {
             return Ok(());
@@ -312,7 +326,8 @@ impl Group {
         if matched > acknowledged {
             let detail = format!(
                 "the leader of T{term} counts entries up to {matched} on S{peer}, which has \
-                 acknowledged {acknowledged}"
+                 acknowledged {acknowledged}\nhint: does the match index rise only with a reply \
+                 of this term, and has every server an id of its own?"
             );
             return breach_at("match index", matched, detail);
         }
@@ -405,6 +420,19 @@ mod tests {
         group.leads(0, 1).expect("the only leader");
         group.vote(2, 1, 0).expect("a vote for the leader");
         assert!(group.vote(1, 1, 2).is_err(), "a second vote for another than the leader");
+    }
+
+    #[test]
+    fn a_second_leader_by_report_gets_a_hint_only_if_it_led_the_term_before() {
+        let hinted = |me| {
+            let mut group = Group::new("group 0".to_owned(), 3);
+            group.claims(2, 1).expect("the only leader");
+            group.claims(0, 2).expect("the only leader");
+            let detail = group.claims(me, 2).expect_err("a second leader").detail;
+            assert!(detail.starts_with("reports that it leads T2, so "), "{detail}");
+            detail.contains("\nhint: it led the term before")
+        };
+        assert_eq!([1, 2].map(hinted), [false, true]);
     }
 
     /// `tally_survives_its_operator`, seed 694: a server joins in term 1, and the leader of term 2

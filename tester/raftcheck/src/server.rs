@@ -308,13 +308,13 @@ impl Server {
                 return breach("monotonic state", fell("term", shown.term, term));
             }
             shown.term = term;
-            if leads { group.leads(me, term) } else { Ok(()) }
+            if leads { group.claims(me, term) } else { Ok(()) }
         });
     }
 
     /// Records that the server leads this term, or led it a moment ago.
     pub fn leads(&self, term: u64) {
-        self.check(|_, group, me| group.leads(me, term));
+        self.check(|_, group, me| group.claims(me, term));
     }
 
     /// Records that the service has received this command, as a [`hash`](crate::hash).

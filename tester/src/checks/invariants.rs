@@ -370,6 +370,8 @@ fn rejection(step: &Step<'_>, before: &View) -> Option<String> {
         return None;
     }
     let (me, from, mine) = (step.node.id(), request.from, step.node.last());
+    let vote = if request.pre_vote { "pre-vote" } else { "vote" };
+    let rejected = format!("{me} rejected the {vote} for {from}");
     let why = match step.node.voted_for() {
         _ if request.term < before.term => format!("it is already in {}", before.term),
         Some(other) if !request.pre_vote && other != from => {
@@ -379,7 +381,12 @@ fn rejection(step: &Step<'_>, before: &View) -> Option<String> {
             format!("its log ends at {mine}, while {from}'s ends at {}", request.last)
         }
         _ if step.node.leader().is_some() => "it is still hearing from a leader".to_owned(),
-        _ => format!("although its log ends at {mine} and {from}'s ends at {}", request.last),
+        _ => {
+            let theirs = request.last;
+            return Some(format!(
+                "{rejected}, although its log ends at {mine} and {from}'s ends at {theirs}"
+            ));
+        }
     };
-    Some(format!("{me} rejected the vote for {from}: {why}"))
+    Some(format!("{rejected}: {why}"))
 }

@@ -50,7 +50,7 @@ impl Node {
             cover!(self, OwnSnapshotTooLate if index <= self.base().index);
             return;
         }
-        let term = self.term_at(index).expect("what was handed out after the base is in the log");
+        let term = self.term_at(index).expect("the snapshot ends at an entry not in the log");
         self.durable.compact(Snapshot::new(LogPosition { index, term }, data, checksum));
     }
 

@@ -236,7 +236,7 @@ impl Group {
     }
 
     fn apply(&mut self, id: ServerId, node: &Node, index: Index) {
-        let entry = node.entry(index).expect("a committed entry is in the log").clone();
+        let entry = node.entry(index).expect("a committed entry is not in the log").clone();
         let command = show::command(&entry.command);
         self.say(format_args!("{id} applies {index}@{}: {command}", entry.term));
         let server = self.server(id);

@@ -197,19 +197,28 @@ fn a_killed_server_grants_no_vote_3a() {
         let term = now.term.get();
         let revived = killed.into_iter().find(|&i| status(&f, i).role != Role::Stopped);
         let broken = match revived {
-            Some(i) => Some((i, format!("S{i} is a {:?}", status(&f, i).role))),
-            None if now.is_leader() && now.term > before => {
-                Some((survivor, format!("S{survivor} is elected in T{term}")))
-            }
+            Some(i) => Some((
+                i,
+                format!("S{i} is a {:?}", status(&f, i).role),
+                "a killed server does nothing more",
+                "does a later term change the role of a killed server?",
+            )),
+            None if now.is_leader() && now.term > before => Some((
+                survivor,
+                format!("S{survivor} is elected in T{term}"),
+                "only live servers elect a leader",
+                "does a killed server still grant a vote, or does a refusal count as one?",
+            )),
             None => None,
         };
-        if let Some((i, what)) = broken {
+        if let Some((i, what, rule, hint)) = broken {
             let observed = format!("{what}, although S{a} and S{b} have been killed");
-            let finding = Finding::new("a killed server does nothing more", observed)
+            let finding = Finding::new(rule, observed)
                 .nodes([a, b, survivor].map(name))
                 .step(killed_at, killed.map(name), format!("S{a} and S{b} are killed"))
                 .step(killed_at, [name(survivor)], format!("S{survivor} still reaches both"))
-                .step(run_time(), [name(i)], what);
+                .step(run_time(), [name(i)], what)
+                .hint(hint);
             Findings::of_run().fail(finding);
         }
         f.finish();

@@ -34,6 +34,7 @@ const NOT_SAFETY: &[&str] = &[
     "a leader that steps down restarts its election timer",
     "a candidate follows the leader of its term",
     "a killed server does nothing more",
+    "only live servers elect a leader",
     "`propose` returns `NotLeader` unless it leads",
     "`propose` returns `ShutDown` after `kill`",
     "`persist_bytes` is the size of the saved Raft state",

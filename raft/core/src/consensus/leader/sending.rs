@@ -56,13 +56,13 @@ impl Node {
         let number = self.send_append(peer, prev, entries, effects);
         if last_index > matched {
             let request = InFlight { number, sent_at: self.now, resume, last, is_snapshot: false };
-            self.progress_mut(peer).expect("still leader").send(request);
+            self.progress_mut(peer).expect("the server no longer leads").send(request);
         }
     }
 
     /// Sends the whole snapshot (§7: "when the leader has already discarded the next log entry").
     fn send_snapshot(&mut self, peer: ServerId, resume: Index, effects: &mut Effects) {
-        let snapshot = self.snapshot().expect("a log without its beginning has a snapshot").clone();
+        let snapshot = self.snapshot().expect("the log is trimmed without a snapshot").clone();
         let last = snapshot.last;
         cover!(self, SnapshotSent);
         let args = InstallSnapshotArgs { term: self.term(), leader: self.config.id, snapshot };
@@ -70,7 +70,7 @@ impl Node {
         self.note_snapshot_sent(peer, number, last.index);
         let heartbeat_due = self.now + self.config.timing.heartbeat;
         let sent_at = self.now;
-        let progress = self.progress_mut(peer).expect("still leader");
+        let progress = self.progress_mut(peer).expect("the server no longer leads");
         progress.heartbeat_due = heartbeat_due;
         progress.send(InFlight { number, sent_at, resume, last, is_snapshot: true });
     }
@@ -92,7 +92,7 @@ impl Node {
             latest.last
         } else if progress.is_silent() {
             let prev = progress.next().prev().max(self.base().index);
-            self.durable.log().position_at(prev).expect("the log has what is before `next`")
+            self.durable.log().position_at(prev).expect("the log lacks the entry before `next`")
         } else {
             return self.send_next(peer, effects);
         };
