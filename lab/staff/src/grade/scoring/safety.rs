@@ -38,6 +38,8 @@ const NOT_SAFETY: &[&str] = &[
     "`propose` returns `NotLeader` unless it leads",
     "`propose` returns `ShutDown` after `kill`",
     "`persist_bytes` is the size of the saved Raft state",
+    "an `ApplyMsg` has the term of its entry",
+    "a snapshot has the term of its last entry",
     "a follower catches up",
     "Raft does not deliver the saved snapshot",
     "`snapshot` discards entries on the disk too",
