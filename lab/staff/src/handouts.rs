@@ -32,8 +32,8 @@ use lab::parts::{self, Part};
 
 use crate::solutions;
 
-/// The time within which a test must reach the `todo!` of its part, when built with [`PROFILE`]. A
-/// learner's build is optimised, and several times as fast.
+/// The CPU time within which a test must reach the `todo!` of its part, when built with
+/// [`PROFILE`]. A learner's build is optimised, and several times as fast.
 const MAX_TIME_TO_FAIL: Duration = Duration::from_secs(3);
 
 /// Lines of a solution with fewer characters than this reveal nothing, and do not count as leaks.
@@ -425,33 +425,40 @@ fn names_todo(tests: &[Test], part: &Part) -> Result<Vec<String>> {
     let name = format!("{}: ", part.name.to_uppercase());
     let mut problems = Vec::new();
     for test in tests {
-        let mut best = Duration::MAX;
-        // The machine may be busy: a slow run is repeated.
-        for _ in 0..3 {
-            let started = labrt::now();
-            let run = divert_runs(&mut test.command()).output()?;
-            best = best.min(started.elapsed());
-            let text = [run.stdout, run.stderr].concat();
-            let text = String::from_utf8_lossy(&text);
-            let wrong = match (run.status.success(), text.contains(&name)) {
-                (true, _) => "passes without a solution",
-                (false, false) => "fails, but its report does not name the todo!",
-                _ => "",
+        let (passed, text, cpu) = run_timed(test)?;
+        if passed || !text.contains(&name) {
+            let wrong = if passed {
+                "passes without a solution"
+            } else {
+                "fails, but its report does not name the todo!"
             };
-            if !wrong.is_empty() {
-                let last: Vec<&str> = text.lines().filter(|it| !it.is_empty()).take(6).collect();
-                problems.push(format!("{} {wrong}: {}", test.path, last.join(" | ")));
-                break;
-            }
-            if best <= MAX_TIME_TO_FAIL {
-                break;
-            }
+            let last: Vec<&str> = text.lines().filter(|it| !it.is_empty()).take(6).collect();
+            problems.push(format!("{} {wrong}: {}", test.path, last.join(" | ")));
         }
-        if best > MAX_TIME_TO_FAIL {
-            problems.push(format!("{} takes {:.1} s to fail", test.path, best.as_secs_f64()));
+        if cpu > MAX_TIME_TO_FAIL {
+            problems.push(format!("{} takes {:.1} CPU s to fail", test.path, cpu.as_secs_f64()));
         }
     }
     Ok(problems)
+}
+
+/// Runs a test. Returns whether it passed, its output, and its CPU time, which unlike the
+/// wall-clock time does not grow on a busy machine.
+fn run_timed(test: &Test) -> Result<(bool, String, Duration)> {
+    let mut command = test.process(Path::new("sh"));
+    command.args(["-c", r#""$@" 2>&1; status=$?; times >&2; exit $status"#, "sh"]);
+    command.arg(&test.binary).args(test.command().get_args());
+    let run = divert_runs(&mut command).output().context("cannot start sh")?;
+    // The last line has the user and the system time of the children, as in `0m1.25s 0m0.03s`.
+    let times = String::from_utf8_lossy(&run.stderr).replace(',', ".");
+    let parse = |time: &str| {
+        let (minutes, seconds) = time.strip_suffix('s')?.split_once('m')?;
+        let seconds = 60.0 * minutes.parse::<f64>().ok()? + seconds.parse::<f64>().ok()?;
+        Duration::try_from_secs_f64(seconds).ok()
+    };
+    let cpu = times.lines().last().and_then(|line| line.split(' ').map(parse).sum());
+    let cpu = cpu.with_context(|| format!("the shell's `times` has printed {times:?}"))?;
+    Ok((run.status.success(), String::from_utf8_lossy(&run.stdout).into_owned(), cpu))
 }
 
 /// Runs tests, and returns those that fail.
@@ -503,21 +510,38 @@ mod tests {
         }
     }
 
+    /// A test whose program is a shell script in `folder`.
     #[cfg(unix)]
-    #[test]
-    fn the_failures_of_stubs_stay_out_of_the_users_folder() {
-        let folder = tempfile::tempdir().unwrap();
-        let [script, binary] = ["script", "test"].map(|name| folder.path().join(name));
-        fs::write(&script, "#!/bin/sh\nprintf %s \"$LAB_RUNS\" >runs\nexit 1\n").unwrap();
+    fn script_as_test(folder: &Path, text: &str) -> Test {
+        let [script, binary] = ["script", "test"].map(|name| folder.join(name));
+        fs::write(&script, format!("#!/bin/sh\n{text}\n")).unwrap();
         // A child of another test could inherit a file that this process writes, and Linux does not
         // execute a file that is open for writing.
         let mut install = std::process::Command::new("install");
         assert!(install.args([&script, &binary]).status().unwrap().success());
         let [package, part, path] = ["raft", "3a", "stub_3a"].map(str::to_owned);
-        let test = Test { package, part, path, binary, folder: folder.path().to_owned() };
+        Test { package, part, path, binary, folder: folder.to_owned() }
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn the_failures_of_stubs_stay_out_of_the_users_folder() {
+        let folder = tempfile::tempdir().unwrap();
+        let test = script_as_test(folder.path(), "printf %s \"$LAB_RUNS\" >runs; exit 1");
         names_todo(&[test], &parts::PARTS[2]).unwrap();
         let runs = PathBuf::from(fs::read_to_string(folder.path().join("runs")).unwrap());
         assert!(runs.is_absolute() && runs != runner::runs_folder(), "{}", runs.display());
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_stub_is_timed_by_what_it_computes_and_not_by_what_it_waits() {
+        let folder = tempfile::tempdir().unwrap();
+        // The kernel ends the loop after one CPU second.
+        let script = "echo 3A: >&2; sleep 2; ulimit -c 0; ulimit -t 1; while :; do :; done";
+        let (passed, text, cpu) = run_timed(&script_as_test(folder.path(), script)).unwrap();
+        assert!(!passed && text.starts_with("3A:"), "{text}");
+        assert_eq!(cpu.as_secs_f64().round(), 1.0);
     }
 
     /// `cargo test --package raft` after `cargo test` compiles nothing.
