@@ -2,6 +2,7 @@
 //! if its path contains `lock`, so tests of the lock belong in a module with such a name.
 
 mod any_workload;
+mod lock_deadline;
 mod lock_handover;
 mod lock_names;
 mod retries;
