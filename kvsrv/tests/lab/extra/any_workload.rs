@@ -16,11 +16,15 @@ const LATE: Duration = Duration::from_secs(1);
 /// The latency of a slow network. A reply takes twice as long, which is less than any timeout that
 /// the guide allows.
 const SLOW_LINK: Duration = Duration::from_millis(175);
+/// A deadline that allows one full attempt, and a latency with which the reply comes more than
+/// [`LATE`] after that deadline.
+const SHORT_TIME: Duration = Duration::from_millis(600);
+const STALLED_LINK: Duration = Duration::from_secs(1);
 
 /// Up to ten clients write any text, while the network twice loses all requests or all replies for
 /// a long time, and is then slow. Catches: a clerk that gives up before its deadline or ignores it,
-/// in Get or only in Put, one whose timeout is too short, and a store that takes an empty value for
-/// a missing key.
+/// in Get or only in Put, one whose timeout is too short or runs past the deadline, and a store
+/// that takes an empty value for a missing key.
 #[test]
 fn any_workload_2() {
     lab_test!(|| {
@@ -39,6 +43,15 @@ fn any_workload_2() {
         labrt::sleep(Duration::from_secs(1));
         h.cluster().set_client_links(LinkFaults::default());
         workload.finish();
+        // The network reports a lost message within 100 ms, so only a slow reply shows whether the
+        // deadline also ends the wait for a request.
+        if labrt::is_simulated() {
+            let stalled = LinkFaults { latency: STALLED_LINK, ..LinkFaults::default() };
+            h.cluster().set_client_links(stalled);
+            wait_in_vain(&h, SHORT_TIME);
+            // A clerk may have tasks of its own that still wait for these replies.
+            labrt::sleep(2 * STALLED_LINK);
+        }
         h.cleanup();
     });
 }
