@@ -10,6 +10,7 @@ mod late_requests_3b;
 mod later_terms_3d;
 mod leader_crash_3c;
 mod refusals_3b;
+mod rejections_3c;
 mod roles_3a;
 mod saved_3c;
 mod second_term_3a;

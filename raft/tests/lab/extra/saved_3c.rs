@@ -12,7 +12,7 @@ use crate::servers::Cmd;
 
 /// Commits a command and restarts all servers, so that the test fails at a `todo!` if saving or
 /// restoring is not written yet.
-fn restart_once(f: &Fixture) {
+pub fn restart_once(f: &Fixture) {
     f.one(&random_command(), 3, true);
     f.restart_all();
 }
