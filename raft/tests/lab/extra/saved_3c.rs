@@ -23,6 +23,7 @@ enum Source {
     HeartbeatReply,
     VoteReply,
     RefusedRequest,
+    RejectedEntries,
 }
 
 /// A server has adopted a term, and has then revealed it in replies to the heartbeats of `leader`.
@@ -35,16 +36,19 @@ struct Revealed {
 
 /// A server adopts a later term without voting in it, answers heartbeats in that term, and
 /// restarts. Catches: a term that is saved only in the RPC handlers, one that is saved after the
-/// reply to only one of the two RPCs, and a RequestVote handler that saves only if it grants the
-/// vote.
+/// reply to only one of the two RPCs, a RequestVote handler that saves only if it grants the vote,
+/// and an AppendEntries handler that saves only if the consistency check succeeds.
 #[test]
 fn a_term_from_a_reply_survives_a_restart_3c() {
     lab_test!(|| {
         let f = three_servers("Test (3C): a restart after a reply of a later term", false);
         restart_once(&f);
-        for (source, rounds) in
-            [(Source::HeartbeatReply, 3), (Source::VoteReply, 1), (Source::RefusedRequest, 1)]
-        {
+        for (source, rounds) in [
+            (Source::HeartbeatReply, 3),
+            (Source::VoteReply, 1),
+            (Source::RefusedRequest, 1),
+            (Source::RejectedEntries, 1),
+        ] {
             f.attempts(rounds, |f| restart_in_a_later_term(f, source));
         }
         f.finish();
@@ -57,6 +61,7 @@ fn restart_in_a_later_term(f: &Fixture, source: Source) -> Option<()> {
         Source::HeartbeatReply => (tell_a_leader(f), "a reply"),
         Source::VoteReply => (tell_a_follower(f, source), "a reply to RequestVote"),
         Source::RefusedRequest => (tell_a_follower(f, source), "a refused RequestVote"),
+        Source::RejectedEntries => (tell_a_server_that_is_behind(f), "a rejected AppendEntries"),
     };
     let Revealed { server, leader, term, adopted_at } = revealed?;
     let answered_at = run_time();
@@ -92,6 +97,24 @@ fn tell_a_leader(f: &Fixture) -> Option<Revealed> {
     f.set_requests(new, old, true);
     f.soon(|| f.group().rpc_count(old) >= requests + 3)?;
     Some(Revealed { server: old, leader: new, term, adopted_at })
+}
+
+/// A deposed leader lacks an entry that a later leader had at its election, so it rejects that
+/// leader's heartbeats. Its replies are lost, so it never gets a request that it can accept.
+fn tell_a_server_that_is_behind(f: &Fixture) -> Option<Revealed> {
+    let server = f.leader_now()?;
+    let successor = replace_leader(f, server)?;
+    let leader = 3 - server - successor;
+    let (index, _) = f.start(successor, &random_command())?;
+    f.soon(|| f.peers.last_applied(leader) >= index)?;
+    f.set_requests(successor, leader, false);
+    (0..2).find_map(|_| f.soon(|| status(f, leader).is_leader()))?;
+    let term = status(f, leader).term.get();
+    f.lose_answers(leader, server);
+    f.soon(|| status(f, server).term.get() == term)?;
+    let (adopted_at, requests) = (run_time(), f.group().rpc_count(server));
+    f.soon(|| f.group().rpc_count(server) >= requests + 3)?;
+    Some(Revealed { server, leader, term, adopted_at })
 }
 
 /// A follower learns of a later term from a server that was isolated: it either times out and asks
