@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use shardkv::{Gid, ShardId};
-use tester::kv::rand_value;
+use tester::kv::{TestClerk, rand_value};
 use tester::{Finding, Findings, ServerName, lab_test, run_time};
 
 use super::stage::{MOVING, Stage, key, options};
@@ -58,49 +58,71 @@ fn a_group_that_leaves_deletes_its_shards_5a() {
     });
 }
 
+/// A random value in the moving shard, by which a test can find the copy of the present owner.
+pub struct Marker {
+    owner: u64,
+    value: String,
+}
+
+impl Marker {
+    pub fn write(stage: &Stage, clerk: &TestClerk) -> Marker {
+        let (owner, value, key) = (stage.owner(MOVING), rand_value(32), key(MOVING, 1));
+        let (_, version) = stage.s.kv.get(clerk, &key).expect("the stage has written the key");
+        stage.s.kv.put_at_least_once(clerk, &key, &value, version);
+        Marker { owner, value }
+    }
+
+    /// Checks that the copy disappears. The stage's controller has moved the shard and returned at
+    /// `changed_at`. `fault` describes what the test did to that move at `fault_at`.
+    pub fn check_deleted(
+        &self,
+        stage: &Stage,
+        fault: &str,
+        fault_at: Duration,
+        changed_at: Duration,
+    ) {
+        /// How soon the old copy must be gone. The lab's guide allows a second, but a delete that
+        /// runs in the background may first have to time out.
+        const SOON: Duration = Duration::from_secs(3);
+        let from = self.owner;
+        let remains = || is_kept(&stage.s.states(from), &self.value);
+        while remains() && run_time() < changed_at + SOON {
+            labrt::sleep(SOON / 30);
+        }
+        if remains() {
+            let controller = [node_of(stage.sck.line.number())];
+            let observed = format!(
+                "shard {MOVING} has left G{from}, but {} s later the state of G{from} still has \
+                 the value of {}",
+                SOON.as_secs(),
+                key(MOVING, 1)
+            );
+            let finding = Finding::new(DELETES, observed)
+                .nodes([stage.leader(from)])
+                .calls_with("shard", MOVING)
+                .step(fault_at, &controller, fault)
+                .step(changed_at, &controller, "`change_config_to` has returned Done");
+            Findings::of_run().fail(finding);
+        }
+    }
+}
+
 /// Each request that the controller sends to a group during a move is lost in turn. Catches: a
 /// controller that treats the delete as optional, and does not repeat it.
 #[test]
 fn a_lost_request_leaves_no_copy_behind_5a() {
-    /// How soon the old copy must be gone. The lab's guide allows a second, but a delete that runs
-    /// in the background may first have to time out.
-    const SOON: Duration = Duration::from_secs(3);
     lab_test!(options(), || {
         let stage = Stage::new("Test (5A): a request of a move is lost ...");
-        let (s, key) = (&stage.s, key(MOVING, 1));
-        let clerk = s.kv.make_clerk();
+        let clerk = stage.s.kv.make_clerk();
         for stop in stage.stops(&stage.back_or_forth(), |call| !call.is_to_store()) {
-            let (from, value) = (stage.owner(MOVING), rand_value(32));
-            let (_, version) = s.kv.get(&clerk, &key).expect("the stage has written the key");
-            s.kv.put_at_least_once(&clerk, &key, &value, version);
+            let marker = Marker::write(&stage, &clerk);
             let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
-            let (place, lost_at) = (change.place(), run_time());
-            let controller = [node_of(change.line.number())];
+            let (name, lost_at) = (node_of(change.line.number()), run_time());
+            let fault = format!("the test drops a request of {name}, {}", change.place());
             change.line.open_and_lose();
             stage.done(change);
-            let changed_at = run_time();
-            while is_kept(&s.states(from), &value) && run_time() < changed_at + SOON {
-                labrt::sleep(SOON / 30);
-            }
-            if is_kept(&s.states(from), &value) {
-                let (old, [name]) = ([stage.leader(from)], &controller);
-                let observed = format!(
-                    "shard {MOVING} has left G{from}, but {} s later the state of G{from} still \
-                     has the value of {key}",
-                    SOON.as_secs()
-                );
-                let finding = Finding::new(DELETES, observed)
-                    .nodes(old)
-                    .calls_with("shard", MOVING)
-                    .step(
-                        lost_at,
-                        &controller,
-                        format!("the test drops a request of {name}, {place}"),
-                    )
-                    .step(changed_at, &controller, "`change_config_to` has returned Done");
-                Findings::of_run().fail(finding);
-            }
+            marker.check_deleted(&stage, &fault, lost_at, run_time());
         }
-        s.finish();
+        stage.s.finish();
     });
 }
