@@ -117,7 +117,7 @@ fn any_outage(stage: &Stage, gid: u64) {
 }
 
 /// The members of the next configuration, and the shards that move, each with its new owner.
-fn any_change(stage: &Stage) -> (Vec<u64>, Vec<(usize, u64)>) {
+pub fn any_change(stage: &Stage) -> (Vec<u64>, Vec<(usize, u64)>) {
     let certain = any_of(&GIDS);
     let is_member = |&gid: &u64| gid == certain || labrt::random_bool(0.5);
     let members: Vec<u64> = GIDS.into_iter().filter(is_member).collect();

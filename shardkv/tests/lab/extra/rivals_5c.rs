@@ -5,46 +5,55 @@ use std::time::Duration;
 use shardkv::{Change, Gid, ShardConfig};
 use tester::lab_test;
 
-use super::stage::{A_WHILE, MOVING, Running, Stage, options, some_of};
+use super::any_workload_5a::any_change;
+use super::stage::{A_WHILE, GIDS, MOVING, Running, Stage, options, some_of};
 use crate::line::Call;
 use crate::witness::Controller;
 
 /// The next configuration, in which the shard has gone `steps` groups further: 1, 2, 3, 1, …
+/// With 0 steps, only the number changes.
 fn rotated(stage: &Stage, steps: u64) -> ShardConfig {
     stage.next_config(&[(MOVING, (stage.owner(MOVING) + steps - 1) % 3 + 1)], &[], &[])
 }
 
 /// A controller is stopped before a call, or after a call whose reply is lost. Another one takes
 /// over, and makes up to two changes of its own. Then the first one continues. It must return, and
-/// must not undo anything.
+/// must not undo anything, whether its change moves a shard or not.
 #[test]
 fn a_controller_is_overtaken_at_each_step_5c() {
     lab_test!(options(), || {
         let stage = Stage::new("Test (5C): a controller is overtaken at each step ...");
+        let mut cases = Vec::new();
         for stop in stage.stops(&rotated(&stage, 1), |_| true) {
             for (loses_reply, changes) in [(false, 0), (false, 1), (false, 2), (true, 1)] {
-                let first = stage.stop_change(&stage.take_over(), &rotated(&stage, 1), stop);
-                let mut place = first.place();
-                if loses_reply {
-                    first.line.lose_replies();
-                    labrt::sleep(A_WHILE);
-                    place += ", whose reply was lost";
-                }
-                stage.situation(format!("a controller is stopped {place}, and another took over"));
-                let other = stage.take_over();
-                for _ in 0..changes {
-                    stage.change(&other, &rotated(&stage, 2));
-                }
-                stage.check();
-                let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
-                stage.situation(format!(
-                    "a controller continued {place}, after another had taken over and made {}",
-                    ["no change", "a change", "two changes"][changes]
-                ));
-                first.line.open();
-                let _ = stage.wait(first);
-                stage.check_with(&outdated, late);
+                cases.push((1, stop, loses_reply, changes));
             }
+        }
+        for stop in stage.stops(&rotated(&stage, 0), |_| true) {
+            cases.push((0, stop, false, 2));
+        }
+        for (steps, stop, loses_reply, changes) in cases {
+            let first = stage.stop_change(&stage.take_over(), &rotated(&stage, steps), stop);
+            let mut place = first.place();
+            if loses_reply {
+                first.line.lose_replies();
+                labrt::sleep(A_WHILE);
+                place += ", whose reply was lost";
+            }
+            stage.situation(format!("a controller is stopped {place}, and another took over"));
+            let other = stage.take_over();
+            for _ in 0..changes {
+                stage.change(&other, &rotated(&stage, 2));
+            }
+            stage.check();
+            let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
+            stage.situation(format!(
+                "a controller continued {place}, after another had taken over and made {}",
+                ["no change", "a change", "two changes"][changes]
+            ));
+            first.line.open();
+            let _ = stage.wait(first);
+            stage.check_with(&outdated, late);
         }
         stage.s.finish();
     });
@@ -98,48 +107,105 @@ fn a_takeover_is_overtaken_at_each_step_5c() {
     });
 }
 
-/// Two controllers want to give the shard to different groups under the same configuration number.
-/// The first is stopped at a call to the store, which then arrives or is lost. The second runs
-/// until it calls a group. Exactly one of the changes must be made.
+/// The kinds of changes that compete for a number.
+#[derive(Clone, Copy)]
+enum Kind {
+    /// The shard goes this many groups further; see [`rotated`].
+    Rotation(u64),
+    /// This group joins or leaves without a shard.
+    Membership(u64),
+    /// The seed chooses the members and the owners. Rotations need all of [`GIDS`] as members, so
+    /// they cannot follow this kind.
+    Any,
+}
+
+impl Kind {
+    fn next_config(self, stage: &Stage) -> ShardConfig {
+        match self {
+            Kind::Rotation(steps) => rotated(stage, steps),
+            Kind::Membership(gid) if stage.config().groups().contains_key(&Gid::new(gid)) => {
+                stage.next_config(&[], &[], &[gid])
+            }
+            Kind::Membership(gid) => stage.next_config(&[], &[gid], &[]),
+            Kind::Any => {
+                let (members, moves) = any_change(stage);
+                let others: Vec<_> = GIDS.into_iter().filter(|it| !members.contains(it)).collect();
+                stage.next_config(&moves, &members, &others)
+            }
+        }
+    }
+}
+
+/// Lists the races of two changes: their kinds, the call at which the first is stopped, and whether
+/// that call is lost. Either change, both or neither may move a shard.
+fn races(stage: &Stage) -> Vec<([Kind; 2], usize, bool)> {
+    let spare = stage.s.new_gid();
+    stage.s.start_group(spare);
+    let (moves, stays) = (Kind::Rotation(1), Kind::Membership(spare));
+    let [moving, idle] =
+        [moves, stays].map(|kind| stage.stops(&kind.next_config(stage), Call::is_to_store));
+    let mut all = Vec::new();
+    for &stop in &moving {
+        all.extend([false, true].map(|is_lost| ([moves, Kind::Rotation(2)], stop, is_lost)));
+    }
+    let mut others = Vec::new();
+    for (kinds, stops) in [
+        ([moves, stays], &moving),
+        ([stays, moves], &idle),
+        ([stays, Kind::Rotation(0)], &idle),
+        ([Kind::Any, Kind::Any], &idle),
+    ] {
+        others.extend(stops.iter().map(|&stop| (kinds, stop, labrt::random_bool(0.5))));
+    }
+    all.extend(some_of(others));
+    all
+}
+
+/// Two controllers want to make different changes under the same configuration number. The first is
+/// stopped at a call, which then arrives or is lost. The second runs until it calls a group.
+/// Exactly one of the changes must be made. Catches, among others: a controller that does not
+/// record a change that moves no shard.
 #[test]
 fn two_controllers_want_one_number_5c() {
     lab_test!(options(), || {
         let stage = Stage::new("Test (5C): two controllers want one number ...");
-        for stop in stage.stops(&rotated(&stage, 1), Call::is_to_store) {
-            for is_lost in [false, true] {
-                let (one, other) = (stage.take_over(), stage.take_over());
-                let wanted = [rotated(&stage, 1), rotated(&stage, 2)];
-                let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
-                let first = stage.stop_change(&one, &wanted[0], stop);
-                let fate = if is_lost { ", which was lost," } else { "" };
-                let num = wanted[0].num();
-                stage.situation(format!(
-                    "a controller was {}{fate} when another began a change of the same number",
-                    first.place()
-                ));
-                // Either controller may wait for the other one.
-                other.line.count(stage.leaders(), Some(0));
-                let second = stage.start_change(&other, &wanted[1]);
-                second.run_for(Duration::from_secs(1));
-                if is_lost {
-                    first.line.open_and_lose()
-                } else {
-                    first.line.open()
-                }
-                first.run_for(Duration::from_secs(1));
-                second.line.open();
-                let _ = (stage.wait(first), stage.wait(second));
-                let now = stage.config();
-                if !wanted.contains(&now) {
-                    let observed = format!(
-                        "both changes to configuration {num} have returned, and query returns \
-                         configuration {}",
-                        now.num()
-                    );
-                    stage.s.witness.fail("one of two competing changes is made", observed);
-                }
-                stage.check_with(&outdated, late);
+        for (kinds, stop, is_lost) in races(&stage) {
+            let (one, other) = (stage.take_over(), stage.take_over());
+            let (old, wanted) = (stage.config(), kinds.map(|kind| kind.next_config(&stage)));
+            let [own, rival] = wanted.each_ref().map(|new| {
+                if new.shards() == old.shards() { "without moves" } else { "with moves" }
+            });
+            let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
+            let first = stage.stop_change(&one, &wanted[0], stop);
+            let fate = if is_lost { ", which was lost," } else { "" };
+            let num = wanted[0].num();
+            stage.situation(format!(
+                "a change {own} was {}{fate} when another controller began one {rival} under \
+                 the same number",
+                first.place()
+            ));
+            // Either controller may wait for the other one.
+            other.line.count(stage.leaders(), Some(0));
+            let second = stage.start_change(&other, &wanted[1]);
+            second.run_for(Duration::from_secs(1));
+            if is_lost {
+                first.line.open_and_lose()
+            } else {
+                first.line.open()
             }
+            first.run_for(Duration::from_secs(1));
+            second.line.open();
+            let _ = (stage.wait(first), stage.wait(second));
+            let now = stage.config();
+            if !wanted.contains(&now) {
+                let observed = format!(
+                    "both changes to configuration {num} have returned, and query returns \
+                     configuration {}",
+                    now.num()
+                );
+                stage.s.witness.fail("one of two competing changes is made", observed);
+            }
+            stage.check_with(&outdated, late);
         }
         stage.s.finish();
     });
