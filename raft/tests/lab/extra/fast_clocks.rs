@@ -4,7 +4,8 @@
 //! releases the lock may find, when it takes it again, that another server has been elected and has
 //! replaced the log. Elections rarely finish undisturbed at this speed, so the tests demand no
 //! progress until the clocks are back to normal. Until then they check only safety, as every test
-//! does: a term has one leader, and all servers deliver the same commands.
+//! does: a term has one leader, and all servers deliver the same commands. The last test needs no
+//! fast clocks, because its election is over before the stalls begin.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -14,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use labrt::sim::{self, Pauses};
 use tester::{lab_test, require_simulator};
 
-use super::{STALL, three_servers};
+use super::{STALL, replace_leader, three_servers};
 use crate::harness::{Fixture, ms, random_command};
 use crate::servers::{Cmd, SNAPSHOT_INTERVAL};
 
@@ -105,4 +106,34 @@ fn elections_fit_into_a_stall_3b() {
 #[test]
 fn elections_fit_into_a_stall_3d() {
     lab_test!(|| propose_with_fast_clocks("Test (3D): snapshots within a stall", true));
+}
+
+/// Many callers are inside `propose` whenever a leader is deposed. Catches: a `propose` that checks
+/// the role, releases the lock, and then appends with the term of the next leader.
+#[test]
+fn a_leader_is_deposed_during_proposals_3b() {
+    const CALLERS: usize = 8;
+    lab_test!(|| {
+        require_simulator("stall tasks");
+        let f = three_servers("Test (3B): a leader is deposed during proposals", false);
+        f.attempts(6, |f| {
+            let old = f.leader_now()?;
+            let new = replace_leader(f, old)?;
+            sim::set_pauses(Some(Pauses { one_in: 2, longest: STALL }));
+            let callers = [(); CALLERS].map(|()| {
+                let f = f.clone();
+                tester::spawn(move || {
+                    (0..8).take_while(|_| f.start(old, &random_command()).is_some()).count()
+                })
+            });
+            f.split(&[&[0, 1, 2]]);
+            for caller in callers {
+                caller.join().expect("a panic ends the run");
+            }
+            sim::set_pauses(None);
+            // The history notes it if `old` has accepted a proposal in the term of this one.
+            f.start(new, &random_command()).map(drop)
+        });
+        f.finish();
+    });
 }
