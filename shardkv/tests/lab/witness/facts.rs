@@ -27,10 +27,15 @@ pub enum Work {
     Change(u64),
 }
 
+/// A key as it appears in a report, where even an empty one must be visible.
+fn shown(key: &str) -> String {
+    if key.is_empty() { r#""""#.to_owned() } else { key.escape_debug().to_string() }
+}
+
 impl fmt::Display for Work {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Work::Operation(name, key) => write!(f, "{name}({})", key.escape_debug()),
+            Work::Operation(name, key) => write!(f, "{name}({})", shown(key)),
             Work::InitConfig => f.write_str("init_config"),
             Work::InitController => f.write_str("init_controller"),
             Work::Change(num) => write!(f, "change_config_to for configuration {num}"),
@@ -208,7 +213,7 @@ impl Facts {
 
     /// Adds the step in which a clerk gets an answer.
     fn with_answer(&self, finding: Finding, key: &str, seen: Seen) -> Finding {
-        let group = self.group_of(seen);
+        let (group, key) = (self.group_of(seen), shown(key));
         let text = match seen.content.version {
             0 => format!("{group} answers that {key} does not exist"),
             version if seen.is_write => {
@@ -247,7 +252,7 @@ impl Facts {
             name(first),
             if before.is_write { "accepted" } else { "returned" },
             old.version,
-            key.escape_debug(),
+            shown(key),
             seconds(before.returned),
             name(second),
             match new.version {
@@ -338,7 +343,7 @@ impl Facts {
         let moved = self.moves(shard).first().map(|it| self.describe_move(shard, *it));
         let observed = format!(
             "Put({}, version {}) returned ErrVersion, but version {version} has its value{}",
-            key.escape_debug(),
+            shown(key),
             version - 1,
             moved.as_ref().map_or(String::new(), |moved| format!("; {moved}"))
         );
@@ -352,7 +357,7 @@ impl Facts {
             finding = self.with_move(finding, shard, last);
         }
         let clerk = node_of(put.client);
-        let call = format!("{clerk} calls Put({key}, version {})", version - 1);
+        let call = format!("{clerk} calls Put({}, version {})", shown(key), version - 1);
         let rejection =
             format!("{} rejects the Put, and it returns ErrVersion", self.group_of(put));
         let finding =

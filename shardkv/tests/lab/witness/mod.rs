@@ -282,6 +282,14 @@ fn difference(config: &ShardConfig, other: &ShardConfig) -> String {
         Some((shard, (own, other))) => {
             format!("it gives shard {shard} to G{other} instead of G{own}")
         }
-        None => format!("it has the groups {:?} instead of {:?}", other.groups(), config.groups()),
+        None if other.groups().keys().eq(config.groups().keys()) => {
+            "it lists other servers for a group".to_owned()
+        }
+        None => {
+            let [own, other] = [config, other].map(|config| {
+                config.groups().keys().map(|gid| format!("G{gid}")).collect::<Vec<_>>().join(", ")
+            });
+            format!("it has the groups {{{other}}} instead of {{{own}}}")
+        }
     }
 }
