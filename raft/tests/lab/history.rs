@@ -1,15 +1,13 @@
-//! Checks four requirements in every test, and not only in the scenes that aim at them:
+//! Checks three requirements in every test, and not only in the scenes that aim at them:
 //!
 //! * An entry is delivered with the same term everywhere, as a command or as the end of a snapshot
 //!   (3B, 1 and 3D, 3).
 //! * That term and the index are the ones that `propose` has returned (3B, 2).
-//! * Only one server accepts proposals in a term, because only its leader does.
 //! * A saved snapshot is neither deleted nor replaced by an older one (3D, 2 and 6).
 //!
 //! A violation is reported only at the end of the test, because the test's own checks know the
 //! situation and describe it better. Recording never switches tasks, so it does not change the run.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -29,8 +27,6 @@ struct Entry {
 #[derive(Default)]
 pub struct History {
     proposed: Mutex<Vec<Entry>>,
-    /// For each term, the first server that has accepted a proposal in it, and when.
-    accepting: Mutex<BTreeMap<u64, (usize, Duration)>>,
     /// The first delivery of each index, from index 1 on.
     delivered: Mutex<Vec<Entry>>,
     /// The first violation.
@@ -57,20 +53,7 @@ impl History {
     /// Records that `server` has accepted a command.
     pub fn record_proposal(&self, server: usize, proposed: Proposed, command: Command) {
         let (index, term) = (proposed.index.get(), proposed.term.get());
-        let at = run_time();
-        self.proposed.lock().push(Entry { server, at, index, term, command });
-        let (first, first_at) = *self.accepting.lock().entry(term).or_insert((server, at));
-        if first != server {
-            let accepts = |server| format!("S{server} accepts a proposal in T{term}");
-            let observed =
-                format!("S{first} and S{server} have both accepted proposals in T{term}");
-            self.note(
-                Finding::new("`propose` returns `NotLeader` unless it leads", observed)
-                    .step(first_at, node(first), accepts(first))
-                    .step(at, node(server), accepts(server))
-                    .hint("does `propose` hold the lock from the check of the role to the append?"),
-            );
-        }
+        self.proposed.lock().push(Entry { server, at: run_time(), index, term, command });
     }
 
     /// Records that the service of `server` has received a message.

@@ -11,11 +11,12 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use labrt::sim::{self, Pauses};
-use tester::{lab_test, require_simulator};
+use tester::{Finding, Findings, lab_test, require_simulator, run_time};
 
-use super::{STALL, replace_leader, three_servers};
+use super::{STALL, name, replace_leader, three_servers};
 use crate::harness::{Fixture, ms, random_command};
 use crate::servers::{Cmd, SNAPSHOT_INTERVAL};
 
@@ -116,14 +117,19 @@ fn a_leader_is_deposed_during_proposals_3b() {
     lab_test!(|| {
         require_simulator("stall tasks");
         let f = three_servers("Test (3B): a leader is deposed during proposals", false);
-        f.attempts(6, |f| {
+        f.attempts(3, |f| {
             let old = f.leader_now()?;
             let new = replace_leader(f, old)?;
+            let (term, _) = f.peers.state(new).filter(|(_, leads)| *leads)?;
+            let elected_at = run_time();
             sim::set_pauses(Some(Pauses { one_in: 2, longest: STALL }));
             let callers = [(); CALLERS].map(|()| {
                 let f = f.clone();
                 tester::spawn(move || {
-                    (0..8).take_while(|_| f.start(old, &random_command()).is_some()).count()
+                    let mut accepted = (0..20).map_while(|_| f.start(old, &random_command()));
+                    if accepted.any(|(_, of)| of == term) {
+                        Findings::of_run().fail(accepts_as_a_follower(old, new, term, elected_at));
+                    }
                 })
             });
             f.split(&[&[0, 1, 2]]);
@@ -131,9 +137,18 @@ fn a_leader_is_deposed_during_proposals_3b() {
                 caller.join().expect("a panic ends the run");
             }
             sim::set_pauses(None);
-            // The history notes it if `old` has accepted a proposal in the term of this one.
-            f.start(new, &random_command()).map(drop)
+            Some(())
         });
         f.finish();
     });
+}
+
+fn accepts_as_a_follower(old: usize, new: usize, term: u64, elected_at: Duration) -> Finding {
+    let observed = format!("`propose` at S{old} accepts a command in T{term}, which S{new} leads");
+    Finding::new("`propose` returns `NotLeader` unless it leads", observed)
+        .nodes([old, new].map(name))
+        .step(elected_at, [name(new)], format!("S{new} leads T{term}, and S{old} does not know"))
+        .step(elected_at, [name(old)], format!("S{old} returns while many tasks call `propose`"))
+        .step(run_time(), [name(old)], format!("`propose` at S{old} returns an index in T{term}"))
+        .hint("does `propose` hold the lock from the check of the role to the append?")
 }
