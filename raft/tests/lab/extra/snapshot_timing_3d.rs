@@ -36,7 +36,7 @@ fn a_snapshot_has_the_term_of_its_last_entry_3d() {
         let leads = || f.peers.state(isolated).is_some_and(|(term, leads)| leads && term > newest);
         assert!(
             (0..3).find_map(|_| f.soon(leads)).is_none(),
-            "S{isolated} is elected without the committed entry {missed}, after it has taken a \
+            "S{isolated} was elected without entry {missed}, which is committed, after it took a \
              snapshot up to {last} in T{taken_in} (§5.4.1)\n\
              hint: if a log ends with its snapshot, does RequestVote carry the term of the \
              snapshot's last entry (§7)?"
