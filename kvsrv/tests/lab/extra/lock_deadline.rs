@@ -145,10 +145,11 @@ fn wait_in_vain(h: &KvHarness, case: Case) {
     drop(not_held);
 
     // On threads, the task may be late through no fault of the lock.
-    if labrt::is_simulated() {
-        labrt::sleep(deadline + SLACK - labrt::now());
-        check_returned(&progress, name, deadline);
+    let latest = deadline + if labrt::is_simulated() { SLACK } else { 15 * SLACK };
+    while !progress.lock().has_returned && labrt::now() < latest {
+        labrt::sleep(SLACK / 20);
     }
+    check_returned(&progress, name, deadline);
     let (acquired, early, released) = KvHarness::join(waiter);
     if acquired.is_ok() {
         fatal!("two clients acquired the lock {name}: `acquire_until` returns Ok while it is held");
@@ -183,6 +184,6 @@ fn check_returned(progress: &Mutex<Progress>, name: &str, deadline: Instant) {
     fatal!(
         "`acquire_until` still waits {} s after its deadline, while another client holds the lock \
          {name}{hint}",
-        SLACK.as_secs()
+        (labrt::now() - deadline).as_secs()
     );
 }

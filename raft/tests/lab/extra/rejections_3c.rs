@@ -49,6 +49,7 @@ impl Reason {
 #[test]
 fn a_rejected_request_removes_no_committed_entry_3c() {
     lab_test!(|| {
+        tester::require_simulator("change a server's clock");
         let f = three_servers("Test (3C): the log after a rejected request", false);
         restart_once(&f);
         for reason in
@@ -112,7 +113,9 @@ fn reject(f: &Fixture, reason: Reason) -> Option<()> {
     let (sent_at, requests) = (run_time(), f.group().rpc_count(holder));
     f.lose_answers(sender, holder);
     let _ = (0..2).find_map(|_| f.soon(|| f.group().rpc_count(holder) >= requests + 4));
-    f.set_clock_rate(behind, 100);
+    if reason == Reason::OutdatedCandidate {
+        f.set_clock_rate(behind, 100);
+    }
 
     f.down(other);
     f.split(&[&[holder, behind]]);
