@@ -167,12 +167,14 @@ impl Group {
     /// Records that server `me` reports that it leads `term`. Unlike its state or its messages, the
     /// report itself may be what is wrong.
     pub(crate) fn claims(&mut self, me: usize, term: u64) -> Checked {
-        let led_before = self.leaders.range(..term).next_back().is_some_and(|(_, it)| *it == me);
+        let before = self.leaders.range(..term).next_back();
+        let led = before.filter(|(_, leader)| **leader == me).map(|(term, _)| *term);
         self.leads(me, term).map_err(|mut breach| {
             breach.detail = format!("reports that it leads T{term}, so {}", breach.detail);
-            if led_before && !breach.detail.contains("\nhint:") {
-                breach.detail += "\nhint: it led the term before; does it report a role from then \
-                                  with the term of now?";
+            if let Some(led) = led.filter(|_| !breach.detail.contains("\nhint:")) {
+                breach.detail += &format!(
+                    "\nhint: it has led T{led}; does it report that role with its present term?"
+                );
             }
             breach
         })
@@ -327,7 +329,7 @@ impl Group {
             let detail = format!(
                 "the leader of T{term} counts entries up to {matched} on S{peer}, which has \
                  acknowledged {acknowledged}\nhint: does the match index rise only with a reply \
-                 of this term, and has every server an id of its own?"
+                 of this term, and does every server have its own id?"
             );
             return breach_at("match index", matched, detail);
         }
@@ -423,14 +425,14 @@ mod tests {
     }
 
     #[test]
-    fn a_second_leader_by_report_gets_a_hint_only_if_it_led_the_term_before() {
+    fn a_second_leader_by_report_gets_a_hint_only_if_it_was_the_leader_before() {
         let hinted = |me| {
             let mut group = Group::new("group 0".to_owned(), 3);
             group.claims(2, 1).expect("the only leader");
             group.claims(0, 2).expect("the only leader");
             let detail = group.claims(me, 2).expect_err("a second leader").detail;
             assert!(detail.starts_with("reports that it leads T2, so "), "{detail}");
-            detail.contains("\nhint: it led the term before")
+            detail.contains("\nhint: it has led T1;")
         };
         assert_eq!([1, 2].map(hinted), [false, true]);
     }

@@ -11,7 +11,7 @@ use crate::harness::set_up_strict;
 
 /// A clerk may give up instead of pausing beyond its deadline.
 const EARLY: Duration = Duration::from_millis(200);
-/// A clerk may finish one more attempt after its deadline.
+/// A clerk may return this long after its deadline.
 const LATE: Duration = Duration::from_secs(1);
 /// The latency of a slow network. A reply takes twice as long, which is less than any timeout that
 /// the guide allows.
@@ -73,7 +73,11 @@ fn wait_in_vain(h: &KvHarness, time: Duration) {
         let given = format!("`{function}` was given {:.1} s and no reply", time.as_secs_f64());
         // On threads, the task may be late through no fault of the clerk.
         if !call.is_finished() && labrt::is_simulated() {
-            fatal!("{given}, and still waits {} s after its deadline", LATE.as_secs());
+            fatal!(
+                "{given}, and still waits {} s after its deadline\n\
+                 hint: does the deadline end the retries, and also the wait for a reply?",
+                LATE.as_secs()
+            );
         }
         let (result, took) = KvHarness::join(call);
         if result != Err(Error::TimedOut) || took + EARLY < time {

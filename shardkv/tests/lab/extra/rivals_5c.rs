@@ -161,7 +161,7 @@ fn races(stage: &Stage) -> Vec<([Kind; 2], usize, bool)> {
     all
 }
 
-/// Two controllers want to make different changes under the same configuration number. The first is
+/// Two controllers each want to make a change under the same configuration number. The first is
 /// stopped at a call, which then arrives or is lost. The second runs until it calls a group.
 /// Exactly one of the changes must be made. Catches, among others: a controller that does not
 /// record a change that moves no shard.
