@@ -425,7 +425,7 @@ fn names_todo(tests: &[Test], part: &Part) -> Result<Vec<String>> {
     let name = format!("{}: ", part.name.to_uppercase());
     let mut problems = Vec::new();
     for test in tests {
-        let (passed, text, cpu) = run_timed(test)?;
+        let (passed, text, mut cpu) = run_timed(test)?;
         if passed || !text.contains(&name) {
             let wrong = if passed {
                 "passes without a solution"
@@ -435,6 +435,12 @@ fn names_todo(tests: &[Test], part: &Part) -> Result<Vec<String>> {
             let last: Vec<&str> = text.lines().filter(|it| !it.is_empty()).take(6).collect();
             problems.push(format!("{} {wrong}: {}", test.path, last.join(" | ")));
         }
+        // Other processes can slow a run down through the caches, so a slow run is repeated.
+        for _ in 0..2 {
+            if cpu > MAX_TIME_TO_FAIL {
+                cpu = cpu.min(run_timed(test)?.2);
+            }
+        }
         if cpu > MAX_TIME_TO_FAIL {
             problems.push(format!("{} takes {:.1} CPU s to fail", test.path, cpu.as_secs_f64()));
         }
@@ -442,8 +448,8 @@ fn names_todo(tests: &[Test], part: &Part) -> Result<Vec<String>> {
     Ok(problems)
 }
 
-/// Runs a test. Returns whether it passed, its output, and its CPU time, which unlike the
-/// wall-clock time does not grow on a busy machine.
+/// Runs a test. Returns whether it passed, its output, and its CPU time, which depends far less on
+/// the machine's load than the wall-clock time.
 fn run_timed(test: &Test) -> Result<(bool, String, Duration)> {
     let mut command = test.process(Path::new("sh"));
     command.args(["-c", r#""$@" 2>&1; status=$?; times >&2; exit $status"#, "sh"]);
