@@ -4,19 +4,17 @@
 //! releases the lock may find, when it takes it again, that another server has been elected and has
 //! replaced the log. Elections rarely finish undisturbed at this speed, so the tests demand no
 //! progress until the clocks are back to normal. Until then they check only safety, as every test
-//! does: a term has one leader, and all servers deliver the same commands. The last test needs no
-//! fast clocks, because its election is over before the stalls begin.
+//! does: a term has one leader, and all servers deliver the same commands.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use labrt::sim::{self, Pauses};
-use tester::{Finding, Findings, lab_test, require_simulator, run_time};
+use tester::{lab_test, require_simulator};
 
-use super::{STALL, name, replace_leader, three_servers};
+use super::{STALL, three_servers};
 use crate::harness::{Fixture, ms, random_command};
 use crate::servers::{Cmd, SNAPSHOT_INTERVAL};
 
@@ -107,48 +105,4 @@ fn elections_fit_into_a_stall_3b() {
 #[test]
 fn elections_fit_into_a_stall_3d() {
     lab_test!(|| propose_with_fast_clocks("Test (3D): snapshots within a stall", true));
-}
-
-/// Many callers are inside `propose` whenever a leader is deposed. Catches: a `propose` that checks
-/// the role, releases the lock, and then appends with the term of the next leader.
-#[test]
-fn a_leader_is_deposed_during_proposals_3b() {
-    const CALLERS: usize = 8;
-    lab_test!(|| {
-        require_simulator("stall tasks");
-        let f = three_servers("Test (3B): a leader is deposed during proposals", false);
-        f.attempts(3, |f| {
-            let old = f.leader_now()?;
-            let new = replace_leader(f, old)?;
-            let (term, _) = f.peers.state(new).filter(|(_, leads)| *leads)?;
-            let elected_at = run_time();
-            sim::set_pauses(Some(Pauses { one_in: 2, longest: STALL }));
-            let callers = [(); CALLERS].map(|()| {
-                let f = f.clone();
-                tester::spawn(move || {
-                    let mut accepted = (0..20).map_while(|_| f.start(old, &random_command()));
-                    if accepted.any(|(_, of)| of == term) {
-                        Findings::of_run().fail(accepts_as_a_follower(old, new, term, elected_at));
-                    }
-                })
-            });
-            f.split(&[&[0, 1, 2]]);
-            for caller in callers {
-                caller.join().expect("a panic ends the run");
-            }
-            sim::set_pauses(None);
-            Some(())
-        });
-        f.finish();
-    });
-}
-
-fn accepts_as_a_follower(old: usize, new: usize, term: u64, elected_at: Duration) -> Finding {
-    let observed = format!("`propose` at S{old} accepts a command in T{term}, which S{new} leads");
-    Finding::new("`propose` returns `NotLeader` unless it leads", observed)
-        .nodes([old, new].map(name))
-        .step(elected_at, [name(new)], format!("S{new} leads T{term}, and S{old} does not know"))
-        .step(elected_at, [name(old)], format!("S{old} returns while many tasks call `propose`"))
-        .step(run_time(), [name(old)], format!("`propose` at S{old} returns an index in T{term}"))
-        .hint("does `propose` hold the lock from the check of the role to the append?")
 }

@@ -17,6 +17,7 @@ mod second_term_3a;
 mod snapshot_timing_3d;
 mod stale_tail_3d;
 mod stalled_candidates_3a;
+mod stepping_down_3b;
 mod two_leaders_3a;
 mod votes_3a;
 
