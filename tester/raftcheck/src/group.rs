@@ -167,9 +167,9 @@ impl Group {
     /// Records that server `me` reports that it leads `term`. Unlike its state or its messages, the
     /// report itself may be what is wrong.
     pub(crate) fn claims(&mut self, me: usize, term: u64) -> Checked {
-        let before = self.leaders.range(..term).next_back();
-        let led = before.filter(|(_, leader)| **leader == me).map(|(term, _)| *term);
         self.leads(me, term).map_err(|mut breach| {
+            let before = self.leaders.range(..term).next_back();
+            let led = before.filter(|(_, leader)| **leader == me).map(|(term, _)| *term);
             breach.detail = format!("reports that it leads T{term}, so {}", breach.detail);
             if let Some(led) = led.filter(|_| !breach.detail.contains("\nhint:")) {
                 breach.detail += &format!(
