@@ -4,7 +4,7 @@ use std::panic::{self, AssertUnwindSafe};
 
 use crate::line::Line;
 use crate::node::Node;
-use crate::oneshot::{self, Receiver, Sender};
+use crate::oneshot::{self, Receiver};
 use crate::sim::{self, Context};
 use crate::sink::Inherited;
 use crate::threads;
@@ -33,7 +33,7 @@ where
     F: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
 {
-    let at = Location::caller();
+    let (at, body): (_, Boxed<T>) = (Location::caller(), Box::new(body));
     match sim::context() {
         Context::Threads => spawn_thread(&Node::current(), name, at, threads::start, body),
         _ => spawn_simulated(sim::with(|world| world.node_of_running()), name, at, body),
@@ -58,7 +58,7 @@ impl Node {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        let at = Location::caller();
+        let (at, body): (_, Boxed<T>) = (Location::caller(), Box::new(body));
         self.check_thread(at);
         match sim::context() {
             Context::Threads => spawn_thread(self, name, at, threads::start, body),
@@ -69,7 +69,7 @@ impl Node {
     /// [`spawn`](Node::spawn) without a handle. Saves an allocation.
     #[track_caller]
     pub fn spawn_detached(&self, name: &'static str, body: impl FnOnce() + Send + 'static) {
-        spawn_without_handle(self, name, Location::caller(), threads::start, body);
+        spawn_without_handle(self, name, Location::caller(), threads::start, Box::new(body));
     }
 
     /// [`spawn_detached`](Node::spawn_detached) for tasks that rarely wait. On threads they share a
@@ -77,7 +77,7 @@ impl Node {
     /// but a task that computes for a long time does.
     #[track_caller]
     pub fn spawn_brief(&self, name: &'static str, body: impl FnOnce() + Send + 'static) {
-        spawn_without_handle(self, name, Location::caller(), threads::start_brief, body);
+        spawn_without_handle(self, name, Location::caller(), threads::start_brief, Box::new(body));
     }
 }
 
@@ -153,43 +153,39 @@ impl<T> JoinHandle<T> {
     }
 }
 
-/// Both back ends call a task's body through this function, so that the body is compiled only once.
-#[inline(never)]
-fn call<T>(body: impl FnOnce() -> T) -> T {
-    body()
-}
+/// A task's body is boxed first, so that the functions below are not compiled again for each one.
+type Boxed<T> = Box<dyn FnOnce() -> T + Send>;
 
-fn spawn_simulated<F, T>(node: u32, name: &'static str, at: Line, body: F) -> JoinHandle<T>
-where
-    F: FnOnce() -> T + Send + 'static,
-    T: Send + 'static,
-{
+fn spawn_simulated<T: Send + 'static>(
+    node: u32,
+    name: &'static str,
+    at: Line,
+    body: Boxed<T>,
+) -> JoinHandle<T> {
     let (sender, result) = oneshot::channel();
     let body = move || {
-        let value = call(body);
+        let value = body();
         let _ = sender.send(Ok(value));
     };
     let simulated = sim::spawn_task(node, name, at, Box::new(body));
     JoinHandle { result, simulated }
 }
 
-type Start = fn(Box<dyn FnOnce() + Send>) -> std::io::Result<()>;
+type Start = fn(Boxed<()>) -> std::io::Result<()>;
 
-fn spawn_thread<F, T>(
+fn spawn_thread<T: Send + 'static>(
     node: &Node,
     name: &'static str,
     at: Line,
     start: Start,
-    body: F,
-) -> JoinHandle<T>
-where
-    F: FnOnce() -> T + Send + 'static,
-    T: Send + 'static,
-{
+    body: Boxed<T>,
+) -> JoinHandle<T> {
     let (sender, result) = oneshot::channel();
-    let body = Joinable { body: Some(body), end: None, sender };
-    let started = run_on_thread(node, name, at, start, Box::new(body));
-    let result = match started {
+    let body = move || -> Boxed<()> {
+        let end = panic::catch_unwind(AssertUnwindSafe(body)).map_err(panicked);
+        Box::new(move || drop(sender.send(end)))
+    };
+    let result = match run_on_thread(node, name, at, start, Body::Joinable(Box::new(body))) {
         Ok(()) => result,
         Err(error) => {
             let (sender, result) = oneshot::channel();
@@ -200,66 +196,28 @@ where
     JoinHandle { result, simulated: None }
 }
 
+fn panicked(payload: Box<dyn std::any::Any + Send>) -> JoinError {
+    let text = sim::panic_text(&*payload);
+    JoinError::Panicked(text.unwrap_or_else(|| "a panic without a message".to_owned()))
+}
+
 /// Starts a task without a handle. On threads, `start` is the function that gives it a thread.
-fn spawn_without_handle(
-    node: &Node,
-    name: &'static str,
-    at: Line,
-    start: Start,
-    body: impl FnOnce() + Send + 'static,
-) {
+fn spawn_without_handle(node: &Node, name: &'static str, at: Line, start: Start, body: Boxed<()>) {
     node.check_thread(at);
     if sim::context() != Context::Threads {
-        sim::spawn_task(node.number(), name, at, Box::new(body));
+        sim::spawn_task(node.number(), name, at, body);
         return;
     }
     // `run_on_thread` has already logged any error.
-    let _ = run_on_thread(node, name, at, start, Box::new(Detached(Some(body))));
+    let _ = run_on_thread(node, name, at, start, Body::Detached(body));
 }
 
 /// The body of a task on threads.
-trait Body: Send {
-    /// Runs the body. Called once.
-    fn run(&mut self);
-
-    /// Called when the task has ended and no longer counts as a task of its node.
-    fn ended(self: Box<Self>);
-}
-
-/// The body of a task whose result may be awaited.
-struct Joinable<F, T> {
-    body: Option<F>,
-    end: Option<Result<T, JoinError>>,
-    sender: Sender<Result<T, JoinError>>,
-}
-
-impl<F: FnOnce() -> T + Send, T: Send> Body for Joinable<F, T> {
-    fn run(&mut self) {
-        let Some(body) = self.body.take() else { return };
-        self.end = Some(panic::catch_unwind(AssertUnwindSafe(|| call(body))).map_err(|payload| {
-            let text = sim::panic_text(&*payload);
-            JoinError::Panicked(text.unwrap_or_else(|| "a panic without a message".to_owned()))
-        }));
-    }
-
-    fn ended(self: Box<Self>) {
-        let Joinable { end, sender, .. } = *self;
-        if let Some(end) = end {
-            let _ = sender.send(end);
-        }
-    }
-}
-
-struct Detached<F>(Option<F>);
-
-impl<F: FnOnce() + Send> Body for Detached<F> {
-    fn run(&mut self) {
-        let Some(body) = self.0.take() else { return };
-        // The panic hook has printed the panic. The thread returns to the pool.
-        let _ = panic::catch_unwind(AssertUnwindSafe(body));
-    }
-
-    fn ended(self: Box<Self>) {}
+enum Body {
+    Detached(Boxed<()>),
+    /// Returns the function that delivers its result. That is called once the task no longer counts
+    /// as a task of its node.
+    Joinable(Boxed<Boxed<()>>),
 }
 
 /// Runs `body` as a task of `node` on a thread.
@@ -268,7 +226,7 @@ fn run_on_thread(
     name: &'static str,
     at: Line,
     start: Start,
-    mut body: Box<dyn Body>,
+    body: Body,
 ) -> std::io::Result<()> {
     let node = node.clone();
     let counted = node.count_thread_task();
@@ -277,8 +235,15 @@ fn run_on_thread(
     let started = start(Box::new(move || {
         let listening = inherited.enter();
         let running = threads::Running::task(name, node.shared_name(), at, run);
-        node.run_thread_task(counted, || body.run());
-        body.ended();
+        let mut deliver = None;
+        node.run_thread_task(counted, || match body {
+            // The panic hook has printed any panic. The thread returns to the pool.
+            Body::Detached(body) => drop(panic::catch_unwind(AssertUnwindSafe(body))),
+            Body::Joinable(body) => deliver = Some(body()),
+        });
+        if let Some(deliver) = deliver {
+            deliver();
+        }
         drop((running, listening));
     }));
     if let Err(error) = &started {
@@ -294,7 +259,7 @@ mod tests {
     #[test]
     fn a_task_without_a_thread_was_not_started() {
         let node = Node::new("full");
-        let handle = spawn_thread(&node, "task", Location::caller(), no_thread, || 1);
+        let handle = spawn_thread(&node, "task", Location::caller(), no_thread, Box::new(|| 1));
         assert!(handle.is_finished());
         let error = handle.join().unwrap_err();
         assert_eq!(error, JoinError::NotStarted("too many threads".into()));

@@ -144,11 +144,14 @@ pub fn sleep_until(deadline: Instant) {
 /// purposes a task that waits is clearer. On threads, a callback without a delay is called before
 /// this function returns.
 pub fn after(delay: Duration, callback: impl FnOnce() + Send + 'static) {
+    after_boxed(delay, Box::new(callback));
+}
+
+fn after_boxed(delay: Duration, callback: Box<dyn FnOnce() + Send>) {
     match sim::context() {
-        Context::Threads => threads::after(delay, Box::new(callback)),
+        Context::Threads => threads::after(delay, callback),
         _ => {
             // The delay is measured in virtual time, regardless of the calling node's clock.
-            let callback = Box::new(callback);
             sim::with(|world| {
                 let at = Instant(world.now()) + delay;
                 world.add_callback(at.0, callback);

@@ -297,31 +297,28 @@ enum Decision {
     Stop,
 }
 
-/// Lets another task run first if the seed says so. Otherwise returns the result of `proceed`,
-/// which is called with the world borrowed.
+/// Lets another task run first if the seed says so. Otherwise calls `proceed`, with the world
+/// borrowed.
 #[inline]
-fn maybe_yield<R>(
-    at: Line,
-    one_in: impl FnOnce(&World) -> u32,
-    proceed: impl FnOnce(&mut World) -> Option<R>,
-) -> Option<R> {
+fn maybe_yield(at: Line, one_in: impl FnOnce(&World) -> u32, proceed: impl FnOnce(&mut World)) {
     if context() != Context::Task || is_unwinding() {
-        return None;
+        return;
     }
-    let (then, result) = with(|world| {
+    let then = with(|world| {
         let one_in = one_in(world);
         let yields = one_in > 0 && world.chooses_to_yield(one_in);
         let yields = yields | world.crashes_here();
         if world.is_dying() {
-            (Decision::Die, None)
+            Decision::Die
         } else if world.check_watchdog(at) {
-            (Decision::Stop, None)
+            Decision::Stop
         } else if let Some(length) = world.pause_here(at) {
-            (Decision::Pause(world.prepare(), world.local_now() + length), None)
+            Decision::Pause(world.prepare(), world.local_now() + length)
         } else if yields {
-            (Decision::Yield, None)
+            Decision::Yield
         } else {
-            (Decision::Continue, proceed(world))
+            proceed(world);
+            Decision::Continue
         }
     });
     match then {
@@ -331,7 +328,6 @@ fn maybe_yield<R>(
         Decision::Die => die(),
         Decision::Stop => stop(),
     }
-    result
 }
 
 /// The shortest pause, in nanoseconds, that emits an event. Shorter ones are too frequent.
@@ -348,18 +344,17 @@ fn pause(waiter: Waiter, until: u64, at: Line) {
     block(waiter, Wait::Pause, at, Some(until));
 }
 
-/// The switch point before a lock is acquired. Returns `None` if the task yields here; otherwise
-/// calls `take`, which tries to acquire the lock, and returns its result.
-#[inline]
-pub(crate) fn lock_point<R>(at: Line, take: impl FnOnce(&mut World) -> Option<R>) -> Option<R> {
-    maybe_yield(at, |world| world.config.lock_yield_one_in, take)
+/// The switch point before a lock is acquired. Unless the task yields here, this calls `take`,
+/// which tries to acquire the lock. It is not generic, or each type of lock would compile it again.
+pub(crate) fn lock_point(at: Line, take: &mut dyn FnMut(&mut World)) {
+    maybe_yield(at, |world| world.config.lock_yield_one_in, take);
 }
 
 /// A switch point for an operation that takes time on a real machine, such as a save. Half of the
 /// time, another task runs first.
 #[inline]
 pub(crate) fn switch_point(at: Line) {
-    maybe_yield(at, |_| 2, |_| None::<()>);
+    maybe_yield(at, |_| 2, |_| {});
 }
 
 /// A point at which a task communicates without a lock, such as a send. The task may be paused or
@@ -367,7 +362,7 @@ pub(crate) fn switch_point(at: Line) {
 #[inline]
 pub(crate) fn send_point(at: Line) {
     looks::abandon();
-    maybe_yield(at, |_| 0, |_| None::<()>);
+    maybe_yield(at, |_| 0, |_| {});
 }
 
 /// Reads the clock of the running code. A task that busy-waits for a certain time would spin

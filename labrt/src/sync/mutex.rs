@@ -97,9 +97,17 @@ impl<T: ?Sized> Mutex<T> {
         Some(guard)
     }
 
+    /// Passes the switch point before a lock. Takes the lock if the task does not yield there, and
+    /// the lock is free.
+    #[inline]
+    fn take_or_yield(&self, at: Line) -> Option<parking_lot::MutexGuard<'_, T>> {
+        let mut guard = None;
+        sim::lock_point(at, &mut |world| guard = self.take(world, at));
+        guard
+    }
+
     fn lock_simulated(&self, at: Line) -> MutexGuard<'_, T> {
-        let free = sim::lock_point(at, |world| self.take(world, at));
-        let guard = free.unwrap_or_else(|| self.acquire(at));
+        let guard = self.take_or_yield(at).unwrap_or_else(|| self.acquire(at));
         self.state.taken(at);
         MutexGuard { mutex: self, guard: Some(guard) }
     }
@@ -120,8 +128,7 @@ impl<T: ?Sized> Mutex<T> {
         let at = Location::caller();
         let guard = match sim::context() {
             Context::Threads => self.value.try_lock()?,
-            _ => sim::lock_point(at, |world| self.take(world, at))
-                .or_else(|| sim::with(|world| self.take(world, at)))?,
+            _ => self.take_or_yield(at).or_else(|| sim::with(|world| self.take(world, at)))?,
         };
         self.state.taken(at);
         Some(MutexGuard { mutex: self, guard: Some(guard) })
