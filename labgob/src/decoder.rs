@@ -6,6 +6,7 @@ use crate::bytes::{SINGLE_BYTE_END, Source};
 use crate::deserialize::Reader;
 use crate::encoder::LARGE;
 use crate::error::{Cause, Error, Stop};
+use crate::evolution::Read;
 use crate::fingerprint::{self, Fingerprint, TypeInfo};
 use crate::{LIMIT, NO_LIMIT, depth};
 
@@ -79,7 +80,11 @@ impl<'a> Decoder<'a> {
             Some(found) => found,
             None => match self.body(known) {
                 Ok(found) => found,
-                Err(error) => return self.decode_older(known, error),
+                Err(error) => {
+                    let mut value = None;
+                    self.decode_older(known, error, &mut |reader| keep(reader, &mut value))?;
+                    return Ok(value.expect("a reading has used up the frame"));
+                }
             },
         };
 
@@ -87,7 +92,13 @@ impl<'a> Decoder<'a> {
         let mut reader = Reader::new(Source::new(&self.input[..end], body), self.limit);
         let value = T::deserialize(&mut reader);
         let offset = reader.position();
-        self.finish(value, offset, end, known)
+        match value {
+            Ok(value) if offset == end => {
+                self.advance(end, known);
+                Ok(value)
+            }
+            other => Err(self.convert_error(other.err(), offset, end, known)),
+        }
     }
 
     /// Skips the next value, whatever its type is, and returns its fingerprint.
@@ -107,12 +118,12 @@ impl<'a> Decoder<'a> {
     /// (a witness), or it was encoded with an older version of its type. Returns `error` if the
     /// value has another type altogether.
     #[cold]
-    #[inline(never)]
-    fn decode_older<T: DeserializeOwned + 'static>(
+    fn decode_older(
         &mut self,
         known: &'static TypeInfo,
         error: Error,
-    ) -> Result<T, Error> {
+        read: &mut Read<'_>,
+    ) -> Result<(), Error> {
         let Error::WrongType { found, .. } = error else { return Err(error) };
         let Some(older) = known.older(found) else { return Err(error) };
         // The witness does not count against the limit, so `read` applies the limit to the value
@@ -120,33 +131,22 @@ impl<'a> Decoder<'a> {
         let limit = if older.has_witness { NO_LIMIT } else { self.limit };
         let (body, end) = Decoder { limit, ..*self }.frame(self.at + Fingerprint::BYTES)?;
         let body = Source::new(&self.input[..end], body);
-        let (value, offset) = older.read::<T>(known, body, self.limit);
-        self.finish(value, offset, end, known)
+        match older.read(known, body, self.limit, read) {
+            (Ok(()), offset) if offset == end => {
+                self.advance(end, known);
+                Ok(())
+            }
+            (other, offset) => Err(self.convert_error(other.err(), offset, end, known)),
+        }
     }
 
-    /// Checks that the value ends with its frame, at `end`.
+    /// Moves past a value that has been decoded, and ends at `end`.
     #[inline]
-    fn finish<T>(
-        &mut self,
-        value: Result<T, Stop>,
-        offset: usize,
-        end: usize,
-        known: &TypeInfo,
-    ) -> Result<T, Error> {
-        match value {
-            Ok(value) if offset == end => {
-                if end - self.at >= LARGE {
-                    known.update_expected_length(end - self.at);
-                }
-                self.at = end;
-                Ok(value)
-            }
-            Ok(_) => {
-                let what = format!("{} bytes of its frame left over", end - offset);
-                Err(Error::Corrupt { offset, what })
-            }
-            Err(stop) => Err(self.convert_error(stop, offset, known)),
+    fn advance(&mut self, end: usize, known: &TypeInfo) {
+        if end - self.at >= LARGE {
+            known.update_expected_length(end - self.at);
         }
+        self.at = end;
     }
 
     /// A fast path for [`body`](Decoder::body) in the usual case: a valid frame whose length fits
@@ -180,9 +180,20 @@ impl<'a> Decoder<'a> {
         self.frame(self.at + Fingerprint::BYTES)
     }
 
-    /// Converts the internal error of a body that could not be decoded at `offset`.
+    /// The error for a body whose decoding has ended at `offset`, either with `stop` or before the
+    /// `end` of its frame.
     #[cold]
-    fn convert_error(&self, stop: Stop, offset: usize, known: &TypeInfo) -> Error {
+    fn convert_error(
+        &self,
+        stop: Option<Stop>,
+        offset: usize,
+        end: usize,
+        known: &TypeInfo,
+    ) -> Error {
+        let Some(stop) = stop else {
+            let what = format!("{} bytes of its frame left over", end - offset);
+            return Error::Corrupt { offset, what };
+        };
         match stop.into_cause() {
             Cause::OverLimit => Error::OverLimit { offset, limit: self.limit },
             Cause::TooDeep => Error::TooDeep { limit: depth::limit() },
@@ -231,6 +242,16 @@ impl<'a> Decoder<'a> {
         }
         Ok((body, body + length as usize))
     }
+}
+
+/// Reads a value, and stores it in `slot` if it uses up its frame.
+#[cold]
+fn keep<T: DeserializeOwned>(reader: &mut Reader<'_>, slot: &mut Option<T>) -> Result<(), Stop> {
+    T::deserialize(&mut *reader).map(|value| {
+        if reader.is_at_end() {
+            *slot = Some(value);
+        }
+    })
 }
 
 /// Decodes `bytes`, which must contain exactly one value of at most [`LIMIT`] encoded bytes.

@@ -46,6 +46,10 @@ impl<'de> Reader<'de> {
         self.source.position()
     }
 
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.source.left() == 0
+    }
+
     fn reading_log(&mut self) -> Option<&mut ReadingLog> {
         self.past.as_mut()?.reading_log.as_mut()
     }
@@ -106,19 +110,30 @@ impl<'de> Reader<'de> {
         definition: Definition,
         visitor: V,
     ) -> Result<V::Value> {
-        let (kept, new) = self.past.as_ref().map_or((0, 0), |past| past.parts(definition));
         let start = self.position();
+        let (kept, new) = self.open_older(definition);
+        let value = visitor.visit_seq(Fixed { reader: self, left: kept + new, new });
+        self.close_older(definition, start, value.as_ref().err());
+        value.map_err(|stop| stop.in_older_struct(definition, kept))
+    }
+
+    /// Begins a struct. Returns its [parts](OlderState::parts) in the older definition.
+    fn open_older(&mut self, definition: Definition) -> (usize, usize) {
         if let Some(reading_log) = self.reading_log() {
             reading_log.begin_struct(definition);
         }
-        self.past.iter_mut().for_each(|past| past.open.push(definition));
-        let value = visitor.visit_seq(Fixed { reader: self, left: kept + new, new });
+        let Some(past) = &mut self.past else { return (0, 0) };
+        past.open.push(definition);
+        past.parts(definition)
+    }
+
+    /// Ends the struct that began at the position `start`.
+    fn close_older(&mut self, definition: Definition, start: usize, error: Option<&Stop>) {
         self.past.as_mut().and_then(|past| past.open.pop());
         let bytes = start..self.position();
         if let Some(reading_log) = self.reading_log() {
-            reading_log.end_struct(definition, bytes, value.as_ref().err());
+            reading_log.end_struct(definition, bytes, error);
         }
-        value.map_err(|stop| stop.in_older_struct(definition, kept))
     }
 }
 

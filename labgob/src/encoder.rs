@@ -95,41 +95,10 @@ fn write_frame<T: Serialize + DeserializeOwned + 'static>(
 ) -> Result<(), Error> {
     let frame = Frame::begin(known, out);
     let written = match known.special_case {
-        None => value.serialize(&mut Writer::new(Sink::new(out, limit), limit)),
         Some(SpecialCase::Unsupported(what)) => Err(Cause::Unsupported(what).into()),
-        Some(SpecialCase::HiddenParts) => return write_with_witness(value, &frame, limit, out),
+        _ => value.serialize(&mut Writer::new(Sink::new(out, limit), limit)),
     };
-    match written {
-        Ok(()) if out.len() - frame.body_start <= limit => {
-            frame.end(out);
-            Ok(())
-        }
-        Ok(()) => Err(frame.undo(Cause::OverLimit.into(), limit, out)),
-        Err(stop) => Err(frame.undo(stop, limit, out)),
-    }
-}
-
-/// Writes the body of a value whose type is not fully covered by its fingerprint, and ends the
-/// frame. Such a body begins with a hash of the value's structure (a witness), which does not count
-/// against the limit.
-#[cold]
-#[inline(never)]
-fn write_with_witness<T: Serialize>(
-    value: &T,
-    frame: &Frame,
-    limit: usize,
-    out: &mut Vec<u8>,
-) -> Result<(), Error> {
-    let Frame { known, body_start: start, .. } = *frame;
-    match value.serialize(&mut Writer::new(Sink::new(out, limit), limit)) {
-        Ok(()) if out.len() - start <= limit => {}
-        Ok(()) => return Err(frame.undo(Cause::OverLimit.into(), limit, out)),
-        Err(stop) => return Err(frame.undo(stop, limit, out)),
-    }
-    let witness = witness::of(known.walk, &Older::default(), &out[start..]);
-    out.splice(start..start, witness);
-    frame.end(out);
-    Ok(())
+    frame.finish(written, limit, out)
 }
 
 /// The frame around a value that is being written.
@@ -150,6 +119,35 @@ impl Frame {
             out.resize(start + Fingerprint::BYTES + length_prefix(expected_length).1, 0);
         }
         Frame { known, start, body_start: out.len() }
+    }
+
+    /// Ends the frame if its body was `written` and is within the limit, and removes it otherwise.
+    #[inline]
+    fn finish(
+        &self,
+        written: Result<(), Stop>,
+        limit: usize,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Error> {
+        match written {
+            Ok(()) if out.len() - self.body_start <= limit => {}
+            Ok(()) => return Err(self.undo(Cause::OverLimit.into(), limit, out)),
+            Err(stop) => return Err(self.undo(stop, limit, out)),
+        }
+        if matches!(self.known.special_case, Some(SpecialCase::HiddenParts)) {
+            self.add_witness(out);
+        }
+        self.end(out);
+        Ok(())
+    }
+
+    /// The body of a value whose type is not fully covered by its fingerprint begins with a hash of
+    /// the value's structure (a witness), which does not count against the limit.
+    #[cold]
+    fn add_witness(&self, out: &mut Vec<u8>) {
+        let start = self.body_start;
+        let witness = witness::of(self.known.walk, &Older::default(), &out[start..]);
+        out.splice(start..start, witness);
     }
 
     /// Writes the length of the body.

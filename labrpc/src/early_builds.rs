@@ -25,7 +25,7 @@ use labgob::{Fingerprint, NewFields};
 use labrt::oneshot;
 
 use crate::client_end::{decode, request};
-use crate::transport::{Answer, Callback, Transport};
+use crate::transport::{Answer, Callback, Request, Transport};
 use crate::{CallError, MESSAGE_LIMIT, Method};
 
 /// The shallow fingerprint of the arguments, if `error` says that the server expects it.
@@ -46,13 +46,22 @@ pub(crate) fn retry<M: Method>(
     let args = expected_by_server::<M>(&error)
         .and_then(|shallow| labgob::encode_as(args, shallow, NewFields::Refuse, MESSAGE_LIMIT).ok())
         .ok_or(error)?;
+    decode::<M>(send_and_wait(transport, timeout, request::<M>(args)))
+}
+
+#[track_caller]
+fn send_and_wait(
+    transport: &dyn Transport,
+    timeout: Option<Duration>,
+    request: Request,
+) -> Result<Vec<u8>, CallError> {
     let (answer, waiting) = oneshot::channel();
-    transport.send(request::<M>(args), Answer::to(answer));
+    transport.send(request, Answer::to(answer));
     let outcome = match timeout {
         Some(timeout) => waiting.recv_timeout(timeout).ok(),
         None => waiting.recv().ok(),
     };
-    decode::<M>(outcome.ok_or(CallError::NoReply)?.0)
+    outcome.ok_or(CallError::NoReply)?.0
 }
 
 /// The same for a call that does not block: wraps `then` so that the call is first repeated if the
@@ -88,17 +97,19 @@ pub(crate) fn encode_reply<M: Method>(reply: &M::Reply) -> Option<Vec<u8>> {
     let shallow = Fingerprint::shallow_of::<M::Reply>()?;
     let encoded = labgob::encode_as(reply, shallow, NewFields::Refuse, MESSAGE_LIMIT).ok()?;
     if labgob::is_ambiguous::<M::Reply>(&encoded) {
-        log::warn!(
-            target: "rpc",
-            "no encoding of this reply to {}.{} suits both release 0.1.4 and 0.1.5, because of a \
-             last field with `#[serde(default)]`; if the caller runs 0.1.4 or older, it reports \
-             \"a value of another type\": rebuild it with this release",
-            M::SERVICE,
-            M::METHOD
-        );
+        warn_of_ambiguous_reply(M::SERVICE, M::METHOD);
         return None;
     }
     Some(encoded)
+}
+
+fn warn_of_ambiguous_reply(service: &str, method: &str) {
+    log::warn!(
+        target: "rpc",
+        "no encoding of this reply to {service}.{method} suits both release 0.1.4 and 0.1.5, \
+         because of a last field with `#[serde(default)]`; if the caller runs 0.1.4 or older, it \
+         reports \"a value of another type\": rebuild it with this release"
+    );
 }
 
 /// Remembers, during a clerk's retry loop, which servers run a build that is too old for the

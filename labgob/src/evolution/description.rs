@@ -78,7 +78,10 @@ impl fmt::Display for Change {
 impl Description {
     /// Describes `T`.
     pub fn of<T: DeserializeOwned + 'static>() -> Description {
-        let known = fingerprint::known::<T>();
+        Description::of_known(fingerprint::known::<T>())
+    }
+
+    fn of_known(known: &'static TypeInfo) -> Description {
         let definitions = trace(known.walk).definitions.into_iter().map(|(definition, types)| {
             let part = |(name, of): (&&str, String)| Part { name: (*name).to_owned(), of };
             (name_of(definition), definition.parts.iter().zip(types).map(part).collect())

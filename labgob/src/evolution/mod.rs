@@ -24,8 +24,9 @@ use crate::decoder::Decoder;
 use crate::deserialize::Reader;
 use crate::error::{Cause, Stop};
 use crate::fingerprint::{self, Fingerprint, SpecialCase, TypeInfo};
+use crate::round_trip::{Recode, recode};
 use crate::trace::witness;
-use crate::{Error, NO_LIMIT, decode_with_limit, encode_with_limit};
+use crate::{Error, NO_LIMIT, encode_with_limit};
 pub use description::{Change, Description};
 pub(crate) use search::Search;
 #[cfg(test)]
@@ -92,14 +93,15 @@ impl Older {
 
     /// Reads a body that was encoded with the older definition. Also returns the position at which
     /// the value ends, or at which the error was found.
-    pub(crate) fn read<T: DeserializeOwned>(
+    pub(crate) fn read(
         &self,
         known: &TypeInfo,
         mut body: Source<'_>,
         limit: usize,
-    ) -> (Result<T, Stop>, usize) {
+        read: &mut Read<'_>,
+    ) -> (Result<(), Stop>, usize) {
         if let Some(shallow) = &self.shallow {
-            return self.read_shallow(shallow, &body, limit);
+            return self.read_shallow(shallow, &body, limit, read);
         }
         let older = if self.has_witness {
             witness::check(known.walk, self, &mut body, limit)
@@ -107,7 +109,7 @@ impl Older {
             Ok(self.clone())
         };
         match older {
-            Ok(older) => OlderState::new(older).read(body, limit),
+            Ok(older) => OlderState::new(older).read(body, limit, read),
             Err(stop) => (Err(stop), body.position()),
         }
     }
@@ -117,7 +119,7 @@ impl Older {
     fn shorten(
         &self,
         known: &TypeInfo,
-        read: Read,
+        read: &mut Read<'_>,
         body: &[u8],
     ) -> Result<(Vec<u8>, Removed), Stop> {
         let mut source = Source::new(body, 0);
@@ -155,8 +157,14 @@ type Field = (Definition, usize);
 /// encoded values that it had.
 type Removed = BTreeSet<(Field, Vec<u8>)>;
 
-/// Reads a value of one type and drops it.
-type Read = fn(&mut Reader<'_>) -> Result<(), Stop>;
+/// Reads a value of one type. This module takes such a function instead of a type parameter, so
+/// that it is compiled once, and not for every type of every program.
+pub(crate) type Read<'a> = dyn FnMut(&mut Reader<'_>) -> Result<(), Stop> + 'a;
+
+/// A [`Read`] that drops the value.
+fn discard<T: DeserializeOwned>(reader: &mut Reader<'_>) -> Result<(), Stop> {
+    T::deserialize(reader).map(drop)
+}
 
 /// The decoder's extra state while it reads a value with an older definition.
 pub(crate) struct OlderState {
@@ -186,14 +194,15 @@ impl OlderState {
     }
 
     /// Reads a value. Also returns the position at which it ends, or at which the error was found.
-    fn read<T: DeserializeOwned>(
+    fn read(
         &mut self,
         value: Source<'_>,
         limit: usize,
-    ) -> (Result<T, Stop>, usize) {
+        read: &mut Read<'_>,
+    ) -> (Result<(), Stop>, usize) {
         let mut reader = Reader::new(value, limit);
         reader.past = Some(self);
-        (T::deserialize(&mut reader), reader.position())
+        (read(&mut reader), reader.position())
     }
 
     /// Returns how many fields or variants the older definition has, and how many newer ones follow
@@ -276,28 +285,41 @@ pub fn encode_as<T: Serialize + DeserializeOwned + 'static>(
     new_fields: NewFields,
     limit: usize,
 ) -> Result<Vec<u8>, Error> {
-    let bytes = encode_with_limit(value, limit)?;
-    let known = fingerprint::known::<T>();
-    if definition == known.fingerprint {
-        return Ok(bytes);
-    }
-    let read: Read = |reader| T::deserialize(reader).map(drop);
-    let (older, removed) = known.shorten(read, &bytes, definition)?;
-    if !removed.is_empty() && new_fields == NewFields::Refuse {
-        // Decode it with the full fingerprint, because one from release 0.1.4 or earlier may leave
-        // out some structs, and so allow several readings.
-        let (in_full, _) = known.shorten(read, &bytes, known.in_full(definition))?;
-        let with_defaults = encode_with_limit(&decode_with_limit::<T>(&in_full, limit)?, NO_LIMIT)?;
-        // Only the removed fields are compared: a `HashMap` elsewhere may have changed its order.
-        if known.shorten(read, &with_defaults, definition)?.1 != removed {
-            let name = known.name.clone();
-            return Err(Error::New { name, part: "the value of a field".to_owned() });
-        }
-    }
-    Ok(older)
+    let recode = (new_fields == NewFields::Refuse).then_some(recode::<T> as Recode);
+    let encoded = encode_with_limit(value, limit);
+    fingerprint::known::<T>().convert(encoded, definition, limit, &mut discard::<T>, recode)
 }
 
 impl TypeInfo {
+    /// The rest of [`encode_as`]. If `recode` is given, the new fields must have their defaults.
+    fn convert(
+        &self,
+        encoded: Result<Vec<u8>, Error>,
+        definition: Fingerprint,
+        limit: usize,
+        read: &mut Read<'_>,
+        recode: Option<Recode>,
+    ) -> Result<Vec<u8>, Error> {
+        let bytes = encoded?;
+        if definition == self.fingerprint {
+            return Ok(bytes);
+        }
+        let (older, removed) = self.shorten(read, &bytes, definition)?;
+        if let Some(recode) = recode.filter(|_| !removed.is_empty()) {
+            // Decode it with the full fingerprint, because one from release 0.1.4 or earlier may
+            // leave out some structs, and so allow several readings.
+            let (in_full, _) = self.shorten(read, &bytes, self.in_full(definition))?;
+            let with_defaults = recode(in_full, limit)?;
+            // Only the removed fields are compared: a `HashMap` elsewhere may have changed its
+            // order.
+            if self.shorten(read, &with_defaults, definition)?.1 != removed {
+                let name = self.name.clone();
+                return Err(Error::New { name, part: "the value of a field".to_owned() });
+            }
+        }
+        Ok(older)
+    }
+
     /// See [`Description::in_full`].
     fn in_full(&self, definition: Fingerprint) -> Fingerprint {
         let full = self.older(definition).and_then(|older| Some(older.shallow.as_ref()?.full));
@@ -308,7 +330,7 @@ impl TypeInfo {
     /// fingerprint `to`. Also returns the parts that were left out.
     fn shorten(
         &self,
-        read: Read,
+        read: &mut Read<'_>,
         value: &[u8],
         to: Fingerprint,
     ) -> Result<(Vec<u8>, Removed), Error> {

@@ -19,10 +19,10 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
-use super::{Definition, Older, OlderState};
+use super::{Definition, Older, OlderState, Read, discard};
 use crate::bytes::Source;
 use crate::error::{Cause, Stop};
-use crate::fingerprint::{self, Fingerprint};
+use crate::fingerprint::{self, Fingerprint, TypeInfo};
 use crate::trace::Hash;
 use crate::{Decoder, NO_LIMIT};
 
@@ -121,14 +121,17 @@ impl Guess {
 /// such values to that release.
 #[doc(hidden)]
 pub fn is_ambiguous<T: DeserializeOwned + 'static>(encoded: &[u8]) -> bool {
-    let known = fingerprint::known::<T>();
+    fits_fewer_fields(fingerprint::known::<T>(), encoded, &mut discard::<T>)
+}
+
+fn fits_fewer_fields(known: &TypeInfo, encoded: &[u8], read: &mut Read<'_>) -> bool {
     let open_struct = || {
         let found = Fingerprint::of_value(encoded).filter(|found| *found != known.fingerprint)?;
         let older = known.older(found)?;
         let (start, end) = Decoder::with_limit(encoded, NO_LIMIT).frame(Fingerprint::BYTES).ok()?;
         older.try_readings(older.shallow.as_ref()?, start..end, &mut |past| {
             let body = Source::new(&encoded[..end], start);
-            let (value, offset) = past.read::<T>(body, EMPTY_ELEMENTS_MAX);
+            let (value, offset) = past.read(body, EMPTY_ELEMENTS_MAX, read);
             Some((value.is_ok() && offset == end, offset))
         })
     };
@@ -137,18 +140,19 @@ pub fn is_ambiguous<T: DeserializeOwned + 'static>(encoded: &[u8]) -> bool {
 
 impl Older {
     /// [`read`](Older::read) for a shallow fingerprint.
-    pub(super) fn read_shallow<T: DeserializeOwned>(
+    pub(super) fn read_shallow(
         &self,
         shallow: &Arc<Shallow>,
         body: &Source<'_>,
         limit: usize,
-    ) -> (Result<T, Stop>, usize) {
+        read: &mut Read<'_>,
+    ) -> (Result<(), Stop>, usize) {
         let (start, end) = (body.position(), body.position() + body.left());
         let mut outcome = None;
         let ambiguous = self.try_readings(shallow, start..end, &mut |past| {
             let is_todays = outcome.is_none();
             let limit = if is_todays { limit } else { limit.min(EMPTY_ELEMENTS_MAX) };
-            let (value, offset) = past.read::<T>(body.clone(), limit);
+            let (value, offset) = past.read(body.clone(), limit, read);
             let fits = value.is_ok() && offset == end;
             if fits || is_todays {
                 outcome = Some((value, offset));

@@ -120,22 +120,32 @@ impl<'p> Maker<'p> {
 
     /// The frame for a named type. The type of its visitor distinguishes types with the same name.
     fn container<V>(&self, name: Name) -> Frame {
-        let inner = Hash::new().text(type_name::<V>()).text(name);
+        self.container_with(type_name::<V>(), name)
+    }
+
+    fn container_with(&self, visitor: Name, name: Name) -> Frame {
+        let inner = Hash::new().text(visitor).text(name);
         let Frame { place, inner: outer, .. } = self.frame();
         Frame { place: place.enter(name, None), outer, inner, ..self.part(0) }
     }
 
     fn inside<T>(&mut self, frame: Frame, body: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        let depth = self.frames.len();
-        if depth == FRAMES_MAX {
-            return Err(Stop::end_of_walk());
-        }
-        self.frames.push(frame);
+        let depth = self.open(frame)?;
         let value = body(self);
         if value.is_ok() {
             self.frames.truncate(depth);
         }
         value
+    }
+
+    /// Opens a part, and returns the number of those around it.
+    fn open(&mut self, frame: Frame) -> Result<usize> {
+        let depth = self.frames.len();
+        if depth == FRAMES_MAX {
+            return Err(Stop::end_of_walk());
+        }
+        self.frames.push(frame);
+        Ok(depth)
     }
 
     /// Passes `count` parts to the visitor. They have `names` if they are the fields of a struct.
@@ -148,11 +158,15 @@ impl<'p> Maker<'p> {
         let mut parts = Parts { maker: self, count, names, values: Vec::new() };
         let value = to.visit_seq(&mut parts);
         let values = parts.values;
+        self.note_fields(count, names, values);
+        value
+    }
+
+    fn note_fields(&mut self, count: usize, names: Names, values: Vec<Option<u64>>) {
         if count == names.len() {
             let owner = self.frame().place;
             self.log.structs.push(Fields { owner, names: names.to_vec(), values });
         }
-        value
     }
 
     fn collection(&mut self, kind: Name) -> Result<Collection<'_, 'p>> {

@@ -68,13 +68,19 @@ pub enum Coverage {
 /// # Errors
 /// The first [`Flaw`] that was found.
 pub fn check_type<T: Serialize + DeserializeOwned + 'static>() -> Result<Coverage, Flaw> {
-    let known = fingerprint::known::<T>();
+    check_cached(fingerprint::known::<T>(), try_sample::<T>, type_name::<T>())
+}
+
+fn check_cached(
+    known: &TypeInfo,
+    try_sample: samples::TrySample,
+    name: &'static str,
+) -> Result<Coverage, Flaw> {
     if let Some(verdict) = known.verdict.get() {
         return verdict.clone();
     }
     // This is computed outside of `get_or_init`, because a `Deserialize` may itself use labgob.
-    let verdict =
-        check_uncached(known, try_sample::<T>).map_err(|flaw| flaw.or_in(type_name::<T>()));
+    let verdict = check_uncached(known, try_sample).map_err(|flaw| flaw.or_in(name));
     known.verdict.get_or_init(|| verdict).clone()
 }
 
@@ -113,28 +119,46 @@ impl<T: Serialize + DeserializeOwned + 'static> RoundTrip for T {
 
     fn check_value(&self, limit: usize) -> Result<(), Error> {
         let bytes = encode_with_limit(self, limit)?;
-        let changed = match check_type::<T>() {
-            Ok(Coverage::Complete) => return decode_with_limit::<T>(&bytes, NO_LIMIT).map(drop),
+        match check_type::<T>() {
+            Ok(Coverage::Complete) => decode_with_limit::<T>(&bytes, NO_LIMIT).map(drop),
             // A type that normalises its input, for example to lower case, may change a value on
-            // the first round trip, so try a second one.
-            Ok(_) => reread::<T>(bytes)?.map(reread::<T>).transpose()?.flatten().is_some(),
-            Err(_) => reread::<T>(bytes)?.is_some(),
-        };
-        if changed {
-            return Err(Error::Refused { what: "it is decoded as a different value".to_owned() });
+            // the first round trip, so it gets a second one.
+            verdict => settles(fingerprint::known::<T>(), recode::<T>, bytes, verdict.is_ok()),
         }
-        Ok(())
     }
 }
 
-/// Decodes a value and encodes it again. Returns the new bytes if they differ from the old ones.
-fn reread<T: Serialize + DeserializeOwned + 'static>(
+/// Checks that a round trip leaves the value in `bytes` unchanged, or else that a second one does,
+/// if it `may_change_once`.
+fn settles(
+    known: &TypeInfo,
+    recode: Recode,
     bytes: Vec<u8>,
-) -> Result<Option<Vec<u8>>, Error> {
-    let known = fingerprint::known::<T>();
-    let (before, value) = (histogram(known, &bytes)?, decode_with_limit::<T>(&bytes, NO_LIMIT)?);
+    may_change_once: bool,
+) -> Result<(), Error> {
+    match reread(known, recode, bytes)? {
+        None => Ok(()),
+        Some(changed) if may_change_once => settles(known, recode, changed, false),
+        Some(_) => Err(Error::Refused { what: "it is decoded as a different value".to_owned() }),
+    }
+}
+
+/// [`recode`] for one type.
+pub(crate) type Recode = fn(Vec<u8>, usize) -> Result<Vec<u8>, Error>;
+
+/// Decodes a value of at most `limit` bytes, and encodes it again.
+pub(crate) fn recode<T: Serialize + DeserializeOwned + 'static>(
+    bytes: Vec<u8>,
+    limit: usize,
+) -> Result<Vec<u8>, Error> {
+    let value = decode_with_limit::<T>(&bytes, limit)?;
     drop(bytes);
-    let again = encode_with_limit(&value, NO_LIMIT)?;
+    encode_with_limit(&value, NO_LIMIT)
+}
+
+/// Decodes a value and encodes it again. Returns the new bytes if they differ from the old ones.
+fn reread(known: &TypeInfo, recode: Recode, bytes: Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
+    let (before, again) = (histogram(known, &bytes)?, recode(bytes, NO_LIMIT)?);
     Ok((histogram(known, &again)? != before).then_some(again))
 }
 
@@ -159,15 +183,22 @@ enum SampleResult {
     Unwritable(Error),
 }
 
+impl SampleResult {
+    fn of(known: &TypeInfo, recode: Recode, encoded: Result<Vec<u8>, Error>) -> SampleResult {
+        match encoded.map(|bytes| reread(known, recode, bytes)) {
+            Ok(Ok(None)) => SampleResult::Unchanged,
+            Ok(_) => SampleResult::Damaged,
+            Err(error) => SampleResult::Unwritable(error),
+        }
+    }
+}
+
 /// Makes up one value and tests it. Also returns what its `Serialize` has written.
 fn try_sample<T: Serialize + DeserializeOwned + 'static>(
     maker: &mut Maker<'_>,
 ) -> crate::error::Result<(SampleResult, Log)> {
     let value = T::deserialize(maker)?;
-    let outcome = match encode_with_limit(&value, NO_LIMIT).map(reread::<T>) {
-        Ok(Ok(None)) => SampleResult::Unchanged,
-        Ok(_) => SampleResult::Damaged,
-        Err(error) => SampleResult::Unwritable(error),
-    };
+    let encoded = encode_with_limit(&value, NO_LIMIT);
+    let outcome = SampleResult::of(fingerprint::known::<T>(), recode::<T>, encoded);
     Ok((outcome, recorder::record(&value)))
 }

@@ -190,14 +190,26 @@ impl<'n, 'de> Walker<'n, 'de> {
         visitor: V,
         body: impl FnOnce(Walker<'_, 'de>, V) -> Result<V::Value>,
     ) -> Result<V::Value> {
-        let size = size_of::<V::Value>();
-        let definition = Definition { name, parts, variant: None, is_enum: kind == "enum" };
-        let (number, exploring) = self.open(kind, definition, type_name::<V>(), size)?;
-        let (path, depth) = (Path::inside(number), self.depth_after_step());
-        let inside = Walker { notes: self.notes, path, exploring, depth };
+        let inside = self.enter(kind, name, parts, type_name::<V>(), size_of::<V::Value>())?;
+        let number = inside.path.container;
         let value = body(inside, visitor);
         self.close(number);
         value
+    }
+
+    /// [Opens](Walker::open) a struct or an enum, and returns the walker for its parts.
+    fn enter(
+        &mut self,
+        kind: Name,
+        name: Name,
+        parts: Names,
+        visitor: Name,
+        size: usize,
+    ) -> Result<Walker<'_, 'de>> {
+        let definition = Definition { name, parts, variant: None, is_enum: kind == "enum" };
+        let (number, exploring) = self.open(kind, definition, visitor, size)?;
+        let (path, depth) = (Path::inside(number), self.depth_after_step());
+        Ok(Walker { notes: self.notes, path, exploring, depth })
     }
 
     fn close(&mut self, number: u32) {
@@ -260,10 +272,7 @@ impl<'n, 'de> Walker<'n, 'de> {
     /// which lets them put that field last.
     #[inline(never)]
     fn fields<V: Visitor<'de>>(mut self, definition: Definition, visitor: V) -> Result<V::Value> {
-        self.note_definition(definition);
-        let count = self.kept(definition);
-        let count = self.notes.older.without_aliases(definition, count);
-        self.expect(Step::Field, count);
+        let count = self.expect_fields(definition);
         let edits_before = self.notes.edits;
         let value = if let Some(order) = self.order_by_name(count) {
             let (walker, fields) = (Walker { notes: self.notes, ..self }, definition.parts);
@@ -276,6 +285,15 @@ impl<'n, 'de> Walker<'n, 'de> {
             self.expect_no_more(Step::Field);
         }
         value.map_err(|stop| self.note_rejection(stop, definition, count, edits_before))
+    }
+
+    /// Records that the fields of `definition` follow, and returns their number.
+    fn expect_fields(&mut self, definition: Definition) -> usize {
+        self.note_definition(definition);
+        let count = self.kept(definition);
+        let count = self.notes.older.without_aliases(definition, count);
+        self.expect(Step::Field, count);
+        count
     }
 
     /// Handles the error of a struct that could not be built because a field rejected its value. If
