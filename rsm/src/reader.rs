@@ -1,5 +1,6 @@
 //! The apply loop: the reader task of each server, which executes what Raft delivers.
 
+use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -102,12 +103,14 @@ pub(crate) fn guarded<R>(body: impl FnOnce() -> R) -> Result<R, String> {
     if labrt::is_simulated() {
         return Ok(body());
     }
-    catch_unwind(AssertUnwindSafe(body)).map_err(|payload| {
-        Mark::MachinePanicked.reach();
-        let text = payload.downcast_ref::<&str>().map(|text| (*text).to_owned());
-        let text = text.or_else(|| payload.downcast_ref::<String>().cloned());
-        format!("the machine panicked: {}", text.unwrap_or_else(|| "no message".to_owned()))
-    })
+    catch_unwind(AssertUnwindSafe(body)).map_err(describe_panic)
+}
+
+fn describe_panic(payload: Box<dyn Any + Send>) -> String {
+    Mark::MachinePanicked.reach();
+    let text = payload.downcast_ref::<&str>().map(|text| (*text).to_owned());
+    let text = text.or_else(|| payload.downcast_ref::<String>().cloned());
+    format!("the machine panicked: {}", text.unwrap_or_else(|| "no message".to_owned()))
 }
 
 /// Like [`guarded`], for restoring a snapshot. A panic counts as an unreadable snapshot.

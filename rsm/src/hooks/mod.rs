@@ -127,7 +127,8 @@ where
         then(Err(SubmitFailure::refused(error)));
         return None;
     }
-    if hooks.format.is_upgrading() {
+    // The constant keeps the code for upgrades out of the builds of other machines.
+    if M::ANNOUNCES && hooks.format.is_upgrading() {
         rsm.submit_during_upgrade(timeout, Operation { id: ids.next(), request }, then);
         return None;
     }
@@ -166,7 +167,7 @@ pub(crate) fn operation_in<M: StateMachine>(
     command: &[u8],
 ) -> Result<Option<Operation<M::Request>>, String> {
     shared.hooks.admission.meter.begin_entry(index, command.len());
-    if shared.hooks.format.is_announcement(command) {
+    if M::ANNOUNCES && shared.hooks.format.is_announcement(command) {
         return shared.execute_announcement(index, command).map(|()| None);
     }
     shared.hooks.format.decode(command).map(Some)

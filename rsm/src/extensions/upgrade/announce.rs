@@ -6,17 +6,17 @@
 //! announcement to the log, and then the request. Otherwise the request fails with
 //! [`SubmitError::NotYet`].
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use labgob::{Fingerprint, NO_LIMIT, NewFields};
 use labrpc::{CallError, ClientEnd, NEVER};
 use labrt::oneshot;
 use log::warn;
-use raft::{Command, Index, Raft, Term};
+use raft::{Command, Index, Raft, ReadError, Term};
 
 use super::group::Releases;
 use super::release::{Announcement, CanExecute, Release};
+use super::waiting::Resume;
 use crate::operation::Operation;
 use crate::{Rsm, StateMachine, SubmitError, SubmitFailure};
 
@@ -123,12 +123,22 @@ fn propose(raft: &Raft, term: Term, announcement: &Announcement) -> Result<Index
     Ok(raft.propose(command)?.index)
 }
 
-impl<M: StateMachine> Rsm<M> {
-    fn releases(&self) -> &Arc<Releases> {
-        let releases = self.shared.hooks.format.releases();
-        releases.expect("only a machine that announces releases is upgraded")
-    }
+/// What an announcement needs of a server. No method depends on the machine, so the code that
+/// announces is compiled once, and not for every service.
+trait Server {
+    fn raft(&self) -> &Raft;
+    fn releases(&self) -> &Releases;
+    fn leads(&self) -> Result<(), SubmitError>;
+    fn timeout(&self) -> Duration;
+    fn has_executed(&self, index: Index) -> bool;
+    fn when_executed(&self, index: Index, to: oneshot::Sender<Result<(), ReadError>>);
+    /// Runs `task` in the background.
+    fn spawn(&self, task: Task);
+}
 
+type Task = Box<dyn FnOnce(&dyn Server) + Send>;
+
+impl dyn Server + '_ {
     /// The newest release in the log or the snapshot, whether this server has executed it or not.
     fn newest_release(&self) -> Result<Option<Release>, SubmitError> {
         if let Some(release) = last_announced(self.raft()) {
@@ -136,7 +146,7 @@ impl<M: StateMachine> Rsm<M> {
         }
         // The release in a snapshot is known only when the machine has restored it.
         let base = self.raft().inspect(|node| node.base().index);
-        if !self.shared.pending.lock().has_executed(base) {
+        if !self.has_executed(base) {
             return Err(SubmitError::WrongLeader); // clients ask again
         }
         Ok(self.releases().group.lock().release.clone())
@@ -165,6 +175,170 @@ impl<M: StateMachine> Rsm<M> {
         propose(self.raft(), term, &Announcement { release: own.clone(), before })
     }
 
+    /// Calls `resume` after an attempt to announce this server's release.
+    fn after_announcement(&self, resume: Resume) {
+        if self.releases().waiting.add(resume) {
+            self.spawn(Box::new(|server| {
+                let announced = match server.releases().definition_of_requests(server.raft()) {
+                    Some(_) => server.upgrade(),
+                    None => server.announce_first_release(),
+                };
+                server.releases().waiting.resume(&announced);
+            }));
+        }
+    }
+
+    /// Announces this server's release in a group whose log is empty, and so does not reveal how
+    /// requests are encoded. The group is either new or has just taken a snapshot.
+    ///
+    /// If a member runs an older build, leadership moves to that member. The first request that it
+    /// appends then shows everyone which definitions it can read.
+    fn announce_first_release(&self) -> Result<(), SubmitError> {
+        let (releases, term) = (self.releases(), self.raft().state().term);
+        for (id, member) in self.raft().other_members() {
+            // A member that does not answer must not block the rest of the group.
+            if let Readiness::Older(_) = releases.ask(&member, 2 * ANSWER_TIMEOUT) {
+                let _ = self.raft().transfer_leadership(Some(id)); // clients ask again in any case
+                return Err(SubmitError::WrongLeader);
+            }
+        }
+        let group = releases.group.lock();
+        let before = group.state();
+        let is_unchanged = !before.is_empty() && before == releases.own.state();
+        if group.release.is_none() && releases.own.version == 0 && is_unchanged {
+            // This is an old group that has just taken a snapshot, and its state has this build's
+            // definitions. Assume that its requests do too. Writing no announcement lets the
+            // servers return to the old build.
+            releases.assume_current();
+            return Ok(());
+        }
+        drop(group);
+        self.propose_release(term, None, before)?;
+        Ok(())
+    }
+
+    /// See [`Rsm::upgrade`].
+    #[track_caller]
+    fn upgrade(&self) -> Result<(), SubmitError> {
+        self.leads()?;
+        if self.releases().is_current() { Ok(()) } else { self.announce() }
+    }
+
+    /// Announces this server's release if all members can execute it, and waits for the entry.
+    #[track_caller]
+    fn announce(&self) -> Result<(), SubmitError> {
+        let (raft, timeout) = (self.raft(), self.timeout());
+        let term = raft.state().term;
+        let announced = self.newest_release()?;
+        let before = self.releases().prepare(raft, announced.as_ref(), timeout)?;
+        let index = self.propose_release(term, announced.as_ref(), before)?;
+        let (to, executed) = oneshot::channel();
+        self.when_executed(index, to);
+        match executed.recv_timeout(timeout) {
+            Ok(Ok(())) if self.releases().is_current() => Ok(()),
+            Ok(Err(ReadError::ShutDown)) => Err(SubmitError::ShutDown),
+            Ok(_) => Err(SubmitError::WrongLeader),
+            Err(_) => Err(SubmitError::TimedOut),
+        }
+    }
+
+    /// Announces a release in the background. This is for a release that changes only the state or
+    /// the version, because no request would ever trigger its announcement.
+    fn upgrade_later(&self) {
+        let (releases, own) = (self.releases(), &self.releases().own);
+        let group = releases.group.lock();
+        let (version, state) = (group.version(), group.state());
+        let is_unchanged = version == own.version && (state.is_empty() || state == own.state());
+        if is_unchanged {
+            return releases.assume_current();
+        }
+        drop(group);
+        self.attempt(|server| server.upgrade());
+    }
+
+    /// Runs `announce` in a background task, unless one is running or has ended within the last
+    /// [`ATTEMPT_INTERVAL`].
+    fn attempt(&self, announce: fn(&dyn Server) -> Result<(), SubmitError>) {
+        let mut next_attempt = self.releases().next_attempt.lock();
+        if labrt::now() < *next_attempt {
+            return;
+        }
+        *next_attempt = NEVER;
+        drop(next_attempt);
+        self.spawn(Box::new(move |server| {
+            if let Err(reason) = announce(server) {
+                warn!(target: "rsm", "the new version cannot be activated yet: {reason}");
+            }
+            *server.releases().next_attempt.lock() = labrt::now() + ATTEMPT_INTERVAL;
+        }));
+    }
+
+    /// `is_needed` is called with the current term and the term of the last entry.
+    fn write_empty_entry_if(&self, is_needed: fn(Term, Term) -> bool) {
+        let raft = self.raft();
+        // If the lock is held, its holder is already appending an entry, which is all we need. Do
+        // not wait for it: a proposal can run the callbacks of reads, so the holder may be this
+        // very task.
+        let Some(_proposing) = self.releases().proposing.try_lock() else { return };
+        let (term, last) = raft.inspect(|node| (node.term(), node.last()));
+        if !is_needed(term, last.term) {
+            return;
+        }
+        // An error can be ignored here, because the caller's client will retry.
+        let Ok(release) = self.newest_release() else { return };
+        if let Some(release) = release {
+            let _ = propose(raft, term, &Announcement { release, before: Vec::new() });
+        } else if let Some(command) = newest_command(raft) {
+            // A member may run a build that cannot read announcements, so repeat the last command.
+            let _ = raft.propose(command);
+        } else {
+            self.attempt(|server| {
+                server.announce_first_release()?;
+                if newest_command(server.raft()).is_none() { server.announce() } else { Ok(()) }
+            });
+        }
+    }
+}
+
+impl<M: StateMachine> Server for Rsm<M> {
+    fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
+    fn releases(&self) -> &Releases {
+        let releases = self.shared.hooks.format.releases();
+        releases.expect("only a machine that announces releases is upgraded")
+    }
+
+    fn leads(&self) -> Result<(), SubmitError> {
+        Rsm::leads(self)
+    }
+
+    fn timeout(&self) -> Duration {
+        self.shared.timeout()
+    }
+
+    fn has_executed(&self, index: Index) -> bool {
+        self.shared.pending.lock().has_executed(index)
+    }
+
+    fn when_executed(&self, index: Index, to: oneshot::Sender<Result<(), ReadError>>) {
+        self.shared.when_executed(index, move |outcome| {
+            let _ = to.send(outcome); // the receiver may have timed out
+        });
+    }
+
+    fn spawn(&self, task: Task) {
+        let rsm = self.clone();
+        self.shared.node.spawn_detached("rsm-upgrade", move || task(&rsm));
+    }
+}
+
+impl<M: StateMachine> Rsm<M> {
+    fn server(&self) -> &dyn Server {
+        self
+    }
+
     /// Encodes an operation so that all members can read it. Returns `None` if that needs an
     /// announcement first. `has_failed` means that an announcement has just failed because a member
     /// was not ready.
@@ -178,9 +352,10 @@ impl<M: StateMachine> Rsm<M> {
             return Ok(None);
         };
         if definition == releases.own.requests.fingerprint {
-            self.upgrade_later();
+            self.server().upgrade_later();
         } else if Some(definition) == Fingerprint::shallow_of::<Operation<M::Request>>() {
-            self.attempt(Rsm::upgrade); // no request needs this upgrade, so start it here
+            // No request needs this upgrade, so start it here.
+            self.server().attempt(|server| server.upgrade());
         }
         let is_ambiguous = labgob::is_ambiguous::<Operation<M::Request>>;
         match labgob::encode_as(operation, definition, NewFields::Refuse, NO_LIMIT) {
@@ -264,45 +439,7 @@ impl<M: StateMachine> Rsm<M> {
                 Err(error) => then(Err(SubmitFailure::refused(error))),
             }
         };
-        if self.releases().waiting.add(Box::new(resume)) {
-            let rsm = self.clone();
-            self.shared.node.spawn_detached("rsm-upgrade", move || {
-                let announced = match rsm.releases().definition_of_requests(rsm.raft()) {
-                    Some(_) => rsm.upgrade(),
-                    None => rsm.announce_first_release(),
-                };
-                rsm.releases().waiting.resume(&announced);
-            });
-        }
-    }
-
-    /// Announces this server's release in a group whose log is empty, and so does not reveal how
-    /// requests are encoded. The group is either new or has just taken a snapshot.
-    ///
-    /// If a member runs an older build, leadership moves to that member. The first request that it
-    /// appends then shows everyone which definitions it can read.
-    fn announce_first_release(&self) -> Result<(), SubmitError> {
-        let (releases, term) = (self.releases(), self.raft().state().term);
-        for (id, member) in self.raft().other_members() {
-            // A member that does not answer must not block the rest of the group.
-            if let Readiness::Older(_) = releases.ask(&member, 2 * ANSWER_TIMEOUT) {
-                let _ = self.transfer_leadership(Some(id)); // clients ask again in any case
-                return Err(SubmitError::WrongLeader);
-            }
-        }
-        let group = releases.group.lock();
-        let before = group.state();
-        let is_unchanged = !before.is_empty() && before == releases.own.state();
-        if group.release.is_none() && releases.own.version == 0 && is_unchanged {
-            // This is an old group that has just taken a snapshot, and its state has this build's
-            // definitions. Assume that its requests do too. Writing no announcement lets the
-            // servers return to the old build.
-            releases.assume_current();
-            return Ok(());
-        }
-        drop(group);
-        self.propose_release(term, None, before)?;
-        Ok(())
+        self.server().after_announcement(Box::new(resume));
     }
 
     /// Upgrades the whole group to this build's release, and waits until that is executed. All
@@ -316,63 +453,7 @@ impl<M: StateMachine> Rsm<M> {
     /// [`submit`](Rsm::submit).
     #[track_caller]
     pub fn upgrade(&self) -> Result<(), SubmitError> {
-        self.leads()?;
-        match self.shared.hooks.format.releases() {
-            Some(releases) if !releases.is_current() => self.announce(),
-            _ => Ok(()),
-        }
-    }
-
-    /// Announces this server's release if all members can execute it, and waits for the entry.
-    #[track_caller]
-    fn announce(&self) -> Result<(), SubmitError> {
-        let (raft, timeout) = (self.raft(), self.shared.timeout());
-        let term = raft.state().term;
-        let announced = self.newest_release()?;
-        let before = self.releases().prepare(raft, announced.as_ref(), timeout)?;
-        let index = self.propose_release(term, announced.as_ref(), before)?;
-        let (to, executed) = oneshot::channel();
-        self.shared.when_executed(index, move |outcome| {
-            let _ = to.send(outcome); // the receiver may have timed out
-        });
-        match executed.recv_timeout(timeout) {
-            Ok(Ok(())) if self.releases().is_current() => Ok(()),
-            Ok(Err(raft::ReadError::ShutDown)) => Err(SubmitError::ShutDown),
-            Ok(_) => Err(SubmitError::WrongLeader),
-            Err(_) => Err(SubmitError::TimedOut),
-        }
-    }
-
-    /// Announces a release in the background. This is for a release that changes only the state or
-    /// the version, because no request would ever trigger its announcement.
-    fn upgrade_later(&self) {
-        let (releases, own) = (self.releases(), &self.releases().own);
-        let group = releases.group.lock();
-        let (version, state) = (group.version(), group.state());
-        let is_unchanged = version == own.version && (state.is_empty() || state == own.state());
-        if is_unchanged {
-            return releases.assume_current();
-        }
-        drop(group);
-        self.attempt(Rsm::upgrade);
-    }
-
-    /// Runs `announce` in a background task, unless one is running or has ended within the last
-    /// [`ATTEMPT_INTERVAL`].
-    fn attempt(&self, announce: fn(&Rsm<M>) -> Result<(), SubmitError>) {
-        let mut next_attempt = self.releases().next_attempt.lock();
-        if labrt::now() < *next_attempt {
-            return;
-        }
-        *next_attempt = NEVER;
-        drop(next_attempt);
-        let rsm = self.clone();
-        self.shared.node.spawn_detached("rsm-upgrade", move || {
-            if let Err(reason) = announce(&rsm) {
-                warn!(target: "rsm", "the new version cannot be activated yet: {reason}");
-            }
-            *rsm.releases().next_attempt.lock() = labrt::now() + ATTEMPT_INTERVAL;
-        });
+        if M::ANNOUNCES { self.server().upgrade() } else { self.leads() }
     }
 
     /// Tries to append a no-op entry, unless the log already has an entry of this term. A new
@@ -385,42 +466,17 @@ impl<M: StateMachine> Rsm<M> {
     /// of any other machine has no no-op entries. Submit a read instead, as
     /// [`serve_read`](Rsm::serve_read) does.
     pub fn write_first_entry_of_term(&self) {
-        self.write_empty_entry_if(|term, last| last != term);
+        if M::ANNOUNCES {
+            self.server().write_empty_entry_if(|term, last| last != term);
+        }
     }
 
     /// Like [`write_first_entry_of_term`](Rsm::write_first_entry_of_term), even if the term already
     /// has entries.
     #[doc(hidden)]
     pub fn write_empty_entry(&self) {
-        self.write_empty_entry_if(|_, _| true);
-    }
-
-    /// `is_needed` is called with the current term and the term of the last entry.
-    fn write_empty_entry_if(&self, is_needed: fn(Term, Term) -> bool) {
-        if !M::ANNOUNCES {
-            return;
-        }
-        let raft = self.raft();
-        // If the lock is held, its holder is already appending an entry, which is all we need. Do
-        // not wait for it: a proposal can run the callbacks of reads, so the holder may be this
-        // very task.
-        let Some(_proposing) = self.releases().proposing.try_lock() else { return };
-        let (term, last) = raft.inspect(|node| (node.term(), node.last()));
-        if !is_needed(term, last.term) {
-            return;
-        }
-        // An error can be ignored here, because the caller's client will retry.
-        let Ok(release) = self.newest_release() else { return };
-        if let Some(release) = release {
-            let _ = propose(raft, term, &Announcement { release, before: Vec::new() });
-        } else if let Some(command) = newest_command(raft) {
-            // A member may run a build that cannot read announcements, so repeat the last command.
-            let _ = raft.propose(command);
-        } else {
-            self.attempt(|rsm| {
-                rsm.announce_first_release()?;
-                if newest_command(rsm.raft()).is_none() { rsm.announce() } else { Ok(()) }
-            });
+        if M::ANNOUNCES {
+            self.server().write_empty_entry_if(|_, _| true);
         }
     }
 }

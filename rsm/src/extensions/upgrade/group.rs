@@ -14,7 +14,7 @@ use raft::Command;
 use super::release::{Announcement, CanExecute, Incompatible, Release};
 use super::waiting::Waiting;
 use crate::operation::Operation;
-use crate::{Error, RestoreError, StateMachine};
+use crate::{Error, RestoreError, Snapshot, StateMachine};
 
 /// The releases of this server and of its group.
 pub(crate) struct Releases {
@@ -68,10 +68,21 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    pub(crate) fn snapshot<M: StateMachine>(self, machine: &M) -> Result<Vec<u8>, labgob::Error> {
+    pub(crate) fn snapshot(self, machine: &dyn Snapshot) -> Result<Vec<u8>, labgob::Error> {
         let mut snapshot = machine.try_snapshot(self.older.as_deref())?;
         snapshot.splice(0..0, self.header); // a second copy could be large
         Ok(snapshot)
+    }
+}
+
+/// What an announcement does to a machine of any type.
+pub(super) trait Upgradable: Snapshot {
+    fn upgraded(&mut self, version: u32);
+}
+
+impl<M: StateMachine> Upgradable for M {
+    fn upgraded(&mut self, version: u32) {
+        StateMachine::upgraded(self, version);
     }
 }
 
@@ -121,9 +132,9 @@ impl Releases {
 
     /// Restores the machine from a snapshot, which begins with the group's release, if there is
     /// one.
-    pub(crate) fn restore<M: StateMachine>(
+    pub(crate) fn restore(
         &self,
-        machine: &mut M,
+        machine: &mut dyn Snapshot,
         snapshot: &[u8],
     ) -> Result<(), RestoreError> {
         let mut decoder = Decoder::with_limit(snapshot, NO_LIMIT);
@@ -160,9 +171,9 @@ impl Releases {
 
     /// Executes an announcement, even one that repeats or undoes a release. Earlier builds have
     /// written such entries, and servers of all builds must reach the same state.
-    pub(super) fn execute<M: StateMachine>(
+    pub(super) fn execute(
         &self,
-        machine: &mut M,
+        machine: &mut dyn Upgradable,
         Announcement { release, before }: Announcement,
     ) -> Result<(), String> {
         self.own.check(&release).map_err(|problem| problem.to_string())?;
@@ -242,10 +253,7 @@ impl Releases {
 ///
 /// The snapshot is never stored, so it may exceed labgob's depth limit. It has to, because an
 /// upgrade is how a service repairs a state that has become too deep.
-fn reset_new_fields<M: StateMachine>(
-    machine: &mut M,
-    before: &[Fingerprint],
-) -> Result<(), String> {
+fn reset_new_fields(machine: &mut dyn Snapshot, before: &[Fingerprint]) -> Result<(), String> {
     let mut levels = labgob::MAX_DEPTH;
     loop {
         let reset = || machine.try_snapshot(Some(before)).map(|old| machine.restore(&old));
