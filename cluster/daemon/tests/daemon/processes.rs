@@ -53,7 +53,7 @@ fn as_a_process() {
 }
 
 fn program(words: &[&str]) -> Command {
-    let mut command = rig::this_test("as_a_process");
+    let mut command = rig::this_test("processes::as_a_process");
     command.env(ARGUMENTS, format!("sum\n{}", words.join("\n")));
     command
 }

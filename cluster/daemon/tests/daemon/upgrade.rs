@@ -119,7 +119,7 @@ fn serve<M: Service>(settings: Settings, machine: M) {
 
 fn start(servers: &Servers, id: usize, build: &str) {
     let options = format!("{build} {id} {} {}", servers.members(1..=3), servers.data(id).display());
-    servers.spawn(id, rig::this_test("server_process").env(SERVER, options));
+    servers.spawn(id, rig::this_test("upgrade::server_process").env(SERVER, options));
 }
 
 fn stop(servers: &Servers, id: usize) {
