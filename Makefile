@@ -47,8 +47,8 @@ endif
 
 LAB_PARTS := 1 2 3a 3b 3c 3d 4a 4b 4c 5a 5b 5c kv3a kv3b kvlimit1 nemesis
 SERVICES := $(notdir $(patsubst %/Cargo.toml,%,$(wildcard services/*/Cargo.toml)))
-CRATES := labgob labgob-json labrt labrt-tests events kvapi labrpc porcupine-checker porcupine-core raft-core raft-explore raft raftcheck rsm mapreduce kvsrv kvraft shardkv view runner tester service-tester lab lab-start lab-explore experiments shared-features handout staff wal wire grpc daemon kvd rig compat frozen_service frozen_tally $(SERVICES)
-INTERNAL_CRATES := labrt-tests lab-start shared-features frozen_service frozen_tally
+CRATES := labgob labgob-json labrt labrt-tests events kvapi labrpc labrpc-tests porcupine-checker porcupine-core raft-core raft-explore raft raftcheck rsm mapreduce kvsrv kvraft shardkv view runner tester service-tester lab lab-start lab-explore experiments shared-features handout staff wal wire grpc daemon kvd rig compat frozen_service frozen_tally $(SERVICES)
+INTERNAL_CRATES := labrt-tests labrpc-tests lab-start shared-features frozen_service frozen_tally
 # Whole labs, and the names as MIT writes them.
 OTHER_NAMES := 3 4 5 kv3 3A 3B 3C 3D 4A 4B 4C 5A 5B 5C
 
@@ -220,8 +220,9 @@ test-kv3b: test-kv3a ;
 run-together := kv3a kv3b
 endif
 
-# Most tests of labrt are a package of their own.
+# Most tests of labrt and labrpc are packages of their own.
 also-labrt := ,labrt-tests
+also-labrpc := ,labrpc-tests
 
 # The usual names have rules of their own, which a shell can complete.
 .PHONY: test-labs $(addprefix test-,$(OTHER_NAMES))
