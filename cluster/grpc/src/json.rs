@@ -53,13 +53,16 @@ pub(crate) struct Fields(Map<String, Value>);
 
 impl Fields {
     pub(crate) fn new(value: Value) -> Result<Fields, String> {
-        let Value::Object(object) = value else { return Err("must be an object".to_owned()) };
-        let known = object.into_iter().filter(|(_, value)| !value.is_null());
-        Ok(Fields(known.map(|(name, value)| (snake(&name), value)).collect()))
+        let Value::Object(mut object) = value else { return Err("must be an object".to_owned()) };
+        object.retain(|_, value| !value.is_null());
+        if !object.keys().all(|name| is_snake(name)) {
+            object = object.into_iter().map(|(name, value)| (snake(&name), value)).collect();
+        }
+        Ok(Fields(object))
     }
 
     fn remove(&mut self, name: &str) -> Option<Value> {
-        self.0.remove(&snake(name))
+        if is_snake(name) { self.0.remove(name) } else { self.0.remove(&snake(name)) }
     }
 
     /// Rejects unknown fields, unless they have a default value.
@@ -74,6 +77,10 @@ impl Fields {
             None => Ok(()),
         }
     }
+}
+
+fn is_snake(name: &str) -> bool {
+    !name.bytes().any(|letter| letter.is_ascii_uppercase())
 }
 
 fn snake(name: &str) -> String {

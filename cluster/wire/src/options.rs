@@ -38,10 +38,12 @@ impl Options {
     }
 
     pub(crate) fn deadline(&self, service: &str, method: &str) -> Duration {
-        if self.deadlines.is_empty() {
-            return self.deadline;
-        }
-        *self.deadlines.get(&format!("{service}.{method}")).unwrap_or(&self.deadline)
+        // Every call asks this, and few methods have a deadline of their own.
+        let is_for_method = |name: &str| {
+            name.strip_prefix(service).and_then(|rest| rest.strip_prefix('.')) == Some(method)
+        };
+        let own = self.deadlines.iter().find(|(name, _)| is_for_method(name));
+        own.map_or(self.deadline, |(_, deadline)| *deadline)
     }
 }
 
