@@ -53,8 +53,8 @@ impl<'a> Decoder<'a> {
         self.at
     }
 
-    /// Decodes the next value. Its type may have [grown](crate#types-that-grow) since it was
-    /// encoded.
+    /// Decodes the next value. Its type may have [grown](crate::stored_types#types-that-grow)
+    /// since it was encoded.
     ///
     /// # Errors
     /// * [`Error::WrongType`] if the next value has another type;

@@ -16,7 +16,7 @@ use crate::evolution::Definition;
 pub enum Error {
     /// The next value has a different type. If you are sure that it was encoded as this type, then
     /// either a newer build wrote it, or the type has changed in a way other than
-    /// [growing](crate#types-that-grow).
+    /// [growing](crate::stored_types#types-that-grow).
     // RPC clients of every release parse ", expected {name} ({expected})": never change that part.
     #[error(
         "byte {offset}: found a value of another type ({found}), expected {name} ({expected}): \
@@ -51,8 +51,8 @@ pub enum Error {
     NoDefault { offset: usize, name: &'static str, field: &'static str },
     /// The decoder cannot tell how many fields the struct `name` had when the value was written,
     /// because several numbers fit the bytes or there are too many to try. The data is intact. This
-    /// happens only if release 0.1.4 or older wrote the value, the struct has grown since, and it
-    /// follows a [type that checks its input](crate#types-that-check-their-input).
+    /// happens only if the value has a [shallow fingerprint](crate::Fingerprint::shallow_of), which
+    /// does not cover the struct, and the struct has grown since.
     #[error(
         "byte {offset}: {name} has gained `#[serde(default)]` fields since release 0.1.4 or older \
          wrote this value, and it is unclear how many: remove the new fields, let this release \

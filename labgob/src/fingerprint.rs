@@ -57,9 +57,21 @@ impl Fingerprint {
         known::<T>().reads(self)
     }
 
-    /// The fingerprint that releases up to 0.1.4 gave `T`, or `None` if it equals the current one.
-    /// It [omits parts of the type](crate#types-that-check-their-input), so write it only for
-    /// readers that run those releases.
+    /// The *shallow* fingerprint that early releases gave `T`, or `None` if it equals the current
+    /// one. The manual's page on upgrading lists those releases.
+    ///
+    /// They stopped at the first type that
+    /// [checks its input](crate::stored_types#types-that-check-their-input), so their fingerprint
+    /// of `BTreeMap<Uuid, V>` does not cover `V`. They read only shallow fingerprints, so pass this
+    /// one to [`encode_as`](crate::encode_as) to write values for them. They cannot notice that `V`
+    /// has changed, so leave `V` alone while they are running or their data is still on a disk.
+    ///
+    /// A value with a shallow fingerprint is read with the current definition if that fits, so data
+    /// whose types have not changed is always read correctly. If `V` has grown regardless, old
+    /// bytes can fit the new definition by chance and are then misread. If they do not fit, the
+    /// decoder tries every number of fields that the structs in `V` may have had. It returns
+    /// [`Error::Ambiguous`](crate::Error::Ambiguous) if two of these readings fit and differ, or if
+    /// trying them would take more than 100 passes plus 1 MiB.
     pub fn shallow_of<T: DeserializeOwned + 'static>() -> Option<Fingerprint> {
         let known = known::<T>();
         (known.shallow != known.fingerprint).then_some(known.shallow)

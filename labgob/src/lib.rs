@@ -1,6 +1,7 @@
 //! Encodes serde values as bytes and back, like the package of the same name in MIT's labs.
 //!
-//! RPCs, log entries and snapshots all use this encoding. A type needs only serde's derives:
+//! RPCs, log entries and snapshots all use this encoding. Call [`encode`] and [`decode`] on a
+//! type that derives serde's traits:
 //!
 //! ```
 //! use serde::{Deserialize, Serialize};
@@ -19,11 +20,9 @@
 //! # Ok::<(), labgob::Error>(())
 //! ```
 //!
-//! Use [`encode`] and [`decode`] for a single value, and [`encode_into`] and [`Decoder`] for
-//! several values in a row.
-//!
-//! That is all you need for the labs. The rest of this page matters once you keep data across
-//! builds of a program.
+//! That is all you need for the labs. For several values in a row, use [`encode_into`] and
+//! [`Decoder`]. If you keep data across builds of a program, read [`stored_types`], which says how
+//! a type may change.
 //!
 //! # Size limits
 //!
@@ -31,6 +30,27 @@
 //! the limit too, so you find out about an oversized value before you have stored it. For larger
 //! values, such as snapshots, pass a higher limit or [`NO_LIMIT`] to [`encode_with_limit`] and
 //! [`decode_with_limit`].
+//!
+//! # Guarantees of the decoder
+//!
+//! For any input, the decoder returns a value of the requested type or an [`Error`]. It does not
+//! panic, loop forever or overflow the stack ([`MAX_DEPTH`] has the limit and its exceptions), and
+//! it allocates no memory for elements whose bytes are missing ([`Decoder::with_limit`]).
+//!
+//! There is no checksum, so a flipped bit inside a string or number yields another string or
+//! number.
+//!
+//! # Unsupported types
+//!
+//! Because the format has no field names, it cannot read types that need a self-describing format
+//! (`serde_json::Value`, `untagged`, `tag`, `flatten`), or whose `Serialize` and `Deserialize`
+//! disagree (`skip_serializing`, `skip_serializing_if`, a skipped variant). Some of these fail with
+//! [`Error::Unsupported`] when you encode them, but others fail only when you decode them, or come
+//! back as a different value. Call [`check_type`] to find out before you store anything, and use
+//! the crate `labgob-json` to store such a field as JSON.
+//!
+//! `HashMap` works, but equal maps may be encoded in different orders. Use a `BTreeMap` if the
+//! bytes must be the same in every run.
 //!
 //! # The format
 //!
@@ -61,100 +81,6 @@
 //! | struct, tuple, array | the fields in order, without names or their number |
 //! | enum | number of the variant as `u32`, then its fields |
 //! | `()`, unit struct | nothing |
-//!
-//! # Equal types
-//!
-//! Two types have the same fingerprint if serde describes them identically: they have the same name
-//! and kind, and their fields or variants have the same names, types and order.
-//!
-//! * Different: structs with equal fields but other names; `u32` and `u64`; `Option<T>` and
-//!   `Vec<T>`; `(T, T)` and `Vec<T>`.
-//! * Equal, because serde does not distinguish them: `Vec<T>`, `VecDeque<T>` and `BTreeSet<T>`;
-//!   `T`, `Box<T>` and `Arc<T>`; `[T; 2]` and `(T, T)`; `usize` and `u64`. A type parameter counts
-//!   only through the fields that use it. The module of a type does not count.
-//! * Different types with the same bytes: `Vec<u8>` is a sequence of `u8`, while
-//!   `serde_bytes::ByteBuf` and fields with `#[serde(with = "serde_bytes")]` are byte strings. Give
-//!   your byte fields that attribute, because byte strings are several times faster.
-//!
-//! Renaming a type or a field makes it another type.
-//!
-//! # Types that grow
-//!
-//! You can extend a type **at its end**: append variants to an enum, or append fields with
-//! `#[serde(default)]` to a struct or to a variant with named fields. Old values remain readable,
-//! and their new fields get the defaults:
-//!
-//! ```
-//! # use serde::{Deserialize, Serialize};
-//! # let old = { #[derive(Serialize, Deserialize)] struct Item { price: u64 } labgob::encode(&Item { price: 3 })? };
-//! #[derive(Serialize, Deserialize)]
-//! struct Item {
-//!     price: u64,
-//!     #[serde(default)]
-//!     colour: String, // new: `old` has only a price
-//! }
-//! assert_eq!(labgob::decode::<Item>(&old)?.price, 3);
-//! # Ok::<(), labgob::Error>(())
-//! ```
-//!
-//! Any other change creates a different type: removing, moving or renaming a field or variant,
-//! changing its type, or inserting one in the middle. Tuple structs and tuple variants cannot grow,
-//! and you cannot add an alias, because serde lists aliases among the fields. Compatibility is
-//! one-way: an older build cannot read values of the newer definition, even if they use nothing
-//! new. Use [`encode_as`] to write values for older builds.
-//!
-//! A fingerprint does not reveal which structs or enums have grown. If you store a [`Description`]
-//! with your data, as `rsm` does, [`Description::check`] finds any amount of growth. Otherwise the
-//! decoder searches for an older definition with a matching fingerprint. It first tries every
-//! definition in which a single struct or enum was shorter, and then up to 10,000 in which several
-//! were, starting with the smallest changes. That covers four enums of ten variants each. The
-//! search mistakes an unrelated type for an older definition with a probability of at most 1 in
-//! 200,000, and the value is then misread if its bytes also happen to fit.
-//!
-//! # Types that check their input
-//!
-//! labgob discovers the structure of a type by running its `Deserialize` on made-up input. Common
-//! ids, dates, addresses and URLs accept one of the made-up values, but an `Id` of your own may
-//! reject them all. Deserializing the tuple `(Id, T)` then always fails at the `Id`, so labgob
-//! never sees `T` and cannot include it in the fingerprint. Instead, each value of such a tuple
-//! carries a hash of its own structure, which costs 9 bytes, 4 more for each kind of struct, and a
-//! second pass during encoding and decoding. The rules above still apply, except that a change of
-//! `T` is detected only when a value containing a `T` is decoded, and that [`encode_as`] cannot
-//! undo growth of `T`. Structs with named fields don't have this problem, so prefer them.
-//!
-//! Releases up to 0.1.4 stopped at the first rejected value, so their fingerprint of
-//! `BTreeMap<Uuid, T>` does not cover `T`. We call it a *shallow* fingerprint. Those releases read
-//! only shallow fingerprints. To write values for them, use [`Fingerprint::shallow_of`] and
-//! [`encode_as`]. They cannot notice that `T` has changed, so leave `T` alone while they are
-//! running or their data is still on a disk.
-//!
-//! A value with a shallow fingerprint is read with the current definition if that fits, so data
-//! whose types have not changed is always read correctly. If `T` has grown regardless, old bytes
-//! can fit the new definition by chance and are then misread. If they do not fit, the decoder tries
-//! every number of fields that the structs in `T` may have had. It returns [`Error::Ambiguous`] if
-//! two of these readings fit and differ, or if trying them would take more than 100 passes plus 1
-//! MiB.
-//!
-//! # Guarantees of the decoder
-//!
-//! For any input, the decoder returns a value of the requested type or an [`Error`]. It does not
-//! panic, loop forever or overflow the stack ([`MAX_DEPTH`] has the limit and its exceptions), and
-//! it allocates no memory for elements whose bytes are missing ([`Decoder::with_limit`]).
-//!
-//! There is no checksum, so a flipped bit inside a string or number yields another string or
-//! number.
-//!
-//! # Unsupported types
-//!
-//! Because the format has no field names, it cannot read types that need a self-describing format
-//! (`serde_json::Value`, `untagged`, `tag`, `flatten`), or whose `Serialize` and `Deserialize`
-//! disagree (`skip_serializing`, `skip_serializing_if`, a skipped variant). Some of these fail with
-//! [`Error::Unsupported`] when you encode them, but others fail only when you decode them, or come
-//! back as a different value. Call [`check_type`] to find out before you store anything, and use
-//! the crate `labgob-json` to store such a field as JSON.
-//!
-//! `HashMap` works, but equal maps may be encoded in different orders. Use a `BTreeMap` if the
-//! bytes must be the same in every run.
 
 #![forbid(unsafe_code)]
 
@@ -177,9 +103,78 @@ pub use decoder::{Decoder, decode, decode_with_limit};
 pub use depth::with_max_depth;
 pub use encoder::{encode, encode_into, encode_with_limit};
 pub use error::Error;
-pub use evolution::{Change, Description, NewFields, encode_as, is_ambiguous};
-pub use fingerprint::Fingerprint;
-pub use round_trip::{Coverage, Flaw, RoundTrip, check_type};
+#[doc(hidden)] // for labrpc and rsm
+pub use evolution::is_ambiguous;
+#[doc(hidden)] // the shorter paths, which programs may keep using
+pub use stored_types::*;
+
+/// Keeps stored values readable: which types are equal, how a type may grow, and how to test
+/// one with [`check_type`] before you store it.
+///
+/// # Equal types
+///
+/// Two types have the same fingerprint if serde describes them identically: they have the same name
+/// and kind, and their fields or variants have the same names, types and order.
+///
+/// * Different: structs with equal fields but other names; `u32` and `u64`; `Option<T>` and
+///   `Vec<T>`; `(T, T)` and `Vec<T>`.
+/// * Equal, because serde does not distinguish them: `Vec<T>`, `VecDeque<T>` and `BTreeSet<T>`;
+///   `T`, `Box<T>` and `Arc<T>`; `[T; 2]` and `(T, T)`; `usize` and `u64`. A type parameter counts
+///   only through the fields that use it. The module of a type does not count.
+/// * Different types with the same bytes: `Vec<u8>` is a sequence of `u8`, while
+///   `serde_bytes::ByteBuf` and fields with `#[serde(with = "serde_bytes")]` are byte strings. Give
+///   your byte fields that attribute, because byte strings are several times faster.
+///
+/// Renaming a type or a field makes it another type.
+///
+/// # Types that grow
+///
+/// You can extend a type **at its end**: append variants to an enum, or append fields with
+/// `#[serde(default)]` to a struct or to a variant with named fields. Old values remain readable,
+/// and their new fields get the defaults:
+///
+/// ```
+/// # use serde::{Deserialize, Serialize};
+/// # let old = { #[derive(Serialize, Deserialize)] struct Item { price: u64 } labgob::encode(&Item { price: 3 })? };
+/// #[derive(Serialize, Deserialize)]
+/// struct Item {
+///     price: u64,
+///     #[serde(default)]
+///     colour: String, // new: `old` has only a price
+/// }
+/// assert_eq!(labgob::decode::<Item>(&old)?.price, 3);
+/// # Ok::<(), labgob::Error>(())
+/// ```
+///
+/// Any other change creates a different type: removing, moving or renaming a field or variant,
+/// changing its type, or inserting one in the middle. Tuple structs and tuple variants cannot grow,
+/// and you cannot add an alias, because serde lists aliases among the fields. Compatibility is
+/// one-way: an older build cannot read values of the newer definition, even if they use nothing
+/// new. Use [`encode_as`] to write values for older builds.
+///
+/// A fingerprint does not reveal which structs or enums have grown. If you store a [`Description`]
+/// with your data, as `rsm` does, [`Description::check`] finds any amount of growth. Otherwise the
+/// decoder searches for an older definition with a matching fingerprint. It first tries every
+/// definition in which a single struct or enum was shorter, and then up to 10,000 in which several
+/// were, starting with the smallest changes. That covers four enums of ten variants each. The
+/// search mistakes an unrelated type for an older definition with a probability of at most 1 in
+/// 200,000, and the value is then misread if its bytes also happen to fit.
+///
+/// # Types that check their input
+///
+/// labgob discovers the structure of a type by running its `Deserialize` on made-up input. Common
+/// ids, dates, addresses and URLs accept one of the made-up values, but an `Id` of your own may
+/// reject them all. Deserializing the tuple `(Id, T)` then always fails at the `Id`, so labgob
+/// never sees `T` and cannot include it in the fingerprint. Instead, each value of such a tuple
+/// carries a hash of its own structure, which costs 9 bytes, 4 more for each kind of struct, and a
+/// second pass during encoding and decoding. The rules above still apply, except that a change of
+/// `T` is detected only when a value containing a `T` is decoded, and that [`encode_as`] cannot
+/// undo growth of `T`. Structs with named fields don't have this problem, so prefer them.
+pub mod stored_types {
+    pub use crate::evolution::{Change, Description, NewFields, encode_as};
+    pub use crate::fingerprint::Fingerprint;
+    pub use crate::round_trip::{Coverage, Flaw, RoundTrip, check_type};
+}
 
 /// The default size limit of an encoded value: 64 MiB. The fingerprint, the length and any hash of
 /// its structure do not count. It also limits the number of zero-sized elements, such as `()`.
@@ -198,9 +193,9 @@ pub const NO_LIMIT: usize = usize::MAX;
 ///
 /// A recursive type that would need more than about 200 KiB of stack for this many levels is
 /// encoded and decoded on a separate stack. The exception is a recursive type that follows a [type
-/// that checks its input](crate#types-that-check-their-input) in a tuple, because labgob cannot see
-/// it there. If it is large, an unoptimised build can need more than the 1 MiB of a simulated task
-/// (`labrt::sim::Config::stack_size`).
+/// that checks its input](stored_types#types-that-check-their-input) in a tuple, because labgob
+/// cannot see it there. If it is large, an unoptimised build can need more than the 1 MiB of a
+/// simulated task (`labrt::sim::Config::stack_size`).
 ///
 /// Some targets cannot switch stacks, for example wasm32, s390x and Windows on ARM. The limit and
 /// the format are the same there, so give the caller enough stack for your recursive types. Without
