@@ -27,7 +27,7 @@ pub trait Caller: Send {
     /// Whether the client may still be waiting. If not, the server can skip the work.
     fn is_awaited(&self) -> bool;
 
-    /// Whether the client may be running release 0.1.4 or older, which reads only
+    /// Whether the client may be running an early release, which reads only
     /// [shallow fingerprints](labgob::Fingerprint::shallow_of). If so, the reply is encoded in that
     /// form.
     fn may_be_early_build(&self) -> bool {

@@ -1,22 +1,10 @@
 //! RPC over a simulated network that loses, delays and reorders messages.
 //!
-//! A distributed system has to keep working when its network misbehaves, but a real network rarely
-//! does so during a test. labrpc therefore connects clients and servers within one process, and
-//! lets the test decide which messages get through.
+//! A real network rarely misbehaves during a test. labrpc therefore connects clients and servers
+//! within one process, and lets the test decide which messages get through.
 //!
-//! ```text
-//!   client A ── ClientEnd ──┐                        ┌─ Server "S0" ──────────────┐
-//!                           │       Network          │  Service "Raft"            │
-//!   client B ── ClientEnd ──┴── delays, loses, ─────▶│    Method "RequestVote"    │
-//!            │                  reorders             │    Method "AppendEntries"  │
-//!            │                                       └────────────────────────────┘
-//!            └─ ClientEnd ───── disabled ──╳           Server "S1"
-//! ```
-//!
-//! A [`ClientEnd`] (*end* for short) leads to exactly one server, so a client has one for each
-//! server that it talks to. A test partitions the network by disabling some of the ends.
-//!
-//! # Example
+//! Declare an RPC as a [`Method`], handle it with [`Service::method`], and call it with
+//! [`ClientEnd::call`]. In the labs, the tests build the [`Network`] for you.
 //!
 //! ```
 //! use labrpc::{CallError, Method, Network, Server, Service};
@@ -46,23 +34,31 @@
 //! # }
 //! ```
 //!
-//! # Where to start
+//! A [`ClientEnd`] (*end* for short) leads to exactly one server, so a client has one for each
+//! server that it talks to. A test partitions the network by disabling some of the ends.
 //!
-//! In the labs, the tests build the network and hand you the ends, so you need the first four rows.
+//! ```text
+//!   client A ── ClientEnd ──┐                        ┌─ Server "S0" ──────────────┐
+//!                           │       Network          │  Service "Raft"            │
+//!   client B ── ClientEnd ──┴── delays, loses, ─────▶│    Method "RequestVote"    │
+//!            │                  reorders             │    Method "AppendEntries"  │
+//!            │                                       └────────────────────────────┘
+//!            └─ ClientEnd ───── disabled ──╳           Server "S1"
+//! ```
+//!
+//! # Where to go next
 //!
 //! | to | use |
 //! |---|---|
-//! | declare an RPC | [`Method`] |
-//! | call it | [`ClientEnd::call`], or [`ClientEnd::call_within`] with a timeout |
+//! | call with a timeout | [`ClientEnd::call_within`] |
 //! | find out why a call failed | [`CallError`] |
-//! | handle it | [`Service::method`] |
 //! | call without blocking, or reply later | [`ClientEnd::call_then`], [`Service::deferred_method`] |
 //! | wire a new group of servers | [`Group`] |
 //! | retry until the leader of a group replies | [`Servers`] |
 //! | tell a clerk that its request had no effect | [`Responder::refusing`], [`Refusal`] |
 //! | build a network | [`Network`], [`Server`] |
 //! | inject faults | [`Network::enable`], [`Network::set_reliable`], [`LinkFaults`] |
-//! | run the same code over a real network | [`Transport`] |
+//! | run the same code over a real network | [`transport`] |
 //!
 //! # Guarantees of `call`
 //!
@@ -140,7 +136,7 @@ mod server;
 pub mod servers;
 mod service;
 mod text;
-mod transport;
+pub mod transport;
 pub mod waiting;
 mod wire_errors;
 
@@ -150,7 +146,7 @@ mod wire_errors;
 /// limit is higher than [`labgob::LIMIT`], which applies to each of those.
 pub const MESSAGE_LIMIT: usize = 1 << 30;
 
-pub use caller::{Caller, Refusal};
+pub use caller::Refusal;
 pub use client_end::{ClientEnd, Encoded};
 pub use error::{CallError, Failure, NetworkError};
 pub use fault::LinkFaults;
@@ -158,6 +154,10 @@ pub use group::{Group, Host};
 pub use name::Name;
 pub use network::{Network, Traffic};
 pub use server::Server;
-pub use servers::{Answered, NEVER, NoServers, Servers, Unanswered};
-pub use service::{Method, Responder, Service, Unhandled};
-pub use transport::{Answer, Request, Transport};
+pub use servers::Servers;
+pub use service::{Method, Responder, Service};
+#[doc(hidden)] // the shorter paths, which programs may keep using
+pub use {
+    servers::{Answered, NEVER, NoServers, Unanswered},
+    transport::{Answer, Caller, Request, Transport, Unhandled},
+};

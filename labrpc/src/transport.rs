@@ -1,9 +1,13 @@
-//! The interface between a client end and the network that carries its requests.
+//! What you implement to run the same clients and servers over another network, as the crate `wire`
+//! does for TCP: a [`Transport`] carries the requests of a client end, and a [`Caller`] takes a
+//! server's reply back.
 
 use std::fmt;
 
 use labrt::oneshot;
 
+pub use crate::caller::Caller;
+pub use crate::service::Unhandled;
 use crate::text::Describe;
 use crate::{CallError, Refusal};
 
