@@ -1,29 +1,8 @@
 //! Raft: a group of servers agrees on one sequence of commands, as long as a majority is running.
 //!
-//! A service survives the loss of a machine if several servers keep copies of its state. The copies
-//! stay identical provided that every server executes the same commands in the same order, and Raft
-//! establishes that order despite crashes, partitions and lost messages.
-//!
-//! The code follows the extended version of Ongaro and Ousterhout's *In Search of an Understandable
-//! Consensus Algorithm*. Section and figure numbers in the comments refer to that paper.
-//!
-//! # The idea, in the paper's order
-//!
-//! - **Terms** (§5.1). Time is divided into numbered terms. A server that learns of a later term
-//!   adopts it and becomes a follower, and messages from an earlier term are rejected.
-//! - **Election** (§5.2). A server that has not heard from a leader for a random timeout starts a
-//!   new term and asks for votes. Each server votes once per term and saves its vote before it
-//!   replies, so a term has at most one leader.
-//! - **Replication** (§5.3). Only the leader accepts commands. It makes each follower's log equal
-//!   to its own, checking with every request that the preceding entries match. An entry is
-//!   committed once the leader that created it has stored it on a majority of the servers.
-//! - **Safety** (§5.4). A server votes only for a candidate whose log is at least as up to date as
-//!   its own, so a leader has every committed entry. A leader counts replicas only for entries of
-//!   its own term; earlier entries are committed along with those.
-//! - **Snapshots** (§7). A snapshot of the service's state replaces the start of the log. A
-//!   follower that needs the discarded entries receives the snapshot instead.
-//!
-//! # Using a server
+//! If every server executes these commands in order, their states stay identical despite crashes,
+//! partitions and lost messages. To build a service, you will usually want the crate `rsm`, which
+//! takes the following steps for you.
 //!
 //! 1. Call [`Raft::start`] with [`Options`], and register [`Raft::service`] with the RPC server.
 //! 2. Submit commands to the leader with [`Raft::propose`]. They are bytes that Raft does not
@@ -74,7 +53,7 @@
 //!
 //! [`Raft::read_index`] supports linearizable reads without a log entry (§8), and [`Tuning`] sets
 //! timeouts and limits. The membership is fixed unless you start with [`Raft::start_changing`]
-//! (§6).
+//! (§6, [`membership`]).
 //!
 //! # New servers and lost disks
 //!
@@ -86,11 +65,32 @@
 //! A new server that starts late looks just the same. Therefore call
 //! [`Persister::declare_new`](labrt::Persister::declare_new) once, before a server's first start,
 //! and never for a disk that replaces a lost one. If you do not, the group stays safe, but a crash
-//! soon after its first start can stop it until the crashed server returns.
+//! soon after its first start can stop it until the crashed server returns. [`labrpc::Group`]
+//! declares its disks for you.
 //!
 //! From its first write on, a disk belongs to one `me` and one number of `peers`, and
 //! [`Raft::start`] refuses it with any others. For disks that need more than about 100 ms for a
 //! write, call [`Raft::tolerate_slow_disks`].
+//!
+//! # The idea, in the paper's order
+//!
+//! The code follows the extended version of Ongaro and Ousterhout's [*In Search of an
+//! Understandable Consensus Algorithm*](https://raft.github.io/raft.pdf). Section and figure
+//! numbers in the comments refer to that paper.
+//!
+//! - **Terms** (§5.1). Time is divided into numbered terms. A server that learns of a later term
+//!   adopts it and becomes a follower, and messages from an earlier term are rejected.
+//! - **Election** (§5.2). A server that has not heard from a leader for a random timeout starts a
+//!   new term and asks for votes. Each server votes once per term and saves its vote before it
+//!   replies, so a term has at most one leader.
+//! - **Replication** (§5.3). Only the leader accepts commands. It makes each follower's log equal
+//!   to its own, checking with every request that the preceding entries match. An entry is
+//!   committed once the leader that created it has stored it on a majority of the servers.
+//! - **Safety** (§5.4). A server votes only for a candidate whose log is at least as up to date as
+//!   its own, so a leader has every committed entry. A leader counts replicas only for entries of
+//!   its own term; earlier entries are committed along with those.
+//! - **Snapshots** (§7). A snapshot of the service's state replaces the start of the log. A
+//!   follower that needs the discarded entries receives the snapshot instead.
 //!
 //! # The core and the driver
 //!
@@ -105,11 +105,17 @@
 //!   labrpc, labrt below    messages to other servers; tasks, time, disk
 //! ```
 //!
+//! Raft's safety depends on one rule of the driver: a vote or an acknowledgement is sent only when
+//! the state that it promises is on disk. A leader may send entries while it is still saving them,
+//! because it counts its own copy only once that is durable. Committed entries are already on the
+//! disks of a majority, so they are applied without waiting for this server's own write.
+//!
 //! To learn Raft, read [`consensus`] alongside `raft/core/tests/figure2`, which has one small test
-//! for every rule. The two halves share [`types`], [`messages`], [`timing`] and [`apply_msg`].
+//! for every rule. The two halves share [`types`], [`messages`] and [`timing`].
 
 #![forbid(unsafe_code)]
 
+#[doc(hidden)] // its only item is on the front page
 pub mod apply_msg;
 mod driver;
 mod events;
@@ -118,22 +124,34 @@ pub mod observer;
 mod observers;
 mod status;
 
-/// Changes to the disk of a stopped server, for commands such as a restore.
+/// Changes to the members of a group that was started with [`Raft::start_changing`] (§6).
+pub mod membership {
+    pub use crate::driver::{Change, ChangeError, Connect, Directory};
+}
+
+/// Reads and changes the disk of a stopped server, for commands such as a restore.
 pub mod offline {
     pub use crate::driver::{
-        begin_era, begin_group, begin_group_with, is_settled, replace_members,
+        CorruptState, SavedHeader, begin_era, begin_group, begin_group_with, is_settled, read_log,
+        replace_members,
     };
 }
 
+/// The RPC methods of [`Raft::service`], for tests and tools that call a server directly.
+pub mod rpc {
+    pub use crate::driver::{
+        AppendEntries, ChangeMembers, InstallSnapshot, ListMembers, RequestVote, TimeoutNow,
+    };
+}
+
+#[doc(inline)]
 pub use apply_msg::ApplyMsg;
 pub use driver::{
-    AppendEntries, Change, ChangeError, ChangeMembers, Connect, CorruptState, Directory, Error,
-    InstallSnapshot, ListMembers, Options, ProposeError, Proposed, Raft, RequestVote, SavedHeader,
-    TimeoutNow, TransferError, Tuning, read_log, read_snapshot,
+    Error, Options, ProposeError, Proposed, Raft, TransferError, Tuning, read_snapshot,
 };
-#[doc(hidden)] // the former paths of these functions
-pub use offline::{begin_era, begin_group, begin_group_with, is_settled, replace_members};
 pub use raft_core::consensus::ReadError;
 pub use raft_core::{consensus, messages, timing, types};
 pub use status::{Role, Status};
 pub use types::{Command, Index, ServerId, Term};
+#[doc(hidden)] // the shorter paths, which programs may keep using
+pub use {membership::*, offline::*, rpc::*};

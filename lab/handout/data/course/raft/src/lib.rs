@@ -3,6 +3,10 @@
 //! The implementation is in `raft.rs`. The other files define the API that services and tests use,
 //! and are the same for every implementation.
 //!
+//! A service calls [`Raft::start`] on each server, and passes its commands to the leader's
+//! [`Raft::propose`]. Every server then delivers each committed command as an [`ApplyMsg`].
+//! docs/labs/3-raft.md explains the design, and lists what the tests require.
+//!
 //! ```text
 //!   service above      propose(command)   snapshot(index, bytes)        apply channel
 //!                            │                    │                          ▲
