@@ -1,18 +1,92 @@
 //! A replicated state machine on Raft: any deterministic [`StateMachine`] becomes a service that
 //! survives the loss of a minority of its servers.
 //!
+//! Implement [`StateMachine`] and [`exactly_once::Service`] for your type, start an
+//! [`exactly_once::Server`] on each machine, and call the group through an [`exactly_once::Clerk`].
+//! The clerk finds the leader and retries after failures, yet each request is executed only once.
+//!
+//! ```
+//! use rsm::exactly_once::{Clerk, Server, Service};
+//!
+//! #[derive(Default, serde::Serialize, serde::Deserialize)] // all that snapshots need
+//! struct Counter(u64);
+//!
+//! impl rsm::StateMachine for Counter {
+//!     type Request = u64;
+//!     type Reply = u64;
+//!     fn do_op(&mut self, more: u64) -> u64 {
+//!         self.0 = self.0.saturating_add(more);
+//!         self.0
+//!     }
+//! }
+//! impl Service for Counter {
+//!     const NAME: &'static str = "Counter";
+//! }
+//!
+//! # fn example() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+//! let group = labrpc::Group::new(3); // a network, and three disks that are declared new
+//! for host in group.hosts() {
+//!     let (peers, me, persister) = (host.peers(), host.index(), host.disk());
+//!     let (max_raft_state, tuning) = (Some(1 << 20), Default::default());
+//!     let options = rsm::Options { peers, me, persister, max_raft_state, tuning };
+//!     host.serve(Server::start(options, Counter::default())?.services());
+//! }
+//! let clerk = Clerk::<Counter>::new(group.ends())?;
+//! assert_eq!(clerk.call(2)?, 2);
+//! assert_eq!(clerk.call(3)?, 5);
+//! # Ok(()) }
+//! # labrt::sim::run(labrt::sim::Config::new(1), example).result.unwrap().unwrap();
+//! ```
+//!
+//! [`labrpc::Group`] wires a new group within one process. If you wire one yourself, call
+//! [`Persister::declare_new`](labrt::Persister::declare_new) on each disk before its server's first
+//! start. Raft takes any other empty disk for a lost one once the group has data, and such a server
+//! does not count towards a majority until it has caught up.
+//!
+//! # Where to go next
+//! | to | use |
+//! |---|---|
+//! | create a service with tests and a program, step by step | `make new-service`, and `docs/services/tutorial.md` |
+//! | read without a log entry, or wait for a state | [`queries`] |
+//! | give each kind of request its own type of reply | [`requests!`] |
+//! | let things expire, by a clock that all servers agree on | [`timed`] |
+//! | run old and new builds side by side, in a rolling upgrade | [`StateMachine::VERSION`] |
+//! | test the service under faults | the crate `service-tester` |
+//! | run it on real machines | the crate `daemon` |
+//! | do without sessions, and write the RPCs yourself, as in lab 4 | [`Rsm`], and `rsm/examples/counter.rs` |
+//!
+//! # Which way to submit
+//! A client calls a clerk. The methods of [`Rsm`] are for code that runs on a server: they fail
+//! unless it is the leader, and they neither retry nor detect duplicates.
+//!
+//! | the caller | use | its reply is | under overload |
+//! |---|---|---|---|
+//! | a client | [`Clerk::call`](exactly_once::Clerk::call), [`call_within`](exactly_once::Clerk::call_within) | returned | retries |
+//! | an async client | [`call_async`](exactly_once::Clerk::call_async), [`call_async_within`](exactly_once::Clerk::call_async_within) | awaited | retries |
+//! | an RPC whose arguments are the request | [`Rsm::serve`] | sent | refuses |
+//! | any other RPC handler | [`Rsm::submit_for_client`] | passed to a callback | refuses |
+//! | a server's own task, or a handler in lab 4 | [`Rsm::submit`], [`submit_within`](Rsm::submit_within) | returned | proposes |
+//! | a server's own code that must not block | [`Rsm::submit_then`] | passed to a callback | proposes |
+//! | either of these two, if it must know whether a failed request may still take effect | [`Rsm::try_submit`], [`try_submit_then`](Rsm::try_submit_then) | likewise | proposes |
+//!
+//! The forms that end in `_within` take a timeout. The clerk's other kinds of call, `request`,
+//! `query` and `wait`, have the same four forms as `call`. A method that *refuses* admits only as
+//! many requests as the server can execute in time, and turns the rest away before they enter the
+//! log. The servers of [`exactly_once`] and [`timed`] do so too. [`Rsm::submit`] and its variants
+//! propose every request immediately.
+//!
 //! # The life of one submit
 //! ```text
-//!   caller            Rsm::submit              Raft                     the server's reader task
-//!     │  request        │                        │                          │
-//!     ├────────────────▶│ Operation{id, request} │                          │
-//!     │                 ├───────────────────────▶│ log, replicate, commit   │
-//!     │                 │ Proposed{index, term}  │                          │
-//!     │                 │◀───────────────────────┤   ApplyMsg::Command      │
-//!     │                 │                        ├─────────────────────────▶│ machine.do_op(request)
-//!     │                 │ waits for its `id`     │                          │   on every server
-//!     │     reply       │◀───────────────────────┼──────────────────────────┤ to the caller with
-//!     │◀────────────────┤                        │                          │   this `id`
+//!   caller        Rsm::submit              Raft                     the server's reader task
+//!     │  request    │                        │                          │
+//!     ├────────────▶│ Operation{id, request} │                          │
+//!     │             ├───────────────────────▶│ log, replicate, commit   │
+//!     │             │ Proposed{index, term}  │                          │
+//!     │             │◀───────────────────────┤   ApplyMsg::Command      │
+//!     │             │                        ├─────────────────────────▶│ machine.do_op(request)
+//!     │             │ waits for its `id`     │                          │   on every server
+//!     │     reply   │◀───────────────────────┼──────────────────────────┤ to the caller with
+//!     │◀────────────┤                        │                          │   this `id`
 //! ```
 //! The reader finds the waiting caller by the operation's id, which is never reused, not even after
 //! a restart. The log index would not do, because another leader may have overwritten that entry.
@@ -28,11 +102,6 @@
 //! leader may have its entry too. If a retry must not execute an operation twice, the machine has
 //! to detect duplicates, for example by versions in its data, as lab 4's key/value service does.
 //! [`Rsm::try_submit`] tells this case from a request that was never proposed.
-//!
-//! # Starting a group
-//! Before a server's first start, call [`labrt::Persister::declare_new`] on its disk, or let
-//! [`labrpc::Group`] wire the whole group. Raft takes any other empty disk for a lost one once the
-//! group has data, and such a server does not count towards a majority until it has caught up.
 //!
 //! # Reads
 //! A read needs no log entry ([`Rsm::read`]). Raft confirms that this server is still the leader,
@@ -51,26 +120,11 @@
 //! approaches the limit, and Raft discards the log up to the snapshot. A machine that drops much of
 //! its state can ask for an earlier snapshot ([`Snapshot::take_freed_bytes`]).
 //!
-//! # Extensions
-//! Everything above is the core, and all that lab 4 needs. The example `rsm/examples/counter.rs`
-//! runs it on three servers. Four optional extensions build on the core:
-//!
-//! | extension | what it adds | start at |
-//! |---|---|---|
-//! | sessions | a server and a clerk for any machine, which execute a retried request only once | [`exactly_once`] |
-//! | queries | reads through that clerk, and clients that wait for a state | [`queries`] |
-//! | time | a clock that all servers agree on, and deadlines | [`timed`] |
-//! | upgrades | rolling upgrades, in which old and new builds run side by side | [`StateMachine::VERSION`] |
-//!
-//! With or without them, a new group refuses to start if it could not read back its requests or its
-//! state ([`Error::Type`]). You can later add fields and variants to these types, following
-//! [`labgob`]'s rules, and old logs and snapshots remain readable. After any other change,
-//! [`Rsm::start`] refuses the old data before it writes anything.
-//!
-//! # Overload
-//! [`Rsm::serve`] and the extensions' servers admit only as many requests as they can execute in
-//! time, and refuse the rest before they enter the log. In a handler of your own, use
-//! [`Rsm::submit_for_client`]. [`Rsm::submit`] and its variants propose every request immediately.
+//! # Stored types
+//! A new group refuses to start if it could not read back its requests or its state
+//! ([`Error::Type`]). You can later add fields and variants to these types, following
+//! [labgob's rules](labgob::stored_types), and old logs and snapshots remain readable. After any
+//! other change, [`Rsm::start`] refuses the old data before it writes anything.
 //!
 //! # Left out on purpose
 //! rsm knows nothing about keys and values, because only the machine interprets operations.
@@ -103,9 +157,16 @@ pub use error::{Error, SubmitError, SubmitFailure};
 pub use extensions::sessions::{exactly_once, table as sessions};
 pub use extensions::{queries, timed, upgrade::check};
 pub use raft::ReadError;
-pub use request::{Accepts, Query, Request};
 pub use serve::Reads;
 pub use state_machine::{RestoreError, Snapshot, StateMachine};
+#[doc(hidden)] // the shorter paths, which programs may keep using
+pub use typed::{Accepts, Query, Request};
+
+/// The traits behind [`requests!`] and [`Rsm::serve`], which give each kind of request its own type
+/// of reply.
+pub mod typed {
+    pub use crate::request::{Accepts, Query, Request};
+}
 
 use compaction::Compaction;
 use hooks::Hooks;

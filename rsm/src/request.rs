@@ -15,7 +15,8 @@ pub trait Request<M>: Send + 'static {
     fn execute(self, machine: &mut M) -> Self::Reply;
 }
 
-/// A request that does not change the machine. It can be answered without a log entry.
+/// A request that does not change the machine. It can be answered without a log entry, by
+/// [`Rsm::serve_read`](crate::Rsm::serve_read). The queries of a clerk do not use this trait.
 pub trait Query<M>: Request<M> {
     /// Returns the reply that [`execute`](Request::execute) would give.
     fn look(&self, machine: &M) -> Self::Reply;

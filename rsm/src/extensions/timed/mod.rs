@@ -106,6 +106,7 @@ impl<M: Timed + fmt::Debug> fmt::Debug for Clocked<M> {
 
 /// A log entry of a timed service. Only its [`Server`] writes them.
 #[derive(Debug, Serialize, Deserialize)]
+#[doc(hidden)]
 pub struct Stamped<Q> {
     stamp: Reading,
     /// `None` in a tick.

@@ -207,6 +207,7 @@ impl<M: Service> Accepts<Numbered<M::Request>> for ExactlyOnce<M> {
 
 /// The RPC `<NAME>.Call`: executes a request.
 #[derive(Debug)]
+#[doc(hidden)] // between clerk and server
 pub struct Call<M>(PhantomData<fn(M)>);
 
 impl<M: Service> Method for Call<M> {
@@ -219,6 +220,7 @@ impl<M: Service> Method for Call<M> {
 /// The RPC `<NAME>.Open`: returns the present time, counted in requests. Clients need it to open a
 /// session.
 #[derive(Debug)]
+#[doc(hidden)] // between clerk and server
 pub struct Open<M>(PhantomData<fn(M)>);
 
 impl<M: Service> Method for Open<M> {
@@ -230,6 +232,7 @@ impl<M: Service> Method for Open<M> {
 
 /// A server's answer.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[doc(hidden)] // between clerk and server
 pub enum Answer<R> {
     /// The request was executed, and this is its reply.
     Done(R),
