@@ -1,15 +1,43 @@
-//! Linearizable key/value services, replicated with Raft through [`rsm`].
+//! Linearizable key/value services, replicated with Raft through [`rsm`]. They keep their data and
+//! stay available as long as a majority of the servers can communicate.
 //!
-//! Every server of a group executes the same requests in the same order, so the service keeps its
-//! data and stays available as long as a majority of the servers can communicate. A server that
-//! starts with an empty disk counts towards that majority only once it has caught up, unless you
-//! have [declared it new](labrt::Persister::declare_new). [`labrpc::Group`] does that for you.
+//! Start a [`versioned::KvServer`] on each machine, and call the group through a
+//! [`versioned::Clerk`], whose `get` and `put` come from the trait [`kvapi::Clerk`]:
 //!
-//! [`versioned`] is the service of the 2025 labs: start a [`versioned::KvServer`] on each machine,
-//! add each of its `services()` to a [`labrpc::Server`], and register that with
-//! [`labrpc::Network::add_server`]. Then call the group through a [`versioned::Clerk`]. Every key
-//! has a version, and a Put names the version that it expects. If a clerk cannot know whether its
-//! Put took effect, it reports `ErrMaybe`.
+//! ```
+//! use kvapi::{Clerk as _, Version};
+//! use kvraft::versioned::{Clerk, KvServer, Options};
+//!
+//! # fn example() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+//! let group = labrpc::Group::new(3); // a network, and three disks that are declared new
+//! for host in group.hosts() {
+//!     let (peers, me, persister) = (host.peers(), host.index(), host.disk());
+//!     let (max_raft_state, tuning) = (None, Default::default()); // no snapshots
+//!     let server = KvServer::start(Options { peers, me, persister, max_raft_state, tuning })?;
+//!     host.serve(server.services());
+//! }
+//!
+//! let clerk = Clerk::new(group.ends())?;
+//! clerk.put("colour", "blue", Version::ZERO)?; // version 0 creates the key
+//! let (value, version) = clerk.get("colour")?;
+//! assert_eq!(value, "blue");
+//! clerk.put("colour", "green", version)?;
+//! # Ok(()) }
+//! # labrt::sim::run(labrt::sim::Config::new(1), example).result.unwrap().unwrap();
+//! ```
+//!
+//! [`labrpc::Group`] wires a new group within one process. If you wire one yourself, add each
+//! server's `services()` to a [`labrpc::Server`], and register that with
+//! [`labrpc::Network::add_server`]. Also call
+//! [`Persister::declare_new`](labrt::Persister::declare_new) on its disk before its first start,
+//! because a server with any other empty disk counts towards a majority only once it has caught up.
+//!
+//! # How it works
+//! [`versioned`] is the service of the 2025 labs. Every key has a version, and a Put names the
+//! version that it expects, so it cannot take effect twice. If a clerk cannot know whether its Put
+//! took effect, it reports `ErrMaybe`. [`kvapi`] defines these calls, their deadlines, and the
+//! limits for keys and values. This crate replicates them: every server of a group executes the
+//! same requests in the same order.
 //!
 //! ```text
 //!   Clerk ──Get/Put──▶ KvServer ──submit──▶ rsm ──propose──▶ raft ──▶ the disks of a majority
@@ -17,12 +45,8 @@
 //!     └──────────── reply ◀── the store ◀────── apply ────────┘
 //! ```
 //! Gets go through the log like Puts, so a server that is cut off from the majority cannot return
-//! stale data. With [`Reads::ReadIndex`], the leader instead answers from its own state, once a
-//! majority has confirmed that it is still the leader (§8 of the paper).
-//!
-//! [`kvapi`] defines the API and the rules for keys and values; this crate replicates them.
-//!
-//! The example `kvraft/examples/three_servers.rs` starts a group and calls it through a clerk.
+//! stale data. With [`Reads::ReadIndex`], the leader of either service instead answers from its own
+//! state, once a majority has confirmed that it is still the leader (§8 of the paper).
 #![forbid(unsafe_code)]
 
 pub mod append;
