@@ -1,10 +1,13 @@
 //! The test framework of the labs. It starts a cluster of your servers on a simulated network,
 //! crashes and partitions them, records what clients observe, and checks the result.
 //!
-//! A test describes how to start one server. [`Cluster`] does the rest: it gives each server a disk
-//! and connections to its peers, and calls your function again whenever the server restarts.
-//! [`lab_test!`] runs the test in a deterministic simulation, so the same seed always gives the
-//! same run, and a minute of timeouts takes milliseconds.
+//! Put a test into [`lab_test!`], and give [`Cluster::new`] a function that starts one server. The
+//! cluster gives each server a disk and connections to its peers, and calls your function again
+//! whenever the server restarts. The test runs in a deterministic simulation, so the same seed
+//! always gives the same run, and a minute of timeouts takes milliseconds.
+//!
+//! **For a service on `rsm`**, start with the `Harness` of the crate `service-tester`, which starts
+//! the servers and clerks in one call.
 //!
 //! ```
 //! use labrpc::{Method, Service};
@@ -26,7 +29,8 @@
 //!         vec![hosted([service], || {})]
 //!     });
 //!     cluster.begin("Test: echo");
-//!     let answer = cluster.make_client().call::<Echo>(ServerName::new(0, 0), &"hello".to_owned());
+//!     let (client, server) = (cluster.make_client(), ServerName::new(0, 0));
+//!     let answer = client.call::<Echo>(server, &"hello".to_owned());
 //!     assert_eq!(answer.unwrap(), "hello!");
 //!     cluster.end();
 //! });
@@ -40,25 +44,23 @@
 //!   ... Passed --  time  0.0s #peers 1 #RPCs     1 #Ops    0 (virtual; 0.000s wall)
 //! ```
 //!
-//! # What to use for what
+//! # Where to go next
 //!
-//! | To | use |
+//! | to | use |
 //! |---|---|
 //! | crash, restart, disconnect or partition servers | [`Group`] |
 //! | let the seed choose the faults, and shrink a failing schedule | [`nemesis`] |
 //! | check that a key/value service is linearizable | [`kv`] |
 //! | check the same for any other service, against your own model | [`History`] |
-//! | start the servers and clerks of a service on `rsm` in one call | the crate `service-tester` |
-//! | check Raft's safety properties from outside | [`ServiceChecks`] |
 //! | require progress during faults, within limits on time and resources | [`oracle`] |
-//! | report a broken rule with its evidence | [`Finding`], [`Findings`] |
+//! | check Raft's safety properties or a service's snapshots, or report a broken rule | [`safety`] |
+//! | skip a test, or run one and look at its outcome | [`verdicts`] |
 //!
 //! # When a test fails
 //!
-//! The crate `runner`, whose main items are re-exported here, repeats the failed run with tracing.
-//! The report then tells in a few numbered steps how the failure came about, lists the faults in
-//! force, and draws the Raft logs if they matter. It also names an HTML page on which you can
-//! explore the run. Passing runs pay nothing for this.
+//! The failed run is repeated with tracing. The report then tells in a few numbered steps how the
+//! failure came about, lists the faults in force, and draws the Raft logs if they matter. It also
+//! names an HTML page on which you can explore the run. Passing runs pay nothing for this.
 //!
 //! # Guarantees
 //! - A run passes, fails or is inconclusive, for example because the linearizability checker ran
@@ -71,41 +73,39 @@
 //!
 //! Two related things are not part of this crate. The tests of Raft's behaviour are in the crate
 //! `raft`, and the code that draws a history of client operations is in `porcupine`.
-//!
-//! # Source files
-//!
-//! ```text
-//!   cluster/           what a test starts and breaks
-//!     mod.rs           the network, groups and clients of one test; statistics; clean-up
-//!     options.rs       the settings of a cluster
-//!     group.rs         the servers of one group: start, shut down, crash, connect, partition
-//!     server.rs        the services of a server, and one incarnation of it (from start to crash)
-//!     on_node.rs       direct calls into a server, which run on its node
-//!     disk.rs          the disk of a server, and what survives a crash
-//!     client.rs        the connections of one clerk
-//!     waits.rs         the clients that are waiting for an answer
-//!     annotations.rs   faults and checks on a timeline
-//!     conditions.rs    network faults, for the report and the HTML page of a failed run
-//!     simulated.rs     clocks and pauses, which skip the test on threads
-//!     stalls.rs        long delays for the tasks of one crate
-//!   checks/            what watches each Raft meanwhile
-//!     mod.rs           checks any Raft through its public API, with the crate raftcheck
-//!     polled.rs        three mistakes that polling a server reveals
-//!     activity.rs      elections, and the reasons why a group makes no progress
-//!     inside.rs        samples the log of a learner's Raft while a failed run is repeated
-//!     entries.rs       log entries, for the picture of the logs
-//!     invariants.rs    passes every step of our own Raft to raftcheck
-//!     wire.rs          finds messages that are sent before their state is durable
-//!   kv/                clerks, workloads and histories of key/value services
-//!   nemesis/           fault schedules, generated from a seed
-//!   oracle/            limits on waiting times and resources during faults
-//!   findings.rs        broken rules, hints and shard configurations
-//!   recording.rs       what the two kinds of history share
-//!   extensions/        for a service of your own; the labs do not need it
-//!     history.rs       histories of any service
-//!     snapshot_check.rs  compares a service with a copy that keeps restarting from its snapshots
-//! ```
 #![forbid(unsafe_code)]
+
+// Where the code is:
+//
+//   cluster/           what a test starts and breaks
+//     mod.rs           the network, groups and clients of one test; statistics; clean-up
+//     options.rs       the settings of a cluster
+//     group.rs         the servers of one group: start, shut down, crash, connect, partition
+//     server.rs        the services of a server, and one incarnation of it (from start to crash)
+//     on_node.rs       direct calls into a server, which run on its node
+//     disk.rs          the disk of a server, and what survives a crash
+//     client.rs        the connections of one clerk
+//     waits.rs         the clients that are waiting for an answer
+//     annotations.rs   faults and checks on a timeline
+//     conditions.rs    network faults, for the report and the HTML page of a failed run
+//     simulated.rs     clocks and pauses, which skip the test on threads
+//     stalls.rs        long delays for the tasks of one crate
+//   checks/            what watches each Raft meanwhile
+//     mod.rs           checks any Raft through its public API, with the crate raftcheck
+//     polled.rs        three mistakes that polling a server reveals
+//     activity.rs      elections, and the reasons why a group makes no progress
+//     inside.rs        samples the log of a learner's Raft while a failed run is repeated
+//     entries.rs       log entries, for the picture of the logs
+//     invariants.rs    passes every step of our own Raft to raftcheck
+//     wire.rs          finds messages that are sent before their state is durable
+//   kv/                clerks, workloads and histories of key/value services
+//   nemesis/           fault schedules, generated from a seed
+//   oracle/            limits on waiting times and resources during faults
+//   findings.rs        broken rules, hints and shard configurations
+//   recording.rs       what the two kinds of history share
+//   extensions/        for a service of your own; the labs do not need it
+//     history.rs       histories of any service
+//     snapshot_check.rs  compares a service with a copy that keeps restarting from its snapshots
 
 mod checks;
 mod cluster;
@@ -120,29 +120,64 @@ mod randstring;
 mod recording;
 mod report;
 
-pub use checks::ServiceChecks;
-pub use checks::entries::describe_commands;
-pub use cluster::annotations::{Annotation, Annotations, CHECKER_ROW, FAULT_ROW, Kind, TEST_ROW};
+/// The parts from which a [`Cluster`] is set up, beyond those that every test needs.
+pub mod parts {
+    pub use crate::cluster::disk::DiskKind;
+    pub use crate::cluster::on_node::OnNode;
+    pub use crate::cluster::server::{Hosted, ParseServerNameError, Starter};
+    pub use crate::cluster::waits::Waiting;
+    pub use crate::report::Lines;
+}
+
+/// Checks of Raft and of snapshots, and the reporting of a broken rule with its evidence.
+///
+/// If you write your own harness, record a [`Finding`] when it sees a rule being violated, and the
+/// report will start with that finding. If it is a safety rule, use
+/// [`Findings::record_violation`], so that the run cannot pass. For anything that is only a guess,
+/// add a hint instead.
+pub mod safety {
+    pub use runner::{Finding, violation};
+
+    pub use crate::checks::ServiceChecks;
+    pub use crate::extensions::snapshot_check::check_snapshots;
+    pub use crate::findings::Findings;
+}
+
+/// Long delays for the tasks of one crate, which bring out its races.
+pub mod stalls {
+    pub use crate::cluster::stalls::{Stalling, stall_tasks};
+}
+
+/// What the report and the HTML page of a run show: faults, checks and commands, with their times.
+pub mod timeline {
+    pub use runner::run_time;
+
+    pub use crate::checks::entries::describe_commands;
+    pub use crate::cluster::annotations::{
+        Annotation, Annotations, CHECKER_ROW, FAULT_ROW, Kind, TEST_ROW,
+    };
+}
+
+/// Ends a test as skipped or inconclusive, or runs a body once and returns its outcome.
+pub mod verdicts {
+    pub use runner::{
+        Backend, Outcome, TIME_LIMIT, Verdict, inconclusive, require_simulator, run, skip_check,
+    };
+
+    pub use crate::cluster::simulated::simulator_can;
+}
+
 pub use cluster::client::Client;
-pub use cluster::disk::DiskKind;
 pub use cluster::group::Group;
-pub use cluster::on_node::OnNode;
 pub use cluster::options::ClusterOptions;
-pub use cluster::server::{Hosted, ParseServerNameError, ServerName, ServerSetup, Starter, hosted};
-pub use cluster::simulated::simulator_can;
-pub use cluster::stalls::{Stalling, stall_tasks};
-pub use cluster::waits::Waiting;
+pub use cluster::server::{ServerName, ServerSetup, hosted};
 pub use cluster::{Cluster, GROUP_0};
 pub use extensions::history::History;
-pub use extensions::snapshot_check::check_snapshots;
-pub use findings::Findings;
 #[doc(hidden)]
 pub use journal::Journal;
 pub use randstring::{any_text, randstring};
-pub use report::Lines;
 #[doc(hidden)]
 pub use runner::Facts;
-pub use runner::{
-    Backend, Finding, Outcome, TIME_LIMIT, TestOptions, Verdict, fatal, inconclusive, lab_test,
-    require_simulator, run, run_time, skip_check, spawn, violation,
-};
+pub use runner::{TestOptions, fatal, lab_test, spawn};
+#[doc(hidden)] // the shorter paths, which programs may keep using
+pub use {parts::*, safety::*, stalls::*, timeline::*, verdicts::*};
