@@ -5,6 +5,27 @@
 //! client observed: its calls, the responses, and the times of both. This crate decides whether a
 //! single correct object, executing one operation at a time, could have given the same responses.
 //!
+//! Describe your object as a [`Model`], or use one of the ready-made [`models`], and pass it with
+//! the history to [`check_operations`]. A [`Recorder`] collects the history of a running test. If
+//! the verdict is [`Verdict::Illegal`], [`explain()`] finds a minimal set of operations that
+//! contradict each other, and [`picture()`] draws them.
+//!
+//! ```
+//! # extern crate porcupine_core as porcupine;
+//! use porcupine::models::register::{Input, Output, Register};
+//! use porcupine::{Operation, Options, Verdict, check_operations};
+//!
+//! // The client, the time and input of its call, and the time and output of the return.
+//! let history = [
+//!     Operation::new(1, 0, Input::Write(1), 10, Output::Done),
+//!     Operation::new(2, 20, Input::Write(2), 30, Output::Done),
+//!     Operation::new(1, 40, Input::Read, 50, Output::Value(Some(1))), // a stale read
+//! ];
+//! let report = check_operations(&Register::new(), &history, &Options::default())?;
+//! assert_eq!(report.verdict(), Verdict::Illegal);
+//! # Ok::<(), porcupine::HistoryError>(())
+//! ```
+//!
 //! # What "linearizable" means
 //!
 //! An operation occupies the interval from its call to its return. A history is *linearizable* if
@@ -43,13 +64,6 @@
 //!   client 2      ├─ get → "" ─┤   ├─ get → x ─┤         linearizable
 //! ```
 //!
-//! # Getting started
-//!
-//! Describe your object as a [`Model`], or use one of the ready-made [`models`]. Record the calls
-//! with a [`Recorder`], and pass its history to [`check_operations`]. If the verdict is
-//! [`Verdict::Illegal`], [`explain()`] finds a minimal set of operations that contradict each
-//! other, and [`picture()`] draws them. The documentation of [`Model`] has a complete example.
-//!
 //! This crate depends only on the standard library. The crate `porcupine-checker` adds parsers for
 //! history files, more models, and the `porcupine` command.
 #![forbid(unsafe_code)]
@@ -63,39 +77,70 @@ mod history;
 mod model;
 pub mod models;
 mod nondeterministic;
-mod online;
+pub mod online;
 mod picture;
 mod progress;
 mod recorder;
 mod relaxed;
 mod search;
-mod sequential;
+pub mod sequential;
 mod split;
 mod text;
 mod timeline;
 
-pub use budget::{Budget, Limit};
-pub use check::{
-    Options, PartitionReport, Report, Stuck, Verdict, check_events, check_events_verbose,
-    check_operations, check_operations_verbose, check_partitions,
-};
-pub use decide::{Interval, Partition};
+/// More control over a check and its picture, and more detail about its result.
+pub mod details {
+    pub use crate::budget::Limit;
+    pub use crate::check::{PartitionReport, Stuck, check_operations_verbose, check_partitions};
+    pub use crate::explain::is_smallest;
+    pub use crate::picture::{Annotation, picture_with_names};
+    pub use crate::progress::Progress;
+    pub use crate::search::Method;
+}
+
+/// Histories without times, as a list of calls and returns in the order in which they happened.
+pub mod event_history {
+    pub use crate::check::{check_events, check_events_verbose};
+    pub use crate::history::{Event, EventKind, operations_from_events};
+}
+
+/// What a [`Model`] of your own may need beyond an initial state and a `step` function.
+///
+/// The trait's optional methods mostly make the check faster. The most effective is
+/// [`partition`](Model::partition), which splits a history into independent pieces, such as keys;
+/// `read_only`, `outlook`, `independent` and `informed` prune the search. For the weaker
+/// guarantees, `read_only` and `reads_and_writes` identify the reads.
+///
+/// If your object can respond to the same call in several ways, implement
+/// [`NondeterministicModel`] instead. Its documentation shows a register that may lose writes.
+pub mod modelling {
+    pub use crate::decide::{Interval, Partition};
+    pub use crate::model::Outlook;
+    pub use crate::nondeterministic::{NondeterministicModel, PowerSet};
+}
+
+pub use budget::Budget;
+pub use check::{Options, Report, Verdict, check_operations};
 #[doc(hidden)] // for the command
 pub use explain::explain_with_failed;
 #[doc(hidden)] // for tester
 pub use explain::explain_within;
-pub use explain::{Explanation, explain, is_smallest};
+pub use explain::{Explanation, explain};
 #[doc(hidden)] // for porcupine::formats
 pub use history::unused_clients;
-pub use history::{Event, EventKind, HistoryError, Operation, Returned, operations_from_events};
+pub use history::{HistoryError, Operation, Returned};
 #[doc(hidden)] // for the models of porcupine::workloads
 pub use model::Written;
-pub use model::{Model, Outlook, Step};
-pub use nondeterministic::{NondeterministicModel, PowerSet};
-pub use online::{Online, Violation};
-pub use picture::{Annotation, PictureOptions, picture, picture_with_names};
-pub use progress::Progress;
+pub use model::{Model, Step};
+pub use picture::{PictureOptions, picture};
 pub use recorder::{Call, Client, Heard, Recorder};
-pub use search::Method;
-pub use sequential::{check_monotonic_reads, check_read_your_writes, check_sequential};
+#[doc(hidden)] // for the command, tester and view
 pub use text::{one_line, short_line};
+
+// The shorter paths, which programs may keep using.
+#[doc(hidden)]
+pub use online::{Online, Violation};
+#[doc(hidden)]
+pub use sequential::{check_monotonic_reads, check_read_your_writes, check_sequential};
+#[doc(hidden)]
+pub use {details::*, event_history::*, modelling::*};

@@ -1,5 +1,8 @@
 //! Checks a history while it is recorded: calls and returns arrive one by one.
 //!
+//! You need not wait for the end of a long test. Let [`Recorder::listen`](crate::Recorder::listen)
+//! pass every call and return to an [`Online`], which reports a violation as soon as it is certain.
+//!
 //! This is a simplified form of the algorithm in `search`. It orders nothing until an operation
 //! returns. It then tries every sequence of open operations that ends with that one, and keeps all
 //! the resulting configurations. Older events are discarded, so memory use depends on the number of
