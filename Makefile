@@ -152,7 +152,7 @@ This repository (CONTRIBUTING.md)
                        $(for-tests)
   make fmt             check only the format
   make clippy          check only the lints
-  make doc             check only the API documentation
+  make doc             build the API reference, and check its links
   make deny            check only the licences and sources of the dependencies
   make check-pins      check that the handout rules, planted bugs and excerpts still fit the code
   make test-endurance  run the tests that take minutes, which `make test` leaves out
@@ -360,8 +360,21 @@ clippy:
 	cargo clippy --workspace --exclude compat --exclude frozen_service --exclude frozen_tally \
 	  --all-targets --test endurance --test cluster -- -D warnings
 
+# Internal crates have `doc = false`, which `--lib` overrides. Their pages are written only to check
+# their links, so they go elsewhere. The frozen services' manifests cannot be edited.
+#
+# Rustdoc links to another crate only if that crate's folder exists, and cargo deletes a folder
+# while it writes it. So we create the folders first, and document one crate at a time.
+UNDOCUMENTED := benches grpc handout kvd lab lab-start rig runner shared-features staff view
+target-dir = $(or $(CARGO_TARGET_DIR),target)
+doc: export RUSTDOCFLAGS = -D warnings
 doc:
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
+	CARGO_BUILD_BUILD_DIR="$(target-dir)" cargo doc --target-dir "$(target-dir)/internal" \
+	  --no-deps --lib $(addprefix -p ,$(UNDOCUMENTED))
+	@mkdir -p $(foreach crate,$(filter-out $(UNDOCUMENTED) $(INTERNAL_CRATES),$(CRATES)),\
+	  "$(target-dir)/doc/$(subst -,_,$(crate))")
+	cargo doc --workspace --exclude frozen_service --exclude frozen_tally --no-deps --jobs 1
+	@echo "To read it, start at $(target-dir)/doc/rsm/index.html"
 
 # What quotes or calls private code: cuts, planted bugs, frozen solutions and the book's excerpts.
 .PHONY: check-pins

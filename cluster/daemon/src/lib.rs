@@ -1,5 +1,16 @@
-//! The server framework: it runs a replicated service on real machines. Describe the service with
-//! [`App`], and its program has these commands:
+//! The server framework: it runs a replicated service on real machines.
+//!
+//! **New to these crates?** This one is the last step, so begin with one of the others:
+//!
+//! | to | start at |
+//! |---|---|
+//! | replicate a state machine of your own | [`rsm`] |
+//! | use a replicated key/value store | [`kvraft`](../kvraft/index.html) |
+//! | agree on a log of commands | [`raft`] |
+//! | test servers under faults, or check a history | [`tester`](../tester/index.html), [`porcupine`](../porcupine/index.html) |
+//! | write code for the labs: tasks and time, RPCs, encoding | [`labrt`], [`labrpc`], [`labgob`](../labgob/index.html) |
+//!
+//! Once you have a service, describe it with [`App`], and its program has these commands:
 //!
 //! ```text
 //!   service certs DIR --cluster 1=…,2=…,3=…                     creates certificates for --tls
@@ -16,6 +27,7 @@
 //! are run by [`host::serve`], so they share readiness, metrics, logging, and the checks that keep
 //! a server with the wrong data directory out of the cluster (`src/identity`).
 //! docs/servers/operate.md is the manual for operators.
+// The table of crates is here because `cargo doc --open` shows the first crate by name.
 #![forbid(unsafe_code)]
 
 // The hidden modules are public only for kvd and for programs of earlier releases.
