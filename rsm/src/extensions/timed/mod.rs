@@ -46,17 +46,18 @@ mod server;
 use std::fmt;
 
 use labgob::{Description, Fingerprint, NO_LIMIT, RoundTrip};
-use serde::{Deserialize, Serialize};
 
 use crate::exactly_once::handlers::Hosts;
-use crate::exactly_once::{ExactlyOnce, Numbered, SessionEnded};
+use crate::exactly_once::{ExactlyOnce, SessionEnded};
 use crate::hooks::read_back::UserTypes;
 use crate::queries::Queries;
 use crate::sessions::SESSION_WINDOW;
 use crate::{RestoreError, Snapshot, StateMachine};
+use clock::Clock;
 pub use clock::LogTime;
-use clock::{Clock, Reading};
 pub use server::Server;
+#[doc(hidden)]
+pub use server::Stamped;
 
 /// A service with a clock. If it has no queries, use `()` for their types.
 pub trait Timed: Queries {
@@ -102,15 +103,6 @@ impl<M: Timed + fmt::Debug> fmt::Debug for Clocked<M> {
             .field("machine", machine)
             .finish_non_exhaustive()
     }
-}
-
-/// A log entry of a timed service. Only its [`Server`] writes them.
-#[derive(Debug, Serialize, Deserialize)]
-#[doc(hidden)]
-pub struct Stamped<Q> {
-    stamp: Reading,
-    /// `None` in a tick.
-    request: Option<Numbered<Q>>,
 }
 
 impl<M: Timed> StateMachine for Clocked<M> {

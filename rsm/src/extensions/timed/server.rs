@@ -6,13 +6,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use labrt::Mutex;
+use serde::{Deserialize, Serialize};
 
 use super::clock::{Reading, Stopwatch};
-use super::{Clocked, Stamped, Timed};
+use super::{Clocked, Timed};
 use crate::exactly_once::Numbered;
 use crate::exactly_once::handlers::{self, Backlog};
 use crate::reader::guarded;
 use crate::{Error, Options, Rsm, StateMachine, SubmitError, SubmitFailure, queries};
+
+/// A log entry of a timed service. Only its [`Server`] writes them.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Stamped<Q> {
+    pub(super) stamp: Reading,
+    /// `None` in a tick.
+    pub(super) request: Option<Numbered<Q>>,
+}
 
 /// The longest interval between a server's checks of whether it is the leader and when the next
 /// deadline is.

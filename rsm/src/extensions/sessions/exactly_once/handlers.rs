@@ -1,13 +1,53 @@
-//! The RPC handlers of a service with sessions.
+//! The RPC methods of a service with sessions, and their handlers.
 
-use labrpc::{Refusal, Responder};
+use std::marker::PhantomData;
+
+use labrpc::{Method, Refusal, Responder};
 use raft::{Index, Term};
+use serde::{Deserialize, Serialize};
 
 use super::replies::Caller;
-use super::{Answer, Call, ExactlyOnce, Numbered, Open, Service, SessionEnded};
+use super::{ExactlyOnce, Numbered, Service, SessionEnded};
 use crate::marks::Mark;
 use crate::pending::Then;
+use crate::sessions::Stamp;
 use crate::{Rsm, StateMachine, SubmitError, SubmitFailure};
+
+/// The RPC `<NAME>.Call`: executes a request.
+#[derive(Debug)]
+pub struct Call<M>(PhantomData<fn(M)>);
+
+impl<M: Service> Method for Call<M> {
+    const SERVICE: &'static str = M::NAME;
+    const METHOD: &'static str = "Call";
+    type Args = Numbered<M::Request>;
+    type Reply = Answer<M::Reply>;
+}
+
+/// The RPC `<NAME>.Open`: returns the present time, counted in requests. Clients need it to open a
+/// session.
+#[derive(Debug)]
+pub struct Open<M>(PhantomData<fn(M)>);
+
+impl<M: Service> Method for Open<M> {
+    const SERVICE: &'static str = M::NAME;
+    const METHOD: &'static str = "Open";
+    type Args = ();
+    type Reply = Answer<Stamp>;
+}
+
+/// A server's answer.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub enum Answer<R> {
+    /// The request was executed, and this is its reply.
+    Done(R),
+    /// The session has ended. This copy was not executed.
+    SessionEnded,
+    /// This server is not the leader, so ask another one. The request may still take effect.
+    NotLeader,
+    /// No server can accept the request, for this reason. It was not executed.
+    Rejected(String),
+}
 
 /// A replicated state that contains a service and its sessions.
 pub(crate) trait Hosts: StateMachine {

@@ -39,22 +39,19 @@ mod requester;
 mod server;
 mod turns;
 
-use std::marker::PhantomData;
-
 use labgob::{Description, Fingerprint, RoundTrip};
-use labrpc::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::hooks::read_back::UserTypes;
 #[doc(hidden)] // for the server framework, and for tests
 pub use crate::hooks::read_back::{allow_skipped_snapshots, check_types};
-use crate::sessions::{Admission, RequestId, Sessions, Stamp};
+use crate::sessions::{Admission, RequestId, Sessions};
 use crate::state_machine::{RestoreError, Snapshot, StateMachine};
 use crate::{Accepts, Request};
 pub use clerk::{CallError, Clerk, MAX_ASYNC_QUERIES, MAX_ASYNC_WAITS, MAX_QUEUED_CALLS};
 #[doc(hidden)]
-pub use handlers::Backlog;
+pub use handlers::{Answer, Backlog, Call, Open};
 pub use requester::Requester;
 pub use server::Server;
 #[doc(hidden)] // for kvraft's clerk
@@ -203,43 +200,4 @@ impl<M: Service> Accepts<Numbered<M::Request>> for ExactlyOnce<M> {
     fn reply(reply: Self::Reply) -> Self::Reply {
         reply
     }
-}
-
-/// The RPC `<NAME>.Call`: executes a request.
-#[derive(Debug)]
-#[doc(hidden)] // between clerk and server
-pub struct Call<M>(PhantomData<fn(M)>);
-
-impl<M: Service> Method for Call<M> {
-    const SERVICE: &'static str = M::NAME;
-    const METHOD: &'static str = "Call";
-    type Args = Numbered<M::Request>;
-    type Reply = Answer<M::Reply>;
-}
-
-/// The RPC `<NAME>.Open`: returns the present time, counted in requests. Clients need it to open a
-/// session.
-#[derive(Debug)]
-#[doc(hidden)] // between clerk and server
-pub struct Open<M>(PhantomData<fn(M)>);
-
-impl<M: Service> Method for Open<M> {
-    const SERVICE: &'static str = M::NAME;
-    const METHOD: &'static str = "Open";
-    type Args = ();
-    type Reply = Answer<Stamp>;
-}
-
-/// A server's answer.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-#[doc(hidden)] // between clerk and server
-pub enum Answer<R> {
-    /// The request was executed, and this is its reply.
-    Done(R),
-    /// The session has ended. This copy was not executed.
-    SessionEnded,
-    /// This server is not the leader, so ask another one. The request may still take effect.
-    NotLeader,
-    /// No server can accept the request, for this reason. It was not executed.
-    Rejected(String),
 }
