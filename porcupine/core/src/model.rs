@@ -107,9 +107,9 @@ pub trait Model: Sync {
     /// returns data. Examples are a dequeue, and a transaction that reads one key and writes
     /// another. A mere acknowledgement, even that of a compare-and-set, returns no data.
     ///
-    /// Only the session guarantees ([`check_read_your_writes`](crate::check_read_your_writes) and
-    /// [`check_monotonic_reads`](crate::check_monotonic_reads)) use this method. The default is
-    /// `false`, so that only [read-only](Model::read_only) operations count as reads.
+    /// Only the session guarantees (`check_read_your_writes` and `check_monotonic_reads`) use this
+    /// method. The default is `false`, so that only [read-only](Model::read_only) operations count
+    /// as reads.
     fn reads_and_writes(&self, input: &Self::Input, output: &Self::Output) -> bool {
         false
     }
@@ -162,8 +162,7 @@ pub trait Model: Sync {
     ///
     /// This is useful if a search would try all orders of operations that no answer distinguishes.
     /// It is called before each search of a partition, so it should return quickly if it does not
-    /// apply. See [`Queue`](crate::models::Queue), [`Register`](crate::models::Register) and
-    /// [`Set`](crate::models::Set).
+    /// apply. See `Queue`, `Register` and `Set` in [`models`](crate::models).
     fn decide(&self, partition: &Partition<'_, Self::Input, Self::Output>) -> Option<bool> {
         None
     }

@@ -87,7 +87,7 @@ impl<I, O> Recorder<I, O> {
         Recorder { shared: Arc::new(shared) }
     }
 
-    /// Calls `listener` at each call and return, for [`Online`](crate::Online) checking. A call is
+    /// Calls `listener` at each call and return, for an `Online` checker. A call is
     /// reported before it is made and a return after it arrives, so each operation lies within its
     /// events. The listener runs under the lock of the recorder: it should be fast and must not
     /// call the recorder.
