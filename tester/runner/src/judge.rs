@@ -193,7 +193,7 @@ fn not_run(test: &TestId, settings: &Settings, other: &str) -> Judgement {
 ///
 /// `lab_test!(|| { .. })`, or `lab_test!(options, || { .. })` with
 /// [`TestOptions`](crate::TestOptions). The body runs in the simulation under the test's fixed
-/// seed, unless the [`LAB_*` variables](crate::Settings) change that. It is called once for each
+/// seed, unless the `LAB_*` variables change that. It is called once for each
 /// run and must not share anything between runs.
 #[macro_export]
 macro_rules! lab_test {

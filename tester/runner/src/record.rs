@@ -342,7 +342,7 @@ pub struct Outcome {
     /// The back end of the run.
     pub backend: Backend,
     /// The kind of failure that stopped the run, if any. A body that returns can still have failed;
-    /// in the simulation, the kind is `Breach` if a [violation](Run::record_violation) is the only
+    /// in the simulation, the kind is `Breach` if a recorded violation is the only
     /// reason. On threads, only a hang stops a run.
     pub kind: Option<FailureKind>,
     /// The cause of the failure; `None` if the run passed.

@@ -41,7 +41,7 @@ pub struct TestOptions {
     /// In the simulation: how often tasks of servers and clients are delayed. Default:
     /// [`Pauses::LABS`](labrt::sim::Pauses::LABS).
     pub pauses: labrt::sim::Pauses,
-    /// The input of a run besides its seed. See [`Run::input`].
+    /// The input of a run besides its seed. See `runner::Run::input`.
     pub input: Option<Arc<str>>,
     /// See [`one_run_at_a_time`](TestOptions::one_run_at_a_time).
     pub(crate) is_serial: bool,
