@@ -32,9 +32,9 @@
 //! let report = check_operations(&Register::new(), &history, &Options::default()).unwrap();
 //! if report.verdict() == Verdict::Illegal {
 //!     let found = explain(&Register::new(), &history, &Options::default()).unwrap();
-//!     panic!("{}", found.map_or(String::new(), |found| found.text));
+//!     panic!("{}", found.map_or("not linearizable".to_owned(), |found| found.text));
 //! }
-//! assert_eq!(report.verdict(), Verdict::Ok);
+//! assert_eq!(report.verdict(), Verdict::Ok); // `Unknown` is no pass either
 //! ```
 //!
 //! # Where to go next

@@ -1,4 +1,5 @@
-//! Raft: a group of servers agrees on one sequence of commands, as long as a majority is running.
+//! Raft: a group of servers agrees on one sequence of commands, as long as a majority of them can
+//! communicate.
 //!
 //! If every server executes these commands in order, their states stay identical despite crashes,
 //! partitions and lost messages. To build a service, you will usually want the crate `rsm`, which
@@ -19,7 +20,7 @@
 //! use labrt::sim;
 //! use raft::{ApplyMsg, Options, Raft, Tuning};
 //!
-//! // Without `sim::run`, the same code runs on threads and in real time.
+//! // A simulation with seed 1. Without it, the same code runs on threads and in real time.
 //! let run = sim::run(sim::Config::new(1), || {
 //!     let group = Group::new(3); // a network, and three disks that are declared new
 //!     let mut servers = Vec::new();

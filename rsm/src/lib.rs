@@ -27,7 +27,7 @@
 //! let group = labrpc::Group::new(3); // a network, and three disks that are declared new
 //! for host in group.hosts() {
 //!     let (peers, me, persister) = (host.peers(), host.index(), host.disk());
-//!     let (max_raft_state, tuning) = (Some(1 << 20), Default::default());
+//!     let (max_raft_state, tuning) = (Some(1 << 20), Default::default()); // 1 MiB of log
 //!     let options = rsm::Options { peers, me, persister, max_raft_state, tuning };
 //!     host.serve(Server::start(options, Counter::default())?.services());
 //! }

@@ -24,12 +24,13 @@
 //! # fn main() {
 //! // in a `#[test] fn echo_answers()`
 //! lab_test!(|| {
+//!     // A group of one server. Its setup has its index, its peers and its disk.
 //!     let cluster = Cluster::new(ClusterOptions::new(1), |_setup| {
 //!         let service = Service::new("Echo").method::<Echo>(|said: String| said + "!");
-//!         vec![hosted([service], || {})]
+//!         vec![hosted([service], || {})] // what it serves, and a function that stops it
 //!     });
 //!     cluster.begin("Test: echo");
-//!     let (client, server) = (cluster.make_client(), ServerName::new(0, 0));
+//!     let (client, server) = (cluster.make_client(), ServerName::new(0, 0)); // group 0, server 0
 //!     let answer = client.call::<Echo>(server, &"hello".to_owned());
 //!     assert_eq!(answer.unwrap(), "hello!");
 //!     cluster.end();
