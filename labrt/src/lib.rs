@@ -32,6 +32,7 @@
 //! | draw random numbers | [`random_range`], [`Rng`] |
 //! | keep Raft's state across a crash | [`Persister`] |
 //! | use files and TCP | [`files`], [`net`] |
+//! | run async code | [`future`] |
 //! | run a simulation | [`sim::run`], [`sim::Config`] |
 //! | crash or pause a simulated machine | [`Node`] |
 //! | record events and coverage points | [`mod@events`], [`mark`] |
@@ -81,14 +82,15 @@
 //! ```
 //!
 //! # Left out on purpose
-//! There is no async API, and there are no task-local variables, scoped tasks, read-write locks or
-//! task priorities.
+//! Locks, channels and I/O have no async forms, and there are no task-local variables, scoped
+//! tasks, read-write locks or task priorities.
 #![deny(unsafe_code)] // allowed in sim/coroutine.rs only
 
 pub mod channel;
 mod disk;
 pub mod events;
 pub mod files;
+pub mod future;
 pub mod hang;
 mod line;
 pub mod mark;

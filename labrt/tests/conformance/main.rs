@@ -8,6 +8,7 @@ mod channels;
 mod condvar;
 mod disk;
 mod events;
+mod futures;
 mod hangs;
 mod locks;
 mod marks;

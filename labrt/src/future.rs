@@ -1,0 +1,109 @@
+//! Runs async code on threads and in the simulator, where an async runtime cannot run.
+//!
+//! A task runs a future with [`block_on`], so to run several concurrently, [spawn](crate::spawn) a
+//! task for each. [`sleep`] and [`timeout`] need nothing from their executor, so code that waits
+//! only through them and through a clerk's `async` methods runs unchanged under tokio and in a
+//! simulated test:
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use labrt::future::{block_on, sleep, timeout};
+//!
+//! let run = labrt::sim::run(labrt::sim::Config::new(7), || {
+//!     block_on(timeout(Duration::from_secs(60), sleep(Duration::from_secs(3600))))
+//! });
+//! assert_eq!(run.result.unwrap(), None);
+//! assert_eq!(run.report.virtual_time, Duration::from_secs(60));
+//! ```
+//! In a simulation, a future must not use a runtime's timers, sockets or tasks. Combinators such as
+//! `join!` work, unless they draw random numbers, as tokio's `select!` does without `biased`.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::channel::{self, Sender};
+use crate::{after, now, yield_now};
+
+/// Timers cannot be cancelled, so a long sleep is a chain of timers of at most this length. The
+/// chain ends with the sleep, which bounds the timers that dropped futures leave behind.
+const LONGEST_TIMER: Duration = Duration::from_secs(2);
+
+/// On a slow clock, a shorter timer could fire again and again without the clock having moved.
+const SHORTEST_TIMER: Duration = Duration::from_micros(1);
+
+/// Runs `future` on the calling task, which blocks whenever the future waits, and returns its
+/// output. Like any blocking call, it must not be used inside async code or a timer callback.
+#[track_caller]
+pub fn block_on<F: IntoFuture>(future: F) -> F::Output {
+    let (wake, woken) = channel::bounded(1);
+    let waker = Waker::from(Arc::new(Unblock(wake)));
+    let mut future = pin!(future.into_future());
+    loop {
+        if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return output;
+        }
+        if woken.try_recv().is_ok() {
+            yield_now(); // a future that wakes itself may be waiting for another task
+        } else {
+            // This fails only in a destructor during a simulated crash. The simulator abandons a
+            // task that keeps trying to block there.
+            let _ = woken.recv();
+        }
+    }
+}
+
+struct Unblock(Sender<()>);
+
+impl Wake for Unblock {
+    fn wake(self: Arc<Self>) {
+        let _ = self.0.try_send(()); // the task may already be woken, or be gone
+    }
+}
+
+/// Completes when at least `duration` has passed since its first poll, on the clock of the polling
+/// node. It is the async form of [`labrt::sleep`](crate::sleep), and works on any executor.
+pub async fn sleep(duration: Duration) {
+    let deadline = now() + duration;
+    // Holds the waker of the latest poll while a timer is running. The lock is not labrt's, because
+    // timer callbacks take it. It is never held while the executor's code runs.
+    let waiting = Arc::new(Mutex::new(None::<Waker>));
+    poll_fn(|context| {
+        // The waker comes first, so that a timer that fires in between is not missed.
+        let waker = context.waker().clone();
+        let former = waiting.lock().replace(waker);
+        let left = deadline - now();
+        if left.is_zero() {
+            return Poll::Ready(());
+        }
+        if former.is_none() {
+            let waiting = Arc::downgrade(&waiting);
+            after(left.clamp(SHORTEST_TIMER, LONGEST_TIMER), move || {
+                if let Some(waker) = waiting.upgrade().and_then(|waiting| waiting.lock().take()) {
+                    waker.wake();
+                }
+            });
+        }
+        Poll::Pending
+    })
+    .await;
+}
+
+/// Runs `future` for at most `duration` from the first poll. Returns its output, or drops it and
+/// returns `None`. The future is polled at least once. This works on any executor.
+pub async fn timeout<F: IntoFuture>(duration: Duration, future: F) -> Option<F::Output> {
+    let (mut future, mut expiry) = (pin!(future.into_future()), pin!(sleep(duration)));
+    poll_fn(|context| {
+        let expired = expiry.as_mut().poll(context);
+        match future.as_mut().poll(context) {
+            Poll::Ready(output) => Poll::Ready(Some(output)),
+            Poll::Pending => expired.map(|()| None),
+        }
+    })
+    .await
+}
