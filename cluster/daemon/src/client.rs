@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use labrpc::{Answer, CallError, ClientEnd, Request, Transport};
 use labrt::Mutex;
-use rsm::exactly_once::{self, Clerk, Service};
+use rsm::exactly_once::{self, Clerk, Requester, Service};
 
 use crate::config::{Members, for_clients, for_servers};
 use crate::{certs, report};
@@ -27,8 +27,8 @@ const SLOTS: usize = 9;
 const SESSIONS: NonZeroUsize = NonZeroUsize::new(64).unwrap();
 
 /// A [`Clerk`] together with its connections. It dereferences to the clerk, so it has `call`,
-/// `query` and `wait`, which block, and [`call_async`](Clerk::call_async), `query_async` and
-/// `wait_async`, which return a future for any executor.
+/// `request`, `query` and `wait`, each of which can also take a timeout, or return a future for any
+/// executor.
 ///
 /// Threads and futures may share a client. Up to 64 calls run concurrently, and up to
 /// [`MAX_QUEUED_CALLS`](exactly_once::MAX_QUEUED_CALLS) more wait in their order of arrival.
@@ -121,6 +121,12 @@ impl<M: Service> Client<M> {
     pub(crate) fn problems(&self) -> String {
         let reason = |it: wire::PeerStats| Some(format!("; server {}: {}", it.peer, it.problem?));
         self.servers.endpoint.peers().into_iter().filter_map(reason).collect()
+    }
+}
+
+impl<M: Service> Requester<M> for Client<M> {
+    fn call(&self, request: M::Request) -> Result<M::Reply, exactly_once::CallError> {
+        self.clerk.call(request)
     }
 }
 

@@ -41,6 +41,7 @@ impl<M: Queries> Clerk<M> {
         deadline: Instant,
         query: M::Query,
     ) -> Result<Option<M::Answer>, CallError> {
+        let _watched = self.watch(None)?;
         let question = Question { query, wait: None };
         Waiting::block(|waiting| self.ask(waiting, deadline, &question))
     }
@@ -53,8 +54,23 @@ impl<M: Queries> Clerk<M> {
     /// [`MAX_ASYNC_QUERIES`](crate::exactly_once::MAX_ASYNC_QUERIES) in progress is full. Also
     /// those of [`query`](Clerk::query).
     pub async fn query_async(&self, query: M::Query) -> Result<Option<M::Answer>, CallError> {
-        let _turn = self.async_queries.take(Waiting::Polled, NEVER).await?;
-        self.ask(Waiting::Polled, NEVER, &Question { query, wait: None }).await
+        self.query_async_within(Duration::MAX, query).await
+    }
+
+    /// Like [`query_async`](Clerk::query_async), with a deadline that is `timeout` after the first
+    /// poll. Any time spent in the clerk's queue counts towards it.
+    ///
+    /// # Errors
+    /// [`CallError::TimedOut`] after the deadline, and those of
+    /// [`query_async`](Clerk::query_async).
+    pub async fn query_async_within(
+        &self,
+        timeout: Duration,
+        query: M::Query,
+    ) -> Result<Option<M::Answer>, CallError> {
+        let (deadline, _watched) = (labrt::now() + timeout, self.watch(None)?);
+        let _turn = self.async_queries.take(Waiting::Polled, deadline).await?;
+        self.ask(Waiting::Polled, deadline, &Question { query, wait: None }).await
     }
 
     /// Blocks until the query has an answer, however often the leader changes.
@@ -91,8 +107,22 @@ impl<M: Queries> Clerk<M> {
     /// [`MAX_ASYNC_WAITS`](crate::exactly_once::MAX_ASYNC_WAITS) such calls. Also those of
     /// [`wait`](Clerk::wait).
     pub async fn wait_async(&self, query: M::Query) -> Result<M::Answer, CallError> {
-        let _turn = self.async_waits.take(Waiting::Polled, NEVER).await?;
-        self.ask_until_answered(Waiting::Polled, NEVER, query).await
+        self.wait_async_within(Duration::MAX, query).await
+    }
+
+    /// Like [`wait_async`](Clerk::wait_async), with a deadline that is `timeout` after the first
+    /// poll.
+    ///
+    /// # Errors
+    /// [`CallError::TimedOut`] after the deadline, and those of [`wait_async`](Clerk::wait_async).
+    pub async fn wait_async_within(
+        &self,
+        timeout: Duration,
+        query: M::Query,
+    ) -> Result<M::Answer, CallError> {
+        let deadline = labrt::now() + timeout;
+        let _turn = self.async_waits.take(Waiting::Polled, deadline).await?;
+        self.ask_until_answered(Waiting::Polled, deadline, query).await
     }
 
     async fn ask_until_answered(

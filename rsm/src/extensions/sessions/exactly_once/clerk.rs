@@ -1,5 +1,6 @@
 //! The client of a service.
 
+use std::any::Any;
 use std::fmt;
 use std::marker::PhantomData;
 use std::num::NonZeroUsize;
@@ -13,17 +14,18 @@ use super::pool::Pool;
 use super::turns::Turns;
 use super::{Answer, Call, Numbered, Open, Service};
 use crate::sessions::SessionId;
+use crate::{Accepts, Request};
 
 /// The number of calls that can wait in one clerk for their turn. Further ones fail immediately
 /// with [`CallError::Rejected`].
 pub const MAX_QUEUED_CALLS: usize = 1 << 16;
 
-/// The number of [`Clerk::query_async`] calls that one clerk has in progress at a time. Up to
+/// The number of async queries that one clerk has in progress at a time. Up to
 /// [`MAX_QUEUED_CALLS`] more wait for their turn.
 pub const MAX_ASYNC_QUERIES: usize = 1024;
 
-/// The number of [`Clerk::wait_async`] calls that one clerk has in progress at a time. Further ones
-/// are rejected rather than queued, because the earlier ones may never end.
+/// The number of async waits that one clerk has in progress at a time. Further ones are rejected
+/// rather than queued, because the earlier ones may never end.
 pub const MAX_ASYNC_WAITS: usize = 8192;
 
 /// The reason why a clerk has no reply.
@@ -65,8 +67,17 @@ impl From<Unanswered> for CallError {
 /// that has too little time left to succeed is passed over. If the leader is busy, a call backs off
 /// and asks it again ([`Servers`]).
 ///
-/// The methods with `async` in their names return a future, and all others block. You can use both
-/// kinds on the same clerk.
+/// | to | use |
+/// |---|---|
+/// | execute a request | [`call`](Clerk::call) |
+/// | execute one kind of [`requests!`](crate::requests), and get its type of reply | [`request`](Clerk::request) |
+/// | read without a log entry | [`query`](Clerk::query) |
+/// | wait until a query has an answer | [`wait`](Clerk::wait) |
+///
+/// Each of these blocks, and has three more forms: `_within` takes a timeout, `_async` returns a
+/// future, and `_async_within` does both. You can mix them on the same clerk. A `daemon::Client`
+/// and the clerk of a simulated test dereference to this type, so code that takes a `&Clerk` works
+/// with both.
 pub struct Clerk<M> {
     pub(crate) servers: Servers,
     /// The timeout of one attempt, which `servers` has too.
@@ -76,8 +87,12 @@ pub struct Clerk<M> {
     /// that they leave room for requests. Blocking queries are limited by their threads.
     pub(crate) async_queries: Turns,
     pub(crate) async_waits: Turns,
+    watcher: Option<Box<Watcher>>,
     machine: PhantomData<fn(M)>,
 }
+
+/// See [`Clerk::with_watcher`].
+type Watcher = dyn Fn(Option<&dyn Any>) -> Result<Box<dyn Send>, CallError> + Send + Sync;
 
 impl<M: Service> Clerk<M> {
     /// A clerk for the group of these servers.
@@ -101,6 +116,7 @@ impl<M: Service> Clerk<M> {
             sessions,
             async_queries: Turns::new(MAX_ASYNC_QUERIES, MAX_QUEUED_CALLS),
             async_waits: Turns::new(MAX_ASYNC_WAITS, 0),
+            watcher: None,
             machine: PhantomData,
         })
     }
@@ -111,6 +127,25 @@ impl<M: Service> Clerk<M> {
     #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> Clerk<M> {
         Clerk { servers: self.servers.with_timeout(timeout), timeout, ..self }
+    }
+
+    /// Calls `watcher` when a call or a query begins, in any of its forms, with the `M::Request` of
+    /// a call. If it fails, so does the call, and nothing is sent. Otherwise its result is dropped
+    /// when the call ends or is cancelled. Waits are left out, since they may take any time.
+    #[doc(hidden)] // for the test harness
+    #[must_use]
+    pub fn with_watcher(
+        self,
+        watcher: impl Fn(Option<&dyn Any>) -> Result<Box<dyn Send>, CallError> + Send + Sync + 'static,
+    ) -> Clerk<M> {
+        Clerk { watcher: Some(Box::new(watcher)), ..self }
+    }
+
+    pub(crate) fn watch(
+        &self,
+        request: Option<&dyn Any>,
+    ) -> Result<Option<Box<dyn Send>>, CallError> {
+        self.watcher.as_ref().map(|watcher| watcher(request)).transpose()
     }
 
     /// The session that will carry the next request, unless it is busy with another one.
@@ -192,6 +227,47 @@ impl<M: Service> Clerk<M> {
         self.execute(Waiting::Polled, labrt::now() + timeout, request).await
     }
 
+    /// Like [`call`](Clerk::call), for one kind of [`requests!`](crate::requests). Returns the
+    /// reply of that kind, or the same errors.
+    pub fn request<Q: Request<M>>(&self, request: Q) -> Result<Q::Reply, CallError>
+    where
+        M: Accepts<Q>,
+    {
+        self.call(M::request(request)).map(M::reply)
+    }
+
+    /// [`request`](Clerk::request) in the form of [`call_within`](Clerk::call_within).
+    pub fn request_within<Q: Request<M>>(
+        &self,
+        timeout: Duration,
+        request: Q,
+    ) -> Result<Q::Reply, CallError>
+    where
+        M: Accepts<Q>,
+    {
+        self.call_within(timeout, M::request(request)).map(M::reply)
+    }
+
+    /// [`request`](Clerk::request) in the form of [`call_async`](Clerk::call_async).
+    pub async fn request_async<Q: Request<M>>(&self, request: Q) -> Result<Q::Reply, CallError>
+    where
+        M: Accepts<Q>,
+    {
+        self.call_async(M::request(request)).await.map(M::reply)
+    }
+
+    /// [`request`](Clerk::request) in the form of [`call_async_within`](Clerk::call_async_within).
+    pub async fn request_async_within<Q: Request<M>>(
+        &self,
+        timeout: Duration,
+        request: Q,
+    ) -> Result<Q::Reply, CallError>
+    where
+        M: Accepts<Q>,
+    {
+        self.call_async_within(timeout, M::request(request)).await.map(M::reply)
+    }
+
     /// The body of every call, whether it blocks or is polled.
     async fn execute(
         &self,
@@ -199,6 +275,7 @@ impl<M: Service> Clerk<M> {
         deadline: Instant,
         request: M::Request,
     ) -> Result<M::Reply, CallError> {
+        let _watched = self.watch(Some(&request))?;
         let mut lease = self.sessions.take(waiting, deadline).await?;
         let client = &mut lease.client;
         if client.is_stale() {
