@@ -1,22 +1,52 @@
 //! Finds the group that serves an account, and moves shards.
 
+use std::ops::Deref;
 use std::time::Duration;
 
-use rsm::exactly_once::{CallError, Requester};
+use rsm::exactly_once::{CallError, Clerk, Requester};
 
 use crate::machine::{Bank, Delete, Deposit, Found, Freeze, Install, SHARDS};
 
-/// Makes a deposit and returns the new balance. All callers must list `groups` in the same order.
-pub fn deposit(groups: &[impl Requester<Bank>], deposit: Deposit) -> Result<u64, CallError> {
-    retry(|| {
+/// Asks one group after the other until one serves the shard. `ask` gets the time that is left.
+async fn route<'g, G, T, F>(
+    groups: &'g [G],
+    ask: impl Fn(&'g G, Duration) -> F,
+) -> Result<T, CallError>
+where
+    F: Future<Output = Result<Option<T>, CallError>>,
+{
+    let deadline = labrt::now() + Duration::from_secs(30);
+    while labrt::now() < deadline {
         for group in groups {
-            // After an error, this group may still make the deposit, so no other must be asked.
-            if let Some(balance) = group.request(deposit.clone())? {
-                return Ok(Some(balance));
+            // After an error, this group may still execute the request, so no other must be asked.
+            if let Some(reply) = ask(group, deadline - labrt::now()).await? {
+                return Ok(reply);
             }
         }
-        Ok(None) // the shard is on its way
-    })
+        labrt::future::sleep(Duration::from_millis(50)).await; // the shard is on its way
+    }
+    Err(CallError::TimedOut)
+}
+
+/// Makes a deposit and returns the new balance. All callers must list `groups` in the same order.
+pub async fn deposit_async(
+    groups: &[impl Deref<Target = Clerk<Bank>>],
+    deposit: Deposit,
+) -> Result<u64, CallError> {
+    route(groups, |group, left| group.request_async_within(left, deposit.clone())).await
+}
+
+/// Reads the balance of an account.
+pub async fn balance_async(
+    groups: &[impl Deref<Target = Clerk<Bank>>],
+    account: u64,
+) -> Result<u64, CallError> {
+    route(groups, |group, left| group.query_async_within(left, account)).await
+}
+
+/// Like [`deposit_async`], but blocks, and leaves the timeout of each request to its `Requester`.
+pub fn deposit(groups: &[impl Requester<Bank>], deposit: Deposit) -> Result<u64, CallError> {
+    labrt::future::block_on(route(groups, |group, _| async { group.request(deposit.clone()) }))
 }
 
 /// Moves a shard to the group `to`, and creates it if it is new. After a crash, call this again.

@@ -62,6 +62,18 @@ impl rsm::Request<Bank> for Deposit {
     }
 }
 
+impl rsm::queries::Queries for Bank {
+    type Query = u64;
+    type Answer = u64;
+
+    /// The balance of an account, or `None` if this group does not serve it.
+    fn query(&self, account: &u64) -> Option<u64> {
+        let shard = self.shards.get(&(account % SHARDS))?;
+        let balance = shard.balances.get(account).copied().unwrap_or(0);
+        (shard.state == State::Serving).then_some(balance)
+    }
+}
+
 /// Stops serving a shard that should be in the group `to`. With `None`, it should stay here.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Freeze {

@@ -1,5 +1,5 @@
 //! One server of one group: `shardbank serve`.
 
 fn main() -> std::process::ExitCode {
-    daemon::App::plain(shardbank::machine::Bank::default()).main()
+    daemon::App::with_queries(shardbank::machine::Bank::default()).main()
 }

@@ -50,6 +50,7 @@ fn a_second_mover_completes_the_move_of_one_that_has_crashed() {
     assert_eq!(succeeds(&mut teller("deposit 5 100")), "100\n");
     succeeds(&mut teller("move 1 1"));
     assert_eq!(succeeds(&mut teller("deposit 5 20")), "120\n");
+    assert_eq!(succeeds(&mut teller("balance 5")), "120\n");
     assert_eq!([call(0, read), call(1, read)], [&*absent, &*present]);
 
     for (words, problem) in [("move 1 2", "there is no group 2"), ("move 4 1", "no shard 4")] {
