@@ -21,7 +21,10 @@ pub(crate) fn run<M: StateMachine>(
     applied: &Receiver<ApplyMsg>,
     mut compaction: Compaction,
 ) {
-    for message in applied {
+    let mut last = Index::ZERO;
+    while let Some(message) =
+        shared.hooks.next_message(applied, &mut || compact(shared, last, &mut compaction))
+    {
         let (what, index) = match &message {
             ApplyMsg::Command { index, .. } => ("entry", *index),
             ApplyMsg::Snapshot { index, .. } => ("the snapshot up to", *index),
@@ -31,6 +34,7 @@ pub(crate) fn run<M: StateMachine>(
             error!(target: "rsm", "this server stops at {what} {index}: {problem}");
             break;
         }
+        last = index;
     }
     shared.stop();
 }

@@ -3,13 +3,18 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use labrt::channel::{Receiver, RecvTimeoutError};
 use log::{debug, error};
-use raft::{Index, Raft};
+use raft::{ApplyMsg, Index, Raft};
 
 use crate::reader::guarded;
 use crate::shared::Shared;
 use crate::{Rsm, StateMachine};
+
+/// How often an idle reader checks whether a delayed snapshot can begin.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
 pub(crate) struct Copies {
@@ -19,6 +24,8 @@ pub(crate) struct Copies {
     are_used: AtomicBool,
     /// Whether a copy is being written.
     is_writing: AtomicBool,
+    /// Whether a snapshot is waiting for the previous one. Only the reader uses this.
+    is_delayed: AtomicBool,
 }
 
 impl Copies {
@@ -26,6 +33,7 @@ impl Copies {
     /// waits until the previous one is on disk, so that at most one occupies memory.
     pub(crate) fn schedule(&self, is_due: bool, raft: &Raft) -> bool {
         if !is_due && !self.is_demanded.load(Ordering::Acquire) {
+            self.is_delayed.store(false, Ordering::Relaxed);
             return false;
         }
         let is_busy = self.is_writing.load(Ordering::Acquire)
@@ -33,7 +41,29 @@ impl Copies {
         if !is_busy {
             self.is_demanded.store(false, Ordering::Release);
         }
+        self.is_delayed.store(is_busy, Ordering::Relaxed);
         !is_busy
+    }
+
+    /// Waits for the next message, and meanwhile retries a delayed snapshot with `compact`, because
+    /// no further entry may come. The reader has to do this, since only it knows the index that the
+    /// machine has reached.
+    pub(crate) fn next_message(
+        &self,
+        applied: &Receiver<ApplyMsg>,
+        compact: &mut dyn FnMut(),
+    ) -> Option<ApplyMsg> {
+        while self.is_delayed.load(Ordering::Relaxed) {
+            match applied.recv_timeout(RETRY_INTERVAL) {
+                Err(RecvTimeoutError::Timeout) => {}
+                received => return received.ok(),
+            }
+            if let Err(problem) = guarded(&mut *compact) {
+                error!(target: "rsm", "stopping after a failed snapshot: {problem}");
+                return None;
+            }
+        }
+        applied.recv().ok()
     }
 }
 
@@ -61,8 +91,9 @@ pub(crate) fn save<M: StateMachine>(shared: &Arc<Shared<M>>, index: Index, copy:
 }
 
 impl<M: StateMachine> Rsm<M> {
-    /// Takes a snapshot after the next entry, whatever the size of the log. Data that the machine
-    /// has deleted since the last snapshot then disappears from the disk too.
+    /// Takes a snapshot after the next entry, whatever the size of the log, or as soon after it as
+    /// the previous snapshot has been written. Data that the machine has deleted since the last
+    /// snapshot then disappears from the disk too.
     pub fn take_snapshot(&self) {
         self.shared.hooks.copies.is_demanded.store(true, Ordering::Release);
     }

@@ -96,6 +96,16 @@ impl<M: StateMachine> Hooks<M> {
     pub(crate) fn should_snapshot(&self, is_due: bool, raft: &Raft) -> bool {
         self.copies.schedule(is_due, raft)
     }
+
+    /// Waits for Raft's next message, or returns `None` if the server must stop. As long as a
+    /// snapshot is delayed, it calls `compact` meanwhile to try again.
+    pub(crate) fn next_message(
+        &self,
+        applied: &Receiver<ApplyMsg>,
+        compact: &mut dyn FnMut(),
+    ) -> Option<ApplyMsg> {
+        self.copies.next_message(applied, compact)
+    }
 }
 
 /// Submits a client's request with the server's timeout. Under overload, the request first waits

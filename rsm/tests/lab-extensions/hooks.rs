@@ -7,7 +7,7 @@ use labrt::Mutex;
 use rsm::exactly_once::{Clerk, Server, Service};
 use rsm::{Options, RestoreError, Snapshot, StateMachine};
 use serde::{Deserialize, Serialize};
-use tester::{Cluster, ClusterOptions, ServerSetup, hosted, lab_test};
+use tester::{Cluster, ClusterOptions, ServerSetup, TestOptions, hosted, lab_test};
 
 /// Counts requests, and records the other calls.
 #[derive(Clone, Default)]
@@ -134,6 +134,27 @@ fn a_demand_and_freed_bytes_each_cause_one_snapshot() {
         servers.lock()[0].clone().unwrap().rsm().take_snapshot();
         assert_eq!(snapshots_after(0), 1, "snapshots after a demand");
         assert_eq!(snapshots_after(1 << 20), 2, "snapshots after freed bytes");
+        cluster.end();
+    });
+}
+
+/// The second request arrives while the first one's snapshot is being written, and is the last.
+#[test]
+fn a_snapshot_that_is_due_during_another_needs_no_further_request() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let (cluster, servers, clerk) = cluster(1 << 20);
+        let server = servers.lock()[0].clone().unwrap();
+        for (round, is_demanded) in [(1, false), (2, true)] {
+            clerk.call(1 << 20).unwrap();
+            if is_demanded {
+                labrt::sleep(Duration::from_millis(20)); // until S0 has begun to write
+                server.rsm().take_snapshot();
+            }
+            clerk.call(if is_demanded { 0 } else { 1 << 20 }).unwrap();
+            assert_eq!(machine(&servers, 0).1.len() / 2, 2 * round, "the number of snapshots");
+            let (base, last) = server.rsm().raft().inspect(|node| (node.base(), node.last()));
+            assert_eq!(base, last, "the second snapshot must cover the whole log");
+        }
         cluster.end();
     });
 }

@@ -49,6 +49,15 @@ impl<M: StateMachine> Hooks<M> {
     pub(crate) fn should_snapshot(&self, is_due: bool, _raft: &Raft) -> bool {
         is_due
     }
+
+    /// Waits for Raft's next message. No snapshot is ever delayed, so none needs another try.
+    pub(crate) fn next_message(
+        &self,
+        applied: &Receiver<ApplyMsg>,
+        _compact: &mut dyn FnMut(),
+    ) -> Option<ApplyMsg> {
+        applied.recv().ok()
+    }
 }
 
 /// Submits a client's request with the server's timeout.
