@@ -48,6 +48,9 @@ const SESSIONS: NonZeroUsize = NonZeroUsize::new(64).unwrap();
 /// ```
 /// The client reconnects by itself and follows changes of the members, so it keeps working while
 /// the servers are replaced one after the other.
+///
+/// If the servers hold large replies for the client, dropping it blocks until they have discarded
+/// them. That takes one round trip, and at most the timeout for a server, which is 2 s by default.
 pub struct Client<M> {
     clerk: Clerk<M>,
     servers: Arc<Servers>,
@@ -127,6 +130,12 @@ impl<M: Service> Client<M> {
 impl<M: Service> Requester<M> for Client<M> {
     fn call(&self, request: M::Request) -> Result<M::Reply, exactly_once::CallError> {
         self.clerk.call(request)
+    }
+}
+
+impl<M> Drop for Client<M> {
+    fn drop(&mut self) {
+        self.clerk.close();
     }
 }
 

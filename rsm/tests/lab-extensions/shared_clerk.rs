@@ -2,15 +2,17 @@
 //!
 //! A session remembers only its latest request, so a request that was overtaken by the next one
 //! would be taken for a duplicate and never executed. The tasks therefore have to take turns.
+//! When the last of them has dropped the clerk, it releases its reply.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use labrpc::LinkFaults;
-use labrt::{JoinHandle, sleep};
-use rsm::exactly_once::{CallError, Clerk, Server, Service};
+use labrt::{JoinHandle, Mutex, sleep};
+use rsm::exactly_once::{Answer, Call, CallError, Clerk, Open, Server, Service};
 use rsm::queries::Queries;
-use rsm::{Options, StateMachine};
+use rsm::sessions::Stamp;
+use rsm::{Options, Snapshot as _, StateMachine};
 use serde::{Deserialize, Serialize};
 use tester::{
     Client, Cluster, ClusterOptions, ServerSetup, TestOptions, assert_eq, hosted, lab_test,
@@ -149,5 +151,93 @@ fn a_query_does_not_wait_for_a_call() {
         assert_eq!(answer, Ok(Some("a".to_owned())), "a query on a shared clerk needs no turn");
         assert_reply(delayed, "ab");
         f.cluster.end();
+    });
+}
+
+/// Three servers whose journals begin with so many letters, and the one that was started last.
+fn servers_with_journal(letters: usize) -> (Cluster, impl Fn() -> Server<Journal>) {
+    let last = Arc::new(Mutex::new(None));
+    let started = Arc::clone(&last);
+    let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
+        let ServerSetup { peers, me, persister, tuning, .. } = setup;
+        let options = Options { peers, me, persister, max_raft_state: Some(2000), tuning };
+        let server = Server::start(options, Journal("-".repeat(letters))).unwrap();
+        *started.lock() = Some(server.clone());
+        vec![hosted(server.services_with_queries(), move || server.kill())]
+    });
+    cluster.begin("Test: clerks that are dropped");
+    (cluster, move || last.lock().clone().unwrap())
+}
+
+fn new_clerk(cluster: &Cluster) -> Clerk<Journal> {
+    Clerk::new(cluster.make_client().ends_to(&cluster.group(0).server_names())).unwrap()
+}
+
+#[test]
+fn a_dropped_clerk_releases_a_large_reply_with_one_entry_and_a_small_one_with_none() {
+    for (letters, entries, replies_kept) in [(10_000, 42, 1), (500, 22, 21)] {
+        lab_test!(options(), move || {
+            let (cluster, server) = servers_with_journal(letters);
+            let staying = new_clerk(&cluster);
+            (0..2).for_each(|_| _ = staying.call('a').unwrap());
+            (0..20).for_each(|_| _ = new_clerk(&cluster).call('b').unwrap());
+            sleep(Duration::from_secs(1));
+            let (now, bytes) =
+                server().rsm().with_machine(|it| (it.sessions().now(), it.snapshot().len()));
+            assert_eq!(now.get(), entries, "the entries for replies of {letters} bytes");
+            assert_eq!(bytes / (letters + 20), 1 + replies_kept, "the copies in {bytes} bytes");
+            cluster.end();
+        });
+    }
+}
+
+/// Copies of requests and of releases arrive late, also after restarts from snapshots.
+#[test]
+fn a_released_request_is_not_executed_again() {
+    lab_test!(|| {
+        let (cluster, _) = servers_with_journal(2000);
+        cluster.set_reliable(false);
+        let late = LinkFaults { duplicate: 0.5, long_delay: 0.2, ..LinkFaults::default() };
+        cluster.set_client_links(late);
+        let mut expected = "-".repeat(2000);
+        for (number, letter) in ('a'..='z').enumerate() {
+            expected.push(letter);
+            assert_eq!(new_clerk(&cluster).call(letter).as_ref(), Ok(&expected));
+            if number % 10 == 5 {
+                cluster.group(0).shutdown_server(number / 10);
+                cluster.group(0).start_server(number / 10);
+                cluster.group(0).connect_one(number / 10);
+            }
+        }
+        sleep(Duration::from_secs(5));
+        assert_eq!(new_clerk(&cluster).query(()), Ok(Some(expected)));
+        cluster.end();
+    });
+}
+
+/// These servers answer as those before 0.1.9 do, whose leader logs each copy of a release.
+#[test]
+fn older_servers_get_one_release_each_which_they_cannot_execute() {
+    lab_test!(options(), || {
+        let releases = Arc::new(Mutex::new(Vec::new()));
+        let received = Arc::clone(&releases);
+        let cluster = Cluster::new(ClusterOptions::new(3), move |setup: ServerSetup| {
+            let (received, me) = (Arc::clone(&received), setup.me);
+            let service = labrpc::Service::new(Journal::NAME)
+                .method::<Open<Journal>>(|()| Answer::Done(Stamp::ZERO))
+                .method::<Call<Journal>>(move |args| {
+                    if args.id.number == 1 {
+                        return Answer::Done("-".repeat(2000));
+                    }
+                    received.lock().push((me, args.id.number, args.id.opened.get()));
+                    Answer::NotLeader
+                });
+            vec![hosted([service], || {})]
+        });
+        cluster.begin("Test: a release for older servers");
+        new_clerk(&cluster).call('a').unwrap();
+        sleep(GENEROUS);
+        assert_eq!(*releases.lock(), [0, 1, 2].map(|server| (server, 0, u64::MAX)));
+        cluster.end();
     });
 }

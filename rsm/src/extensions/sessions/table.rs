@@ -44,6 +44,16 @@
 //! To make this rare, [`Client`] asks for the current time when it opens its session, and again
 //! after a pause. Its request is then rejected only if a whole period of other requests is applied
 //! first, in which case the caller gets an error that says that the outcome is unknown.
+//!
+//! # Releasing a reply
+//!
+//! Only the client knows that it will not ask for a reply again. So a clerk that is dropped sends a
+//! *release* for each session with a large reply, and the table discards that reply. The session
+//! keeps its number, and with it the protection against late copies.
+//!
+//! A release is a copy of the last request, with the number 0 and a time that no session can have.
+//! Servers of all versions can decode that, never execute it, and count it alike. Those before
+//! 0.1.9 merely keep the reply, on which no decision depends, so a mixed group cannot diverge.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -90,6 +100,13 @@ pub struct RequestId {
     pub number: u64,
 }
 
+impl RequestId {
+    /// The id that releases the reply in this session. Its values are part of the log's format.
+    pub(crate) fn release(self) -> RequestId {
+        RequestId { session: self.session, opened: Stamp(u64::MAX), number: 0 }
+    }
+}
+
 /// The decision about a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use = "only an admitted request may be executed"]
@@ -128,7 +145,7 @@ pub struct Sessions<R = ()> {
 struct Last<R> {
     /// At least 1.
     number: u64,
-    /// `None` only while the request is being executed.
+    /// `None` while the request is being executed, and after the client has released the reply.
     reply: Option<R>,
 }
 
@@ -233,6 +250,9 @@ impl<R> Sessions<R> {
         let (admission, last) = match last {
             None if opened < self.known_since || number == 0 => {
                 return Admission::Ended { now: self.now };
+            }
+            Some(last) if id == id.release() => {
+                (Admission::Ended { now: self.now }, Last { reply: None, ..last })
             }
             Some(last) if number <= last.number => {
                 let reply = if number == last.number { last.reply.clone() } else { None };
@@ -439,6 +459,38 @@ mod tests {
         let repeated = Admission::Duplicate(Some("reply 2".to_owned()));
         assert_eq!(sessions.admit(write(1, Stamp::ZERO, 2)), repeated);
         assert_eq!(sessions.admit(write(1, Stamp::ZERO, 1)), Admission::Duplicate(None));
+    }
+
+    /// Older versions treat a release like any other request with the number 0, as `old` does here.
+    /// Both tables must execute the same requests, and hold the same sessions in the same periods.
+    #[test]
+    fn a_release_drops_the_reply_and_changes_no_decision() {
+        let (mut new, mut old) = (Sessions::new(7), Sessions::new(7));
+        let (mut rng, mut dropped) = (1_u64, 0);
+        for _ in 0..5_000 {
+            rng = rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            let opened = Stamp(new.now.0.saturating_sub((rng >> 20) % 20));
+            let id = write((rng >> 33) % 6, opened, 1 + (rng >> 40) % 4);
+            if rng >> 62 == 0 {
+                assert!(matches!(new.admit(id.release()), Admission::Ended { .. }));
+                assert_ne!(old.admit(RequestId { number: 0, ..id }), Admission::Execute);
+                assert_eq!(new.recent.get(&id.session).and_then(|last| last.reply), None);
+                dropped += old.recent.get(&id.session).iter().flat_map(|last| last.reply).count();
+            } else {
+                let executes = [&mut new, &mut old].map(|it| it.admit(id) == Admission::Execute);
+                assert_eq!(executes[0], executes[1], "{id:?}");
+                if executes[0] {
+                    new.executed(id.session, rng);
+                    old.executed(id.session, rng);
+                }
+            }
+            let numbers = |sessions: &Sessions<u64>| {
+                [&sessions.recent, &sessions.older]
+                    .map(|period| Vec::from_iter(period.iter().map(|(id, it)| (*id, it.number))))
+            };
+            assert_eq!(numbers(&new), numbers(&old));
+        }
+        assert!(dropped > 100, "only {dropped} releases found a reply");
     }
 
     /// Decoding rejects a table that no sequence of requests can produce, and says why.

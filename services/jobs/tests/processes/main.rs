@@ -63,6 +63,21 @@ fn receipts_keep_growing_after_a_restore() {
     assert_eq!(take(), (1 << 40) + 2);
 }
 
+/// The job's body is in the reply to `Take`, and so in a session whose process has exited.
+#[test]
+fn a_client_releases_its_large_reply_before_it_exits() {
+    let servers = Servers::start("jobs", Duration::from_secs(60), serve);
+    call(&servers, &[&json!({"Put": {"body": "x".repeat(16_000)}}).to_string()]);
+    call(&servers, &[r#"{"Take":{"hide_ms":600000}}"#]);
+    assert_eq!(call(&servers, &[r#"{"Ack":{"receipt":1}}"#]), json!("Done"));
+    succeeds(command("snapshot").args(["--cluster", &servers.members(1..=3)]));
+    kill(&servers);
+    let files = std::fs::read_dir(servers.data(1)).unwrap().map(Result::unwrap);
+    let snapshots = files.filter(|file| file.file_name().to_string_lossy().contains("snap"));
+    let bytes = snapshots.map(|file| file.metadata().unwrap().len()).max().unwrap();
+    assert!(bytes < 16_000, "the snapshot of an empty queue has {bytes} bytes");
+}
+
 #[test]
 fn a_job_wakes_a_waiter_and_returns_after_all_servers_were_killed() {
     let servers = Servers::start("jobs", Duration::from_secs(60), serve);

@@ -4,13 +4,14 @@ use std::any::Any;
 use std::fmt;
 use std::marker::PhantomData;
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 use std::time::Duration;
 
 use labrpc::waiting::Waiting;
 use labrpc::{ClientEnd, NoServers, Servers, Unanswered};
 use labrt::Instant;
 
-use super::pool::Pool;
+use super::pool::{Pool, Release};
 use super::turns::Turns;
 use super::{Answer, Call, Numbered, Open, Service};
 use crate::sessions::SessionId;
@@ -27,6 +28,9 @@ pub const MAX_ASYNC_QUERIES: usize = 1024;
 /// The number of async waits that one clerk has in progress at a time. Further ones are rejected
 /// rather than queued, because the earlier ones may never end.
 pub const MAX_ASYNC_WAITS: usize = 8192;
+
+/// The largest reply that a clerk leaves in its session when it is dropped, in encoded bytes.
+const MAX_ABANDONED_REPLY_BYTES: usize = 1024;
 
 /// The reason why a clerk has no reply.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -78,8 +82,16 @@ impl From<Unanswered> for CallError {
 /// future, and `_async_within` does both. You can mix them on the same clerk. A `daemon::Client`
 /// and the clerk of a simulated test dereference to this type, so code that takes a `&Clerk` works
 /// with both.
+///
+/// The servers keep the last reply of each session. When you drop the clerk, it
+/// [releases](crate::sessions#releasing-a-reply) those of more than 1 KiB, at the cost of one log
+/// entry each. That happens in the background, and is given up after the clerk's
+/// [timeout](Clerk::with_timeout).
 pub struct Clerk<M> {
-    pub(crate) servers: Servers,
+    /// Shared with the sessions' releases, which outlive the clerk.
+    pub(crate) servers: Arc<Servers>,
+    /// The ends from which `servers` was made.
+    ends: Vec<ClientEnd>,
     /// The timeout of one attempt, which `servers` has too.
     pub(crate) timeout: Duration,
     sessions: Pool,
@@ -111,7 +123,8 @@ impl<M: Service> Clerk<M> {
     ) -> Result<Clerk<M>, NoServers> {
         let sessions = Pool::new(sessions, super::replies::client::<M>);
         Ok(Clerk {
-            servers: Servers::new(servers)?,
+            servers: Arc::new(Servers::new(servers.clone())?),
+            ends: servers,
             timeout: labrpc::servers::TRY_TIME,
             sessions,
             async_queries: Turns::new(MAX_ASYNC_QUERIES, MAX_QUEUED_CALLS),
@@ -126,7 +139,8 @@ impl<M: Service> Clerk<M> {
     /// is not the deadline of a call, which [`call_within`](Clerk::call_within) sets.
     #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> Clerk<M> {
-        Clerk { servers: self.servers.with_timeout(timeout), timeout, ..self }
+        let servers = Servers::new(self.ends.clone()).expect("a clerk has servers");
+        Clerk { servers: Arc::new(servers.with_timeout(timeout)), timeout, ..self }
     }
 
     /// Calls `watcher` when a call or a query begins, in any of its forms, with the `M::Request` of
@@ -297,7 +311,39 @@ impl<M: Service> Clerk<M> {
         let answered = self.servers.ask_until_with::<Call<M>, _>(waiting, deadline, &args, decided);
         let outcome = answered.await.map_err(explain::<M>).and_then(|answered| answered.answer);
         client.answered(outcome.is_ok());
+        match &outcome {
+            Ok(reply) if labgob::encode_with_limit(reply, MAX_ABANDONED_REPLY_BYTES).is_ok() => {
+                lease.release = None;
+            }
+            Ok(_) | Err(CallError::Unreadable(_)) => lease.release = Some(self.release(args)),
+            Err(_) => {} // the session may still hold the previous reply
+        }
         outcome
+    }
+
+    /// Prepares the release of the reply to `last`.
+    fn release(&self, last: Numbered<M::Request>) -> Release {
+        let (servers, timeout, mut tries) =
+            (Arc::clone(&self.servers), self.timeout, self.ends.len());
+        Box::new(move || {
+            // A leader before 0.1.9 logs each copy and answers `NotLeader`, so one round must do.
+            let decided = |answer| {
+                tries -= 1;
+                (tries == 0 || !matches!(answer, Answer::NotLeader)).then_some(())
+            };
+            let args = Numbered { id: last.id.release(), ..last };
+            // If this fails, the reply stays until its session expires.
+            let _ = servers.ask_until::<Call<M>, _>(labrt::now() + timeout, &args, decided);
+        })
+    }
+}
+
+impl<M> Clerk<M> {
+    /// Releases the large replies as dropping the clerk would, but waits for that, so that the
+    /// process can exit afterwards. The clerk must not be used again.
+    #[doc(hidden)] // for the destructor of the server framework's client
+    pub fn close(&mut self) {
+        self.sessions.close().into_iter().for_each(|release| _ = release.join());
     }
 }
 

@@ -151,7 +151,7 @@ pub struct SessionEnded;
 
 impl<M: Service> StateMachine for ExactlyOnce<M> {
     type Request = Numbered<M::Request>;
-    /// `Ok(None)` is the reply to a duplicate of an older request, for which no client is waiting.
+    /// `Ok(None)` is the reply to a duplicate for which no client is waiting any more.
     type Reply = Result<Option<M::Reply>, SessionEnded>;
 
     const VERSION: u32 = M::VERSION;

@@ -1,15 +1,18 @@
 //! The sessions of one clerk. A session carries one request at a time, so a clerk needs one for
-//! each call that is in progress.
+//! each call that is in progress. When the clerk is dropped, they release their large replies.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
 use labrpc::waiting::Waiting;
-use labrt::{Instant, Mutex};
+use labrt::{Instant, JoinHandle, Mutex};
 
 use super::turns::{Turn, Turns};
 use super::{CallError, MAX_QUEUED_CALLS};
 use crate::sessions::{Client, SessionId};
+
+/// Asks the servers to discard the last reply of a session. It blocks, for a limited time.
+pub(super) type Release = Box<dyn FnOnce() + Send>;
 
 /// A fixed number of sessions. Callers get one in their order of arrival.
 pub(super) struct Pool {
@@ -17,7 +20,9 @@ pub(super) struct Pool {
     pub(super) first: SessionId,
     /// One turn for each session.
     turns: Turns,
-    idle: Mutex<BTreeMap<usize, Client>>,
+    idle: Mutex<BTreeMap<usize, (Client, Option<Release>)>>,
+    /// A clerk that has outlived its simulation can no longer reach its servers.
+    is_simulated: bool,
 }
 
 /// A session that is in use. Dropping this returns it to the pool.
@@ -28,15 +33,21 @@ pub(super) struct Lease<'p> {
     pool: &'p Pool,
     number: usize,
     pub(super) client: Client,
+    /// Set while the servers may hold a large reply in this session.
+    pub(super) release: Option<Release>,
     /// Passed on after the session has been returned.
     _turn: Turn<'p>,
 }
 
 impl Pool {
     pub(super) fn new(size: NonZeroUsize, new_session: fn() -> Client) -> Pool {
-        let idle: BTreeMap<_, _> = (0..size.get()).map(|number| (number, new_session())).collect();
-        let first = idle[&0].session();
-        Pool { first, turns: Turns::new(size.get(), MAX_QUEUED_CALLS), idle: Mutex::new(idle) }
+        let idle: BTreeMap<_, _> = (0..size.get()).map(|at| (at, (new_session(), None))).collect();
+        Pool {
+            first: idle[&0].0.session(),
+            turns: Turns::new(size.get(), MAX_QUEUED_CALLS),
+            idle: Mutex::new(idle),
+            is_simulated: labrt::is_simulated(),
+        }
     }
 
     /// Waits for an idle session. Fails as [`Turns::take`] does.
@@ -49,13 +60,28 @@ impl Pool {
         deadline: Instant,
     ) -> Result<Lease<'_>, CallError> {
         let _turn = self.turns.take(waiting, deadline).await?;
-        let (number, client) = self.idle.lock().pop_first().expect("each turn has a session");
-        Ok(Lease { pool: self, number, client, _turn })
+        let idle = self.idle.lock().pop_first();
+        let (number, (client, release)) = idle.expect("each turn has a session");
+        Ok(Lease { pool: self, number, client, release, _turn })
+    }
+
+    /// Closes the sessions, and starts a task for each that has a reply to release. No call may
+    /// follow, since a late release could discard a reply for which that call is waiting.
+    pub(super) fn close(&mut self) -> Vec<JoinHandle<()>> {
+        let releases = std::mem::take(self.idle.get_mut()).into_values().filter_map(|it| it.1);
+        let releases = releases.filter(|_| self.is_simulated == labrt::is_simulated());
+        releases.map(|release| labrt::spawn_named("clerk-release", release)).collect()
+    }
+}
+
+impl Drop for Pool {
+    fn drop(&mut self) {
+        self.close();
     }
 }
 
 impl Drop for Lease<'_> {
     fn drop(&mut self) {
-        self.pool.idle.lock().insert(self.number, self.client.clone());
+        self.pool.idle.lock().insert(self.number, (self.client.clone(), self.release.take()));
     }
 }
