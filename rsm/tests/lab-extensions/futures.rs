@@ -7,6 +7,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use labrpc::{LinkFaults, NEVER};
+use labrt::future::block_on;
 use labrt::{Node, random_range, sim, sleep};
 use rsm::exactly_once::{
     CallError, Clerk, MAX_ASYNC_QUERIES, MAX_ASYNC_WAITS, MAX_QUEUED_CALLS, Server, Service, Turns,
@@ -49,6 +50,27 @@ impl Queries for Journal {
 
     fn query(&self, length: &usize) -> Option<Vec<usize>> {
         (self.0.len() >= *length).then(|| self.0.clone())
+    }
+}
+
+/// A typed request, whose reply is whether it is the first.
+struct Record(usize);
+
+impl rsm::Request<Journal> for Record {
+    type Reply = bool;
+
+    fn execute(self, journal: &mut Journal) -> bool {
+        journal.do_op(self.0) == 0
+    }
+}
+
+impl rsm::Accepts<Record> for Journal {
+    fn request(Record(number): Record) -> usize {
+        number
+    }
+
+    fn reply(position: usize) -> bool {
+        position == 0
     }
 }
 
@@ -345,6 +367,45 @@ fn a_future_waits_for_an_answer_across_a_restart() {
         assert_eq!(executor.outputs, [Ok(None), Ok(Some(vec![7]))]);
         cluster.end();
     });
+}
+
+#[test]
+fn a_typed_request_has_its_reply_in_every_form() {
+    lab_test!(|| {
+        let (cluster, _client, clerk) = start("Test: typed requests", 1);
+        let replies = [
+            block_on(clerk.request_async(Record(1))),
+            block_on(clerk.request_async_within(GENEROUS, Record(2))),
+            clerk.request(Record(3)),
+            clerk.request_within(GENEROUS, Record(4)),
+        ];
+        assert_eq!(replies, [true, false, false, false].map(Ok));
+        let all = vec![1, 2, 3, 4];
+        assert_eq!(block_on(clerk.query_async_within(GENEROUS, 4)), Ok(Some(all.clone())));
+        assert_eq!(block_on(clerk.wait_async_within(GENEROUS, 4)), Ok(all));
+        cluster.end();
+    });
+}
+
+/// The last query spends all of its time in the clerk's queue.
+#[test]
+fn every_form_with_a_timeout_ends_at_its_deadline() {
+    let run = sim::run(sim::Config::new(1), || {
+        let end = labrpc::ClientEnd::new(Arc::new(Silence::default()));
+        let (clerk, timeout) = (Clerk::<Journal>::new(vec![end]).unwrap(), 300 * MS);
+        let check = |call: &dyn Fn() -> Option<CallError>| {
+            let begun = labrt::now();
+            assert_eq!((call(), begun.elapsed()), (Some(CallError::TimedOut), timeout));
+        };
+        check(&|| clerk.request_within(timeout, Record(0)).err());
+        check(&|| block_on(clerk.request_async_within(timeout, Record(0))).err());
+        check(&|| block_on(clerk.wait_async_within(timeout, 0)).err());
+        check(&|| block_on(clerk.query_async_within(timeout, 0)).err());
+        let mut executor = Executor::new();
+        (0..MAX_ASYNC_QUERIES).for_each(|_| _ = executor.spawn(clerk.query_async(0)));
+        check(&|| block_on(clerk.query_async_within(timeout, 0)).err());
+    });
+    run.result.unwrap();
 }
 
 /// A network that keeps all calls, and answers none.

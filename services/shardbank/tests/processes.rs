@@ -3,9 +3,12 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rig::{Folder, Servers, succeeds, text};
+use shardbank::client::{balance_async, deposit_async, move_shard};
+use shardbank::machine::{Bank, Deposit};
 
 /// The value of `--cluster` for each group.
 fn groups(servers: &Servers) -> [String; 2] {
@@ -68,6 +71,19 @@ fn a_second_mover_completes_the_move_of_one_that_has_crashed() {
     succeeds(&mut teller("move 1 0"));
     assert_eq!([call(0, read), call(1, read)], [&*present, &*absent]);
     assert_eq!(succeeds(&mut teller("deposit 5 3")), "123\n");
+
+    // A program can pass its clients as they are, and give the futures to any thread.
+    let connect = |group: usize| {
+        let (name, certs) = (format!("bank-{group}"), servers.folder.join("certs"));
+        daemon::Client::<Bank>::connect_to(&name, &groups(&servers)[group], Some(&certs)).unwrap()
+    };
+    let clients = Arc::new([0, 1].map(connect));
+    move_shard(&*clients, 2, 1).unwrap();
+    let future = async move {
+        deposit_async(&*clients, Deposit { account: 6, amount: 7 }).await?;
+        balance_async(&*clients, 6).await
+    };
+    assert_eq!(labrt::spawn(move || labrt::future::block_on(future)).join().unwrap(), Ok(7));
 
     // Late requests of the two moves have no effect.
     call(0, r#"{"Delete":{"shard":1,"epoch":2}}"#);

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jobs::machine::{Query, Request};
+use jobs::machine::{Jobs, Query, Request};
 use labrpc::NEVER;
+use labrt::future::block_on;
 use labrt::{Instant, Mutex};
+use rsm::exactly_once::{CallError, Clerk};
 use tester::{assert_eq, lab_test};
 
 use crate::harness::{Harness, log_length, punctual};
@@ -96,6 +98,28 @@ fn a_worker_that_dies_when_it_is_woken_passes_the_job_on() {
         );
         labrt::sleep(Duration::from_millis(300));
         assert!(second.is_finished(), "a wake-up is lost with the worker that got it");
+        harness.end();
+    });
+}
+
+/// Adds a job, and waits until the workers have emptied the queue.
+async fn submit(clerk: &Clerk<Jobs>, body: String) -> Result<(), CallError> {
+    clerk.call_async_within(Duration::from_secs(20), Request::Put { body }).await?;
+    clerk.wait_async_within(Duration::from_secs(60), Query::Empty).await?;
+    Ok(())
+}
+
+#[test]
+fn an_async_producer_waits_until_its_job_is_done() {
+    lab_test!(|| {
+        let harness = Harness::timed(3, |_group| Jobs::default());
+        let (producer, worker) = (harness.clerk(), harness.clerk());
+        let submitted = tester::spawn(move || block_on(submit(&producer, "bake".to_owned())));
+        let job = jobs::take(&worker, 30_000, NEVER).unwrap();
+        labrt::sleep(Duration::from_secs(2));
+        assert!(!submitted.is_finished(), "the job is not done yet");
+        worker.call(Request::Ack { receipt: job.receipt }).unwrap();
+        assert_eq!(submitted.join().unwrap(), Ok(()));
         harness.end();
     });
 }
