@@ -104,7 +104,8 @@ pub struct Clerk<M> {
 }
 
 /// See [`Clerk::with_watcher`].
-type Watcher = dyn Fn(Option<&dyn Any>) -> Result<Box<dyn Send>, CallError> + Send + Sync;
+type Watcher = dyn Fn(Option<&dyn Any>) -> Watched + Send + Sync;
+type Watched = Result<Box<dyn Send>, CallError>;
 
 impl<M: Service> Clerk<M> {
     /// A clerk for the group of these servers.
@@ -150,7 +151,7 @@ impl<M: Service> Clerk<M> {
     #[must_use]
     pub fn with_watcher(
         self,
-        watcher: impl Fn(Option<&dyn Any>) -> Result<Box<dyn Send>, CallError> + Send + Sync + 'static,
+        watcher: impl Fn(Option<&dyn Any>) -> Watched + Send + Sync + 'static,
     ) -> Clerk<M> {
         Clerk { watcher: Some(Box::new(watcher)), ..self }
     }
