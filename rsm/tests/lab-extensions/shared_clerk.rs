@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use labrpc::LinkFaults;
+use labrpc::{ClientEnd, LinkFaults};
 use labrt::{JoinHandle, Mutex, sleep};
-use rsm::exactly_once::{Answer, Call, CallError, Clerk, Open, Server, Service};
+use rsm::exactly_once::{Answer, Call, CallError, Clerk, Numbered, Open, Server, Service};
 use rsm::queries::Queries;
 use rsm::sessions::Stamp;
 use rsm::{Options, Snapshot as _, StateMachine};
@@ -191,26 +191,45 @@ fn a_dropped_clerk_releases_a_large_reply_with_one_entry_and_a_small_one_with_no
     }
 }
 
-/// Copies of requests and of releases arrive late, also after restarts from snapshots.
+/// Passes calls on, and keeps the arguments of each `Call`.
+struct Tap(ClientEnd, Arc<Mutex<Vec<Numbered<char>>>>);
+
+impl labrpc::Transport for Tap {
+    fn send(&self, request: labrpc::Request, answer: labrpc::Answer) {
+        if let Ok(call) = labgob::decode(&request.args) {
+            self.1.lock().push(call);
+        }
+        self.0.forward(request, answer);
+    }
+}
+
+/// A copy of every request and every release arrives again after a restart from a snapshot.
 #[test]
 fn a_released_request_is_not_executed_again() {
     lab_test!(|| {
         let (cluster, _) = servers_with_journal(2000);
-        cluster.set_reliable(false);
-        let late = LinkFaults { duplicate: 0.5, long_delay: 0.2, ..LinkFaults::default() };
-        cluster.set_client_links(late);
+        let (group, sent) = (cluster.group(0), Arc::new(Mutex::new(Vec::new())));
+        let ends = cluster.make_client().ends_to(&group.server_names());
+        let tap = |end: &ClientEnd| ClientEnd::new(Arc::new(Tap(end.clone(), Arc::clone(&sent))));
         let mut expected = "-".repeat(2000);
-        for (number, letter) in ('a'..='z').enumerate() {
+        for letter in 'a'..='z' {
             expected.push(letter);
-            assert_eq!(new_clerk(&cluster).call(letter).as_ref(), Ok(&expected));
-            if number % 10 == 5 {
-                cluster.group(0).shutdown_server(number / 10);
-                cluster.group(0).start_server(number / 10);
-                cluster.group(0).connect_one(number / 10);
-            }
+            let clerk = Clerk::<Journal>::new(ends.iter().map(tap).collect()).unwrap();
+            assert_eq!(clerk.call(letter).as_ref(), Ok(&expected));
         }
-        sleep(Duration::from_secs(5));
-        assert_eq!(new_clerk(&cluster).query(()), Ok(Some(expected)));
+        sleep(Duration::from_secs(3));
+        assert!(group.snapshot_size() > 0);
+        group.shutdown();
+        group.start_servers();
+        group.connect_all();
+        let clerk = new_clerk(&cluster);
+        assert_eq!(clerk.query(()), Ok(Some(expected.clone())));
+        let copies = sent.lock().clone();
+        assert!(copies.iter().any(|copy| copy.id.number == 0), "no release was sent");
+        for copy in copies {
+            ends.iter().for_each(|end| _ = end.call::<Call<Journal>>(&copy));
+        }
+        assert_eq!(clerk.query(()), Ok(Some(expected)));
         cluster.end();
     });
 }

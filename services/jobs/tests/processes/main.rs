@@ -6,6 +6,7 @@ mod tokio_client;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
+use jobs::machine::{Jobs, Request};
 use rig::{Servers, succeeds};
 use serde_json::{Value, json};
 
@@ -71,7 +72,14 @@ fn a_client_releases_its_large_reply_before_it_exits() {
     call(&servers, &[r#"{"Take":{"hide_ms":600000}}"#]);
     assert_eq!(call(&servers, &[r#"{"Ack":{"receipt":1}}"#]), json!("Done"));
     succeeds(command("snapshot").args(["--cluster", &servers.members(1..=3)]));
+    call(&servers, &[&json!({"Put": {"body": "y".repeat(2_000)}}).to_string()]);
+    let client = daemon::Client::<Jobs>::connect_to("Jobs", &servers.members(1..=3), None).unwrap();
+    client.call(Request::Take { hide_ms: 600_000 }).unwrap();
     kill(&servers);
+    let begun = labrt::now();
+    drop(client);
+    let waited = begun.elapsed().as_secs_f64();
+    assert!((1.9..30.0).contains(&waited), "without servers, a release waits {waited} s, not 2");
     let files = std::fs::read_dir(servers.data(1)).unwrap().map(Result::unwrap);
     let snapshots = files.filter(|file| file.file_name().to_string_lossy().contains("snap"));
     let bytes = snapshots.map(|file| file.metadata().unwrap().len()).max().unwrap();
