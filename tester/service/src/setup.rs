@@ -23,8 +23,8 @@ impl Setup {
         Setup { groups, ..self }
     }
 
-    /// Sets [`rsm::Options::max_raft_state`]. The default is 2,000 bytes. The oracle's budget for
-    /// the log assumes such a small limit.
+    /// Sets [`rsm::Options::max_raft_state`]. The default is 2,000 bytes. The oracle's limit on the
+    /// size of the log assumes such a small value.
     #[must_use]
     pub fn max_raft_state(self, max_raft_state: Option<usize>) -> Setup {
         Setup { max_raft_state, ..self }

@@ -1,12 +1,12 @@
 //! Checks availability and resource usage. A cluster must keep serving *during* faults that leave a
-//! majority healthy and connected, and must stay within its budgets.
+//! majority healthy and connected, and must stay within its limits.
 //!
 //! ```text
 //!   nemesis ── faults in force ──▶ Situation ──┐
 //!   clients ── Group::waiting ───▶ Waits ──────┼──▶ the oracle's task, every 100 ms of virtual time
-//!   servers ── raft::observer ───▶ Activity ───┤         │ first budget that is exceeded
+//!   servers ── raft::observer ───▶ Activity ───┤         │ first limit that is exceeded
 //!   network, nodes, disks ─────────────────────┘         ▼
-//!                                                the run fails: which budget, which server,
+//!                                                the run fails: which limit, which server,
 //!                                                the figures, the faults in force
 //! ```
 //!
@@ -44,10 +44,10 @@ use crate::cluster::group::Group;
 use budgets::{Excess, Load, Usage};
 
 /// The label of the oracle's row in the timeline of a run, which the HTML page of the run draws.
-/// The row shows the peak measurements, or the budget that was exceeded.
+/// The row shows the peak measurements, or the limit that was exceeded.
 const ROW: &str = "$ Oracle";
 /// The name of the RPC with which the labs' Raft sends a snapshot. Its calls are counted against
-/// the budget for snapshots.
+/// the limit on snapshots.
 const SNAPSHOT_METHOD: &str = "InstallSnapshot";
 /// How often waiting clients are polled.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -117,12 +117,12 @@ struct Sample {
     clients: Load,
 }
 
-/// The peak usage of a run, which helps in choosing budgets.
+/// The peak usage of a run, which helps in choosing limits.
 #[derive(Default)]
 struct Worst {
     waited: Duration,
     elections: usize,
-    /// The peak usage of each budget, measured as a share of its limit.
+    /// The peak usage of each resource, measured as a share of its limit.
     used: Vec<Excess>,
 }
 
@@ -152,17 +152,17 @@ impl Watch {
             used.collect::<Vec<String>>().join(", ")
         );
         log::info!(target: "oracle", "{text}");
-        self.cluster.annotations().point_of(Kind::Info, ROW, "within the budgets", &text);
+        self.cluster.annotations().point_of(Kind::Info, ROW, "within the limits", &text);
     }
 
-    /// Fails the test because a budget has been exceeded.
+    /// Fails the test because the limit on `what` has been exceeded.
     #[track_caller]
-    fn violated(&self, budget: &str, figures: &str) -> ! {
+    fn violated(&self, what: &str, figures: &str) -> ! {
         let faults = self.situation.lock().faults_in_force();
         let leader = Activity::of_run().leader(&self.names);
         let text = format!("{figures}; {leader}; faults in force: {faults}");
-        self.cluster.annotations().point_of(Kind::Failure, ROW, budget, &text);
-        fatal!("budget of {budget} exceeded: {text}");
+        self.cluster.annotations().point_of(Kind::Failure, ROW, what, &text);
+        fatal!("limit on {what} exceeded: {text}");
     }
 
     fn check_waits(&mut self) {
@@ -192,7 +192,7 @@ impl Watch {
     /// Fails the test if there have been too many elections without a fault to explain them. A
     /// fault that begins or ends may cause elections, so we count only those since the last such
     /// change, within the last minute, and only while a majority is healthy and no messages are
-    /// lost at random. The budget allows a few, because a vote may be split.
+    /// lost at random. The limit allows a few, because a vote may be split.
     fn check_elections(&mut self) {
         let Some(since) = self.situation.lock().calm_since() else { return };
         let now = labrt::now();
@@ -311,7 +311,7 @@ mod tests {
     use super::{Load, Usage, read_counters};
 
     /// A leader replicates a client's value while the oracle reads the counters. If the client's
-    /// bytes were missed, the leader would exceed its budget.
+    /// bytes were missed, the leader would exceed its limit.
     #[test]
     fn what_a_server_sends_during_a_sample_does_not_hide_the_clients() {
         const VALUE: u64 = 20_000;

@@ -111,14 +111,14 @@ fn report(how: Waste, waits: Duration) -> String {
 }
 
 #[test]
-fn a_cluster_within_its_budgets_passes() {
+fn a_cluster_within_its_limits_passes() {
     assert_eq!(report(Waste::Nothing, Duration::from_secs(5)), "");
 }
 
-/// The report of a violation names the budget, the server, the figures and the faults.
+/// The report of a violation names the limit, the server, the figures and the faults.
 #[test]
 fn each_waste_is_found_and_named() {
-    for (how, budget) in [
+    for (how, what) in [
         (Waste::Calls, "RPCs"),
         (Waste::Bytes, "bytes"),
         (Waste::OpenCalls, "RPCs without an answer"),
@@ -128,7 +128,7 @@ fn each_waste_is_found_and_named() {
     ] {
         let report = report(how, Duration::ZERO);
         let line = report.lines().next().unwrap_or_default();
-        assert!(line.contains(&format!("budget of {budget} exceeded: S0 has ")), "{how:?}: {line}");
+        assert!(line.contains(&format!("limit on {what} exceeded: S0 has ")), "{how:?}: {line}");
         assert!(line.contains(" are allowed; nobody leads; faults in force: none"), "{line}");
     }
 }
@@ -137,5 +137,5 @@ fn each_waste_is_found_and_named() {
 fn a_client_that_waits_too_long_is_found() {
     let report = report(Waste::Nothing, Duration::from_secs(12));
     let line = report.lines().next().unwrap_or_default();
-    assert!(line.contains("budget of waiting time exceeded: a client has waited for "), "{line}");
+    assert!(line.contains("limit on waiting time exceeded: a client has waited for "), "{line}");
 }

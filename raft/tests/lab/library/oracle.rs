@@ -24,7 +24,7 @@ fn by_the_paper(kind: Lasting, seed: u64) -> String {
 #[test]
 fn a_deaf_server_breaks_the_paper_s_election_budget() {
     let line = by_the_paper(Lasting::DeafServer, 1);
-    assert!(line.contains("budget of elections exceeded"), "{line}");
+    assert!(line.contains("limit on elections exceeded"), "{line}");
     assert!(line.contains("faults in force: deafen S"), "{line}");
 }
 
@@ -33,7 +33,7 @@ fn a_deaf_server_breaks_the_paper_s_election_budget() {
 #[test]
 fn a_deaf_leader_breaks_the_paper_s_availability() {
     let line = by_the_paper(Lasting::DeafLeader, 1);
-    assert!(line.contains("budget of waiting time exceeded"), "{line}");
+    assert!(line.contains("limit on waiting time exceeded"), "{line}");
     assert!(line.contains("faults in force: deafen the leader S"), "{line}");
 }
 
