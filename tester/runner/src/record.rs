@@ -4,6 +4,7 @@
 //! across a wait. labrt's locks would not do, because the simulator may switch tasks at each of
 //! them, so recording would change the run.
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::panic::Location;
@@ -69,6 +70,8 @@ pub(crate) struct Record {
     pub(crate) notes: Notes,
     artifacts: Vec<Artifact>,
     pub(crate) on_failure: Vec<OnFailure>,
+    /// The values of [`Run::local`], one for each type.
+    locals: Vec<Arc<dyn Any + Send + Sync>>,
 }
 
 pub(crate) type OnFailure = Box<dyn FnOnce(&FailedRun<'_>) -> Vec<String> + Send>;
@@ -126,6 +129,18 @@ impl Run {
     /// [`TestOptions::input`](crate::TestOptions::input) or from the file in `LAB_SCHEDULE`.
     pub fn input(&self) -> Option<Arc<str>> {
         self.input.clone()
+    }
+
+    /// The run's only value of type `T`, which is created at the first call. Unlike
+    /// [`labrt::sim::local`], it also exists on threads and lasts until the report is written, so
+    /// it must not refer to the simulation.
+    pub fn local<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        let locals = &mut self.record.lock().locals;
+        locals.iter().find_map(|it| Arc::clone(it).downcast().ok()).unwrap_or_else(|| {
+            let new = Arc::<T>::default();
+            locals.push(Arc::<T>::clone(&new));
+            new
+        })
     }
 
     /// Adds a line of output. It is printed after the run.

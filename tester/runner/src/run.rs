@@ -207,7 +207,7 @@ fn run_simulated(seed: u64, options: &TestOptions, keep: Keep, body: &Body) -> O
         let _measure = Measure(inside);
         body();
         if let Some(clean_ups) = CleanUps::of_run() {
-            clean_ups.run();
+            clean_ups.finish();
         }
     });
     let mut report = run.report;
@@ -249,7 +249,7 @@ fn run_on_threads(options: &TestOptions, keep: Keep, body: &Body) -> Outcome {
         let clean_ups = CleanUps::of_run().unwrap_or_default();
         let mut result = catch_unwind(AssertUnwindSafe(|| {
             body();
-            clean_ups.run();
+            clean_ups.finish();
         }));
         // A body that panicked has left its servers running. Their clean-ups may panic too, so
         // repeat until all have run, and report the first failure.

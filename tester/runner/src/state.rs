@@ -17,6 +17,8 @@ pub(crate) struct CleanUps {
     /// The key is the number of the registration, starting at 1.
     registered: Mutex<BTreeMap<u64, Box<dyn FnOnce() + Send>>>,
     last: AtomicU64,
+    /// The checks from [`on_return`].
+    checks: Mutex<Vec<Box<dyn FnOnce() + Send>>>,
 }
 
 impl CleanUps {
@@ -25,6 +27,13 @@ impl CleanUps {
         labrt::sim::local().or_else(|| {
             CURRENT.with(|cell| cell.borrow().as_ref().map(|run| Arc::clone(&run.clean_ups)))
         })
+    }
+
+    /// Runs the checks and then the clean-ups, after the body has returned.
+    pub(crate) fn finish(&self) {
+        let checks = std::mem::take(&mut *self.checks.lock());
+        checks.into_iter().for_each(|check| check());
+        self.run();
     }
 
     /// Runs the clean-ups in reverse order of registration.
@@ -47,6 +56,14 @@ pub fn on_clean_up(action: impl FnOnce() + Send + 'static) -> CleanUp {
     let number = clean_ups.last.fetch_add(1, Ordering::SeqCst) + 1;
     clean_ups.registered.lock().insert(number, Box::new(action));
     CleanUp(number)
+}
+
+/// Registers a last check for the current run. It runs before the clean-ups, but unlike them not
+/// after a panic, whose cause it would hide. Outside of a run, nothing is registered.
+pub fn on_return(check: impl FnOnce() + Send + 'static) {
+    if let Some(clean_ups) = CleanUps::of_run() {
+        clean_ups.checks.lock().push(Box::new(check));
+    }
 }
 
 /// Removes a clean-up, because the test has cleaned up itself. Further calls have no effect.

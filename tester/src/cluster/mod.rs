@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 use runner::{CleanUp, Highlight, Run, Stopwatch, cancel_clean_up, current, on_clean_up};
 
 use crate::checks::invariants;
+use crate::extensions::history::Histories;
 use crate::report;
 use crate::{Finding, Findings, fatal};
 use annotations::{Annotations, Kind};
@@ -358,13 +359,18 @@ impl Cluster {
 
     /// Prints the `Passed` line, with the statistics since [`begin`](Cluster::begin). Prints
     /// nothing if the test has failed or has [skipped](crate::skip_check) a check.
+    ///
+    /// It first checks each [`History`](crate::History) that has unchecked answers.
     #[track_caller]
     pub fn end(&self) {
         self.check_timeout();
+        let histories = self.histories();
+        histories.check_new_answers(self);
         let total = self.rpc_total();
         self.inner.report_traffic();
         let run = &self.inner.run;
-        if run.has_failed() || run.has_violation() || run.has_skipped() {
+        if run.has_failed() || run.has_violation() || run.has_skipped() || histories.lack_answers()
+        {
             return;
         }
         let (begun, wall, base) = {
@@ -382,6 +388,11 @@ impl Cluster {
             },
         );
         self.inner.run.line(&line);
+    }
+
+    /// The histories of the cluster's run.
+    pub(crate) fn histories(&self) -> Arc<Histories> {
+        self.inner.run.local()
     }
 
     /// Fails the test if the cluster has exceeded its time limit.

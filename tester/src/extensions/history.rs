@@ -49,7 +49,7 @@ use std::time::Duration;
 use labrt::events::{self, Operation as Event};
 use parking_lot::Mutex;
 use porcupine::{Budget, Model, Operation, Options, Verdict, check_operations};
-use runner::{Highlight, Stopwatch, current, fatal, inconclusive};
+use runner::{Highlight, Stopwatch, current, fatal, inconclusive, on_return, skip_check};
 
 use crate::cluster::Cluster;
 use crate::recording::{self, CHECKER_STEP, Contradiction, Recorder};
@@ -60,19 +60,31 @@ const TIME_ON_THREADS: Duration = Duration::from_secs(8);
 
 /// The recorded operations on a cluster. Clones are handles to the same history.
 ///
+/// A test cannot pass without evidence. Answers that it has not [checked](History::check) are
+/// checked in [`Cluster::end`], or else when the test returns. If no call in any of its histories
+/// was answered, the test is inconclusive, and if none was even recorded, it is reported as
+/// [skipped](crate::skip_check).
+///
 /// If the run fails, the history and an explanation are written to `operations.txt` next to the
 /// log. The report lists the operations that contradict each other, and the HTML page of the run
 /// marks them.
 pub struct History<M: Model> {
     cluster: Cluster,
-    model: Arc<M>,
-    ops: Arc<Mutex<Ops<M>>>,
+    log: Arc<Log<M>>,
+}
+
+/// The part of a history that outlives the run, for its report. So it must not hold the cluster.
+struct Log<M: Model> {
+    model: M,
+    ops: Mutex<Ops<M>>,
 }
 
 /// The recorded operations. Their lock is never held across a call to the service.
 struct Ops<M: Model> {
     list: Vec<Op<M>>,
     recorder: Recorder,
+    /// Whether a call has been answered since the last check.
+    has_new_answers: bool,
 }
 
 struct Op<M: Model> {
@@ -87,8 +99,7 @@ struct Op<M: Model> {
 
 impl<M: Model> Clone for History<M> {
     fn clone(&self) -> History<M> {
-        let (model, ops) = (Arc::clone(&self.model), Arc::clone(&self.ops));
-        History { cluster: self.cluster.clone(), model, ops }
+        History { cluster: self.cluster.clone(), log: Arc::clone(&self.log) }
     }
 }
 
@@ -100,8 +111,12 @@ where
 {
     /// An empty history of a service that `model` describes.
     pub fn new(cluster: &Cluster, model: M) -> History<M> {
-        let ops = Arc::new(Mutex::new(Ops { list: Vec::new(), recorder: Recorder::default() }));
-        let history = History { cluster: cluster.clone(), model: Arc::new(model), ops };
+        let ops = Ops { list: Vec::new(), recorder: Recorder::default(), has_new_answers: false };
+        let log = Arc::new(Log { model, ops: Mutex::new(ops) });
+        cluster.histories().0.lock().push(Arc::<Log<M>>::clone(&log));
+        let concluded = cluster.clone();
+        on_return(move || concluded.histories().conclude(&concluded));
+        let history = History { cluster: cluster.clone(), log };
         history.write_after_run();
         history
     }
@@ -109,27 +124,25 @@ where
     /// Arranges for two files to be written after a failed or replayed run: one for people to read,
     /// and one for the HTML page of the run.
     fn write_after_run(&self) {
-        // The cluster belongs to the run, but the files are written after the run. So the closures
-        // must not hold the cluster.
-        let (model, ops) = (Arc::clone(&self.model), Arc::clone(&self.ops));
+        let log = Arc::clone(&self.log);
         let found: Arc<OnceLock<Highlight>> = Arc::default();
         let (explained, budget) = (Arc::clone(&found), current().report_budget());
         current().artifact("operations", "operations.txt", move |path, failed| {
-            let operations = operations(&ops.lock());
+            let operations = operations(&log.ops.lock());
             if operations.is_empty() {
                 return Ok(None);
             }
-            let find = || Contradiction::find(&*model, &operations, &budget, CHECKER_STEP);
+            let find = || Contradiction::find(&log.model, &operations, &budget, CHECKER_STEP);
             let contradiction = failed.then(find).flatten();
             let explanation = contradiction.as_ref().map(|it| it.text.as_str());
-            std::fs::write(path, text(&*model, &operations, explanation))?;
+            std::fs::write(path, text(&log.model, &operations, explanation))?;
             let highlight = contradiction.map(Highlight::from).unwrap_or_default();
             if !highlight.marked.is_empty() {
                 explained.get_or_init(|| highlight.clone());
             }
             Ok(Some(highlight))
         });
-        let ops = Arc::clone(&self.ops);
+        let log = Arc::clone(&self.log);
         current().artifact("timeline", "operations.jsonl", move |path, _| {
             let Some(highlight) = found.get() else { return Ok(None) };
             let line = |op: &Op<M>| {
@@ -141,14 +154,14 @@ where
                 });
                 format!("{line}\n")
             };
-            std::fs::write(path, ops.lock().list.iter().map(line).collect::<String>())?;
+            std::fs::write(path, log.ops.lock().list.iter().map(line).collect::<String>())?;
             Ok(Some(highlight.clone()))
         });
     }
 
     /// A new client number. Operations of one client must not overlap.
     pub fn new_client(&self) -> i64 {
-        self.ops.lock().recorder.new_client()
+        self.log.ops.lock().recorder.new_client()
     }
 
     /// Makes a call and records it with its times and its answer. An error means that the operation
@@ -164,7 +177,7 @@ where
     ) -> Result<M::Output, E> {
         events::emit(|| Event::Called { clerk: client, request: format!("{input:?}") });
         let at = {
-            let mut ops = self.ops.lock();
+            let mut ops = self.log.ops.lock();
             let call = ops.recorder.stamp();
             ops.list.push(Op {
                 client,
@@ -181,8 +194,9 @@ where
             Err(_) => "no answer".to_owned(),
         };
         events::emit(|| Event::Returned { clerk: client, answer: shown(&answer) });
-        let mut ops = self.ops.lock();
+        let mut ops = self.log.ops.lock();
         let now = ops.recorder.stamp();
+        ops.has_new_answers |= answer.is_ok();
         match &answer {
             Ok(output) => ops.list[at].returned = Some((now, output.clone())),
             Err(_) => ops.list[at].is_abandoned = true,
@@ -201,8 +215,80 @@ where
     /// [standstill](labrt::sim::Config::standstill) limit, and on threads after 8 s.
     #[track_caller]
     pub fn check(&self) {
-        let operations = operations(&self.ops.lock());
-        let annotations = self.cluster.annotations();
+        self.log.check(&self.cluster);
+    }
+}
+
+/// All histories of a run. They keep a test from passing without evidence.
+#[derive(Default)]
+pub(crate) struct Histories(Mutex<Vec<Arc<dyn AnyLog>>>);
+
+impl Histories {
+    /// Checks each history that has got an answer since its last check, unless the run has failed.
+    #[track_caller]
+    pub(crate) fn check_new_answers(&self, cluster: &Cluster) {
+        let logs = self.0.lock().clone();
+        for log in logs.iter().filter(|log| log.has_new_answers() && !current().has_failed()) {
+            log.check(cluster);
+        }
+    }
+
+    /// Whether the run has histories, but none with an answer.
+    pub(crate) fn lack_answers(&self) -> bool {
+        let logs = self.0.lock();
+        !logs.is_empty() && !logs.iter().any(|log| log.has_answers())
+    }
+
+    /// Gives the verdict on the histories, when the body of the test has returned.
+    fn conclude(&self, cluster: &Cluster) {
+        self.check_new_answers(cluster);
+        let run = current();
+        if !self.lack_answers() || run.has_failed() || run.has_violation() {
+            return;
+        }
+        let calls: usize = self.0.lock().iter().map(|log| log.calls()).sum();
+        if calls == 0 {
+            return skip_check("the history is empty: make each call inside `History::record`");
+        }
+        inconclusive(&format!(
+            "no call in the history was answered ({calls} in all), so any service would pass"
+        ));
+    }
+}
+
+/// A [`Log`] of any model.
+trait AnyLog: Send + Sync {
+    fn calls(&self) -> usize;
+    fn has_answers(&self) -> bool;
+    fn has_new_answers(&self) -> bool;
+    /// See [`History::check`].
+    #[track_caller]
+    fn check(&self, cluster: &Cluster);
+}
+
+impl<M> AnyLog for Log<M>
+where
+    M: Model<Input: Clone + Send, Output: Clone + Send> + Send,
+{
+    fn calls(&self) -> usize {
+        self.ops.lock().list.len()
+    }
+
+    fn has_answers(&self) -> bool {
+        self.ops.lock().list.iter().any(|op| op.returned.is_some())
+    }
+
+    fn has_new_answers(&self) -> bool {
+        self.ops.lock().has_new_answers
+    }
+
+    fn check(&self, cluster: &Cluster) {
+        let operations = {
+            let mut ops = self.ops.lock();
+            ops.has_new_answers = false;
+            operations(&ops)
+        };
+        let annotations = cluster.annotations();
         annotations.checker_begin("linearizability");
         let watch = (!labrt::is_simulated()).then(Stopwatch::start);
         let stop = move || match watch {
@@ -212,7 +298,7 @@ where
         };
         let budget = Budget { stop: Some(&stop), ..recording::budget() };
         let options = Options { budget, ..Options::default() };
-        let report = match check_operations(&*self.model, &operations, &options) {
+        let report = match check_operations(&self.model, &operations, &options) {
             Ok(report) => report,
             Err(error) => fatal!("not a history: {error}"),
         };

@@ -1,7 +1,8 @@
-//! The limits of a linearizability check in a simulation.
+//! The limits of a linearizability check, and tests whose history is no evidence.
 
 use std::time::Duration;
 
+use porcupine::Step;
 use runner::Stopwatch;
 use tester::{Backend, Cluster, ClusterOptions, History, TestOptions, Verdict};
 
@@ -20,12 +21,12 @@ impl porcupine::Model for Slow {
         0
     }
 
-    fn step(&self, count: &u64, (): &(), _: Option<&()>) -> porcupine::Step<u64> {
+    fn step(&self, count: &u64, (): &(), _: Option<&()>) -> Step<u64> {
         let watch = Stopwatch::start();
         while watch.elapsed() < Duration::from_millis(10) {
             std::hint::spin_loop();
         }
-        porcupine::Step::To(count + 1)
+        Step::To(count + 1)
     }
 }
 
@@ -54,4 +55,78 @@ fn a_long_check_is_not_a_runaway() {
 fn a_check_that_reaches_the_standstill_limit_is_inconclusive() {
     let verdict = verdict(3000, LONG, SHORT);
     assert!(matches!(verdict, Verdict::Inconclusive(_)), "{verdict:?}");
+}
+
+/// A service that returns its input.
+struct Echo;
+
+impl porcupine::Model for Echo {
+    type State = ();
+    type Input = u64;
+    type Output = u64;
+
+    fn init(&self) {}
+
+    fn step(&self, (): &(), input: &u64, output: Option<&u64>) -> Step<()> {
+        if output.is_none_or(|output| output == input) { Step::Unchanged } else { Step::Illegal }
+    }
+}
+
+/// Runs a test on both back ends, and expects this verdict, with this text in the output.
+#[track_caller]
+fn assert_ends(word: &str, text: &str, body: fn(&Cluster, History<Echo>)) {
+    for backend in [Backend::Sim, Backend::Threads] {
+        let run = tester::run(backend, 1, &TestOptions::default(), move || {
+            let cluster = Cluster::new(ClusterOptions::new(1), |_| Vec::new());
+            body(&cluster, History::new(&cluster, Echo));
+        });
+        assert!(run.verdict.word() == word && run.output.contains(text), "{run:?}");
+        assert_eq!(run.output.contains("Passed"), text == "Passed", "{run:?}");
+    }
+}
+
+/// Records a call with the input 1.
+fn record(history: &History<Echo>, answer: Option<u64>) {
+    let _ = history.record(history.new_client(), 1, |_| answer.ok_or(()));
+}
+
+#[test]
+fn answers_that_the_test_has_not_checked_are_checked_at_its_end() {
+    assert_ends("pass", "Passed", |cluster, history| {
+        record(&history, Some(1));
+        cluster.end();
+    });
+    assert_ends("fail", "not linearizable", |cluster, history| {
+        record(&history, Some(2));
+        cluster.end();
+    });
+    assert_ends("fail", "not linearizable", |_, history| {
+        record(&history, Some(1));
+        history.check();
+        record(&history, Some(2));
+    });
+}
+
+#[test]
+fn a_test_without_any_answer_does_not_pass() {
+    assert_ends("inconclusive", "no call in the history was answered", |cluster, history| {
+        record(&history, None);
+        history.check();
+        cluster.end();
+    });
+    assert_ends("pass", "Skipped -- the history is empty", |_, history| history.check());
+    assert_ends("fail", "", |_, history| {
+        record(&history, None);
+        panic!("the missing answer must not hide this failure");
+    });
+}
+
+#[test]
+fn one_answer_in_any_history_is_enough() {
+    assert_ends("pass", "Passed", |cluster, history| {
+        record(&history, None);
+        history.check();
+        record(&History::new(cluster, Echo), Some(1));
+        cluster.end();
+    });
 }
