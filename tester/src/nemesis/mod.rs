@@ -65,8 +65,8 @@ fn schedule_from(generate: impl FnOnce(u64) -> Schedule) -> Schedule {
         Some(Err(error)) => fatal!("{error}"),
         None => generate(run.seed().unwrap_or_else(labrt::random_u64)),
     };
-    let failing = schedule.clone();
-    run.on_failure(move |failed| report::report(failing, failed));
+    let (failing, hit) = (schedule.clone(), run.local::<report::GroupsHit>());
+    run.on_failure(move |failed| report::report(failing, &hit, failed));
     schedule
 }
 

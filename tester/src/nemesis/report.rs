@@ -1,5 +1,8 @@
 //! The part of a failure report that shows a nemesis test's schedule, both shrunk and in full.
 
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
 use runner::{FailedRun, Label, Shrinkable};
 
 use super::schedule::Schedule;
@@ -22,11 +25,18 @@ impl Shrinkable for Schedule {
     }
 }
 
+/// For each nemesis of a run, the groups that it hits. Clusters with one group are left out.
+#[derive(Default)]
+pub(super) struct GroupsHit(pub(super) Mutex<BTreeSet<Vec<u64>>>);
+
 /// The lines of the report about the schedule of a failed run. The whole schedule comes last,
 /// because `lab test` prints only the first lines, and the HTML page of the run shows the
 /// schedule's faults anyway.
-pub(super) fn report(schedule: Schedule, failed: &FailedRun<'_>) -> Vec<String> {
-    let whole: Vec<String> = schedule.to_string().lines().map(str::to_owned).collect();
+pub(super) fn report(schedule: Schedule, hit: &GroupsHit, failed: &FailedRun<'_>) -> Vec<String> {
+    let hit = hit.0.lock().clone();
+    // If several nemeses hit different groups, we cannot tell which has followed this schedule.
+    let gids = hit.first().filter(|_| hit.len() == 1).map_or(&[][..], Vec::as_slice);
+    let whole = schedule.lines(gids);
     if failed.input_given {
         return whole; // the schedule is in a file already
     }
@@ -36,7 +46,7 @@ pub(super) fn report(schedule: Schedule, failed: &FailedRun<'_>) -> Vec<String> 
     if let Some(runs) = saved.runs {
         let after = saved.plan.faults.len();
         lines.push(format!("shrunk from {before} faults to {after} in {runs} runs:"));
-        lines.extend(saved.plan.to_string().lines().map(|line| format!("  {line}")));
+        lines.extend(saved.plan.lines(gids).iter().map(|line| format!("  {line}")));
     }
     lines.extend(whole);
     lines

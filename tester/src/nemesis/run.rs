@@ -10,7 +10,8 @@ use runner::spawn_named;
 use view::annotation::NEMESIS_ROW as ROW;
 
 use super::conditions::{ActiveFault, Conditions};
-use super::schedule::{FaultKind, Schedule, Target};
+use super::report::GroupsHit;
+use super::schedule::{FaultKind, InGroup, Schedule, Target};
 use crate::cluster::annotations::Kind;
 use crate::cluster::group::Group;
 use crate::cluster::{Cluster, GROUP_0};
@@ -100,14 +101,6 @@ impl Nemesis {
             }
             groups.push((group, Arc::new(move || leader(gid))));
         }
-        if gids.len() > 1 {
-            let line = format!(
-                "each fault of servers hits one of the groups {gids:?}: the one at position \
-                 (its start in ms) % {}",
-                gids.len()
-            );
-            runner::current().on_failure(move |_| vec![line]);
-        }
         Nemesis::launch(cluster, groups, schedule, usual_budgets(cluster, schedule))
     }
 
@@ -119,16 +112,22 @@ impl Nemesis {
     ) -> Nemesis {
         report_missing_faults(schedule);
         let budgets = budgets.filter(|_| labrt::is_simulated());
-        let (mut runs, mut oracles, has_siblings) = (Vec::new(), Vec::new(), groups.len() > 1);
+        let has_several_groups = cluster.groups().len() > 1;
+        if has_several_groups {
+            let gids = groups.iter().map(|(group, _)| group.gid()).collect();
+            runner::current().local::<GroupsHit>().0.lock().insert(gids);
+        }
+        let (mut runs, mut oracles) = (Vec::new(), Vec::new());
         for (group, leader) in groups {
-            let oracle = budgets.clone().map(|budgets| Oracle::start(cluster, &group, budgets));
+            let shown_gid = has_several_groups.then(|| group.gid());
+            let oracle = budgets.clone().map(|it| Oracle::start(cluster, &group, shown_gid, it));
             runs.push(Run {
                 cluster: cluster.clone(),
                 down: vec![0; group.n()],
                 armed: vec![0; group.n()],
                 active: schedule.faults.iter().map(|_| None).collect(),
                 group,
-                has_siblings,
+                shown_gid,
                 is_first: runs.is_empty(),
                 schedule: schedule.clone(),
                 leader,
@@ -200,7 +199,7 @@ fn execute(schedule: &Schedule, begun: Instant, mut runs: Vec<Run>) {
     for (at, number, step) in steps(schedule) {
         wait_until(begun + at, &mut runs);
         let fault = &schedule.faults[number];
-        let chosen = (fault.at_ms % runs.len() as u64) as usize;
+        let chosen = fault.position_among(runs.len());
         let hit = if fault.kind.is_cluster_wide() { 0..runs.len() } else { chosen..chosen + 1 };
         for run in &mut runs[hit] {
             match step {
@@ -258,8 +257,8 @@ fn steps(schedule: &Schedule) -> Vec<(Duration, usize, Step)> {
 struct Run {
     cluster: Cluster,
     group: Group,
-    /// Whether the nemesis has other groups too. The names of faults then include the group.
-    has_siblings: bool,
+    /// The group's number in the names of faults, or `None` if the cluster has no other group.
+    shown_gid: Option<u64>,
     /// Whether this is the first group of the nemesis, which reports the cluster-wide faults.
     is_first: bool,
     schedule: Schedule,
@@ -289,10 +288,8 @@ impl Run {
 
     /// The name of a fault in events and on the timeline, or `None` if another group reports it.
     fn name(&self, kind: &FaultKind) -> Option<String> {
-        if kind.is_cluster_wide() || !self.has_siblings {
-            return self.is_first.then(|| kind.to_string());
-        }
-        Some(format!("{kind} in group {}", self.group.gid()))
+        let is_ours = self.is_first || !kind.is_cluster_wide();
+        is_ours.then(|| InGroup(kind, self.shown_gid).to_string())
     }
 
     /// The current leader, if it is known in time.
@@ -339,9 +336,10 @@ impl Run {
             }
         }
         if let Some(situation) = &self.situation {
+            let name = InGroup(&kind, self.shown_gid);
             let name = match targets[..] {
-                [target] if kind.target() == Some(Target::Leader) => format!("{kind} S{target}"),
-                _ => kind.to_string(),
+                [target] if kind.target() == Some(Target::Leader) => format!("{name} S{target}"),
+                _ => name.to_string(),
             };
             situation.lock().begin(number, name);
         }

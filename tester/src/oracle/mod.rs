@@ -64,12 +64,19 @@ pub(crate) struct Oracle {
 }
 
 impl Oracle {
-    pub(crate) fn start(cluster: &Cluster, group: &Group, budgets: Budgets) -> Oracle {
+    /// Starts to watch `group`. Failures name it as `shown_gid`, if that is given.
+    pub(crate) fn start(
+        cluster: &Cluster,
+        group: &Group,
+        shown_gid: Option<u64>,
+        budgets: Budgets,
+    ) -> Oracle {
         let situation = Arc::new(Mutex::new(Situation::new(group.n(), labrt::now())));
         let stopped = Arc::new(AtomicBool::new(false));
         let watch = Watch {
             cluster: cluster.clone(),
             group: group.clone(),
+            shown_gid,
             names: group.server_names().iter().map(ToString::to_string).collect(),
             budgets,
             situation: Arc::clone(&situation),
@@ -100,6 +107,7 @@ impl Oracle {
 struct Watch {
     cluster: Cluster,
     group: Group,
+    shown_gid: Option<u64>,
     /// The names of the servers' nodes, indexed by server number.
     names: Vec<String>,
     budgets: Budgets,
@@ -162,7 +170,8 @@ impl Watch {
         let leader = Activity::of_run().leader(&self.names);
         let text = format!("{figures}; {leader}; faults in force: {faults}");
         self.cluster.annotations().point_of(Kind::Failure, ROW, what, &text);
-        fatal!("limit on {what} exceeded: {text}");
+        let place = self.shown_gid.map(|gid| format!(" in G{gid}")).unwrap_or_default();
+        fatal!("limit on {what} exceeded{place}: {text}");
     }
 
     fn check_waits(&mut self) {

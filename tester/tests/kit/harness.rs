@@ -7,7 +7,7 @@ use rsm::exactly_once::{Requester as _, Server, Service};
 use rsm::queries::Queries;
 use serde::{Deserialize, Serialize};
 use service_tester::{Harness, Setup};
-use tester::nemesis::{Fault, FaultKind, Nemesis, Schedule, Target};
+use tester::nemesis::{self, Fault, FaultKind, Nemesis, Schedule, Target};
 use tester::{Backend, TestOptions};
 
 #[expect(clippy::disallowed_types, reason = "the comparison must accept its order")]
@@ -156,7 +156,10 @@ fn a_slow_call_fails_the_test_but_a_long_wait_does_not() {
         }
     };
     assert_eq!(verdict(dawdle(1)), "");
-    assert_fails("waiting time exceeded: a call of client 1 to group 1 has waited", dawdle(10));
+    assert_fails(
+        "waiting time exceeded in G1: a call of client 1 to group 1 has waited",
+        dawdle(10),
+    );
 }
 
 #[test]
@@ -194,6 +197,36 @@ fn each_fault_hits_one_group_and_faults_of_the_network_hit_all() {
         harness.end();
     });
     assert_eq!(line, "");
+}
+
+/// The schedule is given as a file, in the form in which every release saves it.
+#[test]
+fn the_report_names_the_group_of_each_fault() {
+    let fault = |at_ms, kind| Fault { at_ms, lasts_ms: 100, kind };
+    let saved = schedule(vec![
+        fault(2, FaultKind::Crash { who: Target::Server(0) }),
+        fault(3, FaultKind::Pause { who: Target::Leader }),
+        fault(4, FaultKind::Partition { one: vec![0] }),
+        fault(5, FaultKind::Unreliable),
+    ]);
+    let options = nemesis::replay(&Schedule { duration_ms: 200, ..saved }.to_json());
+    let faults = |groups| {
+        let test = runner::TestId::new("groups_of_faults", "tester");
+        let judged = runner::judge(&test, &options, &Default::default(), move || {
+            start(groups).nemesis(&nemesis::schedule(&Default::default())).finish();
+            tester::fatal!("on purpose");
+        });
+        let faults = judged.text.lines().filter_map(|line| line.split_once(" s + 0.100 s  "));
+        faults.map(|(_, fault)| fault).collect::<Vec<_>>().join("; ")
+    };
+    assert_eq!(
+        faults(3),
+        "crash G2.S0; pause the leader of G0; partition [0] from the others in G1; unreliable network"
+    );
+    assert_eq!(
+        faults(1),
+        "crash S0; pause the leader; partition [0] from the others; unreliable network"
+    );
 }
 
 #[test]
