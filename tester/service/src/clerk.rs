@@ -2,23 +2,26 @@
 
 use std::fmt;
 use std::ops::Deref;
+use std::sync::Arc;
 use std::time::Duration;
 
 use labrt::Instant;
 use rsm::exactly_once::{CallError, Clerk, Requester, Service};
 use rsm::queries::Queries;
-use tester::{Client, Cluster, Group, Waiting, fatal};
+use tester::{Client, Cluster, fatal};
+
+use crate::background::Background;
 
 /// A [`Clerk`] whose waits the [oracle](tester::oracle) judges: while a nemesis runs, the test
 /// fails if a call or a query takes too long although a majority of the group is healthy.
 ///
-/// It dereferences to the clerk for `wait` and its variants, which may rightly take any time. The
-/// `async` methods and calls through a `&Clerk` are not judged either, so let your own client code
-/// accept a [`Requester`].
+/// It dereferences to the clerk, whose calls and queries are judged in all their forms. A future
+/// counts as waiting from its first poll until it completes or is dropped. Only `wait` and its
+/// variants are exempt, because they may rightly take any time.
 pub struct TestClerk<M> {
     clerk: Clerk<M>,
     client: Client,
-    group: Group,
+    gid: u64,
 }
 
 impl<M: Service> TestClerk<M> {
@@ -26,21 +29,56 @@ impl<M: Service> TestClerk<M> {
     /// group, or if it has no servers.
     #[track_caller]
     pub fn new(cluster: &Cluster, gid: u64) -> TestClerk<M> {
+        TestClerk::with_failures(cluster, gid, |_| false)
+    }
+
+    /// Like [`new`](TestClerk::new), for a clerk of
+    /// [`Harness::flaky_clerks`](crate::Harness::flaky_clerks) that fails `one_in` so many calls.
+    #[track_caller]
+    pub(crate) fn flaky(
+        cluster: &Cluster,
+        gid: u64,
+        background: &Arc<Background>,
+        one_in: u32,
+    ) -> TestClerk<M> {
+        let (shared, background) = (cluster.clone(), Arc::clone(background));
+        TestClerk::with_failures(cluster, gid, move |request| {
+            let fails = background.draw_failure(one_in);
+            if fails && let Some(request) = request.cloned() {
+                // In a session of its own, because the clerk's next request would supersede it.
+                let late = TestClerk::<M>::new(&shared, gid);
+                background.maybe_send_late(move || _ = late.call(request));
+            }
+            fails
+        })
+    }
+
+    /// `fails` decides whether a call times out at its start. It gets `None` for a query.
+    #[track_caller]
+    fn with_failures(
+        cluster: &Cluster,
+        gid: u64,
+        fails: impl Fn(Option<&M::Request>) -> bool + Send + Sync + 'static,
+    ) -> TestClerk<M> {
         let (group, client) = (cluster.group(gid), cluster.make_client());
-        match Clerk::new(client.ends_to(&group.server_names())) {
-            Ok(clerk) => TestClerk { clerk, client, group },
+        let clerk = match Clerk::new(client.ends_to(&group.server_names())) {
+            Ok(clerk) => clerk,
             Err(error) => fatal!("cannot make a clerk for group {gid}: {error}"),
-        }
+        };
+        let number = client.number();
+        let clerk = clerk.with_watcher(move |request| {
+            if fails(request.and_then(|request| request.downcast_ref())) {
+                return Err(CallError::TimedOut);
+            }
+            let what = if request.is_some() { "call" } else { "query" };
+            Ok(Box::new(group.waiting(|| format!("a {what} of client {number} to group {gid}"))))
+        });
+        TestClerk { clerk, client, gid }
     }
 
     /// The clerk's connections, which a test can cut.
     pub fn client(&self) -> &Client {
         &self.client
-    }
-
-    fn waiting(&self, what: &str) -> Waiting {
-        let (client, gid) = (self.client.number(), self.group.gid());
-        self.group.waiting(|| format!("a {what} of client {client} to group {gid}"))
     }
 
     /// [`Clerk::call`], with its errors.
@@ -63,7 +101,6 @@ impl<M: Service> TestClerk<M> {
         deadline: Instant,
         request: M::Request,
     ) -> Result<M::Reply, CallError> {
-        let _waiting = self.waiting("call");
         self.clerk.call_until(deadline, request)
     }
 }
@@ -89,7 +126,6 @@ impl<M: Queries> TestClerk<M> {
         deadline: Instant,
         query: M::Query,
     ) -> Result<Option<M::Answer>, CallError> {
-        let _waiting = self.waiting("query");
         self.clerk.query_until(deadline, query)
     }
 }
@@ -110,7 +146,7 @@ impl<M> Deref for TestClerk<M> {
 
 impl<M> fmt::Debug for TestClerk<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (client, group) = (self.client.number(), self.group.gid());
+        let (client, group) = (self.client.number(), self.gid);
         f.debug_struct("TestClerk").field("client", &client).field("group", &group).finish()
     }
 }

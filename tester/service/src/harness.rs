@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use rsm::exactly_once::{self, Service};
@@ -11,8 +12,9 @@ use rsm::timed::{self, Timed};
 use tester::nemesis::{self, LIVENESS, Nemesis, Schedule};
 use tester::{Cluster, GROUP_0, ServerName, ServerSetup, fatal, hosted};
 
+use crate::background::{Background, CATCH_UP, CLIENT_FAILS_ONE_IN, OPERATOR_FAILS_ONE_IN};
 use crate::clerk::TestClerk;
-use crate::replicas::{self, Replica};
+use crate::replicas::{self, Facts, Replica};
 use crate::setup::Setup;
 
 /// A cluster with one or more groups of servers of the type `S`. Clones are handles to the same
@@ -27,6 +29,9 @@ pub struct Harness<S: Replica> {
     machine: Arc<dyn Fn(u64) -> S::Machine + Send + Sync>,
     /// The servers that were started last. The lock is never held across a call to one of them.
     servers: Arc<Mutex<BTreeMap<ServerName, S>>>,
+    /// See [`Facts::restarts`].
+    restarts: Arc<Mutex<BTreeMap<ServerName, Duration>>>,
+    background: Arc<Background>,
 }
 
 impl<M: Service> Harness<exactly_once::Server<M>> {
@@ -83,9 +88,15 @@ impl<S: Replica> Harness<S> {
         }
         let (machine, servers) = (Arc::new(machine), Arc::new(Mutex::new(BTreeMap::new())));
         let (new, started) = (Arc::clone(&machine), Arc::clone(&servers));
+        let restarts = Arc::new(Mutex::new(BTreeMap::new()));
+        let restarted = Arc::clone(&restarts);
         let starter = Arc::new(move |setup: ServerSetup| {
             labrt::Node::current().restart_clock();
             let ServerSetup { peers, group, me, persister, tuning, .. } = setup;
+            if persister.snapshot_size() > 0 {
+                let now = tester::run_time();
+                restarted.lock().insert(ServerName::new(group, me), now);
+            }
             let options = rsm::Options { peers, me, persister, max_raft_state, tuning };
             let server = start(options, new(group))
                 .unwrap_or_else(|error| fatal!("S{me} of group {group} cannot start: {error}"));
@@ -101,7 +112,8 @@ impl<S: Replica> Harness<S> {
         for gid in 1..groups {
             cluster.make_group_start(gid, size, starter());
         }
-        Harness { cluster, gids: (0..groups).collect(), machine, servers }
+        let (gids, background) = ((0..groups).collect(), Arc::default());
+        Harness { cluster, gids, machine, servers, restarts, background }
     }
 
     /// The cluster, for histories and for faults that the test injects itself.
@@ -125,6 +137,46 @@ impl<S: Replica> Harness<S> {
         S::Machine: Service,
     {
         self.gids.iter().map(|&gid| TestClerk::new(&self.cluster, gid)).collect()
+    }
+
+    /// Like [`clerks`](Harness::clerks), for clerks that test how your code handles errors. During
+    /// [`run`](Harness::run), or the schedule of a [`nemesis`](Harness::nemesis), one in 32 of
+    /// their calls and queries fails with `TimedOut`. Such a request is either lost, or executed up
+    /// to 3 s later. At other times, they behave like any other clerk.
+    #[track_caller]
+    pub fn flaky_clerks(&self) -> Vec<TestClerk<S::Machine>>
+    where
+        S::Machine: Service,
+    {
+        self.clerks_that_fail(CLIENT_FAILS_ONE_IN)
+    }
+
+    #[track_caller]
+    fn clerks_that_fail(&self, one_in: u32) -> Vec<TestClerk<S::Machine>>
+    where
+        S::Machine: Service,
+    {
+        let flaky = |&gid| TestClerk::flaky(&self.cluster, gid, &self.background, one_in);
+        self.gids.iter().map(flaky).collect()
+    }
+
+    /// Calls `operation` again and again in a task of its own, until [`end`](Harness::end). Use it
+    /// for a job that must be safe to interrupt and to start over, such as moving a shard.
+    ///
+    /// It gets [flaky clerks](Harness::flaky_clerks) that fail one call in eight. So it may be cut
+    /// short at any request, which may then arrive after later runs have finished. The test fails
+    /// if `operation` returns an error although there were no faults.
+    #[track_caller]
+    pub fn repeat<T, E: Debug>(
+        &self,
+        mut operation: impl FnMut(&[TestClerk<S::Machine>]) -> Result<T, E> + Send + 'static,
+    ) where
+        S::Machine: Service,
+    {
+        let clerks = self.clerks_that_fail(OPERATOR_FAILS_ONE_IN);
+        clerks.iter().for_each(|clerk| clerk.client().set_role("operator"));
+        let run = move || operation(&clerks).map(drop).map_err(|error| format!("{error:?}"));
+        self.background.repeat(run);
     }
 
     /// The servers of group `gid` by index, including those that are down. The test fails if the
@@ -152,6 +204,7 @@ impl<S: Replica> Harness<S> {
     /// groups.
     #[track_caller]
     pub fn nemesis(&self, schedule: &Schedule) -> Nemesis {
+        self.background.end_faults_in(schedule.duration());
         let harness = self.clone();
         Nemesis::start_across(&self.cluster, &self.gids, schedule, move |gid| harness.leader(gid))
     }
@@ -159,19 +212,23 @@ impl<S: Replica> Harness<S> {
     /// Runs the clients of `schedule` under its faults, and returns when both have ended.
     ///
     /// `new_client` is called once for each client, and returns a function that performs one
-    /// operation. The client's task calls it `schedule.operations` times, with random pauses. The
-    /// test fails if a client has not finished [`LIVENESS`] after the last fault.
+    /// operation. The client's task calls it `schedule.operations` times, with random pauses that
+    /// get shorter if it falls behind. The test fails if a client has not finished [`LIVENESS`]
+    /// after the last fault.
     #[track_caller]
     pub fn run<F>(&self, schedule: &Schedule, mut new_client: impl FnMut() -> F)
     where
         F: FnMut() + Send + 'static,
     {
         let nemesis = self.nemesis(schedule);
+        self.background.end_faults_in(schedule.duration() + CATCH_UP);
         let spawn = |_| {
             let (mut operate, schedule) = (new_client(), schedule.clone());
+            let background = Arc::clone(&self.background);
             tester::spawn(move || {
-                for _ in 0..schedule.operations {
-                    labrt::sleep(schedule.pause());
+                for left in (1..=schedule.operations).rev() {
+                    let share = background.faults_left() / left.try_into().unwrap_or(u32::MAX);
+                    labrt::sleep(schedule.pause().min(share));
                     operate();
                 }
             })
@@ -181,14 +238,16 @@ impl<S: Replica> Harness<S> {
         nemesis::within(LIVENESS, "a client is still waiting for a reply", || {
             clients.iter().all(|client| client.is_finished())
         });
+        self.background.end_faults_in(Duration::ZERO);
     }
 
     /// Compares the replicas, and prints the `Passed` line. Call it when the clients have stopped.
     ///
-    /// It first restarts any servers that are down, and reconnects all. The test fails unless the
-    /// servers of each group then apply the same log and reach equal states within [`LIVENESS`].
-    /// Only what a snapshot holds is compared, and the order within a `HashMap` does not matter.
-    /// Groups that the test has removed are left out.
+    /// It first restarts any servers that are down, reconnects all, and stops what the harness
+    /// [repeats](Harness::repeat). The test fails unless the servers of each group then apply the
+    /// same log and reach equal states within [`LIVENESS`]. Only what a snapshot holds is compared,
+    /// and the order within a `HashMap` does not matter. Groups that the test has removed are left
+    /// out. Last, it checks any [`History`](tester::History) that the test has not checked.
     ///
     /// After an election, the servers catch up only when the new leader writes an entry. The
     /// harness sees to that, except for a plain `Rsm` without
@@ -198,11 +257,18 @@ impl<S: Replica> Harness<S> {
     where
         S::Machine: PartialEq + Debug,
     {
-        for group in self.gids.iter().filter_map(|&gid| self.cluster.find_group(gid)) {
+        let groups = || self.gids.iter().filter_map(|&gid| self.cluster.find_group(gid));
+        for group in groups() {
             (0..group.n()).filter(|&i| !group.is_running(i)).for_each(|i| group.start_server(i));
             group.connect_all();
+        }
+        self.background.stop();
+        let restarts = self.restarts.lock().clone();
+        let (restarts, has_several_groups) = (&restarts, self.gids.len() > 1);
+        for group in groups() {
             let gid = group.gid();
-            replicas::await_agreement(&group, &self.servers(gid), &|| (self.machine)(gid));
+            let facts = Facts { new: &|| (self.machine)(gid), restarts, has_several_groups };
+            replicas::await_agreement(&group, &self.servers(gid), &facts);
         }
         self.cluster.end();
     }
@@ -210,8 +276,14 @@ impl<S: Replica> Harness<S> {
 
 impl<S: Replica> Clone for Harness<S> {
     fn clone(&self) -> Harness<S> {
-        let (machine, servers) = (Arc::clone(&self.machine), Arc::clone(&self.servers));
-        Harness { cluster: self.cluster.clone(), gids: self.gids.clone(), machine, servers }
+        Harness {
+            cluster: self.cluster.clone(),
+            gids: self.gids.clone(),
+            machine: Arc::clone(&self.machine),
+            servers: Arc::clone(&self.servers),
+            restarts: Arc::clone(&self.restarts),
+            background: Arc::clone(&self.background),
+        }
     }
 }
 

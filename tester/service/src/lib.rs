@@ -43,10 +43,14 @@
 //! ```
 //!
 //! The harness does not know which replies are correct. To check them, record the calls in a
-//! [`tester::History`].
+//! [`tester::History`]. To test how your client code handles errors, give it
+//! [flaky clerks](Harness::flaky_clerks), and to test a job such as moving shards,
+//! [repeat](Harness::repeat) it during the faults.
 #![forbid(unsafe_code)]
 
+mod background;
 mod clerk;
+mod fields;
 mod harness;
 mod replicas;
 mod setup;

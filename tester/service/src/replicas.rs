@@ -5,7 +5,7 @@
 //! as well, since they may have caches that are not part of the replicated state. So snapshots that
 //! differ are restored into new machines, and `PartialEq` decides.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::time::Duration;
 
@@ -13,13 +13,15 @@ use rsm::exactly_once::{self, ExactlyOnce, Service};
 use rsm::timed::{self, Clocked, Timed};
 use rsm::{Rsm, Snapshot, StateMachine};
 use tester::nemesis::LIVENESS;
-use tester::{Group, fatal};
+use tester::{Group, ServerName, fatal};
+
+use crate::fields::{Difference, differences};
 
 /// How often the servers are compared until they agree.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The most differences that a failure shows for each of two servers.
-const SHOWN_VALUES: usize = 3;
+/// The most fields that a failure lists.
+const SHOWN_FIELDS: usize = 3;
 
 /// The most characters that a failure shows of one value.
 const SHOWN_CHARS: usize = 200;
@@ -77,16 +79,43 @@ impl<M: StateMachine> Replica for Rsm<M> {
     }
 }
 
+/// What the comparison needs from the harness.
+pub(crate) struct Facts<'a, M> {
+    /// Makes a machine into which a snapshot can be restored.
+    pub(crate) new: &'a dyn Fn() -> M,
+    /// The time of the run at which each server last started from a snapshot, if it ever has.
+    pub(crate) restarts: &'a BTreeMap<ServerName, Duration>,
+    pub(crate) has_several_groups: bool,
+}
+
+impl<M> Facts<'_, M> {
+    /// The name of server `i` in reports.
+    fn name(&self, group: &Group, i: usize) -> String {
+        if self.has_several_groups { format!("G{}.S{i}", group.gid()) } else { format!("S{i}") }
+    }
+
+    /// Says how server `i` has got its state from a snapshot, if it has.
+    fn restore(&self, group: &Group, i: usize) -> Option<String> {
+        let restart = self.restarts.get(&group.server_name(i));
+        let restart = restart.map(Duration::as_secs_f64);
+        let restart = restart.map(|at| format!("restarted from a snapshot at {at:.3} s"));
+        let received = group.node(i).has_received_snapshot();
+        let received = received.then(|| "installed a snapshot from its leader".to_owned());
+        let events: Vec<String> = restart.into_iter().chain(received).collect();
+        (!events.is_empty()).then(|| format!("{} {}", self.name(group, i), events.join(", then ")))
+    }
+}
+
 /// Waits until the `servers` of `group` have equal states at the end of the same log. A difference
 /// counts only after [`LIVENESS`], because a machine executes an entry some time after Raft has
-/// delivered it. `new` makes a machine into which a snapshot can be restored.
+/// delivered it.
 #[track_caller]
-pub(crate) fn await_agreement<S>(group: &Group, servers: &[S], new: &dyn Fn() -> S::Machine)
+pub(crate) fn await_agreement<S>(group: &Group, servers: &[S], facts: &Facts<'_, S::Machine>)
 where
     S: Replica<Machine: PartialEq + Debug>,
 {
     let deadline = labrt::now() + LIVENESS;
-    while let Err(problem) = caught_up(group, servers).and_then(|()| equal(group, servers, new)) {
+    while let Err(problem) = caught_up(group, servers).and_then(|()| equal(group, servers, facts)) {
         if labrt::now() >= deadline {
             fatal!("{problem}");
         }
@@ -122,66 +151,66 @@ fn caught_up<S: Replica>(group: &Group, servers: &[S]) -> Result<(), String> {
 }
 
 /// Checks that all servers have the same state as the first.
-fn equal<S>(group: &Group, servers: &[S], new: &dyn Fn() -> S::Machine) -> Result<(), String>
+fn equal<S>(group: &Group, servers: &[S], facts: &Facts<'_, S::Machine>) -> Result<(), String>
 where
     S: Replica<Machine: PartialEq + Debug>,
 {
-    let gid = group.gid();
+    let name = |i: usize| facts.name(group, i);
     let snapshot = |server: &S| server.rsm().with_machine(|state| S::machine(state).snapshot());
     let snapshots: Vec<Vec<u8>> = servers.iter().map(snapshot).collect();
     let restored = |i: usize| {
-        let mut machine = new();
+        let mut machine = (facts.new)();
         let outcome = machine.restore(&snapshots[i]).map(|()| machine);
-        outcome.map_err(|error| format!("S{i} of group {gid} cannot read back its state: {error}"))
+        outcome.map_err(|error| format!("{} cannot read back its state: {error}", name(i)))
     };
     for i in (1..snapshots.len()).filter(|&i| snapshots[i] != snapshots[0]) {
         let (first, other) = (restored(0)?, restored(i)?);
-        if first != other {
-            let (first, other) = (values(&first), values(&other));
-            return Err(format!(
-                "the states of S0 and S{i} in group {gid} differ after the same log entries: S0 \
-                 has {}, but S{i} has {}\nhint: do_op may use a clock, random numbers, a global \
-                 variable or the order of a HashMap, or the snapshot may lack a field",
-                only_in(&first, &other),
-                only_in(&other, &first),
-            ));
+        if first == other {
+            continue;
         }
+        let mut left_out = Vec::new();
+        for (server, copy) in [(&servers[0], &first), (&servers[i], &other)] {
+            left_out.extend(server.rsm().with_machine(|it| differences(S::machine(it), copy)));
+        }
+        let names = [name(0), name(i)];
+        let restores: Vec<String> =
+            (0..group.n()).filter_map(|i| facts.restore(group, i)).collect();
+        return Err(describe(&names, &differences(&first, &other), &restores, &left_out));
     }
     Ok(())
 }
 
-/// The innermost lines of a value's pretty `Debug` text, each preceded by the lines that enclose
-/// it, as in `Stock { counts: { "pears": 5`. Elements of a list also get their index. The result is
-/// sorted, so it does not depend on the order of a `HashMap`.
-fn values(state: &dyn Debug) -> BTreeSet<String> {
-    // The enclosing lines, each with the number of its elements so far.
-    let mut path: Vec<(String, usize)> = Vec::new();
-    let mut values = BTreeSet::new();
-    for line in format!("{state:#?}").lines().map(|line| line.trim().trim_end_matches(',')) {
-        if line.starts_with(['}', ']', ')']) && !line.ends_with(['{', '[', '(']) {
-            path.pop();
-            continue;
-        }
-        let mut line = line.to_owned();
-        if line.starts_with(['}', ']', ')']) {
-            path.pop(); // the key of a map ends, and its value begins
-        } else if let Some((_, count)) = path.last_mut().filter(|(it, _)| it.ends_with('[')) {
-            line = format!("#{count} {line}");
-            *count += 1;
-        }
-        if line.ends_with(['{', '[', '(']) {
-            path.push((line, 0));
-        } else {
-            values.insert(path.iter().map(|(it, _)| format!("{it} ")).collect::<String>() + &line);
-        }
-    }
-    values
-}
-
-/// The first few values that are in `one` but not in `other`.
-fn only_in(one: &BTreeSet<String>, other: &BTreeSet<String>) -> String {
-    let quoted =
-        |value: &String| format!("`{}`", String::from_iter(value.chars().take(SHOWN_CHARS)));
-    let shown: Vec<String> = one.difference(other).take(SHOWN_VALUES).map(quoted).collect();
-    if shown.is_empty() { "no value of its own".to_owned() } else { shown.join(" and ") }
+/// The failure message for two servers whose states differ. `left_out` has the fields in which
+/// their live states differ from their own snapshots, which matters only after `restores`.
+fn describe(
+    [one, other]: &[String; 2],
+    found: &[Difference],
+    restores: &[String],
+    left_out: &[Difference],
+) -> String {
+    let short = |text: &str| String::from_iter(text.chars().take(SHOWN_CHARS));
+    let field = |it: &Difference| match &*it.field {
+        "" => "the state".to_owned(),
+        field => format!("`{}`", short(field)),
+    };
+    let shown = found.iter().take(SHOWN_FIELDS).map(|it| {
+        let [here, there] = it.values.each_ref().map(|value| short(value));
+        format!("{} is {here} on {one}, but {there} on {other}", field(it))
+    });
+    let shown = match shown.collect::<Vec<_>>().join("; ") {
+        none if none.is_empty() => "`==` says so, although their `Debug` texts agree".to_owned(),
+        shown => shown,
+    };
+    let left_out: BTreeSet<String> = left_out.iter().map(field).collect();
+    let left_out: Vec<String> = left_out.into_iter().take(SHOWN_FIELDS).collect();
+    let hint = if restores.is_empty() || left_out.is_empty() {
+        "do_op may use a clock, random numbers, a global variable or the order of a HashMap".into()
+    } else {
+        format!("snapshots do not preserve {}, on which do_op may depend", left_out.join(", "))
+    };
+    let restores: String = restores.iter().map(|restore| format!("{restore}\n")).collect();
+    format!(
+        "the states of {one} and {other} differ after the same log entries: {shown}\n\
+         {restores}hint: {hint}"
+    )
 }

@@ -1,9 +1,12 @@
 //! The crate `service-tester` must find slow and diverging services, and accept correct ones.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use rsm::exactly_once::{Requester as _, Server, Service};
+use labrt::future::block_on;
+use rsm::exactly_once::{CallError, Requester as _, Server, Service};
 use rsm::queries::Queries;
 use serde::{Deserialize, Serialize};
 use service_tester::{Harness, Setup};
@@ -122,8 +125,8 @@ fn replicas_with_a_hash_map_and_a_cache_are_equal_after_restarts() {
 
 #[test]
 fn replicas_that_differ_fail_the_test() {
-    let expected = "the states of S0 and S1 in group 1 differ after the same log entries: S0 has \
-                    `Counts { counts: { 77: 4`, but S1 has `Counts { counts: { 77: 5`";
+    let expected = "the states of G1.S0 and G1.S1 differ after the same log entries: `counts[77]` \
+                    is 4 on G1.S0, but 5 on G1.S1";
     let run = tester::run(Backend::Sim, 1, &TestOptions::default(), || {
         let harness = start(2);
         let clerk = &harness.clerks()[1];
@@ -131,7 +134,58 @@ fn replicas_that_differ_fail_the_test() {
         clerk.request(Diverge).unwrap();
         harness.end();
     });
-    assert!(run.verdict.report().contains(expected), "{}", run.verdict.report());
+    let report = run.verdict.report();
+    assert!(report.contains(expected) && !report.contains("snapshot"), "{report}");
+}
+
+/// `start` has its value from the constructor until a snapshot resets it to 0.
+#[test]
+fn a_difference_after_a_restore_names_it_and_the_field_that_snapshots_lack() {
+    let run = tester::run(Backend::Sim, 1, &TestOptions::default(), || {
+        let harness = start(1);
+        let (clerk, group) = (harness.clerk(), harness.cluster().group(0));
+        (0..60).for_each(|key| assert_eq!(clerk.request(Increment(key)), Ok(1)));
+        group.shutdown_server(1);
+        group.start_server(1);
+        group.connect_all();
+        labrt::sleep(Duration::from_secs(2));
+        clerk.request(Diverge).unwrap();
+        harness.end();
+    });
+    for expected in [
+        "`counts[77]` is 1 on S0, but 0 on S1",
+        "S1 restarted from a snapshot at ",
+        "hint: snapshots do not preserve `start`",
+    ] {
+        assert!(run.verdict.report().contains(expected), "{}", run.verdict.report());
+    }
+}
+
+#[test]
+fn a_difference_is_named_by_its_path_through_any_type() {
+    #[derive(PartialEq, Debug, Serialize, Deserialize)]
+    struct Nested {
+        lists: BTreeMap<(String, char), Vec<Option<(u64, u64)>>>,
+        set: BTreeSet<u64>,
+    }
+
+    impl rsm::StateMachine for Nested {
+        type Request = ();
+        type Reply = ();
+        fn do_op(&mut self, (): ()) {}
+    }
+
+    let expected =
+        r#"`lists[("a\": {, ", '"')][1].1` is 0 on S0, but 1 on S1; `set[0]` is present"#;
+    assert_fails(expected, || {
+        let starts = AtomicU64::new(0);
+        let new = move |_| {
+            let (start, key) = (starts.fetch_add(1, Ordering::SeqCst), ("a\": {, ".into(), '"'));
+            Nested { lists: [(key, vec![None, Some((5, start))])].into(), set: [9, start].into() }
+        };
+        let services = |rsm: &rsm::Rsm<Nested>| rsm.services(labrpc::Service::new("N")).into();
+        Harness::custom(3, new, rsm::Rsm::start, services).end();
+    });
 }
 
 #[test]
@@ -160,6 +214,68 @@ fn a_slow_call_fails_the_test_but_a_long_wait_does_not() {
         "waiting time exceeded in G1: a call of client 1 to group 1 has waited",
         dawdle(10),
     );
+}
+
+#[test]
+fn async_calls_and_queries_are_timed_too() {
+    for what in ["call", "query"] {
+        assert_fails(&format!("a {what} of client 0 to group 0 has waited"), move || {
+            let harness = start(1);
+            let (nemesis, clerk) = (harness.nemesis(&schedule(Vec::new())), harness.clerk());
+            clerk.client().disconnect_all();
+            let timeout = Duration::from_secs(10);
+            match what {
+                "call" => _ = block_on(clerk.request_async_within(timeout, Increment(1))),
+                _ => _ = block_on(clerk.query_async_within(timeout, 1)),
+            }
+            nemesis.finish();
+        });
+    }
+}
+
+#[test]
+fn a_flaky_clerk_times_out_only_during_faults_and_its_requests_arrive_late() {
+    let line = verdict(|| {
+        let harness = start(1);
+        let clerk = &harness.flaky_clerks()[0];
+        let increments = |key| (0..500).map(|_| clerk.request(Increment(key))).collect::<Vec<_>>();
+        assert!(increments(0).iter().all(Result::is_ok));
+        let nemesis = harness.nemesis(&schedule(Vec::new()));
+        let errors: Vec<_> = increments(1).into_iter().filter_map(Result::err).collect();
+        assert!((5..30).contains(&errors.len()), "{errors:?}");
+        assert!(errors.iter().all(|error| *error == CallError::TimedOut), "{errors:?}");
+        let early = harness.clerk().query(1).unwrap();
+        nemesis.finish();
+        let late = clerk.query(1).unwrap();
+        assert!(early < late, "no request is late: {early:?}");
+        assert!(late < Some(500), "no request is lost");
+        assert!(increments(2).iter().all(Result::is_ok));
+        harness.end();
+    });
+    assert_eq!(line, "");
+}
+
+#[test]
+fn a_repeated_operation_runs_until_the_end_and_may_fail_only_during_faults() {
+    let line = verdict(|| {
+        let (harness, errors) = (start(1), Arc::new(AtomicU64::new(0)));
+        let counted = Arc::clone(&errors);
+        harness.repeat(move |groups| {
+            let reply = groups[0].request(Increment(1));
+            reply.inspect_err(|_| _ = counted.fetch_add(1, Ordering::SeqCst))
+        });
+        harness.nemesis(&schedule(Vec::new())).finish();
+        harness.end();
+        let count = harness.clerk().query(1).unwrap();
+        assert!(errors.load(Ordering::SeqCst) > 1 && count > Some(50), "{errors:?}, {count:?}");
+        labrt::sleep(Duration::from_secs(2));
+        assert_eq!(harness.clerk().query(1), Ok(count));
+    });
+    assert_eq!(line, "");
+    assert_fails("the repeated operation fails without a fault: \"broken\"", || {
+        start(1).repeat(|_| Err::<(), _>("broken"));
+        labrt::sleep(Duration::from_secs(1));
+    });
 }
 
 #[test]
