@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use rsm::exactly_once::{CallError, Clerk, Requester};
 
-use crate::machine::{Bank, Delete, Deposit, Found, Freeze, Install, SHARDS};
+use crate::machine::{Bank, Deposit, Discard, Found, Freeze, Install, SHARDS};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const PAUSE: Duration = Duration::from_millis(50);
 
 /// Asks one group after the other until one serves the shard. `ask` gets the time that is left.
 async fn route<'g, G, T, F>(
@@ -15,7 +18,7 @@ async fn route<'g, G, T, F>(
 where
     F: Future<Output = Result<Option<T>, CallError>>,
 {
-    let deadline = labrt::now() + Duration::from_secs(30);
+    let deadline = labrt::now() + TIMEOUT;
     while labrt::now() < deadline {
         for group in groups {
             // After an error, this group may still execute the request, so no other must be asked.
@@ -23,7 +26,7 @@ where
                 return Ok(reply);
             }
         }
-        labrt::future::sleep(Duration::from_millis(50)).await; // the shard is on its way
+        labrt::future::sleep(PAUSE).await; // the shard is on its way
     }
     Err(CallError::TimedOut)
 }
@@ -59,7 +62,8 @@ pub fn move_shard(groups: &[impl Requester<Bank>], shard: u64, to: usize) -> Res
     }
     // Every shard begins in group 0, which ignores this request from the second time on.
     group(0)?.request(Install { shard, epoch: 1, balances: Default::default() })?;
-    retry(|| {
+    let deadline = labrt::now() + TIMEOUT;
+    while labrt::now() < deadline {
         let mut has_arrived = false;
         for (from, source) in groups.iter().enumerate() {
             match source.request(Freeze { shard, to: (from != to).then_some(to) })? {
@@ -68,22 +72,14 @@ pub fn move_shard(groups: &[impl Requester<Bank>], shard: u64, to: usize) -> Res
                 Found::Leaving(destination, install) => {
                     let epoch = install.epoch;
                     group(destination)?.request(install)?;
-                    source.request(Delete { shard, epoch })?;
+                    source.request(Discard { shard, epoch })?;
                 }
             }
         }
-        Ok(has_arrived.then_some(()))
-    })
-}
-
-/// Repeats `attempt` until it has a result or an error, but starts no attempt after 30 s.
-fn retry<T>(attempt: impl Fn() -> Result<Option<T>, CallError>) -> Result<T, CallError> {
-    let deadline = labrt::now() + Duration::from_secs(30);
-    while labrt::now() < deadline {
-        if let Some(result) = attempt()? {
-            return Ok(result);
+        if has_arrived {
+            return Ok(());
         }
-        labrt::sleep(Duration::from_millis(50));
+        labrt::sleep(PAUSE);
     }
     Err(CallError::TimedOut)
 }

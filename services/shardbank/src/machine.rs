@@ -35,7 +35,8 @@ rsm::requests! {
         Deposit(Deposit),
         Freeze(Freeze),
         Install(Install),
-        Delete(Delete),
+        // Existing logs have this name. In a new service, write `Discard(Discard)`.
+        Delete(Discard),
     }
 }
 
@@ -127,14 +128,19 @@ impl rsm::Request<Bank> for Install {
     }
 }
 
+#[doc(hidden)]
+#[deprecated(note = "use `Discard`")]
+pub type Delete = Discard;
+
 /// Drops the frozen copy of a shard that another group has installed in this epoch.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Delete {
+#[serde(rename = "Delete")] // Existing logs have this name. Leave it out in a new service.
+pub struct Discard {
     pub shard: u64,
     pub epoch: u64,
 }
 
-impl rsm::Request<Bank> for Delete {
+impl rsm::Request<Bank> for Discard {
     type Reply = ();
 
     fn execute(self, bank: &mut Bank) {

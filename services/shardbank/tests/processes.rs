@@ -6,6 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use rig::{Folder, Servers, succeeds, text};
+use rsm::Snapshot as _;
+use shardbank::machine::{Reply, Request};
 
 /// The value of `--cluster` for each group.
 fn groups(servers: &Servers) -> [String; 2] {
@@ -73,6 +75,28 @@ fn a_second_mover_completes_the_move_of_one_that_has_crashed() {
     call(0, r#"{"Delete":{"shard":1,"epoch":2}}"#);
     call(1, r#"{"Install":{"shard":1,"epoch":2,"balances":{"5":100}}}"#);
     assert_eq!([call(0, read), call(1, read)], ["{\"Deposit\":123}\n", &*absent]);
+}
+
+/// Release 0.1.8 called the step `Discard` by the name `Delete`, and has stored these fingerprints.
+#[test]
+fn stored_requests_and_replies_keep_their_types() {
+    let stored = [Request::definitions(), Reply::definitions()];
+    assert_eq!(stored.map(|it| it[0].fingerprint.to_string()), ["4e967b2e", "88c4e8c3"]);
+}
+
+/// The tutorial leaves out the old name of `Discard`, so not all of its code is generated.
+#[test]
+fn the_code_of_the_tutorial_is_that_of_the_service() {
+    let machine = include_str!("../src/machine.rs").replace("Delete(Discard)", "Discard(Discard)");
+    let machine = machine.split_inclusive('\n').filter(|line| !line.contains("// Existing logs"));
+    let machine: String = machine.collect();
+    let page = include_str!("../../../docs/services/shards.md");
+    let blocks = page.split("\n\n```rust\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let blocks: Vec<&str> = blocks.collect();
+    assert!(!blocks.is_empty());
+    for block in blocks {
+        assert!(machine.contains(block), "these lines are not in the service:\n{block}");
+    }
 }
 
 /// Cargo resolves the tutorial's manifest, with folders in place of the address of the repository.
