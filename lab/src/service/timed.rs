@@ -77,12 +77,19 @@ impl Queries for Tally {
         MODEL,
         "            Request::Read { .. } => *count,\n",
         "            Request::Read { .. } => *count,
-            // A model knows no time, so deadlines have a test of their own.
-            Request::Expire { .. } => unreachable!(\"`random_request` sets no deadlines\"),
+            // A model knows no time, so the deadlines of `random_request` are never reached.
+            Request::Expire { .. } => *count,
 ",
     ),
     (MODEL, "| Request::Read { name }", "| Request::Read { name } | Request::Expire { name, .. }"),
     (TESTS, "use labrt::", "use std::time::Duration;\n\nuse labrt::"),
+    (
+        TESTS,
+        "        _ => Request::Read { name },",
+        "        // It outlasts the test, so the servers' deadlines are compared at the end.
+        _ if random_range(0..4) == 0 => Request::Expire { name, after_ms: 3_600_000 },
+        _ => Request::Read { name },",
+    ),
     (TESTS, "Harness::plain", "Harness::timed"),
     (
         TESTS,
@@ -92,8 +99,10 @@ fn a_count_expires_and_is_never_early() {
     lab_test!(|| {
         let harness = Harness::timed(3, |_group| Tally::default());
         harness.cluster().begin("Test: a count expires");
-        let (clerk, name, began) = (harness.clerk(), || "pears".to_owned(), labrt::now());
+        let (clerk, name) = (harness.clerk(), || "pears".to_owned());
         assert_eq!(clerk.call(Request::Add { name: name(), amount: 5 }), Ok(5));
+        labrt::sleep(Duration::from_secs(2)); // the deadline must count from its own request
+        let began = labrt::now();
         assert_eq!(clerk.call(Request::Expire { name: name(), after_ms: 3000 }), Ok(5));
         assert_eq!(clerk.wait_within(nemesis::LIVENESS, name()), Ok(0), "it never expires");
         assert!(began.elapsed() >= Duration::from_secs(3), "it has expired early");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use jobs::machine::{Query, Request};
+use jobs::machine::{Query, Reply, Request};
 use labrpc::NEVER;
 use labrt::sleep;
 use tester::{assert_eq, lab_test};
@@ -48,6 +48,28 @@ fn a_worker_that_leaves_a_job_and_waits_again_is_woken_again() {
         for _ in 0..3 {
             let ready = worker.wait_until(labrt::now() + AT_ONCE, Query::Ready);
             assert_eq!(ready, Ok(1), "a job is ready, and a worker that waits again is not woken");
+        }
+        harness.end();
+    });
+}
+
+/// The producer takes its own job, and races the worker that the job has woken.
+#[test]
+fn a_worker_that_loses_a_job_to_another_waits_for_the_next() {
+    lab_test!(|| {
+        let harness = punctual("Test: a worker comes too late");
+        let producer = harness.clerk();
+        assert_eq!(producer.query(Query::Count), Ok(Some(0)));
+        for _ in 0..5 {
+            let clerk = harness.clerk();
+            let worker = tester::spawn(move || jobs::take(&clerk, 60_000, NEVER));
+            sleep(AT_ONCE);
+            put(&producer);
+            if producer.call(Request::Take { hide_ms: 60_000 }) != Ok(Reply::NoJob) {
+                sleep(AT_ONCE);
+                put(&producer);
+            }
+            assert!(worker.join().unwrap().is_ok(), "a worker gives up before its deadline");
         }
         harness.end();
     });

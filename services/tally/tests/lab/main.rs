@@ -40,6 +40,11 @@ fn requests_are_linearizable_under_faults() {
             let read = Request::Read { name: name.to_owned() };
             history.record(me, read, |it| clerk.call(it)).expect("all faults are over");
         }
+        // No request may make `do_op` panic, however extreme it is.
+        for _ in 0..2 {
+            let add = Request::Add { name: String::new(), amount: u64::MAX };
+            history.record(me, add, |it| clerk.call(it)).expect("all faults are over");
+        }
         history.check();
         harness.end(); // checks that all servers have the same state
     });

@@ -24,7 +24,7 @@ impl Model for TallyModel {
     /// The reply is `None` if the client got none: the request may have taken effect.
     fn step(&self, count: &u64, request: &Request, reply: Option<&Reply>) -> Step<u64> {
         let after = match request {
-            Request::Add { amount, .. } => count + amount,
+            Request::Add { amount, .. } => count.saturating_add(*amount),
             Request::Read { .. } => *count,
         };
         match reply {
