@@ -19,7 +19,7 @@ use tester::{fatal, run_time};
 pub(crate) const CLIENT_FAILS_ONE_IN: u32 = 32;
 
 /// The same for the clerks of a repeated operation, whose calls are in no history.
-pub(crate) const OPERATOR_FAILS_ONE_IN: u32 = 8;
+pub(crate) const OPERATOR_FAILS_ONE_IN: u32 = 5;
 
 /// How long clerks stay flaky after the schedule of [`run`](crate::Harness::run). Some schedules
 /// let hardly any call through, and clients then catch up during this time.

@@ -163,7 +163,7 @@ impl<S: Replica> Harness<S> {
     /// Calls `operation` again and again in a task of its own, until [`end`](Harness::end). Use it
     /// for a job that must be safe to interrupt and to start over, such as moving a shard.
     ///
-    /// It gets [flaky clerks](Harness::flaky_clerks) that fail one call in eight. So it may be cut
+    /// It gets [flaky clerks](Harness::flaky_clerks) that fail one call in five. So it may be cut
     /// short at any request, which may then arrive after later runs have finished. The test fails
     /// if `operation` returns an error although there were no faults.
     #[track_caller]
