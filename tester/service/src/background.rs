@@ -109,5 +109,6 @@ impl Background {
             "a repeated operation or a late request has not finished",
             || self.tasks.lock().iter().all(JoinHandle::is_finished),
         );
+        self.is_stopped.store(false, Ordering::SeqCst); // the test may have a further part
     }
 }

@@ -99,8 +99,8 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// Which of so many `groups` the fault hits, unless it affects them all. The start time decides,
-    /// so that the fault stays in its group when the schedule is shrunk.
+    /// Which of so many `groups` the fault hits, unless it affects them all. Its start time
+    /// decides, so that the fault stays in its group when the schedule is shrunk.
     pub(super) fn position_among(&self, groups: usize) -> usize {
         (self.at_ms % groups as u64) as usize
     }

@@ -337,7 +337,8 @@ fn the_report_names_the_group_of_each_fault() {
     };
     assert_eq!(
         faults(3),
-        "crash G2.S0; pause the leader of G0; partition [0] from the others in G1; unreliable network"
+        "crash G2.S0; pause the leader of G0; partition [0] from the others in G1; \
+         unreliable network"
     );
     assert_eq!(
         faults(1),
