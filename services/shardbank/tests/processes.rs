@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rig::{Folder, Servers, succeeds, text};
-use rsm::Snapshot as _;
+use rsm::{Request as _, Snapshot as _};
 use shardbank::client::{balance_async, deposit_async, move_shard};
-use shardbank::machine::{Bank, Deposit, Reply, Request};
+use shardbank::machine::{Bank, Deposit, Discard, Freeze, Install, Reply, Request};
 
 /// The value of `--cluster` for each group.
 fn groups(servers: &Servers) -> [String; 2] {
@@ -90,6 +90,17 @@ fn a_second_mover_completes_the_move_of_one_that_has_crashed() {
     call(0, r#"{"Delete":{"shard":1,"epoch":2}}"#);
     call(1, r#"{"Install":{"shard":1,"epoch":2,"balances":{"5":100}}}"#);
     assert_eq!([call(0, read), call(1, read)], ["{\"Deposit\":123}\n", &*absent]);
+}
+
+/// The shard has left in epoch 2, has come back in epoch 3, and is leaving again.
+#[test]
+fn late_steps_of_a_move_change_nothing() {
+    let mut bank = Bank::default();
+    Install { shard: 0, epoch: 3, balances: [(0, 100)].into() }.execute(&mut bank);
+    let frozen = Freeze { shard: 0, to: Some(1) }.execute(&mut bank);
+    Install { shard: 0, epoch: 3, balances: [(0, 40)].into() }.execute(&mut bank);
+    Discard { shard: 0, epoch: 2 }.execute(&mut bank);
+    assert_eq!(Freeze { shard: 0, to: Some(2) }.execute(&mut bank), frozen);
 }
 
 /// Release 0.1.8 called the step `Discard` by the name `Delete`, and has stored these fingerprints.

@@ -5,10 +5,9 @@ use std::borrow::Cow;
 use labrt::future::block_on;
 use labrt::random_range;
 use porcupine::{Model, Step};
-use rsm::Request as _;
 use service_tester::{Harness, Setup};
 use shardbank::client::{balance_async, deposit_async, move_shard};
-use shardbank::machine::{Bank, Deposit, Discard, Freeze, Install, SHARDS};
+use shardbank::machine::{Bank, Deposit, SHARDS};
 use tester::nemesis::{self, Limits};
 use tester::{History, lab_test};
 
@@ -85,15 +84,4 @@ fn the_bank_is_linearizable_while_shards_move() {
         history.check();
         harness.end();
     });
-}
-
-/// The shard has left in epoch 2, has come back in epoch 3, and is leaving again.
-#[test]
-fn late_steps_of_a_move_change_nothing() {
-    let mut bank = Bank::default();
-    Install { shard: 0, epoch: 3, balances: [(0, 100)].into() }.execute(&mut bank);
-    let frozen = Freeze { shard: 0, to: Some(1) }.execute(&mut bank);
-    Install { shard: 0, epoch: 3, balances: [(0, 40)].into() }.execute(&mut bank);
-    Discard { shard: 0, epoch: 2 }.execute(&mut bank);
-    assert_eq!(Freeze { shard: 0, to: Some(2) }.execute(&mut bank), frozen);
 }
