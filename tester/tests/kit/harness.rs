@@ -163,9 +163,11 @@ fn a_difference_after_a_restore_names_it_and_the_field_that_snapshots_lack() {
 
 #[test]
 fn a_difference_is_named_by_its_path_through_any_type() {
+    type List = Vec<Option<(u64, u64)>>;
+
     #[derive(PartialEq, Debug, Serialize, Deserialize)]
     struct Nested {
-        lists: BTreeMap<(String, char), Vec<Option<(u64, u64)>>>,
+        lists: BTreeMap<(String, char), List>,
         set: BTreeSet<u64>,
     }
 
