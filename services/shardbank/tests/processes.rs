@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rig::{Folder, Servers, succeeds, text};
+use rsm::{Request as _, Snapshot as _};
 use shardbank::client::{balance_async, deposit_async, move_shard};
-use shardbank::machine::{Bank, Deposit};
+use shardbank::machine::{Bank, Deposit, Discard, Freeze, Install, Reply, Request};
 
 /// The value of `--cluster` for each group.
 fn groups(servers: &Servers) -> [String; 2] {
@@ -89,6 +90,39 @@ fn a_second_mover_completes_the_move_of_one_that_has_crashed() {
     call(0, r#"{"Delete":{"shard":1,"epoch":2}}"#);
     call(1, r#"{"Install":{"shard":1,"epoch":2,"balances":{"5":100}}}"#);
     assert_eq!([call(0, read), call(1, read)], ["{\"Deposit\":123}\n", &*absent]);
+}
+
+/// The shard has left in epoch 2, has come back in epoch 3, and is leaving again.
+#[test]
+fn late_steps_of_a_move_change_nothing() {
+    let mut bank = Bank::default();
+    Install { shard: 0, epoch: 3, balances: [(0, 100)].into() }.execute(&mut bank);
+    let frozen = Freeze { shard: 0, to: Some(1) }.execute(&mut bank);
+    Install { shard: 0, epoch: 3, balances: [(0, 40)].into() }.execute(&mut bank);
+    Discard { shard: 0, epoch: 2 }.execute(&mut bank);
+    assert_eq!(Freeze { shard: 0, to: Some(2) }.execute(&mut bank), frozen);
+}
+
+/// Release 0.1.8 called the step `Discard` by the name `Delete`, and has stored these fingerprints.
+#[test]
+fn stored_requests_and_replies_keep_their_types() {
+    let stored = [Request::definitions(), Reply::definitions()];
+    assert_eq!(stored.map(|it| it[0].fingerprint.to_string()), ["4e967b2e", "88c4e8c3"]);
+}
+
+/// The tutorial leaves out the old name of `Discard`, so not all of its code is generated.
+#[test]
+fn the_code_of_the_tutorial_is_that_of_the_service() {
+    let machine = include_str!("../src/machine.rs").replace("Delete(Discard)", "Discard(Discard)");
+    let machine = machine.split_inclusive('\n').filter(|line| !line.contains("// Existing logs"));
+    let machine: String = machine.collect();
+    let page = include_str!("../../../docs/services/shards.md");
+    let blocks = page.split("\n\n```rust\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let blocks: Vec<&str> = blocks.collect();
+    assert!(!blocks.is_empty());
+    for block in blocks {
+        assert!(machine.contains(block), "these lines are not in the service:\n{block}");
+    }
 }
 
 /// Cargo resolves the tutorial's manifest, with folders in place of the address of the repository.
