@@ -1,5 +1,5 @@
 //! The files `lab/experiments/*.bugs`, which define the experiments. "Add an experiment" in
-//! docs/how-it-works/experiments.md describes their entries, and [`edits`] their syntax.
+//! maintenance/book.md describes their entries, and [`edits`] their syntax.
 
 use std::fs;
 use std::path::Path;
