@@ -26,7 +26,7 @@
 //! ```
 //!
 //! # Left out
-//! UDP, non-blocking calls, bandwidth limits, and TCP's TIME_WAIT state.
+//! UDP, non-blocking calls, and TCP's TIME_WAIT state.
 
 mod simulated;
 mod tcp;
