@@ -26,21 +26,23 @@ pub(crate) struct Copies {
     is_writing: AtomicBool,
     /// Whether a snapshot is waiting for the previous one. Only the reader uses this.
     is_delayed: AtomicBool,
+    /// Whether the reader is retrying that snapshot. A new demand must still wait for an entry.
+    is_retrying: AtomicBool,
 }
 
 impl Copies {
     /// Whether to take a snapshot now, given whether the size of the log makes one due. A new copy
     /// waits until the previous one is on disk, so that at most one occupies memory.
     pub(crate) fn schedule(&self, is_due: bool, raft: &Raft) -> bool {
-        if !is_due && !self.is_demanded.load(Ordering::Acquire) {
-            self.is_delayed.store(false, Ordering::Relaxed);
+        let is_demanded =
+            self.is_demanded.load(Ordering::Acquire) && !self.is_retrying.load(Ordering::Relaxed);
+        if is_demanded {
+            self.is_demanded.store(false, Ordering::Release);
+        } else if !is_due && !self.is_delayed.load(Ordering::Relaxed) {
             return false;
         }
         let is_busy = self.is_writing.load(Ordering::Acquire)
             || (self.are_used.load(Ordering::Relaxed) && raft.saves_snapshot());
-        if !is_busy {
-            self.is_demanded.store(false, Ordering::Release);
-        }
         self.is_delayed.store(is_busy, Ordering::Relaxed);
         !is_busy
     }
@@ -58,7 +60,10 @@ impl Copies {
                 Err(RecvTimeoutError::Timeout) => {}
                 received => return received.ok(),
             }
-            if let Err(problem) = guarded(&mut *compact) {
+            self.is_retrying.store(true, Ordering::Relaxed);
+            let retried = guarded(&mut *compact);
+            self.is_retrying.store(false, Ordering::Relaxed);
+            if let Err(problem) = retried {
                 error!(target: "rsm", "stopping after a failed snapshot: {problem}");
                 return None;
             }

@@ -159,6 +159,24 @@ fn a_snapshot_that_is_due_during_another_needs_no_further_request() {
     });
 }
 
+/// A caller demands a snapshot in order to erase what its next request deletes, so a snapshot that
+/// was delayed from before the demand does not count.
+#[test]
+fn a_delayed_snapshot_does_not_use_up_a_later_demand() {
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let (cluster, servers, clerk) = cluster(1 << 20);
+        let server = servers.lock()[0].clone().unwrap();
+        clerk.call(1 << 20).unwrap();
+        clerk.call(1 << 20).unwrap();
+        labrt::sleep(Duration::from_millis(20)); // until S0 has executed both
+        server.rsm().take_snapshot();
+        assert_eq!(machine(&servers, 0).1.len() / 2, 2, "the snapshots before the next entry");
+        clerk.call(0).unwrap();
+        assert_eq!(machine(&servers, 0).1.len() / 2, 3, "the snapshots after it");
+        cluster.end();
+    });
+}
+
 #[test]
 fn the_macro_for_requests_takes_further_items() {
     #[derive(Default, Serialize, Deserialize)]
