@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use labrpc::{Answer, CallError, ClientEnd, Request, Transport};
 use labrt::Mutex;
-use rsm::exactly_once::{self, Clerk, Requester, Service};
+use rsm::exactly_once::{self, Clerk, Service};
 
 use crate::config::{Members, for_clients, for_servers};
 use crate::{certs, report};
@@ -97,9 +97,11 @@ impl<M: Service> Client<M> {
         Client::start(wire::Options { deadline: timeout, ..options(name, &servers, certs)? })
     }
 
-    /// The clerk waits for a reply as long as the connections do.
-    pub(crate) fn start(options: wire::Options) -> anyhow::Result<Client<M>> {
+    /// The deadline in `options` becomes the clerk's timeout. The connections wait twice as long,
+    /// as the clerk does for a busy server.
+    pub(crate) fn start(mut options: wire::Options) -> anyhow::Result<Client<M>> {
         let (given, timeout) = (options.members.clone(), options.deadline);
+        options.deadline = timeout.saturating_mul(2);
         let endpoint = wire::Endpoint::start(options)?;
         let servers = Arc::new(Servers { endpoint, current: Mutex::new(given.clone()), given });
         let slot = |index| ClientEnd::new(Arc::new(Slot { servers: Arc::clone(&servers), index }));
@@ -124,12 +126,6 @@ impl<M: Service> Client<M> {
     pub(crate) fn problems(&self) -> String {
         let reason = |it: wire::PeerStats| Some(format!("; server {}: {}", it.peer, it.problem?));
         self.servers.endpoint.peers().into_iter().filter_map(reason).collect()
-    }
-}
-
-impl<M: Service> Requester<M> for Client<M> {
-    fn call(&self, request: M::Request) -> Result<M::Reply, exactly_once::CallError> {
-        self.clerk.call(request)
     }
 }
 

@@ -85,8 +85,8 @@ impl From<Unanswered> for CallError {
 ///
 /// The servers keep the last reply of each session. When you drop the clerk, it
 /// [releases](crate::sessions#releasing-a-reply) those of more than 1 KiB, at the cost of one log
-/// entry each. That happens in the background, and is given up after the clerk's
-/// [timeout](Clerk::with_timeout).
+/// entry each, which repeats the request. That happens in the background, and is given up after the
+/// clerk's [timeout](Clerk::with_timeout).
 pub struct Clerk<M> {
     /// Shared with the sessions' releases, which outlive the clerk.
     pub(crate) servers: Arc<Servers>,
@@ -324,8 +324,10 @@ impl<M: Service> Clerk<M> {
 
     /// Prepares the release of the reply to `last`.
     fn release(&self, last: Numbered<M::Request>) -> Release {
-        let (servers, timeout, mut tries) =
-            (Arc::clone(&self.servers), self.timeout, self.ends.len());
+        let (servers, timeout) = (Arc::clone(&self.servers), self.timeout);
+        // A list may have spare ends for future members, which have no id until then.
+        let members = self.ends.iter().filter(|end| end.server_id().is_some()).count();
+        let mut tries = if members > 0 { members } else { self.ends.len() };
         Box::new(move || {
             // A leader before 0.1.9 logs each copy and answers `NotLeader`, so one round must do.
             let decided = |answer| {

@@ -3,9 +3,9 @@
 use super::{CallError, Clerk, Service};
 use crate::{Accepts, Request};
 
-/// Sends blocking requests to one group. Besides every kind of clerk, a closure is a `Requester`,
-/// such as `move |request| client.call_within(timeout, request)`, or one with which a test makes a
-/// chosen request fail. Code that sends queries or is async takes a [`Clerk`] instead.
+/// Sends blocking requests to one group. A clerk and a test's clerk are `Requester`s, and so is a
+/// closure, such as `move |request| client.call_within(timeout, request)` around a
+/// `daemon::Client`. Code that sends queries or is async takes a [`Clerk`] instead.
 ///
 /// If the machine is written with [`requests!`](crate::requests), [`request`](Requester::request)
 /// gives each kind of request its own type of reply:
