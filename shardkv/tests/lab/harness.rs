@@ -57,6 +57,8 @@ pub struct Setup {
     /// Whether the witness ends the run when it sees a broken rule.
     pub is_strict: bool,
     pub time_limit: Duration,
+    /// Whether Raft follows the paper's rules alone, so that a leader in a minority keeps its role.
+    pub is_plain_raft: bool,
 }
 
 impl Default for Setup {
@@ -67,6 +69,7 @@ impl Default for Setup {
             random_keys: false,
             is_strict: false,
             time_limit: tester::TIME_LIMIT,
+            is_plain_raft: false,
         }
     }
 }
@@ -106,9 +109,12 @@ impl Sharded {
 
     /// Like [`Sharded::bare`], with any conditions.
     pub fn set_up(title: &str, setup: Setup) -> Sharded {
-        let Setup { reliable, max_raft_state, random_keys, is_strict, time_limit } = setup;
+        let Setup { reliable, max_raft_state, random_keys, is_strict, time_limit, .. } = setup;
         let witness = Witness::new(is_strict);
-        let options = ClusterOptions::new(1).reliable(reliable).time_limit(time_limit);
+        let mut options = ClusterOptions::new(1).reliable(reliable).time_limit(time_limit);
+        if setup.is_plain_raft {
+            options.tuning = raft::Tuning::paper();
+        }
         let of_store = witness.clone();
         let cluster = Cluster::new(options, move |_| vec![hosted([of_store.start_store()], || {})]);
         cluster.begin(title);
@@ -137,7 +143,8 @@ impl Sharded {
         Sharded::set_up(title, setup).with_first_group()
     }
 
-    fn with_first_group(self) -> Sharded {
+    /// Starts group 1, and gives it all shards.
+    pub fn with_first_group(self) -> Sharded {
         self.start_group(1);
         let mut config = ShardConfig::new();
         config.join_balance(group(1)).unwrap();
@@ -204,6 +211,12 @@ impl Sharded {
             at.0 == gid && ask(at.1) && server.call(|it| it.rsm().raft().state()).is_leader()
         };
         servers.iter().find(leads).map(|(&(_, leader), _)| leader)
+    }
+
+    /// The Raft of a server.
+    pub fn raft(&self, gid: u64, i: usize) -> OnNode<raft::Raft> {
+        let server = self.servers.lock()[&(gid, i)].clone();
+        server.map(|it| it.rsm().raft().clone())
     }
 
     /// Shuts down the group's leader.

@@ -9,6 +9,7 @@ use labrpc::{Answer, CallError, ClientEnd, LinkFaults, Method, Network, Request,
 use labrt::events::{self, Cluster, Fault, Member};
 use parking_lot::Mutex;
 
+use super::group::Group;
 use super::server::ServerName;
 use crate::must::must;
 
@@ -181,6 +182,15 @@ impl Client {
         for name in names {
             // An error means that the client was deleted in the meantime.
             let _ = self.inner.network.set_link(name.as_str(), faults.clone());
+        }
+    }
+
+    /// Replaces the faults of the links to the servers of one group.
+    pub(crate) fn set_links_to(&self, group: &Group, faults: &LinkFaults) {
+        for server in group.server_names().into_iter().filter(|&server| self.end(server).is_ok()) {
+            let name = self.inner.reach.lock().ends.get(&server).map(|(name, _)| name.clone());
+            // An error means that the client was deleted in the meantime.
+            let _ = name.map(|name| self.inner.network.set_link(name.as_str(), faults.clone()));
         }
     }
 

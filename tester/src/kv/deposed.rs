@@ -17,6 +17,8 @@ use labrpc::LinkFaults;
 use labrt::JoinHandle;
 
 use super::harness::{KvHarness, TestClerk};
+use crate::cluster::Cluster;
+use crate::cluster::client::Client;
 use crate::cluster::group::Group;
 
 labrt::marks! {
@@ -97,7 +99,7 @@ impl DeposedLeader {
         set_latency(group, old, Duration::ZERO);
 
         let writer = h.make_clerk();
-        restrict(h, group, &writer, &majority);
+        restrict(h.cluster(), group, writer.client(), &majority);
         // The new leader has this Put in its log, but may not know yet that it is committed.
         let _ = h.get(&writer, &self.key("last"));
         questions.iter().for_each(|question| write(h, &writer, &question.key, "new"));
@@ -106,12 +108,12 @@ impl DeposedLeader {
         let mut clerks = Vec::new();
         for follower in minority.into_iter().filter(|&i| i != old) {
             let clerk = h.make_clerk();
-            restrict(h, group, &clerk, &[follower]);
+            restrict(h.cluster(), group, clerk.client(), &[follower]);
             waiting.push(ask(h, &clerk, self.key("changed"), None));
             clerks.push(clerk);
         }
         for Question { key, version, clerk, .. } in &questions {
-            restrict(h, group, clerk, &[old]);
+            restrict(h.cluster(), group, clerk.client(), &[old]);
             waiting.push(ask(h, clerk, key.clone(), *version));
             clerks.push(clerk.clone());
             labrt::sleep(Duration::from_millis(20)); // so that they arrive in this order
@@ -239,10 +241,10 @@ fn ask(h: &KvHarness, clerk: &TestClerk, key: String, version: Option<Version>) 
 }
 
 /// Lets a clerk reach only these servers of `group`, and all servers of the other groups.
-fn restrict(h: &KvHarness, group: &Group, clerk: &TestClerk, servers: &[usize]) {
-    let others = h.cluster().groups().into_iter().filter(|other| other.gid() != group.gid());
+pub(super) fn restrict(cluster: &Cluster, group: &Group, client: &Client, servers: &[usize]) {
+    let others = cluster.groups().into_iter().filter(|other| other.gid() != group.gid());
     let mut names = group.server_names_of(servers);
     names.extend(others.flat_map(|other| other.server_names()));
-    clerk.client().disconnect_all();
-    clerk.client().connect_to(&names);
+    client.disconnect_all();
+    client.connect_to(&names);
 }

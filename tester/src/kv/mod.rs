@@ -24,6 +24,7 @@ mod load;
 mod op_log;
 mod partitioner;
 mod recorder;
+mod scenarios;
 mod text;
 mod verdict;
 mod workload;
@@ -37,6 +38,8 @@ pub use harness::{Api, Harness, KvHarness, TestClerk, Versioned};
 pub use load::full_load;
 pub use op_log::{Answer, Op, OpLog, ReadError, Request};
 pub use partitioner::Partitioner;
+#[doc(hidden)]
+pub use scenarios::{Meanwhile, Scenarios};
 pub use text::Text;
 pub use verdict::{Legality, judge_append_history, judge_history};
 pub use workload::{AppendEntry, ClientResult, Entry, make_keys, rand_value};

@@ -3,7 +3,6 @@
 //! The servers follow the paper's rules alone, because check-quorum would make the old leader step
 //! down before it is asked. A service must not rely on that: a slow clock or a pause defeats it.
 
-use raft::Tuning;
 use tester::kv::{Absence, DeposedLeader};
 use tester::lab_test;
 
@@ -13,7 +12,7 @@ use crate::harness::{MAX_RAFT_STATE, Servers};
 /// [`DeposedLeader::puts_first`].
 fn depose(title: &str, max_raft_state: Option<usize>, rounds: &[(Absence, bool)]) {
     // With five servers, a leader that is only cut off keeps a follower.
-    let servers = Servers { max_raft_state, tuning: Some(Tuning::paper()), ..Servers::new(5) };
+    let servers = Servers { max_raft_state, ..Servers::new(5) }.on_plain_raft();
     let (h, running) = servers.set_up_versioned(title, false);
     let leads = |i: usize| running.rafts()[&i].state().is_leader();
     for &(absence, puts_first) in rounds {

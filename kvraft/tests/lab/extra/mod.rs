@@ -3,10 +3,10 @@
 pub mod any_workload;
 mod busy;
 mod deposed;
+mod interrupted;
 mod large_state_4c;
 mod large_values_4c;
 mod pace_4b;
 mod plain_raft_4c;
-mod repeated_4b;
 mod restored_4c;
 mod retries_4b;

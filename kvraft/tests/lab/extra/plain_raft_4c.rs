@@ -1,9 +1,7 @@
 //! Part 4C: random faults on a Raft that follows the paper's rules alone.
 
-use raft::Tuning;
 use tester::lab_test;
 
-use crate::harness::Servers;
 use crate::nemesis::{lab_schedule, servers_of, versioned_on};
 
 /// Like `nemesis_4c`, without pre-vote and check-quorum. Catches: a service that is correct only
@@ -12,7 +10,7 @@ use crate::nemesis::{lab_schedule, servers_of, versioned_on};
 fn nemesis_on_plain_raft_4c() {
     lab_test!(|| {
         let schedule = lab_schedule();
-        let servers = Servers { tuning: Some(Tuning::paper()), ..servers_of(&schedule) };
+        let servers = servers_of(&schedule).on_plain_raft();
         versioned_on(servers, "random faults, plain Raft", &schedule);
     });
 }

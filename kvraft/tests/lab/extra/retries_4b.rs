@@ -22,10 +22,10 @@ fn check_decided(method: &str, result: Result<(), Error>) {
 #[test]
 fn a_clerk_stays_with_the_leader_4b() {
     lab_test!(TestOptions::default().without_pauses(), || {
-        let (h, running) = Servers::new(3).set_up_versioned("Test: the same leader (4B)", false);
+        let (h, running) = Servers::new(5).set_up_versioned("Test: the same leader (4B)", false);
         let _ = h.get(&h.make_clerk(), "k");
         let states = || running.rafts().values().map(|raft| raft.state()).collect::<Vec<_>>();
-        for (first, is_put) in (0..3).flat_map(|first| [(first, false), (first, true)]) {
+        for (first, is_put) in (0..5).flat_map(|first| [(first, false), (first, true)]) {
             let mut servers = h.cluster().group(0).server_names();
             servers.rotate_left(first);
             let (clerk, pace) = metered_clerk(&h.cluster().make_client(), &servers);

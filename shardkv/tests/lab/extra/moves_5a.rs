@@ -144,7 +144,7 @@ fn a_put_loses_its_reply_before_a_move_5a() {
 #[test]
 fn a_controller_loses_each_reply_5a() {
     lab_test!(options(), || {
-        let stage = Stage::new("Test (5A): a controller loses each reply ...");
+        let stage = Stage::starting("Test (5A): a controller loses each reply ...", true);
         let mut writer = stage.informed_clerk();
         let stops = stage.stops(&stage.back_or_forth(), |_| true);
         for (stop, losses) in [1, 2].into_iter().flat_map(|n| stops.iter().map(move |&it| (it, n)))

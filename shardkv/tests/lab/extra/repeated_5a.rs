@@ -1,13 +1,40 @@
-//! Part 5A: the first copy of a Put takes effect, and its clerk gets `ErrVersion` for the second.
-//! The clerk must return `ErrMaybe`, which the witness checks.
-
-use std::time::Duration;
+//! Part 5A: a Put is interrupted, and its clerk has to repeat it. If the first copy has taken
+//! effect, the clerk must not return `ErrVersion`, which the witness checks.
 
 use labrpc::LinkFaults;
+use tester::kv::{Meanwhile, Scenarios};
 use tester::lab_test;
 
-use super::stage::{A_WHILE, MOVING, Stage, options};
-use crate::harness::SERVERS;
+use super::stage::{A_WHILE, MAX_RAFT_STATE, MOVING, Stage, options};
+use crate::harness::{SERVERS, Setup, Sharded};
+
+/// Runs scenarios of lab 4 on a single group.
+fn run(title: &str, body: fn(&mut Scenarios)) {
+    let max_raft_state = Some(MAX_RAFT_STATE);
+    let setup = Setup { max_raft_state, is_strict: true, is_plain_raft: true, ..Setup::default() };
+    let s = Sharded::set_up(title, setup).with_first_group();
+    let (group, servers) = (s.kv.cluster().group(1), s.clone());
+    body(&mut Scenarios::versioned(&s.kv, group, Box::new(move |i| servers.raft(1, i))));
+    s.finish();
+}
+
+#[test]
+fn a_put_is_retried_in_its_group_5a() {
+    lab_test!(|| run("Test (5A): a Put is retried in its group ...", |it| {
+        it.restart_with_an_empty_state(MAX_RAFT_STATE);
+        it.reject_puts();
+        it.lose_a_reply(Meanwhile::Nothing);
+        it.lose_a_reply(Meanwhile::NewLeader);
+        it.lose_a_reply(Meanwhile::RestartFromSnapshots(MAX_RAFT_STATE));
+        it.lose_a_reply(Meanwhile::InstalledSnapshot(MAX_RAFT_STATE));
+        it.follow_a_timeout();
+    }));
+}
+
+#[test]
+fn calls_wait_at_a_deposed_leader_5a() {
+    lab_test!(|| run("Test (5A): stranded calls ...", Scenarios::strand_calls));
+}
 
 /// The old group executes a Put, its reply is lost, and the shard moves. The clerk's next request
 /// gets `WrongGroup` or, in every other round, is lost as well. The first server that the clerk
@@ -38,32 +65,12 @@ fn a_clerk_remembers_its_put_at_the_next_group_5a() {
     });
 }
 
-/// The leader replicates a Put to one follower, but gets no reply. The other follower returns with
-/// a later term, so the clerk gets `WrongLeader` before it would time out, and the next leader
-/// commits the Put. Catches: a clerk that takes `WrongLeader` to mean "not executed".
+/// Catches: a clerk that takes `WrongLeader` to mean "not executed".
 #[test]
 fn a_put_outlives_its_leader_5a() {
-    lab_test!(options(), || {
-        let stage = Stage::new("Test (5A): a Put outlives its leader ...");
-        let gid = stage.owner(MOVING);
-        let group = stage.s.kv.cluster().group(gid);
-        for _ in 0..3 {
-            let leader = stage.leader(gid).index;
-            let (near, away) = ((leader + 1) % SERVERS, (leader + 2) % SERVERS);
-            group.disconnect_all(away);
-            labrt::sleep(Duration::from_millis(1200)); // longer than any election timeout
-            let put = stage.held_put(1);
-            group.set_link(leader, near, LinkFaults { cut_replies: true, ..LinkFaults::default() });
-            put.line.open();
-            labrt::sleep(A_WHILE / 3);
-            group.connect_one(away);
-            labrt::sleep(A_WHILE);
-            group.set_link(leader, near, LinkFaults::default());
-            stage.wait(put);
-            stage.check();
-        }
-        stage.s.finish();
-    });
+    lab_test!(|| run("Test (5A): a Put outlives its leader ...", |it| {
+        (0..3).for_each(|_| it.outlive_a_leader());
+    }));
 }
 
 /// Catches the same mistake as the previous test, on a Raft with pre-vote, where a follower that

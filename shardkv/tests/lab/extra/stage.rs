@@ -27,6 +27,8 @@ pub const MOVING: usize = 1;
 /// A second shard that a test may move. It begins in group 2. It has the lower number, so that the
 /// first shard of a change is not always the one that clerks use.
 pub const SECOND: usize = 0;
+/// A shard without keys. It begins in group 1.
+pub const EMPTY: usize = shardkv::SHARDS - 1;
 /// The groups. Shard `gid + 1` stays in group `gid`.
 pub const GIDS: [u64; 3] = [1, 2, 3];
 
@@ -39,7 +41,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// These tests make many moves. They limit the time of each call rather than the total time.
 const TEST_LIMIT: Duration = Duration::from_secs(3600);
 /// Small, so that a few writes cause a snapshot.
-const MAX_RAFT_STATE: usize = 2000;
+pub const MAX_RAFT_STATE: usize = 2000;
 
 /// The options of a test on a stage.
 pub fn options() -> TestOptions {
@@ -122,6 +124,11 @@ pub struct Stage {
 
 impl Stage {
     pub fn new(title: &str) -> Stage {
+        Stage::starting(title, false)
+    }
+
+    /// With `loses_reply`, the store's first reply to `init_config` is lost.
+    pub fn starting(title: &str, loses_reply: bool) -> Stage {
         let setup = Setup {
             max_raft_state: Some(MAX_RAFT_STATE),
             is_strict: true,
@@ -138,7 +145,16 @@ impl Stage {
 
         let (sck, mut first) = (&stage.sck, ShardConfig::new());
         first.join_balance(group(1)).unwrap();
-        stage.wait(stage.call(sck, "init_config", move |sck| sck.init_config(&first)));
+        sck.line.count(vec![STORE_SERVER], loses_reply.then_some(0));
+        let init = stage.call(sck, "init_config", move |sck| sck.init_config(&first));
+        if loses_reply {
+            stage.situation("the store's first reply to init_config was lost".to_owned());
+            init.run_for(CALL_LIMIT);
+            init.line.lose_replies();
+            labrt::sleep(A_WHILE);
+            init.line.open();
+        }
+        stage.wait(init);
         let clerk = stage.s.kv.make_clerk();
         for key in stage.keys() {
             stage.write(&clerk, &key);
@@ -303,10 +319,16 @@ impl Stage {
 
     /// Delivers a request again, to the present leader of its group, and waits for the reply.
     pub fn repeat(&self, call: &Call) {
+        self.repeat_at(self.leader(call.server.group), call, A_WHILE);
+    }
+
+    /// Delivers a copy of a request to `server`. Waits at most `limit` for the reply, because a
+    /// group may ignore such a request.
+    pub fn repeat_at(&self, server: ServerName, call: &Call, limit: Duration) {
         let (replied, reply) = labrt::oneshot::channel();
-        let end = self.repeater.end_to(self.leader(call.server.group));
+        let end = self.repeater.end_to(server);
         end.forward(call.request.clone(), Answer::from_fn(move |_| _ = replied.send(())));
-        let _ = reply.recv_timeout(A_WHILE); // a group may ignore such a request
+        let _ = reply.recv_timeout(limit);
     }
 
     // ---- clerks ----

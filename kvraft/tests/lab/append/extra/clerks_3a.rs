@@ -125,7 +125,8 @@ fn check_retries(stage: &mut Stage, by: &Tapped, time: Range<Duration>, hint: &'
     }
 }
 
-/// No server replies. Catches: a timeout that is too long, even if only that of Gets.
+/// No server replies for a while, and the deadline is centuries away. Catches: a timeout that is
+/// too long, even if only that of Gets, or that is a share of the time left.
 #[test]
 fn a_clerk_waits_two_seconds_at_most_kv3a() {
     lab_test!(TestOptions::default().without_pauses(), || {
@@ -133,18 +134,18 @@ fn a_clerk_waits_two_seconds_at_most_kv3a() {
         let mut stage = Stage::new("Test: the timeout of a clerk (3A)");
         let (a, latency) = (stage.clerk("clerk A"), Duration::from_secs(5));
         stage.write_quietly(&a, Write::Put("a"), "key");
-        a.client.set_links(&LinkFaults { latency, ..LinkFaults::default() });
-        stage.tell(
-            run_time(),
-            &[&a.node()],
-            "from now on, every reply to clerk A takes ten seconds",
-        );
         for call in [Call::Write(Write::Append("b")), Call::Get] {
-            let began = run_time();
-            stage.tell(began, &[&a.node()], format!("clerk A calls {}", call.on("key")));
-            let _ = call.make(&a, "key", labrt::now() + Duration::from_secs(3));
+            stage.next_scenario();
+            a.client.set_links(&LinkFaults { latency, ..LinkFaults::default() });
+            let (began, what, theirs) = (run_time(), call.on("key"), a.clone());
+            let text = format!("clerk A calls {what}, and every reply takes ten seconds");
+            stage.tell(began, &[&a.node()], text);
+            let task = tester::spawn(move || call.make(&theirs, "key", labrpc::NEVER));
+            labrt::sleep(Duration::from_secs(3));
             let hint = "how long does the clerk wait for one server?";
             check_retries(&mut stage, &a, began..run_time(), hint);
+            a.reconnect();
+            stage.answer(&a, &what, began, AppendHarness::join(task));
         }
         stage.finish();
     });
@@ -234,17 +235,12 @@ fn a_call_outlasts_a_long_outage_kv3a() {
     });
 }
 
-/// Servers with the paper's rules alone, under which a leader that is cut off never steps down.
-fn on_the_papers_rules(title: &str) -> Stage {
-    Stage::with(Servers { tuning: Some(raft::Tuning::paper()), ..Servers::new(3) }, title)
-}
-
 /// First, the server that a clerk believes to be the leader is cut off from its followers. Later,
 /// such a server is shut down. Catches: a clerk that stays with a server that does not answer.
 #[test]
 fn a_clerk_leaves_a_silent_server_kv3a() {
     lab_test!(|| {
-        let mut stage = on_the_papers_rules("Test: a silent leader (3A)");
+        let mut stage = Stage::with(Servers::new(3).on_plain_raft(), "Test: a silent leader (3A)");
         let a = stage.clerk("clerk A");
         for (key, fault) in [("key1", "cut off from its followers"), ("key2", "shut down")] {
             stage.next_scenario();
@@ -265,12 +261,15 @@ fn a_clerk_leaves_a_silent_server_kv3a() {
 }
 
 /// Clerk A reaches only a leader that has been replaced without knowing it. Catches: a Get that is
-/// answered from the server's own state, and a write that is acknowledged before it is committed.
+/// answered from the server's own state, even if only for an absent key, and a write that is
+/// acknowledged before it is committed, even if only because it seems to change nothing.
 #[test]
 fn a_deposed_leader_answers_nothing_kv3a() {
-    const WAIT: Duration = Duration::from_secs(4);
+    // A server may fall back on its own state only after a timeout.
+    const LONG: Duration = Duration::from_secs(4);
+    const SHORT: Duration = Duration::from_millis(500);
     lab_test!(|| {
-        let mut stage = on_the_papers_rules("Test: a deposed leader (3A)");
+        let mut stage = Stage::with(Servers::new(3).on_plain_raft(), "Test: a deposed leader (3A)");
         let (a, b) = (stage.clerk("clerk A"), stage.reader.clone());
         stage.write(&a, Write::Put("a"), "key");
         let old = stage.leader();
@@ -282,19 +281,24 @@ fn a_deposed_leader_answers_nothing_kv3a() {
         b.client.disconnect(old);
         stage.write(&b, Write::Put("b"), "key");
 
-        if let Ok(found) = a.clerk.get_until(labrt::now() + WAIT, "key") {
-            let observed = format!("the old leader {} answers Get(key) with {found:?}", short(old));
-            stage.tell(run_time(), &[&old, &a.node()], &observed);
-            stage.fail(Finding::new(NO_STALE_GET, observed).hint(THROUGH_THE_LOG));
+        for (key, wait) in [("key", LONG), ("absent", SHORT)] {
+            if let Ok(found) = a.clerk.get_until(labrt::now() + wait, key) {
+                let observed =
+                    format!("the old leader {} answers Get({key}) with {found:?}", short(old));
+                stage.tell(run_time(), &[&old, &a.node()], &observed);
+                stage.fail(Finding::new(NO_STALE_GET, observed).hint(THROUGH_THE_LOG));
+            }
         }
-        let write = Write::Append("c");
-        if write.call(&a, "key", labrt::now() + WAIT).is_ok() {
-            let observed =
-                format!("{} returns OK at the old leader {}", write.on("key"), short(old));
-            stage.tell(run_time(), &[&a.node(), &old], format!("clerk A: {observed}"));
-            let text = format!("clerk B: Get(key) returns {:?}", stage.read("key"));
-            stage.tell(run_time(), &[&b.node()], text);
-            stage.fail(Finding::new("a server without a majority acknowledges no write", observed));
+        for (write, wait) in [(Write::Put("a"), SHORT), (Write::Append("c"), LONG)] {
+            if write.call(&a, "key", labrt::now() + wait).is_ok() {
+                let observed =
+                    format!("{} returns OK at the old leader {}", write.on("key"), short(old));
+                stage.tell(run_time(), &[&a.node(), &old], format!("clerk A: {observed}"));
+                let text = format!("clerk B: Get(key) returns {:?}", stage.read("key"));
+                stage.tell(run_time(), &[&b.node()], text);
+                let rule = "a server without a majority acknowledges no write";
+                stage.fail(Finding::new(rule, observed));
+            }
         }
         stage.finish();
     });

@@ -6,6 +6,7 @@
 mod any_workload;
 mod clerks_3a;
 mod duplicates_3a;
+mod interrupted;
 mod snapshots_3b;
 mod stage;
 mod tap;

@@ -1,0 +1,532 @@
+//! Scenarios that interrupt a call at a chosen moment, for lab 4, lab 5 and the classic lab.
+//!
+//! They use nothing but clerks and the network, so they accept any design of a service. Each has
+//! keys of its own, and each write adds one letter to a value: by an Append, or by a Put of the
+//! longer value, whose version is then its length. So a value shows which writes were executed, in
+//! which order, and how often. The calls are not recorded in the harness's history.
+
+use std::time::Duration;
+
+use kvapi::{Error, Version};
+use labrpc::LinkFaults;
+use labrt::JoinHandle;
+use raft::Raft;
+use runner::{Finding, run_time};
+
+use super::append::{self, AppendHarness};
+use super::deposed::restrict;
+use super::harness::{KvHarness, TestClerk};
+use crate::cluster::Cluster;
+use crate::cluster::client::Client;
+use crate::cluster::group::Group;
+use crate::cluster::on_node::OnNode;
+use crate::findings::Findings;
+
+/// The deadline of a call that must be answered. It allows for a scenario's faults, and for many
+/// elections afterwards.
+const ANSWER_TIME: Duration = Duration::from_secs(40);
+
+/// A clerk repeats an unanswered request within this time, if it has a timeout at all.
+const RETRY_TIME: Duration = Duration::from_secs(3);
+
+/// What happens to a group between the first execution of a write and its retry. The cases with a
+/// number need three servers that have this limit for their Raft state, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Meanwhile {
+    Nothing,
+    /// The leader is shut down.
+    NewLeader,
+    /// All servers restart, and replay their logs.
+    Restart,
+    /// All servers take snapshots, and restart from them.
+    RestartFromSnapshots(usize),
+    /// A follower that has missed the write installs a snapshot, and becomes the leader.
+    InstalledSnapshot(usize),
+}
+
+#[derive(Clone)]
+enum Clerk {
+    Versioned(TestClerk),
+    Append(append::TestClerk),
+}
+
+impl Clerk {
+    fn client(&self) -> &Client {
+        match self {
+            Clerk::Versioned(clerk) => clerk.client(),
+            Clerk::Append(clerk) => clerk.client(),
+        }
+    }
+
+    /// The value of a key. An absent key has the empty value.
+    fn read(&self, key: &str, limit: Duration) -> Result<String, Error> {
+        let deadline = labrt::now() + limit;
+        match self {
+            Clerk::Append(clerk) => clerk.bare().get_until(deadline, key),
+            Clerk::Versioned(clerk) => match clerk.bare().get_until(deadline, key) {
+                Ok((value, version)) if version.get() == value.len() as u64 => Ok(value),
+                Ok((value, version)) => Ok(format!("{value} [version {version}]")),
+                Err(Error::NoKey) => Ok(String::new()),
+                Err(error) => Err(error),
+            },
+        }
+    }
+
+    /// Begins to add `letter` to a key that holds `before`.
+    fn start(&self, key: &str, before: &str, letter: char, limit: Duration) -> Write {
+        let (value, version) = (format!("{before}{letter}"), Version::new(before.len() as u64));
+        let what = match self {
+            Clerk::Versioned(_) => format!("Put({key:.20}, {value:?}, version {version})"),
+            Clerk::Append(_) => format!("Append({key:.20}, \"{letter}\")"),
+        };
+        let (clerk, theirs, deadline) = (self.clone(), key.to_owned(), labrt::now() + limit);
+        let task = crate::spawn(move || {
+            let result = match clerk {
+                Clerk::Versioned(it) => it.bare().put_until(deadline, &theirs, &value, version),
+                Clerk::Append(it) => it.bare().append_until(deadline, &theirs, &letter.to_string()),
+            };
+            (result, run_time())
+        });
+        Write { by: self.client().node(), key: key.to_owned(), letter, what, task }
+    }
+}
+
+/// A write whose call runs in a task of its own.
+struct Write {
+    /// The node of its clerk.
+    by: String,
+    key: String,
+    letter: char,
+    /// The call, as a report shows it.
+    what: String,
+    /// Yields the result, and the time of the return.
+    task: JoinHandle<(Result<(), Error>, Duration)>,
+}
+
+impl Write {
+    /// Waits until the call returns, for at most [`RETRY_TIME`].
+    fn wait_for_a_retry(&self) {
+        let until = run_time() + RETRY_TIME;
+        while !self.task.is_finished() && run_time() < until {
+            sleep_ms(20);
+        }
+    }
+}
+
+/// A group without faults, and clerks. Each scenario fails the test with its story if a result is
+/// wrong, and otherwise leaves the group without faults again.
+///
+/// The group must serve all keys and follow the paper's rules alone, because pre-vote and
+/// check-quorum avoid some of these situations.
+pub struct Scenarios {
+    cluster: Cluster,
+    group: Group,
+    raft: Box<dyn Fn(usize) -> OnNode<Raft>>,
+    /// B looks at what has become of the calls of the others, which are interrupted.
+    clerks: [Clerk; 5],
+    keys: usize,
+    /// The steps of the present scenario: when, on which node, and what.
+    story: Vec<(Duration, String, String)>,
+}
+
+impl Scenarios {
+    /// For the versioned service. `raft` returns the present Raft of a server of `group`.
+    pub fn versioned(
+        h: &KvHarness,
+        group: Group,
+        raft: Box<dyn Fn(usize) -> OnNode<Raft>>,
+    ) -> Scenarios {
+        Scenarios::new(h.cluster(), group, raft, [(); 5].map(|()| Clerk::Versioned(h.make_clerk())))
+    }
+
+    /// For the service with Put, Append and Get.
+    pub fn append(h: &AppendHarness, raft: Box<dyn Fn(usize) -> OnNode<Raft>>) -> Scenarios {
+        let clerks = [(); 5].map(|()| Clerk::Append(h.make_clerk()));
+        Scenarios::new(h.cluster(), h.group.clone(), raft, clerks)
+    }
+
+    fn new(
+        cluster: &Cluster,
+        group: Group,
+        raft: Box<dyn Fn(usize) -> OnNode<Raft>>,
+        clerks: [Clerk; 5],
+    ) -> Scenarios {
+        for (clerk, name) in clerks.iter().zip('A'..) {
+            clerk.client().set_role(&format!("clerk {name}"));
+        }
+        Scenarios { cluster: cluster.clone(), group, raft, clerks, keys: 0, story: Vec::new() }
+    }
+
+    /// The leader executes a write, but the reply is lost, and a retry gets through only after
+    /// `meanwhile`. Catches: a clerk that forgets its first request, and servers that recognise
+    /// retries by a table which is not replicated, or not in their snapshots.
+    pub fn lose_a_reply(&mut self, meanwhile: Meanwhile) {
+        let ([a, b, ..], group) = (self.clerks.clone(), self.group.clone());
+        let (key, old) = (self.begin(&a), self.leader());
+        let away = (old + 1) % group.n();
+        if matches!(meanwhile, Meanwhile::InstalledSnapshot(_)) {
+            sleep_ms(200); // so that it knows the clerk's earlier write
+            group.disconnect_all(away);
+        }
+        a.client().set_links_to(&group, &cut_replies());
+        let (write, until) = (a.start(&key, "a", 'b', ANSWER_TIME), run_time() + RETRY_TIME);
+        let (by, what) = (&write.by, &write.what);
+        self.tell(by, format!("{by} sends {what} to the leader S{old}, but the reply is lost"));
+        while self.read(&key) == "a" && run_time() < until {
+            sleep_ms(10);
+        }
+        sleep_ms(100); // its handler may have stalled before the reply
+        a.client().set_links_to(&group, &LinkFaults { cut_requests: true, ..cut_replies() });
+        let is_overwritten = meanwhile != Meanwhile::Nothing && self.read(&key) == "ab";
+        if is_overwritten {
+            let what = self.write(&b, &key, "ab", 'c');
+            let by = b.client().node();
+            self.tell(&by, format!("{by} sees that write, and follows it with {what}"));
+        }
+
+        let hint = self.stage(meanwhile, old, away);
+        self.read(&key);
+        // The first reply comes from the leader, so no `WrongLeader` tells the clerk of a retry.
+        restrict(&self.cluster, &group, a.client(), &[self.leader()]);
+        a.client().set_links_to(&group, &LinkFaults::default());
+        write.wait_for_a_retry();
+        a.client().connect_all();
+        self.check(write, if is_overwritten { "abc" } else { "ab" }, hint);
+        if meanwhile == Meanwhile::NewLeader {
+            group.start_server(old);
+        }
+        self.heal();
+    }
+
+    /// Lets `meanwhile` happen to the leader `old` or the follower `away`. Returns the hint for a
+    /// retry that goes wrong afterwards.
+    fn stage(&mut self, meanwhile: Meanwhile, old: usize, away: usize) -> &'static str {
+        let in_snapshot = "only a snapshot knows of the first copy. If the servers recognise \
+                           retries, does it restore their table? If not, the result is ErrMaybe";
+        match meanwhile {
+            Meanwhile::Nothing => "the first copy got no reply. Must the result be ErrMaybe?",
+            Meanwhile::NewLeader => {
+                self.tell_at(old, format!("S{old} is shut down"));
+                self.group.shutdown_server(old);
+                "the retry has reached another leader. What does that one know of the first copy?"
+            }
+            Meanwhile::Restart => {
+                self.restart("all servers restart, and replay their logs");
+                "what does a restarted server know of the first copy?"
+            }
+            Meanwhile::RestartFromSnapshots(limit) => {
+                self.fill_log(limit, true);
+                self.restart("all servers have taken snapshots, and restart from them");
+                in_snapshot
+            }
+            Meanwhile::InstalledSnapshot(limit) => {
+                self.fill_log(limit, true);
+                // Nothing is committed in this majority before `away` has caught up.
+                self.group.partition(&[old, away], &[3 - old - away]);
+                self.read("unused");
+                // From now on, only `away` can ask for votes.
+                self.set_links(&[old, 3 - old - away], &cut_requests());
+                self.group.connect_all();
+                self.read("unused");
+                self.tell_at(away, format!("S{away} has installed a snapshot, and is the leader"));
+                in_snapshot
+            }
+        }
+    }
+
+    /// The leader of three servers replicates a write to one follower, and hears no reply. The
+    /// other follower returns with a later term, so the clerk is sent on before it would time out,
+    /// and the next leader commits the write. Catches: the belief that a rejected request has had
+    /// no effect.
+    pub fn outlive_a_leader(&mut self) {
+        let (a, group) = (self.clerks[0].clone(), self.group.clone());
+        let (key, old) = (self.begin(&a), self.leader());
+        let (near, away) = ((old + 1) % 3, (old + 2) % 3);
+        group.disconnect_all(away);
+        sleep_ms(1500); // longer than any election timeout
+        group.set_link(old, near, cut_replies());
+        let write = a.start(&key, "a", 'b', ANSWER_TIME);
+        let (by, what) = (&write.by, &write.what);
+        self.tell(by, format!("{by} sends {what} to S{old}, which replicates it to S{near}"));
+        sleep_ms(120);
+        group.connect_one(away);
+        self.tell_at(old, format!("S{away} returns and deposes S{old}, before that one commits"));
+        sleep_ms(300);
+        self.heal();
+        let hint = "the first copy was in the log when its leader was deposed. Does the clerk take \
+                    `WrongLeader` to mean that it was not executed?";
+        self.check(write, "ab", hint);
+    }
+
+    /// The leader loses its majority. It gets a Get at once, and a clerk then repeats a write
+    /// there. Another write and another Get are waiting at the moment when it learns of its
+    /// successor, which has none of their entries. Catches: a lease, a server that answers a
+    /// repeated request from a note of its arrival, and a handler that turns an error of `submit`
+    /// into an answer.
+    pub fn strand_calls(&mut self) {
+        let ([a, b, c, d, e], group) = (self.clerks.clone(), self.group.clone());
+        let [repeated, waiting, changed] = [&a, &c, &d].map(|clerk| self.begin(clerk));
+        let _ = e.read(&changed, ANSWER_TIME);
+        let old = self.leader();
+        let (majority, minority) = group.make_partition(old);
+        for clerk in [&a, &c, &d, &e] {
+            restrict(&self.cluster, &group, clerk.client(), &minority);
+        }
+        restrict(&self.cluster, &group, b.client(), &majority);
+        group.partition(&majority, &minority);
+        self.tell_at(old, format!("the leader S{old} is cut off from the majority"));
+        sleep_ms(20);
+        // A clerk need not have a timeout for one server, so these Gets may block until the end.
+        let start_get = |clerk: &Clerk| {
+            let (clerk, key) = (clerk.clone(), changed.clone());
+            crate::spawn(move || clerk.read(&key, ANSWER_TIME))
+        };
+        let early_get = start_get(&e);
+        sleep_ms(200);
+        if early_get.is_finished() {
+            let result = KvHarness::join(early_get);
+            let observed = format!("S{old} has no majority, but Get({changed}) returns {result:?}");
+            let finding = Finding::new("a server without a majority answers no Get", observed);
+            self.fail(finding.hint("does each Get go through the log?"));
+        }
+
+        let (first, sent_at) = (a.start(&repeated, "a", 'b', ANSWER_TIME), run_time());
+        let what = self.write(&b, &changed, "a", 'b');
+        self.tell(&b.client().node(), format!("the majority has a new leader, and commits {what}"));
+        first.wait_for_a_retry();
+
+        let (second, asked_at) = (c.start(&waiting, "a", 'b', ANSWER_TIME), run_time());
+        let get = start_get(&d);
+        sleep_ms(50);
+        // Only replies tell the old leader of the later term, so its state stays out of date.
+        self.set_links(&majority, &cut_requests());
+        group.connect_all();
+        self.tell_at(old, format!("S{old} is reconnected, and learns of the later term"));
+        sleep_ms(700); // a heartbeat, and the 500 ms in which `submit` returns
+        self.heal();
+        let _ = KvHarness::join(early_get); // it overlaps the write, so either value is right
+
+        let common = self.story.len();
+        let on_error = "what does the handler reply if `submit` returns an error?";
+        let on_repeat = "is a repeated request answered before its first copy is committed?";
+        for (write, at, how, hint) in [
+            (second, asked_at, "where it waits", on_error),
+            (first, sent_at, "and repeats it there", on_repeat),
+        ] {
+            let text = format!("{} sends {} to S{old}, {how}", write.by, write.what);
+            self.story.push((at, write.by.clone(), text));
+            self.check(write, "ab", hint);
+            self.story.truncate(common);
+        }
+        let (result, by) = (KvHarness::join(get), d.client().node());
+        let what = format!("Get({changed})");
+        self.story.push((asked_at, by.clone(), format!("{by} sends {what} to S{old}")));
+        let found = result.unwrap_or_else(|error| self.fail_without_answer(&by, &what, error));
+        if found != "ab" {
+            let observed = format!("{what} at the deposed leader returns {found:?}, not \"ab\"");
+            self.fail(Finding::new("a Get sees every acknowledged write", observed).hint(on_error));
+        }
+    }
+
+    /// A write times out, once after it was executed and once without reaching a server, and its
+    /// clerk makes another. Catches: a number that is used again, and a table that allows no gaps.
+    pub fn follow_a_timeout(&mut self) {
+        let a = self.clerks[0].clone();
+        for (faults, lost) in [(cut_replies(), "replies"), (cut_requests(), "requests")] {
+            let (key, other) = (self.begin(&a), self.new_key());
+            a.client().set_links_to(&self.group, &faults);
+            let Write { by, what, task, .. } = a.start(&other, "", 'a', Duration::from_millis(700));
+            let _ = KvHarness::join(task);
+            self.tell(&by, format!("{what} has timed out, because its {lost} were lost"));
+            a.client().set_links_to(&self.group, &LinkFaults::default());
+            let hint = "is the write mistaken for a retry of the one that timed out?";
+            self.check(a.start(&key, "a", 'b', ANSWER_TIME), "ab", hint);
+        }
+    }
+
+    /// Puts of the versioned service that must fail: one for an absent key, versions that are off
+    /// by one, and retries whose version another clerk has used, for another value or the same.
+    /// Catches: a clerk that repeats a rejected Put for ever, and one that takes a rejected retry
+    /// for a success because of what the key holds.
+    pub fn reject_puts(&mut self) {
+        let [a, b, ..] = self.clerks.clone();
+        let (key, absent) = (self.begin(&a), self.new_key());
+        self.check_rejected(a.start(&absent, "a", 'b', ANSWER_TIME), Error::NoKey, "");
+        for before in ["", "aa"] {
+            self.check_rejected(a.start(&key, before, 'b', ANSWER_TIME), Error::Version, "a");
+        }
+        for letter in ['c', 'b'] {
+            let key = self.begin(&a);
+            a.client().set_links_to(&self.group, &cut_requests());
+            let write = a.start(&key, "a", 'b', ANSWER_TIME);
+            self.tell(&write.by, format!("{} sends {}, which is lost", write.by, write.what));
+            sleep_ms(150);
+            let (what, by) = (self.write(&b, &key, "a", letter), b.client().node());
+            self.tell(&by, format!("{by} uses that version for {what}"));
+            a.client().set_links_to(&self.group, &LinkFaults::default());
+            self.check_rejected(write, Error::Version, &format!("a{letter}"));
+        }
+    }
+
+    /// Gets alone fill the logs of a new group, whose limit is `limit` bytes, and all servers
+    /// restart. Catches: a snapshot format that needs at least one key.
+    pub fn restart_with_an_empty_state(&mut self, limit: usize) {
+        self.fill_log(limit, false);
+        self.restart("all servers have taken snapshots without a key, and restart from them");
+        for key in [self.new_key(), String::new()] {
+            let write = self.clerks[0].start(&key, "", 'a', ANSWER_TIME);
+            self.check(write, "a", "what does `restore` make of a snapshot without keys?");
+        }
+    }
+
+    fn new_key(&mut self) -> String {
+        self.keys += 1;
+        format!("key{}", self.keys)
+    }
+
+    /// Begins a story, and returns a new key to which `clerk` has written "a". The clerk then knows
+    /// the leader, and the servers know the clerk.
+    fn begin(&mut self, clerk: &Clerk) -> String {
+        self.story.clear();
+        let key = self.new_key();
+        self.write(clerk, &key, "", 'a');
+        key
+    }
+
+    /// The server that leads in the latest term. Call it directly after an answer.
+    fn leader(&self) -> usize {
+        let rank = |&i: &usize| {
+            let state = (self.raft)(i).state();
+            (state.is_leader(), state.term)
+        };
+        (0..self.group.n()).max_by_key(rank).unwrap_or(0)
+    }
+
+    /// Sends requests of three times `limit` bytes, so that only snapshots reflect earlier ones.
+    fn fill_log(&mut self, limit: usize, writes: bool) {
+        for _ in 0..12 {
+            let (key, b) = (self.new_key() + &".".repeat(limit / 4), self.clerks[1].clone());
+            let _ = if writes { self.write(&b, &key, "", 'a') } else { self.read(&key) };
+        }
+        sleep_ms(500); // snapshots may have a task of their own
+    }
+
+    fn restart(&mut self, text: &str) {
+        self.tell_at(self.leader(), text.to_owned());
+        self.group.shutdown();
+        self.group.start_servers();
+    }
+
+    /// Sets the faults of all calls that these servers make.
+    fn set_links(&self, servers: &[usize], faults: &LinkFaults) {
+        for &from in servers {
+            (0..self.group.n()).for_each(|to| self.group.set_link(from, to, faults.clone()));
+        }
+    }
+
+    fn heal(&self) {
+        self.set_links(&Vec::from_iter(0..self.group.n()), &LinkFaults::default());
+        self.group.connect_all();
+        self.clerks.iter().for_each(|clerk| clerk.client().connect_all());
+    }
+
+    /// A Get by clerk B.
+    fn read(&mut self, key: &str) -> String {
+        let b = self.clerks[1].clone();
+        b.read(key, ANSWER_TIME).unwrap_or_else(|error| {
+            self.fail_without_answer(&b.client().node(), &format!("Get({key:.20})"), error)
+        })
+    }
+
+    /// A write that nothing disturbs. Returns its description.
+    fn write(&mut self, clerk: &Clerk, key: &str, before: &str, letter: char) -> String {
+        let Write { by, what, task, .. } = clerk.start(key, before, letter, ANSWER_TIME);
+        match KvHarness::join(task).0 {
+            Ok(()) | Err(Error::Maybe) => what,
+            Err(error) => self.fail_without_answer(&by, &what, error),
+        }
+    }
+
+    /// Waits for a write, reads its key, and adds both to the story. Returns the result, the value,
+    /// and a description of both.
+    fn finish(&mut self, write: Write) -> (Result<(), Error>, String, String) {
+        let Write { by, key, what, task, .. } = write;
+        let (result, at) = KvHarness::join(task);
+        if result == Err(Error::TimedOut) {
+            self.fail_without_answer(&by, &what, Error::TimedOut);
+        }
+        let returns = format!("{what} returns {}", result.err().map_or("OK", Error::as_str));
+        self.story.push((at, by, returns.clone()));
+        let found = self.read(&key);
+        let get = format!("Get({key}) returns {found:?}");
+        self.tell(&self.clerks[1].client().node(), get.clone());
+        (result, found, format!("{returns}, and then {get}"))
+    }
+
+    /// Checks a write that has no competitor, after which its key must hold `expected`.
+    fn check(&mut self, write: Write, expected: &str, hint: &str) {
+        let (letter, is_versioned) = (write.letter, matches!(self.clerks[0], Clerk::Versioned(_)));
+        let (result, found, observed) = self.finish(write);
+        let executions = found.matches(letter).count();
+        let rule = match result {
+            Ok(()) if found == expected => return,
+            Err(Error::Maybe) if is_versioned && (found == expected || executions == 0) => return,
+            Err(Error::Version) if executions > 0 => "a Put that returns ErrVersion has no effect",
+            _ if executions > 1 => "a write is executed only once",
+            Ok(()) => "an acknowledged write is not lost",
+            Err(_) => "a write without a competitor succeeds",
+        };
+        self.fail(Finding::new(rule, observed).hint(hint))
+    }
+
+    /// Checks a Put that must fail with `error`, and leave its key at `expected`.
+    fn check_rejected(&mut self, write: Write, error: Error, expected: &str) {
+        let (result, found, observed) = self.finish(write);
+        if found != expected || ![Err(error), Err(Error::Maybe)].contains(&result) {
+            let rule = "a Put succeeds only if it names the present version";
+            let observed = format!("{observed}; the Put had to return {error} or ErrMaybe");
+            self.fail(Finding::new(rule, observed));
+        }
+        self.story.clear();
+    }
+
+    fn tell(&mut self, node: &str, text: String) {
+        self.story.push((run_time(), node.to_owned(), text));
+    }
+
+    fn tell_at(&mut self, server: usize, text: String) {
+        self.tell(&self.group.server_name(server).to_string(), text);
+    }
+
+    fn fail_without_answer(&mut self, by: &str, what: &str, error: Error) -> ! {
+        self.tell(by, format!("{what} returns {error}"));
+        if error != Error::TimedOut {
+            let observed = format!("{what} returns {error}, although nothing competes with it");
+            self.fail(Finding::new("a call returns the answer of the state machine", observed));
+        }
+        let (seconds, situation) = (ANSWER_TIME.as_secs(), self.group.situation());
+        let observed = format!("{what} has had no answer for {seconds} s: {situation}");
+        self.fail(
+            Finding::new("a clerk that reaches a majority is answered", observed).not_safety(),
+        )
+    }
+
+    fn fail(&self, mut finding: Finding) -> ! {
+        for (at, node, text) in &self.story {
+            finding = finding.step(*at, [node], text);
+        }
+        Findings::of_run().fail(finding)
+    }
+}
+
+fn sleep_ms(milliseconds: u64) {
+    labrt::sleep(Duration::from_millis(milliseconds));
+}
+
+fn cut_requests() -> LinkFaults {
+    LinkFaults { cut_requests: true, ..LinkFaults::default() }
+}
+
+fn cut_replies() -> LinkFaults {
+    LinkFaults { cut_replies: true, ..LinkFaults::default() }
+}
