@@ -5,7 +5,7 @@ use std::time::Duration;
 use shardkv::ShardConfig;
 use tester::lab_test;
 
-use super::stage::{A_WHILE, MOVING, Stage, options};
+use super::stage::{A_WHILE, EMPTY, MOVING, Stage, key, options};
 use crate::line::Call;
 
 /// A controller has crashed after these calls of its change to `new`, and its successor's
@@ -33,7 +33,8 @@ fn check_finished(stage: &Stage, new: &ShardConfig, calls: &[Call]) {
 
 /// Two groups swap two shards, and the controller crashes before one of its calls. The second
 /// controller may crash, too. The third one must complete the change. Then the same happens to a
-/// change that moves no shard, which must not stay recorded and block the next one.
+/// change that moves no shard, which must not stay recorded and block the next one, and to the move
+/// of an empty shard, which must not be mistaken for one that is already deleted.
 #[test]
 fn a_controller_crashes_at_each_step_5b() {
     lab_test!(options(), || {
@@ -41,6 +42,8 @@ fn a_controller_crashes_at_each_step_5b() {
         let stops = stage.stops(&stage.swapped(), |_| true);
         let without_moves = || stage.next_config(&[], &[], &[]);
         let idle_stops = stage.stops(&without_moves(), |_| true);
+        let move_empty = || stage.next_config(&[(EMPTY, 3 - stage.owner(EMPTY))], &[], &[]);
+        let empty_stops = stage.stops(&move_empty(), |call| !call.is_to_store());
         let mut sck = stage.take_over();
         for &stop in &stops {
             let (new, outdated, late) =
@@ -71,6 +74,12 @@ fn a_controller_crashes_at_each_step_5b() {
             sck = stage.take_over();
             stage.change(&sck, &stage.swapped());
             stage.check();
+        }
+        for stop in empty_stops {
+            let place = stage.stop_change(&sck, &move_empty(), stop).place();
+            stage.situation(format!("a controller crashed {place} of the move of an empty shard"));
+            sck = stage.take_over();
+            stage.wait(stage.start_read(&stage.s.kv.make_clerk(), &key(EMPTY, 0)));
         }
         stage.s.finish();
     });

@@ -25,9 +25,10 @@ fn a_deposed_leader_gives_no_stale_answer_5a() {
 
 /// Replaces the leaders of groups 1 and 2, and then calls `start`, whose caller uses `client` and
 /// `line`. Of the caller's requests to the new leaders, the one with the index `stop` goes to the
-/// old leader instead. That server proposes it, and then learns of the later term, so the entry is
-/// never committed. The elections come first, so that the reply arrives before the caller would
-/// time out. Returns the running call, and a description of the fault.
+/// old leader instead, just behind a copy of itself. That server proposes them, and then learns of
+/// the later term, so the entries are never committed. The elections come first, so that the reply
+/// arrives before the caller would time out. Returns the running call, and a description of the
+/// fault.
 fn send_to_old_leader<T>(
     stage: &Stage,
     client: &Client,
@@ -63,9 +64,10 @@ fn send_to_old_leader<T>(
     line.count(old.iter().filter_map(successor).collect(), Some(stop));
     let running = start().run_to_stop();
 
-    let fault = match line.calls().pop() {
+    let held = line.calls().pop();
+    let fault = match &held {
         Some(call) => {
-            format!("{call} reached a deposed leader, which then learned of a later term")
+            format!("{call} reached a deposed leader twice, which then learned of a later term")
         }
         None => "G1 and G2 have replaced their leaders".to_owned(),
     };
@@ -74,6 +76,11 @@ fn send_to_old_leader<T>(
         let group = cluster.group(leader.group);
         group.set_clock_rate(leader.index, 100);
         group.resume(leader.index);
+    }
+    if let Some(call) = held
+        && let Some(&leader) = old.iter().find(|leader| leader.group == call.server.group)
+    {
+        stage.repeat_at(leader, &call, A_WHILE / 6);
     }
     client.connect_all();
     line.redirect(old.to_vec());
@@ -86,7 +93,8 @@ fn send_to_old_leader<T>(
 
 /// Each request of a move, a Get and a Put in turn reach a leader that cannot commit them, and the
 /// caller gets its reply. Nothing may be lost or left behind. Catches: a handler that ignores an
-/// error of `submit`, or that turns it into a final answer.
+/// error of `submit`, turns it into a final answer, or answers a repeated request from a note of
+/// its arrival.
 #[test]
 fn a_leader_is_deposed_at_each_step_5a() {
     lab_test!(options(), || {

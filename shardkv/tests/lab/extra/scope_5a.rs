@@ -2,7 +2,8 @@
 
 use tester::lab_test;
 
-use super::stage::{Stage, key, options};
+use super::snapshots_5a::restart_from_snapshots;
+use super::stage::{EMPTY, Stage, key, options};
 
 /// A group joins without a shard, and leaves again.
 #[test]
@@ -40,18 +41,26 @@ fn other_shards_are_served_during_a_move_5a() {
     });
 }
 
-/// Catches: a controller that skips the install when there is no data, and a group that mistakes an
-/// empty shard for one that it does not have.
+/// An empty shard leaves, returns, and moves on, and its groups restart from snapshots. Catches: a
+/// controller that skips the install when there is no data, and a group or a snapshot that mistakes
+/// an empty shard for one that the group does not have.
 #[test]
 fn an_empty_shard_moves_too_5a() {
-    const EMPTY: usize = shardkv::SHARDS - 1;
     lab_test!(options(), || {
         let stage = Stage::new("Test (5A): a shard without keys moves ...");
-        stage.situation(format!("shard {EMPTY} had no keys when it moved to G2, and then to G3"));
-        for gid in [2, 3] {
+        let (outdated, key) = (stage.s.kv.make_clerk(), key(EMPTY, 0));
+        let move_to = |gid| {
+            stage.situation(format!("shard {EMPTY} had no keys when it moved to G{gid}"));
             stage.change(&stage.sck, &stage.next_config(&[(EMPTY, gid)], &[], &[]));
-        }
-        stage.write(&stage.s.kv.make_clerk(), &key(EMPTY, 0));
+        };
+        [2, 1].into_iter().for_each(move_to);
+        stage.wait(stage.start_read(&outdated, &key));
+        [3, 2].into_iter().for_each(move_to);
+        stage.wait(stage.start_read(&stage.s.kv.make_clerk(), &key));
+        restart_from_snapshots(&stage);
+        stage.situation(format!("shard {EMPTY} had no keys when G1 and G2 took their snapshots"));
+        stage.write(&stage.s.kv.make_clerk(), &key);
+        stage.wait(stage.start_read(&outdated, &key));
         stage.s.finish();
     });
 }

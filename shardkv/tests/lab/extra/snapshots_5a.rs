@@ -17,7 +17,7 @@ fn take_snapshots(stage: &Stage) {
 }
 
 /// Restarts both groups, after their snapshots have replaced all entries about the moving shard.
-fn restart_from_snapshots(stage: &Stage) {
+pub fn restart_from_snapshots(stage: &Stage) {
     take_snapshots(stage);
     BOTH.iter().for_each(|&gid| stage.s.shutdown(gid));
     BOTH.iter().for_each(|&gid| stage.s.start_servers(gid));
@@ -83,17 +83,19 @@ fn make_leader(stage: &Stage, gid: u64, server: usize) -> Option<usize> {
 }
 
 /// One server of each group misses a move, receives a snapshot, and becomes the leader. Its state
-/// machine is not empty when the snapshot arrives, so the snapshot must replace the old state.
+/// machine is not empty when the snapshot arrives, so the snapshot must replace the old state,
+/// including the numbers by which it then recognises the requests of earlier moves.
 #[test]
 fn servers_catch_up_from_snapshots_5a() {
     lab_test!(options(), || {
         let stage = Stage::new("Test (5A): servers catch up from snapshots ...");
         let group = |gid| stage.s.kv.cluster().group(gid);
+        let mut requests = Requests::default();
         for _ in 0..2 {
             let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
             let behind = BOTH.map(|gid| (gid, (stage.leader(gid).index + 1) % SERVERS));
             behind.iter().for_each(|&(gid, server)| group(gid).disconnect_all(server));
-            stage.change(&stage.sck, &stage.back_or_forth());
+            requests.make_move(&stage);
             stage.check();
             take_snapshots(&stage);
             stage.situation(
@@ -102,6 +104,10 @@ fn servers_catch_up_from_snapshots_5a() {
             );
             let down = behind.map(|(gid, server)| (gid, make_leader(&stage, gid, server)));
             stage.check_with(&outdated, late);
+            for request in requests.recent(2) {
+                requests.repeat(&stage, request, " to a leader that caught up from a snapshot");
+            }
+            stage.check();
             for (gid, server) in down {
                 if let Some(server) = server {
                     group(gid).start_server(server);
