@@ -23,6 +23,25 @@ pub enum Request {
     Dec,
     /// An `Inc` with a unique number, by which the witness follows it.
     Numbered(usize),
+    /// An `Inc` whose entry alone is large enough to cause a snapshot.
+    Large(Padding),
+}
+
+/// Is encoded as more than twice the bytes to which the tests limit the Raft state.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub struct Padding;
+
+impl From<String> for Padding {
+    fn from(_: String) -> Padding {
+        Padding
+    }
+}
+
+impl From<Padding> for String {
+    fn from(_: Padding) -> String {
+        ".".repeat(2100)
+    }
 }
 
 /// The replies.
@@ -78,7 +97,7 @@ impl StateMachine for Counter {
     fn do_op(&mut self, request: Request) -> Reply {
         self.take_time();
         match request {
-            Request::Inc | Request::Numbered(_) => self.value += 1,
+            Request::Inc | Request::Numbered(_) | Request::Large(_) => self.value += 1,
             Request::Null => return Reply::Null,
             Request::Dec => panic!("a request was executed that cannot have been committed"),
         }

@@ -3,24 +3,31 @@
 use std::time::Duration;
 
 use rsm::Rsm;
-use tester::{Finding, Findings, fatal, lab_test, run_time};
+use tester::{Finding, Findings, TestOptions, fatal, lab_test, run_time};
 
-use super::{PROGRESS_TIME, catch_up, mute, strict, within};
+use super::{PROGRESS_TIME, catch_up, elected, mute, strict, within};
 use crate::counter::witness::OWN_REPLY;
 use crate::counter::{Counter, Request};
-use crate::harness::{Fixture, SERVERS};
+use crate::harness::{Conditions, Fixture};
 
 /// The number of callers of the old leader, and of increments that the new one commits.
 const CALLERS: usize = 4;
 
-/// The entries of a leader that is cut off are replaced by entries with the same requests. Catches:
-/// a reader that recognises a caller's entry by its request rather than by an id or its term,
-/// and one that skips a request because it equals the one before.
+/// The entries of a leader that is cut off are replaced by entries with the same requests. These
+/// are the first calls of `submit` at both servers, and come in pairs at the same instant. So
+/// counters and clocks agree as well. Catches: a reader that recognises a caller's entry by its
+/// request, or by an id that another server can choose too, and one that skips a request because it
+/// equals the one before.
 #[test]
 fn an_equal_request_answers_no_other_caller_4a() {
-    lab_test!(|| {
-        let f = Fixture::with("Test equal requests at two leaders", strict(None));
-        (0..3).for_each(|_| round(&f));
+    lab_test!(TestOptions::default().without_pauses(), || {
+        let conditions = Conditions { is_plain_raft: true, ..strict(None) };
+        let f = Fixture::with("Test equal requests at two leaders", conditions);
+        round(&f);
+        f.group().shutdown();
+        f.group().start_servers();
+        round(&f);
+        catch_up(&f);
         f.finish();
     });
 }
@@ -28,19 +35,20 @@ fn an_equal_request_answers_no_other_caller_4a() {
 /// Calls `Rsm::submit` directly, because the fixture would give each request a number.
 fn round(f: &Fixture) {
     let increment = |rsm: &Rsm<Counter>| rsm.submit(Request::Inc);
-    catch_up(f);
-    let (old, called) = (f.disconnect_leader(), run_time());
-    let call = |_| {
-        let server = f.rsm(old);
-        labrt::spawn_named("submitter", move || server.call(increment))
-    };
-    let callers: Vec<_> = (0..CALLERS).map(call).collect();
-    let (mut replies, until) = (Vec::new(), labrt::now() + PROGRESS_TIME);
+    let old = elected(f);
+    f.group().disconnect_all(old);
+    // The election comes first, so that the old leader's callers have no time to give up.
+    elected(f);
+    let (called, until) = (run_time(), labrt::now() + PROGRESS_TIME);
+    let (mut callers, mut replies) = (Vec::new(), Vec::new());
     while replies.len() < CALLERS && labrt::now() < until {
-        let mut others = (0..SERVERS).filter(|other| *other != old);
-        match others.find_map(|other| Some((f.rsm(other).call(increment).ok()?, other))) {
-            Some((reply, other)) => replies.push((reply, other, run_time())),
-            None => labrt::sleep(Duration::from_millis(20)),
+        let (server, new) = (f.rsm(old), elected(f));
+        if callers.len() < CALLERS {
+            callers.push(labrt::spawn_named("submitter", move || server.call(increment)));
+        }
+        match f.rsm(new).call(increment) {
+            Ok(reply) => replies.push((reply, new, run_time())),
+            Err(_) => labrt::sleep(Duration::from_millis(20)),
         }
     }
     if replies.len() < CALLERS {
@@ -73,6 +81,9 @@ fn round(f: &Fixture) {
         .nodes([old_name])
         .step(called, [old_name], format!("callers submit Inc to S{old}, which is cut off"))
         .step(at, [new_name], format!("another caller submits Inc to S{other}, and gets {reply:?}"))
-        .hint("two requests can be equal. What tells the reader that an entry is its caller's?");
+        .hint(
+            "two requests can be equal, and so can the counters and clocks of two servers. What \
+             tells the reader that an entry is its caller's?",
+        );
     Findings::of_run().fail(finding);
 }

@@ -52,6 +52,27 @@ pub fn catch_up(f: &Fixture) {
     }
 }
 
+/// Waits until a connected server leads, without calling `submit`. Returns that of the latest term.
+fn elected(f: &Fixture) -> usize {
+    let leads = |&i: &usize| f.group().is_connected(i) && f.state(i).is_leader();
+    let deadline = labrt::now() + PROGRESS_TIME;
+    while labrt::now() < deadline {
+        if let Some(leader) = (0..SERVERS).filter(leads).max_by_key(|&i| f.state(i).term) {
+            return leader;
+        }
+        labrt::sleep(Duration::from_millis(20));
+    }
+    fatal!("no server leads after {} s: {}", PROGRESS_TIME.as_secs(), f.group().situation());
+}
+
+/// Drops all replies to a server's requests, or stops dropping them. A leader then keeps its
+/// followers, but commits nothing.
+fn deafen(f: &Fixture, server: usize, cut_replies: bool) {
+    for to in 0..SERVERS {
+        f.group().set_link(server, to, LinkFaults { cut_replies, ..LinkFaults::default() });
+    }
+}
+
 /// Drops all requests that a server sends, or stops dropping them. The server still answers the
 /// requests of others.
 pub fn mute(f: &Fixture, server: usize, cut_requests: bool) {

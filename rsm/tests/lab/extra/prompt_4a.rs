@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use labrpc::LinkFaults;
 use rsm::SubmitError;
 use tester::{Finding, Findings, TestOptions, lab_test, run_time};
 
-use super::{PROGRESS_TIME, catch_up, strict, within};
+use super::{PROGRESS_TIME, catch_up, deafen, strict, within};
 use crate::counter::Request;
-use crate::harness::{Fixture, REFUSES, SERVERS, TIMEOUT_ERROR};
+use crate::harness::{Conditions, Fixture, REFUSES, SERVERS, TIMEOUT_ERROR};
 
 /// The guide's time limit in the simulation. On threads the limit is generous, because a loaded
 /// machine can delay them.
@@ -122,13 +121,8 @@ fn callers_of_a_deposed_leader_return_soon_4a() {
 fn depose(f: &Fixture, successor: Successor) {
     let (group, leader) = (f.group(), f.raft_leader());
     let before = f.state(leader).term;
-    let lose_replies = |cut_replies: bool| {
-        for to in 0..SERVERS {
-            group.set_link(leader, to, LinkFaults { cut_replies, ..LinkFaults::default() });
-        }
-    };
     if successor == Successor::Inherits {
-        lose_replies(true);
+        deafen(f, leader, true);
     } else {
         group.disconnect_all(leader);
     }
@@ -139,7 +133,7 @@ fn depose(f: &Fixture, successor: Successor) {
         if successor == Successor::Inherits {
             labrt::sleep(Duration::from_millis(150)); // the entries may wait for a heartbeat
             group.disconnect_all(leader);
-            lose_replies(false);
+            deafen(f, leader, false);
         }
         within(PROGRESS_TIME, || (0..SERVERS).any(|i| i != leader && f.state(i).is_leader()));
         group.connect_one(leader);
@@ -157,17 +151,22 @@ fn callers_of_a_killed_leader_return_soon_4a() {
         callers_return(&f, leader, "its Raft has been killed", || {
             f.group().shutdown_server(leader)
         });
+        callers_return(&f, leader, "they have called a server that was already killed", || {});
         f.finish();
     });
 }
 
-/// A caller waits at a leader that is cut off. Catches: a timeout that is reported as a shutdown.
+/// A caller waits at a leader that hears no follower for a while, and then commits its entry after
+/// all. Catches: a timeout that is reported as a shutdown, a request that is proposed again, and a
+/// reader that expects the caller to be waiting still.
 #[test]
 fn a_timeout_is_no_shutdown_4a() {
     lab_test!(|| {
-        let f = Fixture::with("Test the error after a timeout", strict(None));
+        let conditions = Conditions { is_plain_raft: true, ..strict(None) };
+        let f = Fixture::with("Test the error after a timeout", conditions);
         catch_up(&f);
-        let (leader, cut_at) = (f.disconnect_leader(), run_time());
+        let (leader, cut_at) = (f.raft_leader(), run_time());
+        deafen(&f, leader, true);
         let caller = f.clone();
         let caller = labrt::spawn_named("submitter", move || caller.submit(leader, Request::Inc));
         // A timeout in `submit` is optional, so a caller that is still waiting passes too.
@@ -180,11 +179,13 @@ fn a_timeout_is_no_shutdown_4a() {
             let finding = Finding::new(TIMEOUT_ERROR, observed)
                 .not_safety()
                 .nodes(nodes)
-                .step(cut_at, nodes, format!("the leader S{leader} is cut off"))
+                .step(cut_at, nodes, format!("the leader S{leader} gets no replies"))
                 .step(cut_at, nodes, "`submit` is called, and cannot be answered")
                 .step(run_time(), nodes, format!("`submit` returns {error:?}"));
             Findings::of_run().fail(finding);
         }
+        deafen(&f, leader, false);
+        catch_up(&f);
         f.finish();
     });
 }

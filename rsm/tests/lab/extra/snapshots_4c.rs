@@ -3,10 +3,12 @@
 
 use std::time::Duration;
 
-use tester::lab_test;
+use tester::{Finding, Findings, fatal, lab_test, run_time};
 
 use super::stalls_4a::{depose_with_callers, stall_all_tasks};
-use super::{Load, PROGRESS_TIME, catch_up, strict, within};
+use super::{Load, PROGRESS_TIME, catch_up, elected, strict, within};
+use crate::counter::witness::SNAPSHOT;
+use crate::counter::{Padding, Reply, Request};
 use crate::harness::{Conditions, Fixture, SERVERS};
 use crate::snapshot_4c::MAX_RAFT_STATE;
 
@@ -68,6 +70,59 @@ fn requests_follow_a_delivered_snapshot_4c() {
         }
         f.finish();
     });
+}
+
+/// A follower misses exactly one entry, which causes a snapshot. The first such snapshot meets an
+/// empty machine, the second follows the first directly, the third follows a command, and the
+/// fourth a restart. Catches: a comparison of indexes that is off by one.
+#[test]
+fn a_snapshot_may_be_one_entry_ahead_4c() {
+    lab_test!(|| {
+        let f = Fixture::with("Test snapshots of one more entry", strict(Some(MAX_RAFT_STATE)));
+        let away = (elected(&f) + 1) % SERVERS;
+        miss_one_entry(&f, away);
+        miss_one_entry(&f, away);
+        catch_up(&f);
+        miss_one_entry(&f, away);
+        restart(&f, away);
+        miss_one_entry(&f, away);
+        catch_up(&f);
+        f.finish();
+    });
+}
+
+fn miss_one_entry(f: &Fixture, away: usize) {
+    f.group().disconnect_all(away);
+    let (before, cut_at) = (f.counters()[away], run_time());
+    let saved = || f.group().persister(away).read_snapshot();
+    let old_snapshot = saved();
+    let Some(Reply::Inc(value)) = f.one(Request::Large(Padding), &[0, 1, 2]) else {
+        fatal!("no `submit` of a large request has succeeded in 10 s: {}", f.group().situation());
+    };
+    labrt::sleep(Duration::from_secs(1)); // snapshots may have a task of their own
+    f.group().connect_one(away);
+    let (joined_at, has_caught_up) = (run_time(), || f.counters()[away] == value);
+    if within(Duration::from_secs(2), has_caught_up) {
+        return;
+    }
+    f.null(); // a new leader commits earlier entries only with one of its own (§5.4.2)
+    if within(PROGRESS_TIME, has_caught_up) {
+        return;
+    }
+    if saved() == old_snapshot {
+        f.fail_to_reach(value, SERVERS);
+    }
+    let (nodes, now) = ([f.group().server_name(away)], f.counters()[away]);
+    let observed = format!(
+        "S{away} has received a snapshot with the counter {value}, but its own counter is {now}"
+    );
+    let finding = Finding::new(SNAPSHOT, observed)
+        .nodes(nodes)
+        .step(cut_at, nodes, format!("S{away} has the counter {before}, and is cut off"))
+        .step(joined_at, nodes, "the others have taken a snapshot after one more request")
+        .step(run_time(), nodes, format!("S{away} is back, and has the counter {now}"))
+        .hint("is a snapshot restored even if it ends just one entry after the machine's state?");
+    Findings::of_run().fail(finding);
 }
 
 /// The entries of stalled callers are replaced by a snapshot.
