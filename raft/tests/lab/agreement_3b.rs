@@ -1,10 +1,9 @@
 //! Part 3B: log replication.
 
-use crate::causes::{Proposal, record_shared_index};
 use crate::harness::{ELECTION_TIMEOUT, Fixture, random_command};
 use crate::servers::Cmd;
 use std::time::Duration;
-use tester::{lab_test, run_time};
+use tester::lab_test;
 
 /// Three commands are committed in order on all servers. Catches: a first index other than 1, gaps,
 /// commits before the first proposal.
@@ -156,25 +155,16 @@ fn concurrent_starts(f: &Fixture) -> bool {
     let starters: Vec<_> = (0..5)
         .map(|i| {
             let f = f.clone();
-            labrt::spawn(move || {
-                (Cmd::Int(100 + i), f.start(leader, &Cmd::Int(100 + i)), run_time())
-            })
+            labrt::spawn(move || f.start(leader, &Cmd::Int(100 + i)))
         })
         .collect();
-    let mut proposals = Vec::new();
-    for starter in starters {
-        if let (command, Some((index, in_term)), at) = starter.join().unwrap()
-            && in_term == term
-        {
-            proposals.push(Proposal { command, index, at });
-        }
-    }
-    record_shared_index(leader, &proposals);
+    let accepted = starters.into_iter().filter_map(|starter| starter.join().unwrap());
+    let proposals: Vec<_> = accepted.filter(|&(_, in_term)| in_term == term).collect();
     if !f.all_in_term(term) {
         return false;
     }
     let mut commands = Vec::new();
-    for Proposal { index, .. } in proposals {
+    for (index, _) in proposals {
         match f.wait(index, f.n, Some(term)) {
             Some(command) => commands.push(command),
             None => return false,

@@ -91,35 +91,6 @@ pub fn record_conflict(index: u64, first: &Applied, second: &Applied, conflict: 
     Findings::of_run().record_violation([first, second].into_iter().fold(finding, step));
 }
 
-/// A call of `propose` that a leader has accepted, and the time of its return.
-pub struct Proposal {
-    pub command: Cmd,
-    pub index: u64,
-    pub at: Duration,
-}
-
-/// Records a violation if `leader` has given two of these proposals the same index. All of them
-/// must be from one term.
-pub fn record_shared_index(leader: usize, proposals: &[Proposal]) {
-    let twin = |(nth, one): (usize, &'_ Proposal)| {
-        Some([nth, proposals[..nth].iter().position(|it| it.index == one.index)?])
-    };
-    let Some(twins) = proposals.iter().enumerate().find_map(twin) else { return };
-    let (node, index) = ([ServerName::new(0, leader)], proposals[twins[0]].index);
-    let observed =
-        format!("concurrent calls of `propose` at S{leader} have both returned index {index}");
-    let step = |finding: Finding, nth: usize| {
-        let Proposal { command, at, .. } = &proposals[nth];
-        finding.step(
-            *at,
-            node,
-            format!("`propose({command:?})` at S{leader} returns index {index}"),
-        )
-    };
-    let finding = Finding::new("each proposal gets an index of its own", observed).nodes(node);
-    Findings::of_run().record_violation(twins.into_iter().fold(finding, step));
-}
-
 impl Fixture {
     /// Explains why a command is not applied. `tried` has the index and the term of each time that
     /// a leader has accepted it.

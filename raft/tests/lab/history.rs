@@ -1,18 +1,23 @@
-//! Checks three requirements in every test, and not only in the scenes that aim at them:
+//! Checks four requirements in every test, and not only in the scenes that aim at them:
 //!
 //! * An entry is delivered with the same term everywhere, as a command or as the end of a snapshot
 //!   (3B, 1 and 3D, 3).
 //! * That term and the index are the ones that `propose` has returned (3B, 2).
+//! * A leader returns no index twice in one term (3B, 2).
 //! * A saved snapshot is neither deleted nor replaced by an older one (3D, 2 and 6).
 //!
 //! A violation is reported only at the end of the test, because the test's own checks know the
-//! situation and describe it better. Recording never switches tasks, so it does not change the run.
+//! situation and describe it better. A repeated index is the exception, because they would see only
+//! a missing commit. Recording never switches tasks, so it does not change the run.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft::{ApplyMsg, Command, Proposed};
 use tester::{Finding, Findings, ServerName, run_time};
+
+use crate::servers::Cmd;
 
 /// An entry, as a server has described it to its service.
 struct Entry {
@@ -26,7 +31,8 @@ struct Entry {
 /// What the servers of a test have told their services.
 #[derive(Default)]
 pub struct History {
-    proposed: Mutex<Vec<Entry>>,
+    /// The accepted proposals, by their server, term and index.
+    proposed: Mutex<BTreeMap<(usize, u64, u64), Entry>>,
     /// The first delivery of each index, from index 1 on.
     delivered: Mutex<Vec<Entry>>,
     /// The first violation.
@@ -53,7 +59,26 @@ impl History {
     /// Records that `server` has accepted a command.
     pub fn record_proposal(&self, server: usize, proposed: Proposed, command: Command) {
         let (index, term) = (proposed.index.get(), proposed.term.get());
-        self.proposed.lock().push(Entry { server, at: run_time(), index, term, command });
+        let entry = Entry { server, at: run_time(), index, term, command: command.clone() };
+        let Some(twin) = self.proposed.lock().insert((server, term, index), entry) else { return };
+        let observed = format!(
+            "two calls of `propose` at S{server} have both returned index {index} in T{term}"
+        );
+        let call = |command: &Command| match labgob::decode::<Cmd>(command) {
+            Ok(command) => format!("`propose({command:?})` at S{server} returns index {index}"),
+            Err(_) => format!("`propose` at S{server} returns index {index}"),
+        };
+        let hint = if twin.command == command {
+            "the two commands are equal. Does each get an entry of its own?"
+        } else {
+            "does `propose` hold the lock from the append until it reads the index?"
+        };
+        let finding = Finding::new("each proposal gets an index of its own", observed)
+            .nodes(node(server))
+            .step(twin.at, node(server), call(&twin.command))
+            .step(run_time(), node(server), call(&command))
+            .hint(hint);
+        Findings::of_run().record_violation(finding);
     }
 
     /// Records that the service of `server` has received a message.
@@ -108,7 +133,7 @@ impl History {
     /// be proposed many times, but an index and a term identify one entry (§5.3).
     fn check_proposals(&self) {
         let (proposed, delivered) = (self.proposed.lock(), self.delivered.lock());
-        for proposal in proposed.iter() {
+        for proposal in proposed.values() {
             let Entry { server, at, index, term, .. } = *proposal;
             let Some(entry) = entry_at(&delivered, index) else { continue };
             let is_entry = |it: &Entry| {
@@ -117,7 +142,7 @@ impl History {
             let is_same_command = proposal.command == entry.command;
             let what = if term == entry.term && !is_same_command {
                 "another command"
-            } else if term != entry.term && is_same_command && !proposed.iter().any(is_entry) {
+            } else if term != entry.term && is_same_command && !proposed.values().any(is_entry) {
                 "that command"
             } else {
                 continue;

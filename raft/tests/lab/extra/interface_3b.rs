@@ -42,6 +42,27 @@ fn deliver_late(f: &Fixture) -> Option<()> {
     Some(())
 }
 
+/// A command is proposed again at once, after another one, and after it is committed. Catches: a
+/// `propose` that takes an equal command for a retry.
+#[test]
+fn equal_commands_get_their_own_indexes_3b() {
+    lab_test!(|| {
+        let f = three_servers("Test (3B): equal commands", false);
+        let [equal, other] = [(); 2].map(|()| random_command());
+        f.attempts(2, |f| {
+            let leader = f.leader_now()?;
+            let (mut last, term) = f.start(leader, &equal)?;
+            for command in [&equal, &other, &equal] {
+                let (index, _) = f.start(leader, command).filter(|it| it.1 == term)?;
+                assert!(index == last + 1, "`propose` returns index {index} after index {last}");
+                last = index;
+            }
+            f.wait(last, 3, Some(term)).map(drop)
+        });
+        f.finish();
+    });
+}
+
 /// Catches: a `propose` that checks only the role.
 #[test]
 fn a_killed_server_refuses_proposals_3b() {

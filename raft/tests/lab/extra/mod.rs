@@ -14,6 +14,7 @@ mod rejections_3c;
 mod roles_3a;
 mod saved_3c;
 mod second_term_3a;
+mod second_term_3b;
 mod snapshot_timing_3d;
 mod stale_tail_3d;
 mod stalled_candidates_3a;

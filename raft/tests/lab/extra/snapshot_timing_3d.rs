@@ -1,10 +1,18 @@
 //! Part 3D: a server's state changes while a snapshot is being taken or sent.
 
+use std::time::Duration;
+
 use labrpc::LinkFaults;
 use tester::{Finding, Findings, lab_test, run_time};
 
 use super::{commit_up_to_a_snapshot, name, status, three_servers};
 use crate::harness::{Fixture, ms, random_command};
+use crate::servers::SNAPSHOT_INTERVAL;
+
+/// Makes calls time out quickly, so that a limit on calls in flight blocks no request.
+fn short_timeout() -> LinkFaults {
+    LinkFaults { patience: Some(ms(20)), ..LinkFaults::default() }
+}
 
 /// An isolated server takes a snapshot of its whole log after its term has risen. Its log is no
 /// more up to date than before, so it must not be elected (§5.4.1, §7). Catches: a snapshot that
@@ -160,11 +168,91 @@ fn queue_snapshots(f: &Fixture, leader: usize, follower: usize) -> Option<()> {
         // Entries must not reach the follower, or it would need no snapshot.
         f.set_requests(leader, follower, false);
         commit_up_to_a_snapshot(f, leader)?;
-        // The calls time out quickly, so that a limit on calls in flight blocks no request.
-        let short_timeout = LinkFaults { patience: Some(ms(20)), ..LinkFaults::default() };
-        f.set_link(leader, follower, short_timeout);
+        f.set_link(leader, follower, short_timeout());
         let before = f.group().rpc_count(follower);
         f.soon(|| f.group().rpc_count(follower) > before)?;
     }
+    Some(())
+}
+
+/// A follower has delivered all entries but the last one of the leader's snapshot. It either lacks
+/// that entry, or does not know that it is committed. No command follows. Catches: a comparison of
+/// indexes that is off by one, at the leader or at the follower.
+#[test]
+fn a_snapshot_may_be_one_entry_ahead_3d() {
+    lab_test!(|| {
+        let f = three_servers("Test (3D): a snapshot of one more entry", true);
+        for has_entry in [false, true] {
+            f.attempts(1, |f| {
+                while !(f.one(&random_command(), 3, true) + 2).is_multiple_of(SNAPSHOT_INTERVAL) {}
+                let leader = f.leader_now()?;
+                let (follower, term) = ((leader + 1) % 3, status(f, leader).term.get());
+                let cut = LinkFaults { cut_requests: !has_entry, ..short_timeout() };
+                f.set_link(leader, follower, LinkFaults { cut_replies: true, ..cut });
+                f.set_clock_rate(follower, 20); // so that it starts no election
+                let last = commit_up_to_a_snapshot(f, leader);
+                labrt::sleep(ms(1000)); // a leader may keep entries for a follower for a while
+                f.set_requests(leader, follower, true);
+                labrt::sleep(ms(200)); // for a heartbeat to restart its timer
+                f.set_clock_rate(follower, 100);
+                f.wait(last?, 3, Some(term)).map(drop)
+            });
+        }
+        f.finish();
+    });
+}
+
+/// The network holds back a heartbeat and a snapshot until the follower has gone further. Catches:
+/// a commit index that follows the old heartbeat down, so that the old snapshot looks new. The test
+/// needs no assertion, because its service notices if it is set back.
+///
+/// ```text
+///   sent      heartbeat, commit 1   snapshot up to 9   the same snapshot, entries 10 and 11
+///   arrives   third                 fourth             first and second
+/// ```
+#[test]
+fn an_old_heartbeat_makes_no_snapshot_new_3d() {
+    lab_test!(|| {
+        let f = three_servers("Test (3D): an old heartbeat, then an old snapshot", true);
+        f.attempts(1, |f| {
+            let leader = f.leader_now()?;
+            let follower = (leader + 1) % 3;
+            f.set_clock_rate(follower, 20); // an election would make the old requests harmless
+            let done = hold_back_requests(f, leader, follower);
+            f.set_clock_rate(follower, 100);
+            done
+        });
+        f.finish();
+    });
+}
+
+/// `None` if the leader changes, or if a step takes too long.
+fn hold_back_requests(f: &Fixture, leader: usize, follower: usize) -> Option<()> {
+    const DELAY: Duration = ms(1500);
+    let hold_back_for = |time| {
+        let held = LinkFaults { long_delay: 1.0, held_up: DELAY..=DELAY, ..short_timeout() };
+        f.set_link(leader, follower, held);
+        labrt::sleep(time);
+        f.set_requests(leader, follower, false);
+    };
+    hold_back_for(ms(150));
+    commit_up_to_a_snapshot(f, leader)?;
+    hold_back_for(ms(200));
+    // A leader may send its snapshot only in answer to a rejection, so let one request through.
+    let requests = f.group().rpc_count(follower);
+    f.set_link(leader, follower, LinkFaults { latency: ms(40), ..LinkFaults::default() });
+    f.soon(|| f.group().rpc_count(follower) > requests)?;
+    hold_back_for(ms(100));
+    let all_arrived_at = run_time() + DELAY + ms(50);
+
+    f.set_requests(leader, follower, true);
+    let (last, _) = (0..2).filter_map(|_| f.start(leader, &random_command())).last()?;
+    f.soon(|| f.peers.last_applied(follower) >= last)?;
+    // A new heartbeat between the old requests would raise the commit index again.
+    f.set_requests(leader, follower, false);
+    Findings::of_run().hint(
+        "an old heartbeat has arrived just before an old snapshot. Can it lower the commit index?",
+    );
+    labrt::sleep(all_arrived_at.saturating_sub(run_time()));
     Some(())
 }

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use labrt::events::raft::What;
 use labrt::events::{self, Event, Record, Sink};
+use raft::{Index, Proposed, Term};
 use tester::{Backend, TestOptions, fatal};
 
-use crate::causes::{Applied, Proposal, record_conflict, record_shared_index};
+use crate::causes::{Applied, record_conflict};
 use crate::harness::Fixture;
+use crate::history::History;
 use crate::servers::Cmd;
 
 /// The story of a run that fails after three seconds, in which `body` records its findings.
@@ -41,10 +43,11 @@ fn a_conflict_is_told_with_both_applications() {
 #[test]
 fn only_the_proposals_that_share_an_index_are_told() {
     let story = story("shared_index", || {
-        let at = Duration::from_secs(1);
-        let proposal = |(value, index)| Proposal { command: Cmd::Int(value), index, at };
-        record_shared_index(0, &[(1, 4), (2, 5)].map(proposal));
-        record_shared_index(1, &[(1, 4), (2, 5), (3, 4)].map(proposal));
+        let history = History::default();
+        for (server, value, index) in [(0, 2, 4), (1, 1, 4), (1, 2, 5), (1, 3, 4)] {
+            let proposed = Proposed { index: Index::new(index), term: Term::new(1) };
+            history.record_proposal(server, proposed, Cmd::Int(value).encode().into());
+        }
     });
     assert!(story.contains("`propose(Int(1))` at S1 returns index 4"), "{story}");
     assert!(story.contains("`propose(Int(3))` at S1 returns index 4"), "{story}");
