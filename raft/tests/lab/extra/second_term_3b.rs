@@ -43,7 +43,7 @@ fn round(f: &Fixture) -> Option<()> {
     let first = f.leader_now()?;
     let [a, b, c, d, e] = [0, 1, 2, 3, 4].map(|i| (first + i) % 5);
     f.split(&[&[a, b]]);
-    let (stale, _) = (0..6).filter_map(|_| f.start(a, &random_command())).last()?;
+    let (stale, _) = (0..6).filter_map(|_| f.start(a, &random_command())).max()?;
     let sent_at = run_time();
     labrt::sleep(ms(50));
     elect(f, c, [d, e])?;

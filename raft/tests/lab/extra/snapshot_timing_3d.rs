@@ -246,7 +246,7 @@ fn hold_back_requests(f: &Fixture, leader: usize, follower: usize) -> Option<()>
     let all_arrived_at = run_time() + DELAY + ms(50);
 
     f.set_requests(leader, follower, true);
-    let (last, _) = (0..2).filter_map(|_| f.start(leader, &random_command())).last()?;
+    let (last, _) = (0..2).filter_map(|_| f.start(leader, &random_command())).max()?;
     f.soon(|| f.peers.last_applied(follower) >= last)?;
     // A new heartbeat between the old requests would raise the commit index again.
     f.set_requests(leader, follower, false);
