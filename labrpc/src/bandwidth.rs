@@ -1,7 +1,7 @@
 //! Links that need time to transmit a message.
 //!
-//! The messages in one direction take turns, a chunk at a time, as they do on a multiplexed
-//! connection. So a heartbeat can overtake a long message, and two long ones slow each other down.
+//! As on a connection of `wire`, a long message is sent a chunk at a time, and short ones pass
+//! between its chunks. So a heartbeat can overtake a long message, but a long one overtakes none.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,11 +29,20 @@ impl Link {
 pub(crate) struct Pipe {
     /// At least 1.
     bytes_per_second: u64,
-    /// The first one is having its turn. A timer runs whenever this is not empty.
-    messages: Mutex<VecDeque<Message>>,
+    messages: Mutex<Messages>,
+}
+
+#[derive(Default)]
+struct Messages {
+    /// The short messages, and at most one long one. The first is having its turn, and a timer runs
+    /// whenever this is not empty.
+    turns: VecDeque<Message>,
+    /// The long messages that wait for the one in `turns`, if there is one.
+    behind_long: Option<VecDeque<Message>>,
 }
 
 struct Message {
+    is_long: bool,
     unsent: usize,
     then: Box<dyn FnOnce() + Send>,
 }
@@ -41,9 +50,16 @@ struct Message {
 impl Pipe {
     /// Calls `then` from a timer, once `bytes` have been transmitted.
     pub(crate) fn transmit(self: Arc<Pipe>, bytes: usize, then: Box<dyn FnOnce() + Send>) {
+        let message = Message { is_long: bytes > CHUNK, unsent: bytes, then };
         let mut messages = self.messages.lock();
-        messages.push_back(Message { unsent: bytes, then });
-        let was_idle = messages.len() == 1;
+        if message.is_long {
+            match &mut messages.behind_long {
+                Some(waiting) => return waiting.push_back(message),
+                None => messages.behind_long = Some(VecDeque::new()),
+            }
+        }
+        messages.turns.push_back(message);
+        let was_idle = messages.turns.len() == 1;
         drop(messages);
         if was_idle {
             self.begin_turn(bytes);
@@ -57,14 +73,20 @@ impl Pipe {
 
     fn end_turn(self: Arc<Pipe>) {
         let mut messages = self.messages.lock();
-        let Some(Message { unsent, then }) = messages.pop_front() else { return };
-        let finished = if unsent > CHUNK {
-            messages.push_back(Message { unsent: unsent - CHUNK, then });
+        let Some(message) = messages.turns.pop_front() else { return };
+        let finished = if message.unsent > CHUNK {
+            messages.turns.push_back(Message { unsent: message.unsent - CHUNK, ..message });
             None
         } else {
-            Some(then)
+            if message.is_long {
+                match messages.behind_long.as_mut().and_then(VecDeque::pop_front) {
+                    Some(next) => messages.turns.push_back(next),
+                    None => messages.behind_long = None,
+                }
+            }
+            Some(message.then)
         };
-        let next = messages.front().map(|message| message.unsent);
+        let next = messages.turns.front().map(|message| message.unsent);
         drop(messages);
         if let Some(unsent) = next {
             self.begin_turn(unsent);

@@ -324,8 +324,8 @@ impl Network {
     /// Limits the link from the node named `owner` to a server to `bytes_per_second`, at least 1,
     /// for requests and again for replies. `None` removes the limit, which is the default.
     ///
-    /// A message is transmitted first, and then has the usual latency. Concurrent messages take
-    /// turns of 64 KiB, so a short one can overtake a long one. All of the node's ends to that
+    /// A message is transmitted first, and then has the usual latency. Messages keep their order,
+    /// except that one of up to 64 KiB overtakes longer ones. All of the node's ends to that
     /// server share the link, and the setting outlasts restarts. Affects calls made from now on.
     pub fn set_bandwidth(
         &self,

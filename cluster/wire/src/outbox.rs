@@ -1,9 +1,9 @@
 //! The send queue of one connection, which is bounded in bytes.
 //!
-//! Short messages are sent first, in order. Messages longer than a chunk take turns: after each
-//! batch of short messages, one of them sends one chunk. At most [`WINDOW`] bytes of chunks may be
-//! unacknowledged. So a heartbeat never waits for more bytes than that, whatever the size of the
-//! snapshot and of the system's buffers.
+//! Short messages are sent first, in order. After each batch of them, the oldest message that is
+//! longer than a chunk sends one chunk, so long messages keep their order too, as Raft's pipeline
+//! needs. At most [`WINDOW`] bytes of chunks may be unacknowledged. So a heartbeat never waits for
+//! more bytes than that, whatever the size of the snapshot and of the system's buffers.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -176,7 +176,7 @@ impl State {
         frame::write(buffer, message.kind, more, message.call, &message.body[from..to]);
         self.unacknowledged += to - from;
         if more {
-            self.long.push_back((message, to));
+            self.long.push_front((message, to));
         } else {
             self.long_bytes -= message.body.len();
             sent.push(message.call);
@@ -219,6 +219,13 @@ mod tests {
         outbox.acknowledged(CHUNK);
         assert_eq!(calls(&outbox), [1]);
         assert_eq!(calls(&outbox), []);
+    }
+
+    #[test]
+    fn long_messages_keep_their_order() {
+        let outbox = Outbox::new(10 * CHUNK);
+        assert!(outbox.push(message(1, 3 * CHUNK)) && outbox.push(message(2, CHUNK + 1)));
+        assert_eq!([(); 4].map(|()| calls(&outbox)), [[1], [1], [1], [2]]);
     }
 
     /// Each queue rejects messages when it is full, without affecting the other.

@@ -231,7 +231,8 @@ fn settings_out_of_range() {
     });
 }
 
-/// A megabyte takes a second in either direction, and a short message waits for one turn.
+/// A megabyte takes a second in either direction. A short message waits for one chunk of a long
+/// one, and a long one for all of it.
 #[test]
 fn a_link_with_a_bandwidth_is_shared() {
     junk_method!(Echo: String => String);
@@ -255,7 +256,7 @@ fn a_link_with_a_bandwidth_is_shared() {
         assert_eq!(millis_of(&[1_000_000]), [2000]);
         let both = millis_of(&[1_000_000, 1]);
         assert!(both[0] == 2000 && both[1] <= 66, "{both:?}");
-        assert!(millis_of(&[1_000_000; 2]).iter().all(|millis| (3900..=4000).contains(millis)));
+        assert_eq!(millis_of(&[1_000_000; 2]).iter().sum::<u128>(), 2000 + 3000);
         lan.network.set_bandwidth(me.name(), "server", None);
         assert_eq!(millis_of(&[1_000_000]), [0]);
     });
