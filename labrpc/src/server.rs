@@ -68,6 +68,28 @@ impl Server {
         }
     }
 
+    /// Like [`serve`](Server::serve), but runs the method's [quick path](Service::quick_method) on
+    /// the calling task. The requests that it serves thus keep their order, which those on tasks of
+    /// their own do not.
+    #[doc(hidden)] // for wire
+    pub fn serve_promptly(
+        &self,
+        service: &str,
+        method: &str,
+        args: Vec<u8>,
+        caller: Box<dyn Caller>,
+    ) {
+        match self.handler(service, method) {
+            Ok((name, Handler { quick: Some(quick), .. })) if self.node.is_running() => {
+                self.count_request();
+                if let Some(rest) = self.node.enter(|| quick(&args, caller)) {
+                    self.node.spawn_brief(name, rest);
+                }
+            }
+            _ => self.serve(service, method, args, caller),
+        }
+    }
+
     /// Starts the handler in a new task, unless its quick path can serve the request without one.
     pub(crate) fn run(
         &self,

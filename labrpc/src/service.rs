@@ -125,7 +125,7 @@ impl Service {
     /// Like [`deferred_method`](Service::deferred_method), with a fast path that saves the cost of
     /// a task. In a simulation, the network first calls `quick` directly. If that hands the request
     /// back as an `Err`, `handler` is called with it in a task. On threads, only `handler` is
-    /// called.
+    /// called, except that `wire` treats the requests of other servers like a simulated network.
     ///
     /// `quick` must not block, not even on a lock that another task may hold across a switch point,
     /// so use [`try_lock`](labrt::Mutex::try_lock).

@@ -259,7 +259,9 @@ fn run_connection(
         if let (true, true, Some(server)) = (is_within_limits, is_allowed, server) {
             match route.as_mut().and_then(|route| route.link(shared, &service, &method)) {
                 Some(leader) => leader.call(service.into(), method.into(), args, caller.relay()),
-                None => server.serve(&service, &method, args, caller),
+                None if from == CLIENT => server.serve(&service, &method, args, caller),
+                // If two of Raft's pipelined requests swapped places, it would resend all of them.
+                None => server.serve_promptly(&service, &method, args, caller),
             }
         }
         Ok(())
