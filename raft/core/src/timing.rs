@@ -84,10 +84,10 @@ pub struct Timing {
     /// How long a leader waits for the reply to entries before it may resend them. The timeout is
     /// checked at heartbeats, so at least one empty heartbeat goes out in between. Default: 150.
     ///
-    /// The actual timeout is at least twice the measured round-trip time, and doubles after each
-    /// failed attempt, up to `election_max`. A request with more than 48 KiB of commands gets one
-    /// more tick for each KiB, which suits links of 8 Mbit/s or more, and its timeout doubles up to
-    /// `resend_max`.
+    /// A request gets one more tick for each KiB of commands in flight, which suits links of
+    /// 8 Mbit/s or more. The actual timeout is at least twice the measured round-trip time, and
+    /// doubles after each failed attempt, up to `election_max`, or up to `resend_max` for a request
+    /// with more than 48 KiB of commands.
     pub resend: u64,
     /// Like `resend`, but for snapshots, which take longer. Doubles up to `resend_max`. Default:
     /// 450.

@@ -29,7 +29,8 @@ pub struct Config {
     /// The maximum size of the commands in one AppendEntries, in bytes, unless a single command is
     /// larger. Together with `batch_entries`, this bounds the messages to a follower that catches
     /// up after a long absence. It is also the most that one sync of a follower can save on a fast
-    /// link, where the leader waits for each reply. Default: 4 MiB.
+    /// link, where the leader waits for each reply. A pipeline takes no further large request once
+    /// it holds twice as much. Default: 4 MiB.
     pub batch_bytes: usize,
     /// How many bytes of compacted entries a leader may keep in memory for responsive followers
     /// that have not acknowledged them yet. While a follower catches up from a snapshot, the limit

@@ -15,9 +15,9 @@
 //!
 //! A *large* request needs longer to cross a narrow link than the messages behind it, because a
 //! transport lets short messages pass so that heartbeats keep flowing. The follower would reject
-//! whatever arrives first, and the leader would resend the large request, again and again. So no
-//! entries follow a large request until it is answered, and a rejected heartbeat does not mean
-//! that it was lost. Only a failed call or a timeout does.
+//! whatever arrives first, and the leader would resend the large request, again and again. So only
+//! a long request may follow a large one that is unanswered, and a rejected heartbeat does not mean
+//! that it was lost. Only a failed call, a timeout or the rejection of later entries does.
 //!
 //! A follower that has stopped replying is called *silent*. It is sent only empty AppendEntries
 //! until it replies again, so that a dead follower does not cost the leader a copy of the log or a
@@ -38,8 +38,12 @@ const WINDOW: usize = 32;
 /// it is encoded, which `wire` sends in one piece and in order.
 pub(super) const SMALL_BYTES: usize = 48 * 1024;
 
-/// The slowest link over which a large request arrives before it times out: about 8 Mbit/s.
-const BYTES_PER_TICK: usize = 1024;
+/// A request with more bytes of commands than this is long: `wire` sends it in several chunks, and
+/// after all earlier long ones.
+pub(super) const LONG_BYTES: usize = 64 * 1024;
+
+/// The slowest link over which a request arrives before it times out: about 8 Mbit/s.
+pub(super) const BYTES_PER_TICK: usize = 1024;
 
 /// The progress of one follower. Created anew at every election (Figure 2, "Volatile state on
 /// leaders").
@@ -56,8 +60,6 @@ pub(super) struct Progress {
     next: Index,
     /// The requests in flight, oldest first. At most `WINDOW`. A snapshot is always alone.
     in_flight: VecDeque<InFlight>,
-    /// The bytes of commands in the latest request in flight if it is large, and otherwise 0.
-    large_bytes: usize,
     /// The lowest index that the leader has backed up to since `matched` last increased. Further
     /// rejections cannot move `next` above it.
     ///
@@ -117,6 +119,10 @@ pub(super) struct InFlight {
     /// The last entry in the request, or the position to which it refers.
     pub(super) last: LogPosition,
     pub(super) is_snapshot: bool,
+    /// The bytes of commands in the request.
+    pub(super) bytes: usize,
+    /// The time that it may need to cross the link, behind the requests that were in flight.
+    pub(super) transfer: u64,
 }
 
 /// The value of `retreat` when nothing has been rejected since `matched` last increased.
@@ -131,7 +137,6 @@ impl Progress {
             matched: Index::ZERO,
             next: leader_last.next(),
             in_flight: VecDeque::new(),
-            large_bytes: 0,
             retreat: NO_RETREAT,
             rejections_from: 0,
             failures: 0,
@@ -196,18 +201,17 @@ impl Progress {
     pub(super) fn send(&mut self, request: InFlight) {
         self.next = request.last.index.next();
         self.in_flight.push_back(request);
-        self.large_bytes = 0;
         self.check();
     }
 
-    /// Records that the request which has just been sent has this many bytes of commands.
-    pub(super) fn note_size(&mut self, bytes: usize) {
-        self.large_bytes = if bytes > SMALL_BYTES { bytes } else { 0 };
+    /// The bytes of commands in flight.
+    pub(super) fn bytes(&self) -> usize {
+        self.in_flight.iter().map(|request| request.bytes).sum()
     }
 
-    /// The request in flight that later ones would overtake: a snapshot, or a large request.
-    fn large(&self) -> Option<&InFlight> {
-        self.latest().filter(|latest| latest.is_snapshot || self.large_bytes > 0)
+    /// Whether the latest request in flight is large, so that a short one would overtake it.
+    pub(super) fn awaits_large(&self) -> bool {
+        self.latest().is_some_and(|latest| latest.bytes > SMALL_BYTES)
     }
 
     /// Records that the follower's log equals the leader's up to `index`. Returns whether `matched`
@@ -252,9 +256,10 @@ impl Progress {
     /// Whether a rejection of request `number`, with the previous entry at `prev`, contains new
     /// information.
     pub(super) fn heeds_rejection(&self, number: u64, prev: Index) -> bool {
-        let awaits_large =
-            self.large().is_some_and(|large| large.is_snapshot || prev >= large.last.index);
-        number >= self.rejections_from && prev > self.matched && !awaits_large
+        let is_heartbeat = self.in_flight.iter().all(|request| request.number != number);
+        let has_overtaken = self.latest().is_some_and(|latest| latest.is_snapshot)
+            || is_heartbeat && self.awaits_large();
+        number >= self.rejections_from && prev > self.matched && !has_overtaken
     }
 
     /// Moves `next` back after a rejection at `prev`, to the follower's hint and by at least one
@@ -306,7 +311,6 @@ impl Progress {
         };
         self.next = self.in_flight[at].resume.max(self.matched.next());
         self.in_flight.truncate(at);
-        self.large_bytes = 0;
         self.check();
         true
     }
@@ -326,14 +330,15 @@ impl Progress {
         }
     }
 
-    /// The retransmission timeout of a request, in ticks. A large one gets time to cross the link,
+    /// The retransmission timeout of a request, in ticks. Entries get time to cross the link,
     /// provided that the follower's replies to heartbeats show that the link works.
     fn resend_timeout(&self, request: &InFlight, now: Time, timing: &Timing) -> u64 {
         let (base, limit) = if request.is_snapshot {
             (timing.resend_snapshot, timing.resend_max)
-        } else if self.large() == Some(request) && now.since(self.heard) < timing.election_max {
-            let transfer = (self.large_bytes / BYTES_PER_TICK) as u64;
-            (timing.resend.saturating_add(transfer), timing.resend_max)
+        } else if now.since(self.heard) < timing.election_max {
+            let is_large = request.bytes > SMALL_BYTES;
+            let limit = if is_large { timing.resend_max } else { timing.election_max };
+            (timing.resend.saturating_add(request.transfer), limit)
         } else {
             (timing.resend, timing.election_max)
         };
@@ -346,12 +351,12 @@ impl Progress {
         self.failures >= 2 || self.unanswered
     }
 
-    /// Whether a request can be sent to the follower at `now`.
+    /// Whether a request of any size can be sent to the follower at `now`.
     pub(super) fn is_ready(&self, now: Time, timing: &Timing) -> bool {
-        !self.is_silent() && self.send_at(timing) <= now
+        !self.is_silent() && self.send_at(timing) <= now && !self.awaits_large()
     }
 
-    /// Whether replies take so long that small requests are sent without waiting for them.
+    /// Whether replies take so long that requests are sent without waiting for them.
     pub(super) fn pipelines(&self, timing: &Timing) -> bool {
         self.round_trip >= timing.pipeline_above
     }
@@ -362,7 +367,7 @@ impl Progress {
             None => Time::ZERO,
             Some(latest)
                 if self.pipelines(timing)
-                    && self.large().is_none()
+                    && !latest.is_snapshot
                     && self.in_flight.len() < WINDOW =>
             {
                 latest.sent_at + self.round_trip / WINDOW as u64

@@ -181,11 +181,41 @@ fn heartbeats_that_overtake_a_large_request_do_not_have_it_resent() {
 }
 
 #[test]
-fn no_entries_follow_a_large_request_until_it_is_answered() {
+fn no_short_request_follows_a_large_one_until_it_is_answered() {
     let (mut actor, large) = leader_with_a_large_request();
     actor.wait(20);
     assert!(is_silent_to(&actor.propose("b"), 1));
     assert_eq!(append_in(to(&actor.matched(&large), 1)).prev, at(3, 2));
+}
+
+/// The small command alone would overtake the large request, so it waits for company.
+#[test]
+fn long_requests_are_pipelined_up_to_twice_the_size_of_a_batch() {
+    let (mut actor, _) = leader_with_a_large_request();
+    actor.propose("b");
+    let mut propose = || {
+        actor.wait(20);
+        actor.propose(&"x".repeat(1 << 20))
+    };
+    assert_eq!(terms_in(to(&propose(), 1)), [2, 2]);
+    let more: Vec<bool> = (0..7).map(|_| !is_silent_to(&propose(), 1)).collect();
+    assert_eq!(more, [true, true, true, true, true, true, false]);
+}
+
+/// At 10 Mbit/s, the second request arrives after 1.7 s.
+#[test]
+fn a_request_gets_time_to_wait_behind_others_on_the_link() {
+    let (mut actor, first) = leader_with_a_large_request();
+    actor.wait(20);
+    let second = actor.propose(&"x".repeat(1 << 20));
+    actor.matched(to(&second, 2));
+    actor.matched(&first);
+    for _ in 0..20 {
+        let beat = actor.tick_after(HEARTBEAT);
+        actor.matched(to(&beat, 2));
+        let rejected = actor.refused(to(&beat, 1), AppendOutcome::TooShort { last: ix(3) });
+        assert!(is_silent_to(&rejected, 1), "resent at {:?}", actor.now);
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //!   when                          what
 //!   it is elected                 an empty AppendEntries, to probe the follower's log
 //!   a command or a reply arrives  the entries from `next` on, if nothing is in flight
-//!                                 (on a slow link: even while small requests are in flight)
+//!                                 (on a slow link: even while other requests are in flight)
 //!   the follower rejects          entries from a whole term further back, immediately
 //!   a call fails                  the same request again; after a second failure, only heartbeats
 //!   idle for `spread_commit`      an empty AppendEntries, if the follower's commit index is behind
@@ -14,12 +14,16 @@
 //! ```
 
 use crate::consensus::event::SentWhat;
-use crate::consensus::progress::{InFlight, Progress, SMALL_BYTES};
+use crate::consensus::progress::{BYTES_PER_TICK, InFlight, LONG_BYTES, Progress, SMALL_BYTES};
 use crate::consensus::{Effects, Node, Role};
 use crate::marks::cover;
 use crate::messages::{AppendEntriesArgs, InstallSnapshotArgs, Request};
 use crate::timing::Time;
 use crate::types::{Entry, Index, LogPosition, ServerId};
+
+/// The usual limit for the bytes of commands in a long request in a pipeline. Its entries commit
+/// together, so if one request carried everything, the link would be idle until the reply.
+const PIPELINED_BYTES: usize = 256 * 1024;
 
 impl Node {
     /// Sends a follower the entries that it lacks, unless it must wait for requests in flight.
@@ -33,9 +37,28 @@ impl Node {
             return;
         }
         match progress.send_at(&timing) {
-            at if at <= now => self.send_next(peer, effects),
-            at => leader.pipeline_at = leader.pipeline_at.min(at),
+            at if at > now => leader.pipeline_at = leader.pipeline_at.min(at),
+            _ => {
+                let (next, awaits_large) = (progress.next(), progress.awaits_large());
+                let has_room = progress.bytes() / 2 < self.config.batch_bytes;
+                if !awaits_large || has_room && self.shortest_long_batch(next).is_some() {
+                    self.send_next(peer, effects);
+                }
+            }
         }
+    }
+
+    /// The bytes of commands in the fewest entries from `first` on that make a long request. `None`
+    /// if there are not enough, or if one request cannot hold them.
+    fn shortest_long_batch(&self, first: Index) -> Option<usize> {
+        let mut bytes = 0;
+        for offset in 0..self.config.batch_entries {
+            bytes += self.entry(first + offset)?.command.len();
+            if bytes > LONG_BYTES {
+                return (bytes <= self.config.batch_bytes).then_some(bytes);
+            }
+        }
+        None
     }
 
     /// Sends the next entries, or the snapshot if the log no longer has them. If the follower lacks
@@ -56,25 +79,28 @@ impl Node {
         let bytes = entries.iter().map(|entry| entry.command.len()).sum();
         let number = self.send_append(peer, prev, entries, effects);
         if last_index > matched {
-            let request = InFlight { number, sent_at: self.now, resume, last, is_snapshot: false };
+            let sent_at = self.now;
             let progress = self.progress_mut(peer).expect("the server no longer leads");
-            progress.send(request);
-            progress.note_size(bytes);
+            let transfer = ((progress.bytes() + bytes) / BYTES_PER_TICK) as u64;
+            let is_snapshot = false;
+            progress.send(InFlight { number, sent_at, resume, last, is_snapshot, bytes, transfer });
         }
     }
 
-    /// How many bytes of commands the next request to a follower may have. A large request would
-    /// stall a pipeline, so requests stay small there if they can. Otherwise each request costs a
-    /// round trip and a sync, and should carry as much as possible.
+    /// How many bytes of commands the next request to a follower may have. Small entries must
+    /// wait behind a large request, so in a pipeline, requests stay small if they can. Without one,
+    /// each request costs a round trip and a sync, and should carry as much as possible.
     fn batch_bytes(&self, peer: ServerId) -> usize {
         let Role::Leader(leader) = &self.role else { return 0 };
         let pipeline = leader.follower(peer).filter(|it| it.pipelines(&self.config.timing));
-        match pipeline.and_then(|progress| self.entry(progress.next())) {
-            Some(first) if first.command.len() <= SMALL_BYTES => {
-                self.config.batch_bytes.min(SMALL_BYTES)
-            }
-            _ => self.config.batch_bytes,
-        }
+        let first = pipeline.and_then(|progress| Some((progress, self.entry(progress.next())?)));
+        let Some((progress, first)) = first else { return self.config.batch_bytes };
+        let bytes = if first.command.len() <= SMALL_BYTES && !progress.awaits_large() {
+            SMALL_BYTES
+        } else {
+            self.shortest_long_batch(progress.next()).unwrap_or(0).max(PIPELINED_BYTES)
+        };
+        bytes.min(self.config.batch_bytes)
     }
 
     /// Sends the whole snapshot (§7: "when the leader has already discarded the next log entry").
@@ -89,7 +115,8 @@ impl Node {
         let sent_at = self.now;
         let progress = self.progress_mut(peer).expect("the server no longer leads");
         progress.heartbeat_due = heartbeat_due;
-        progress.send(InFlight { number, sent_at, resume, last, is_snapshot: true });
+        let (is_snapshot, bytes, transfer) = (true, 0, 0);
+        progress.send(InFlight { number, sent_at, resume, last, is_snapshot, bytes, transfer });
     }
 
     /// Sends an empty AppendEntries.
