@@ -76,6 +76,23 @@ fn a_member_gives_no_vote_to_a_server_that_is_none() {
     assert!(actor.ask_vote(ask(VoteKind::Vote, 3, LogPosition::ZERO, true)));
 }
 
+/// The leader has backed up to the first entry for a follower, which then stops replying and
+/// returns with an empty disk. As a member, it could elect a server that lacks committed entries.
+#[test]
+fn no_heartbeat_makes_a_group_with_entries_look_new() {
+    let mut actor = leader(3, &[1, 1]);
+    actor.propose("x");
+    let beat = actor.tick_after(HEARTBEAT);
+    let resent = lost(&mut actor, &beat, 1, AppendOutcome::TooShort { last: ix(0) });
+    let again = actor.failed(to(&resent, 1));
+    actor.failed(to(&again, 1));
+    let heartbeat = append_in(to(&actor.tick_after(HEARTBEAT), 1)).clone();
+    assert!(heartbeat.entries.is_empty());
+    let mut emptied = Actor::start_with(Config::new(id(1), 3), Saved::default());
+    emptied.ask(Request::Append(heartbeat));
+    assert_eq!(emptied.node.past(), Past::Recovering);
+}
+
 #[test]
 fn a_recovering_server_does_not_run_for_leader() {
     let mut actor = empty();

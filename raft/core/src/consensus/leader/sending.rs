@@ -139,7 +139,12 @@ impl Node {
         let prev = if let Some(latest) = progress.latest() {
             latest.last
         } else if progress.is_silent() {
-            let prev = progress.next().prev().max(self.base().index);
+            // Index 0 would tell a follower that has lost its disk that the group has no entries.
+            // That is harmless only if no leader has counted on it: this one began with an empty
+            // log, and has never heard from it.
+            let lowest = if progress.answered > 0 { Index::new(1) } else { Index::ZERO };
+            let prev = progress.next().prev().max(lowest);
+            let prev = prev.clamp(self.base().index, self.last().index);
             self.durable.log().position_at(prev).expect("the log lacks the entry before `next`")
         } else {
             return self.send_next(peer, effects);
@@ -150,13 +155,12 @@ impl Node {
 
     /// The last entry that a follower has acknowledged, if its disk may be what has kept it from
     /// replying lately. A heartbeat that refers to this entry is answered without waiting for a
-    /// save, so the leader does not conclude that it has lost its majority.
+    /// save, so the leader does not conclude that it has lost its majority. Never index 0.
     fn saved_by_slow_follower(&self, peer: ServerId) -> Option<LogPosition> {
         let Role::Leader(leader) = &self.role else { return None };
         let follower = leader.follower(peer).filter(|_| self.durable.may_be_slow)?;
         // The rest of the election timeout is for the heartbeat's round trip.
         let is_late = self.now.since(follower.heard) >= self.config.timing.heartbeat;
-        // Index 0 would tell a follower that has lost its disk that the group has no entries.
         let saved = Some(follower.matched()).filter(|index| is_late && *index > Index::ZERO)?;
         self.durable.log().position_at(saved)
     }
