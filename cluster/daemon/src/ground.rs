@@ -17,6 +17,9 @@ use crate::{recording, warnings};
 /// The longest time for a snapshot to arrive and to be saved.
 const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(120);
 
+/// The longest time for entries to be saved. They may wait for two syncs and for a snapshot's.
+const ENTRIES_DEADLINE: Duration = Duration::from_secs(4);
+
 /// The resources of a server: its connections, its disk and its port.
 #[derive(Debug)]
 pub struct Ground {
@@ -115,6 +118,7 @@ pub(crate) fn open_site_within(
     for method in ["Raft.InstallSnapshot", "Raft.InstallSnapshotAndMembers"] {
         deadlines.insert(method.to_owned(), SNAPSHOT_DEADLINE);
     }
+    deadlines.insert("Raft.AppendEntries".to_owned(), ENTRIES_DEADLINE);
     let wire = |members: &BTreeMap<u32, String>| {
         let address = |(id, address): (&u32, &String)| (*id, for_servers(address).to_owned());
         let members = members.iter().map(address).collect();

@@ -118,7 +118,9 @@ fn listen(tcp: &SimNet, me: usize, n: usize) -> wire::Endpoint {
     let (id, address) = (me as u32 + 1, |id| format!("10.0.0.{id}:7001"));
     tcp.attach(&Node::current(), [10, 0, 0, id as u8].into());
     let members = (1..=n as u32).map(|id| (id, address(id))).collect();
-    let endpoint = wire::Endpoint::start(wire::Options::new("progress", id, members)).unwrap();
+    let mut options = wire::Options::new("progress", id, members);
+    options.deadlines.insert("Raft.AppendEntries".into(), 4 * SECOND); // as in `daemon`
+    let endpoint = wire::Endpoint::start(options).unwrap();
     endpoint.listen_on(Listener::bind(&net::resolve(&address(id)).unwrap()).unwrap()).unwrap();
     endpoint
 }
