@@ -232,6 +232,9 @@ impl Shared {
         let confirmed = effects
             .confirmed
             .map(|reads| ConfirmedReads { index: state.node.last_delivered(reads.index), ..reads });
+        if let Some(ticks) = confirmed.and_then(|reads| state.reads.age(reads.up_to, now)) {
+            self.confirmation_ticks.store(ticks, Ordering::Relaxed);
+        }
         let failed = std::mem::take(&mut state.failed_calls);
         let mut ended = state.reads.end(confirmed, state.node.is_leader(), now);
         if state.node.term() > term && !state.on_new_term.is_empty() {

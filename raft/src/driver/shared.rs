@@ -1,7 +1,7 @@
 //! The state that the tasks of one server share.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
 use std::time::Duration;
 
 use labrpc::ClientEnd;
@@ -40,6 +40,8 @@ pub(super) struct Shared {
     pub(super) parts: Arc<Parts>,
     /// Whether a snapshot of the service is being written.
     pub(super) saves_snapshot: AtomicBool,
+    /// See [`Raft::confirmation_time`](super::Raft::confirmation_time).
+    pub(super) confirmation_ticks: AtomicU32,
     /// The term and role after the last step, so that they can be read without the lock.
     pub(super) status: AtomicStatus,
     /// Notified when the ticker must wake earlier than planned, and when the server stops.

@@ -1,7 +1,7 @@
 //! Starts a server: reads its disk, rebuilds the core, and spawns the ticker and the writer.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
 
 use labrt::channel::Receiver;
 use labrt::{Condvar, Persister, Write};
@@ -118,6 +118,7 @@ impl Raft {
             state: labrt::Mutex::new(state),
             unsaved_log_bytes: AtomicUsize::new(0),
             saves_snapshot: AtomicBool::new(false),
+            confirmation_ticks: AtomicU32::new(0),
             parts: Arc::default(),
             status,
             tick_earlier: Condvar::new(),

@@ -144,13 +144,14 @@ pub(crate) fn propose<M: StateMachine>(
 }
 
 /// Returns the function that runs `look` when it is the turn of a read that has just arrived. It
-/// returns `None` instead if other reads have taken a third of the timeout in the meantime, so that
-/// neither a read nor a write waits for reads much longer than that.
+/// returns `None` instead if other reads have since taken a third of the timeout more than a
+/// confirmation takes, so that neither a read nor a write waits for reads much longer than that.
 pub(crate) fn prepare_read<M: StateMachine, R, F: FnOnce(&M) -> R>(
     shared: &Shared<M>,
     look: F,
 ) -> impl FnOnce(&Shared<M>, &M) -> Option<R> + use<M, R, F> {
-    let limit = shared.hooks.admission.meter.reading() + shared.timeout() / 3;
+    let allowance = shared.timeout() / 3 + shared.raft.confirmation_time();
+    let limit = shared.hooks.admission.meter.reading() + allowance;
     move |shared, machine| {
         let meter = &shared.hooks.admission.meter;
         (meter.reading() <= limit).then(|| meter.read(|| look(machine)))

@@ -1,5 +1,7 @@
 //! Reads that wait for the confirmation of a majority, and their completion.
 
+use std::ops::Range;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use labrt::channel::RecvTimeoutError;
@@ -15,6 +17,13 @@ pub(in crate::driver) type Verdict = Result<Index, ReadError>;
 pub(in crate::driver) type Reader = Box<dyn FnOnce(Verdict) + Send>;
 
 impl Raft {
+    /// How long the latest confirmed read has waited for its confirmation, in whole ticks. Under
+    /// load, that is about one round trip.
+    #[doc(hidden)] // for rsm's admission control
+    pub fn confirmation_time(&self) -> Duration {
+        TICK * self.shared.confirmation_ticks.load(Ordering::Relaxed)
+    }
+
     /// Prepares a linearizable read without a log entry (ReadIndex, §8). Waits until a majority has
     /// confirmed that this server is still the leader, and returns an index. Once the service has
     /// applied that index it may answer the read, which then reflects everything that any server
@@ -61,8 +70,8 @@ impl Raft {
         let outcome = self.shared.step_locked(&mut state, Event::Read);
         let (rejected, ended) = match outcome.read {
             Some(Ok(id)) => {
-                let until = self.shared.time() + ticks(timeout);
-                state.reads.add(id, until, Box::new(move |verdict| then(carried, verdict)));
+                let (since, reader) = (self.shared.time(), move |verdict| then(carried, verdict));
+                state.reads.add(id, since..since + ticks(timeout), Box::new(reader));
                 // In a group of one, the step itself has confirmed the read.
                 (None, state.reads.end(outcome.confirmed, true, Time::ZERO))
             }
@@ -86,15 +95,23 @@ pub(in crate::driver) struct Reads {
 
 pub(in crate::driver) struct Waiting {
     id: ReadId,
+    since: Time,
     until: Time,
     pub(in crate::driver) reader: Reader,
 }
 
 impl Reads {
-    pub(in crate::driver) fn add(&mut self, id: ReadId, until: Time, reader: Reader) {
+    pub(in crate::driver) fn add(&mut self, id: ReadId, wait: Range<Time>, reader: Reader) {
+        let Range { start: since, end: until } = wait;
         self.next_deadline =
             if self.waiting.is_empty() { until } else { self.next_deadline.min(until) };
-        self.waiting.push(Waiting { id, until, reader });
+        self.waiting.push(Waiting { id, since, until, reader });
+    }
+
+    /// The ticks for which read `id` has waited, unless it has ended.
+    pub(in crate::driver) fn age(&self, id: ReadId, now: Time) -> Option<u32> {
+        let place = self.waiting.binary_search_by_key(&id, |read| read.id).ok()?;
+        u32::try_from(now.since(self.waiting[place].since)).ok()
     }
 
     /// Removes the reads that a step has confirmed or failed. All reads fail when the leader steps
