@@ -49,6 +49,8 @@ pub(crate) struct Attempts {
     /// The pauses after the next full round and after the next busy reply, before jitter.
     round_pause: Duration,
     busy_pause: Duration,
+    /// Whether the server has refused the previous attempt because it is busy.
+    is_busy: bool,
     /// Whether any attempt has failed, and whether all failed attempts were refused.
     has_failed: bool,
     first_try: bool,
@@ -64,6 +66,7 @@ impl Attempts {
             asked: 0,
             round_pause: FIRST_PAUSE,
             busy_pause: FIRST_PAUSE,
+            is_busy: false,
             has_failed: false,
             first_try: true,
         }
@@ -75,9 +78,11 @@ impl Attempts {
     }
 
     /// How long to wait for its reply: until the deadline, but at least 1 ms and at most
-    /// [the timeout of an attempt](Servers::with_timeout).
+    /// [the timeout of an attempt](Servers::with_timeout). A busy server gets twice that, because
+    /// it is more likely slow than dead, and would have to execute a repeated request again.
     pub(crate) fn timeout(&self, servers: &Servers) -> Duration {
-        (self.deadline - labrt::now()).min(servers.timeout).max(Duration::from_millis(1))
+        let timeout = servers.timeout.saturating_mul(if self.is_busy { 2 } else { 1 });
+        (self.deadline - labrt::now()).min(timeout).max(Duration::from_millis(1))
     }
 
     /// Whether it is certain that none of the failed attempts takes effect.
@@ -105,7 +110,7 @@ impl Attempts {
         // If the deadline has cut a retry short, its server may well be the leader. A later call
         // that began with the next one would lose its time in the same search.
         let is_cut_short = self.has_failed && refusal.is_none() && now >= self.deadline;
-        self.has_failed = true;
+        (self.has_failed, self.is_busy) = (true, is_busy);
         if !is_busy && !is_cut_short {
             self.server = (self.server + 1) % servers.ends.len();
             self.asked += 1;
@@ -116,10 +121,13 @@ impl Attempts {
             // unresponsive server every time.
             servers.first.store(self.server, Ordering::Relaxed);
         }
-        // A busy server needs up to 3.5 times as long for a reply as for a refusal, which covers
-        // only the wait in its queue. If it accepted a request with less time left, it would work
-        // for a caller who has gone. Hence the call sits out the rest of its time.
-        if is_busy && self.deadline - now < (now - self.began) * 7 / 2 {
+        // A refusal shows the wait in a busy server's queue. The wait in its log comes on top, and
+        // may take most of an attempt's timeout, unless the server is far quicker than that. If it
+        // accepted a request with less time left, it would work for a caller who has gone. Hence
+        // the call sits out the rest of its time.
+        let in_queue = now - self.began;
+        let in_log = (servers.timeout / 4 * 3).min(15 * in_queue);
+        if is_busy && self.deadline - now < in_queue + in_log {
             return Next::TimeOutAfter(self.deadline - now);
         }
         if left.is_zero() {

@@ -86,7 +86,8 @@ impl Servers {
 
     /// Sets how long to wait for one server's reply before asking the next, instead of
     /// [`TRY_TIME`]. Choose twice the timeout of the servers, and more than the slowest request
-    /// takes. Less than 1 ms counts as 1 ms. A transport may have a shorter timeout of its own.
+    /// takes. A server that has just said that it is busy gets twice as long. Less than 1 ms counts
+    /// as 1 ms. A transport may have a shorter timeout of its own.
     #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> Servers {
         Servers { timeout, ..self }

@@ -180,11 +180,28 @@ fn a_busy_server_gets_no_request_whose_reply_would_be_late() {
     simulated(|| {
         let network = Network::new();
         let servers = Servers::new(refusing(&network, 10, ms(500))).unwrap();
-        let (deadline, mut first_try) = (labrt::now() + ms(2500), true);
+        let (deadline, mut first_try) = (labrt::now() + ms(2900), true);
         let answer = servers.keep_asking::<Ask, _>(deadline, deadline, &mut first_try, &7, |it| it);
         assert_eq!((answer, first_try), (Err(Unanswered::TimedOut), true));
         assert!(labrt::now() >= deadline, "the call has returned early");
         assert_eq!(network.count("leader"), Ok(2));
+    });
+}
+
+#[test]
+fn a_clerk_waits_longer_for_a_server_that_has_been_busy() {
+    simulated(|| {
+        let (network, calls) = (Network::new(), AtomicU64::new(0));
+        let servers = Servers::new(refusing(&network, 0, ms(0))).unwrap();
+        let slow = Service::new("Clerk").deferred_method::<Ask>(move |number, caller| {
+            if calls.fetch_add(1, Ordering::SeqCst) == 0 {
+                return caller.refusing(Some(Refusal::Busy)).respond(&None);
+            }
+            labrt::after(ms(3000), move || caller.respond(&Some(number)));
+        });
+        network.add_server("leader", Server::new().add(slow));
+        let answer = servers.ask_until::<Ask, _>(labrt::now() + ms(9000), &7, |reply| reply);
+        assert_eq!(answer, Ok(Answered { answer: 7, first_try: true }));
     });
 }
 

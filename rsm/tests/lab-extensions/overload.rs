@@ -199,6 +199,27 @@ fn reads_are_skipped_under_overload_and_when_their_caller_has_gone() {
     });
 }
 
+/// Otherwise a reply would come after the queue's half second and the log's 1.5 s, when many
+/// callers have left.
+#[test]
+fn the_queue_gives_way_to_a_slow_log() {
+    lab_test!(load::options(), || {
+        if !tester::simulator_can("time a refusal exactly") {
+            return;
+        }
+        let f = Fixture::new(raft::Tuning::default());
+        let leader = &f.servers[f.leader];
+        leader.set_max_unexecuted(1);
+        f.burst(f.leader, 1, 1500);
+        labrt::sleep(SECOND * 6 / 5);
+        let (began, (to, outcome)) = (labrt::now(), labrt::oneshot::channel());
+        leader.submit_for_client(Request::Work(Work { millis: 0 }), move |it| _ = to.send(it));
+        assert!(outcome.recv().unwrap().is_err_and(|failure| !failure.may_take_effect));
+        assert!(began.elapsed() < SECOND / 4, "refused after {:?}", began.elapsed());
+        f.finish();
+    });
+}
+
 #[test]
 fn a_request_may_take_longer_than_the_timeout() {
     lab_test!(load::options(), || {

@@ -7,7 +7,7 @@
 //! ```text
 //!   request ──▶ queue ── the window has room ──▶ log ──▶ machine ──▶ reply
 //!                 │                               │
-//!                 │ after half the timeout        │ not committed within the timeout
+//!                 │ within half the timeout       │ not committed within the timeout
 //!                 ▼                               ▼
 //!             Overloaded: no effect           TimedOut: may take effect
 //! ```
@@ -288,11 +288,13 @@ impl<M: StateMachine> Rsm<M> {
     fn check_timeouts(&self, scheduled: Instant) {
         let (admission, timeout) = (&self.shared.hooks.admission, self.shared.timeout());
         let (in_log, now) = (self.shared.time_in_log(), labrt::now());
-        let (refusal, in_queue) = match self.leads() {
-            Ok(()) => (admission.no_room(timeout), timeout / 2),
+        let (leads, no_room) = (self.leads(), admission.no_room(timeout));
+        let mut state = admission.state.lock();
+        let load = state.load(&admission.meter, now);
+        let (refusal, in_queue) = match leads {
+            Ok(()) => (no_room, state.window.time_in_queue(timeout, load)),
             Err(error) => (SubmitFailure::refused(error), Duration::ZERO),
         };
-        let mut state = admission.state.lock();
         let overdue = state.admitted.iter_mut().take_while(|it| it.ahead.at + in_log <= now);
         let timed_out: Vec<_> = overdue.filter_map(|it| it.then.take()).collect();
         let refused = state.queue.iter().take_while(|it| it.since + in_queue <= now).count();

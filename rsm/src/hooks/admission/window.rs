@@ -35,14 +35,31 @@ pub(super) struct Window {
     pub(super) bytes: u64,
     /// The most requests that were unexecuted together lately, and when that was.
     peak: (u64, Instant),
+    /// The longest that a request was in the log lately while others waited, and when that was.
+    slowest: (Duration, Instant),
     /// The service's own limit for the number of requests. At least 1.
     pub(super) max: u64,
 }
 
 impl Window {
     pub(super) fn new(max: usize) -> Window {
-        let (peak, max) = ((0, Instant::from_nanos(0)), max.max(1) as u64);
-        Window { idle_wait: Duration::ZERO, bytes: FIRST_BYTES, peak, max }
+        let (none, never, max) = (Duration::ZERO, Instant::from_nanos(0), max.max(1) as u64);
+        Window {
+            idle_wait: none,
+            bytes: FIRST_BYTES,
+            peak: (0, never),
+            slowest: (none, never),
+            max,
+        }
+    }
+
+    /// How long a request may wait for room. Under overload every request waits that long, so this
+    /// gives way to a slow log, or the two together would outlast the caller.
+    pub(super) fn time_in_queue(&mut self, timeout: Duration, load: Load) -> Duration {
+        if load.age > self.slowest.0 || load.at - self.slowest.1 > 4 * timeout {
+            self.slowest = (load.age, load.at);
+        }
+        (timeout * 3 / 2).saturating_sub(self.slowest.0).clamp(timeout / 10, timeout / 2)
     }
 
     /// Whether another request may follow `load`, for which the machine will need `work`.
@@ -66,9 +83,9 @@ impl Window {
         if ahead.requests + 1 >= self.peak.0 || now - self.peak.1 > timeout {
             self.peak = (ahead.requests + 1, now);
         }
-        // Raft sends one large batch at a time, so even a short log needs several rounds. Waits
-        // vary by a round, so the limit shrinks only for one that is clearly too long.
-        let goal = (4 * self.idle_wait).clamp(timeout * 3 / 4, timeout);
+        // A busy disk needs two syncs where an idle one needs one, and large entries commit in
+        // steps. So waits vary, and the limit shrinks only for one that is clearly too long.
+        let goal = (4 * self.idle_wait).clamp(timeout * 3 / 5, timeout);
         let scaled =
             |bytes: u64, took| (bytes as f64 * goal.div_duration_f64(took).min(3.0)) as u64;
         self.bytes = if wait > goal * 5 / 4 {
