@@ -196,9 +196,11 @@ impl Environment {
         self.demands(request.cost.as_secs_f64(), request.bytes as f64)[bottleneck]
     }
 
-    pub(crate) fn heaviest_work(&self) -> Duration {
-        let (bytes, cost) = (self.sizes.high as usize, self.highest_cost());
-        Duration::from_secs_f64(self.work(Request { is_read: false, bytes, cost }))
+    /// The longest that one request occupies anything. Even if that is not the bottleneck, it holds
+    /// up the requests behind it.
+    pub(crate) fn heaviest_demand(&self) -> Duration {
+        let demands = self.demands(self.costs.high, self.sizes.high);
+        Duration::from_secs_f64(demands.into_iter().fold(0.0, f64::max))
     }
 
     /// The late starts, and the failover at the time `upset`, for a run of this `duration`.

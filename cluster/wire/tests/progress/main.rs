@@ -48,30 +48,34 @@ fn options() -> TestOptions {
     TestOptions::default().without_pauses().time_limit(TIME_LIMIT)
 }
 
-/// The seeds to run. If the environment selects others, the runner replaces the first with them.
-fn seeds(usual: &[u64]) -> impl Iterator<Item = TestOptions> {
+/// The seeds 1 to `last`, and those of earlier failures. If the environment selects others, the
+/// runner replaces the first with them.
+fn seeds(last: u64, regressions: &[u64]) -> impl Iterator<Item = TestOptions> {
     let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    let count = if is_set("LAB_SEED") || is_set("LAB_SEEDS") { 1 } else { usual.len() };
-    usual[..count].iter().map(|seed| options().seed(*seed))
+    let count = if is_set("LAB_SEED") || is_set("LAB_SEEDS") { 1 } else { usize::MAX };
+    (1..=last).chain(regressions.iter().copied()).take(count).map(|seed| options().seed(seed))
 }
 
 #[test]
 fn kvraft_keeps_serving() {
-    for options in seeds(&[2, 10, 18, 50]) {
+    // 143: one batch of large values took longer than the timeout.
+    for options in seeds(2, &[143]) {
         lab_test!(options, || run::<versioned::Machine>(Environment::draw(false, false)));
     }
 }
 
 #[test]
 fn a_machine_with_costs_keeps_serving() {
-    for options in seeds(&[1, 2, 3, 4, 25]) {
+    // 54: clerks left before their reply. 71: reads were refused while the machine was idle.
+    for options in seeds(4, &[54, 71]) {
         lab_test!(options, || run::<Costly>(Environment::draw(false, true)));
     }
 }
 
 #[test]
 fn real_servers_keep_serving() {
-    for options in seeds(&[1, 2, 5]) {
+    // 33: calls failed while they waited for a disk. 38: pipelined requests swapped places.
+    for options in seeds(1, &[33, 38]) {
         lab_test!(options, || match chance(0.5) {
             true => run::<versioned::Machine>(Environment::draw(true, false)),
             false => run::<Costly>(Environment::draw(true, true)),
@@ -185,7 +189,7 @@ fn run<S: Service>(environment: Environment) {
     let load = Arc::new(Load { group, calls: Mutex::default(), waiting: Mutex::default() });
 
     // A measurement must span several commits, and many of the heaviest requests.
-    let period = (5 * timeout).max(25 * it.heaviest_work());
+    let period = (5 * timeout).max(25 * it.heaviest_demand());
     let (begun, recovery) = (now(), recovery_time(it));
     let rise = begun + 2 * SECOND + 3 * it.commit_time();
     let upset = rise + 2 * timeout;
