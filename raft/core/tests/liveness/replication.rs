@@ -202,6 +202,13 @@ fn long_requests_are_pipelined_up_to_twice_the_size_of_a_batch() {
     assert_eq!(more, [true, true, true, true, true, true, false]);
 }
 
+#[test]
+fn a_backlog_fills_the_pipeline_without_waiting_for_replies() {
+    let (mut actor, _) = leader_with_a_large_request();
+    (0..3).for_each(|_| assert!(is_silent_to(&actor.propose(&"x".repeat(200_000)), 1)));
+    (0..3).for_each(|_| assert_eq!(terms_in(to(&actor.tick_after(1), 1)), [2]));
+}
+
 /// At 10 Mbit/s, the second request arrives after 1.7 s.
 #[test]
 fn a_request_gets_time_to_wait_behind_others_on_the_link() {

@@ -43,6 +43,9 @@ impl Node {
                 let has_room = progress.bytes() / 2 < self.config.batch_bytes;
                 if !awaits_large || has_room && self.shortest_long_batch(next).is_some() {
                     self.send_next(peer, effects);
+                    // If entries are left, this schedules them. Otherwise each reply would release
+                    // one request, and the pipeline would never get deeper.
+                    self.send_if_ready(peer, effects);
                 }
             }
         }
