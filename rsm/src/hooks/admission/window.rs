@@ -54,12 +54,12 @@ impl Window {
     }
 
     /// How long a request may wait for room. Under overload every request waits that long, so this
-    /// gives way to a slow log, or the two together would outlast the caller.
+    /// gives way to a slow log, or the two together would outlast a caller's 1.25 timeouts.
     pub(super) fn time_in_queue(&mut self, timeout: Duration, load: Load) -> Duration {
         if load.age > self.slowest.0 || load.at - self.slowest.1 > 4 * timeout {
             self.slowest = (load.age, load.at);
         }
-        (timeout * 3 / 2).saturating_sub(self.slowest.0).clamp(timeout / 10, timeout / 2)
+        (timeout * 6 / 5).saturating_sub(self.slowest.0).clamp(timeout / 10, timeout / 2)
     }
 
     /// Whether another request may follow `load`, for which the machine will need `work`.
