@@ -58,16 +58,17 @@ fn seeds(last: u64, regressions: &[u64]) -> impl Iterator<Item = TestOptions> {
 
 #[test]
 fn kvraft_keeps_serving() {
-    // 143: one batch of large values took longer than the timeout.
-    for options in seeds(2, &[143]) {
+    // 143: one batch of large values took longer than the timeout. 1004: so did the waits in queue
+    // and log together. 1043: a pipeline stayed too shallow for the disks.
+    for options in seeds(2, &[143, 1004, 1043]) {
         lab_test!(options, || run::<versioned::Machine>(Environment::draw(false, false)));
     }
 }
 
 #[test]
 fn a_machine_with_costs_keeps_serving() {
-    // 54: clerks left before their reply. 71: reads were refused while the machine was idle.
-    for options in seeds(4, &[54, 71]) {
+    // 71: reads were refused while the machine was idle.
+    for options in seeds(4, &[71]) {
         lab_test!(options, || run::<Costly>(Environment::draw(false, true)));
     }
 }
@@ -75,7 +76,8 @@ fn a_machine_with_costs_keeps_serving() {
 #[test]
 fn real_servers_keep_serving() {
     // 33: calls failed while they waited for a disk. 38: pipelined requests swapped places.
-    for options in seeds(1, &[33, 38]) {
+    // 102: clerks left before the reply to their retry.
+    for options in seeds(1, &[33, 38, 102]) {
         lab_test!(options, || match chance(0.5) {
             true => run::<versioned::Machine>(Environment::draw(true, false)),
             false => run::<Costly>(Environment::draw(true, true)),
@@ -95,7 +97,8 @@ struct Call {
 struct Load<S: Service> {
     group: Group<S>,
     calls: Mutex<Vec<Call>>,
-    /// Tells the oracle how long it is since a write was last answered.
+    /// Tells the oracle how long it is since a write was last answered. `None` while the capacity is
+    /// measured, because nothing then keeps reads from stopping the writes.
     waiting: Mutex<Option<Waiting>>,
 }
 
@@ -108,7 +111,7 @@ impl<S: Service> Load<S> {
     fn call(&self, clerk: &Clerk, request: Request, latest: Instant) {
         let began = now();
         let is_answered = clerk(request, latest.min(began + self.group.environment.deadline));
-        if is_answered && !request.is_read {
+        if is_answered && !request.is_read && self.waiting.lock().is_some() {
             self.await_write();
         }
         self.calls.lock().push(Call { request, began, ended: now(), is_answered });
