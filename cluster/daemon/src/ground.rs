@@ -118,7 +118,7 @@ pub(crate) fn open_site_within(
     for method in ["Raft.InstallSnapshot", "Raft.InstallSnapshotAndMembers"] {
         deadlines.insert(method.to_owned(), SNAPSHOT_DEADLINE);
     }
-    deadlines.insert("Raft.AppendEntries".to_owned(), ENTRIES_DEADLINE);
+    deadlines.entry("Raft.AppendEntries".to_owned()).or_insert(ENTRIES_DEADLINE);
     let wire = |members: &BTreeMap<u32, String>| {
         let address = |(id, address): (&u32, &String)| (*id, for_servers(address).to_owned());
         let members = members.iter().map(address).collect();
