@@ -79,7 +79,8 @@ fn a_second_mover_completes_the_move_of_one_that_has_crashed() {
         daemon::Client::<Bank>::connect_to(&name, &groups(&servers)[group], Some(&certs)).unwrap()
     };
     let clients = Arc::new([0, 1].map(connect));
-    move_shard(&*clients, 2, 1).unwrap();
+    let groups = clients.iter().map(|client| move |request| client.call(request));
+    move_shard(&groups.collect::<Vec<_>>(), 2, 1).unwrap();
     let future = async move {
         deposit_async(&*clients, Deposit { account: 6, amount: 7 }).await?;
         balance_async(&*clients, 6).await
