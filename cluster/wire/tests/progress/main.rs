@@ -97,8 +97,8 @@ struct Call {
 struct Load<S: Service> {
     group: Group<S>,
     calls: Mutex<Vec<Call>>,
-    /// Tells the oracle how long it is since a write was last answered. `None` while the capacity is
-    /// measured, because nothing then keeps reads from stopping the writes.
+    /// Tells the oracle how long it is since a write was last answered. `None` while the capacity
+    /// is measured, because nothing then keeps reads from stopping the writes.
     waiting: Mutex<Option<Waiting>>,
 }
 
