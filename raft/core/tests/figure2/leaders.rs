@@ -330,7 +330,7 @@ fn a_server_that_is_gone_is_sent_empty_heartbeats() {
         assert!(actor.failed(to(&beat, 1)).messages.is_empty());
     }
     let beat = actor.tick_after(HEARTBEAT);
-    let back = actor.matched(to(&beat, 1));
+    let back = actor.refused(to(&beat, 1), TooShort { last: ix(0) });
     assert_eq!(terms_in(to(&back, 1)), [1, 1]);
     actor.matched(to(&back, 1));
     assert_eq!(terms_in(to(&actor.propose("c"), 1)), [1]);
