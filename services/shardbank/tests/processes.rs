@@ -73,7 +73,7 @@ fn a_second_mover_completes_the_move_of_one_that_has_crashed() {
     assert_eq!([call(0, read), call(1, read)], [&*present, &*absent]);
     assert_eq!(succeeds(&mut teller("deposit 5 3")), "123\n");
 
-    // A program can pass its clients as they are, and give the futures to any thread.
+    // A program can share its clients, and give the futures to any thread.
     let connect = |group: usize| {
         let (name, certs) = (format!("bank-{group}"), servers.folder.join("certs"));
         daemon::Client::<Bank>::connect_to(&name, &groups(&servers)[group], Some(&certs)).unwrap()
