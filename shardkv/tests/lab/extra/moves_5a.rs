@@ -308,3 +308,41 @@ fn requests_arrive_during_a_later_move_5a() {
         stage.s.finish();
     });
 }
+
+/// A follower is cut off in the middle of a move, and stays there while the shard is written and
+/// moves back. The next move asks that follower first. Catches: a server that answers a step of a
+/// move from its own copy, without going through the log.
+#[test]
+fn a_follower_stays_in_an_old_move_5a() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test (5A): a follower stays in an old move ...");
+        let clerk = stage.s.kv.make_clerk();
+        for stop in stage.stops(&stage.back_or_forth(), |call| !call.is_to_store()) {
+            let gid = stage.owner(MOVING);
+            let group = stage.s.kv.cluster().group(gid);
+            let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
+            labrt::sleep(Duration::from_millis(300)); // the followers execute the steps so far
+            let behind = (stage.leader(gid).index + 1) % SERVERS;
+            group.disconnect_all(behind);
+            stage.situation(format!(
+                "G{gid}.S{behind} was cut off while the controller was {}, and was the only server \
+                 of its group that the controller could reach when the shard next left G{gid}",
+                change.place()
+            ));
+            change.line.open();
+            stage.done(change);
+            stage.write(&clerk, &key(MOVING, 0));
+            stage.done(stage.start_change(&stage.sck, &stage.back_or_forth()));
+
+            stage.client.disconnect_all();
+            stage.client.connect_to(&[group.server_name(behind), STORE_SERVER]);
+            let change = stage.start_change(&stage.sck, &stage.back_or_forth());
+            change.run_for(Duration::from_secs(3));
+            stage.client.connect_all();
+            stage.done(change);
+            group.connect_one(behind);
+            stage.check();
+        }
+        stage.s.finish();
+    });
+}

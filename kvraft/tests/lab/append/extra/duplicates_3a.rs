@@ -32,23 +32,25 @@ fn a_put_is_retried_kv3a() {
     });
 }
 
-/// Catches: a write that is not recorded in the table because it has changed no value.
+/// Catches: a write that is not recorded in the table because it has changed no value, or because
+/// its value is empty.
 #[test]
 fn a_put_of_the_same_value_is_recorded_kv3a() {
     lab_test!(|| {
         let mut stage = Stage::new("Test: a Put of the same value (3A)");
-        let (a, b, put) = (stage.clerk("clerk A"), stage.reader.clone(), Write::Put("a"));
+        let (a, b) = (stage.clerk("clerk A"), stage.reader.clone());
         stage.plain_retry(&a);
-        stage.next_scenario();
-        stage.write(&b, put, "key3");
-        if let Some(copy) = stage.write(&a, put, "key3") {
-            stage.write(&b, Write::Put("b"), "key3");
-            let text = format!("the network delivers another copy of clerk A's {}", put.on("key3"));
+        for (key, put) in [("key3", Write::Put("a")), ("key4", Write::Put(""))] {
+            stage.next_scenario();
+            stage.write(&b, put, key);
+            let Some(copy) = stage.write(&a, put, key) else { continue };
+            stage.write(&b, Write::Put("b"), key);
+            let text = format!("the network delivers another copy of clerk A's {}", put.on(key));
             stage.tell(run_time(), &[&a.node(), &copy.to], text);
             a.deliver_again(&copy, copy.to);
             let hint = "its first copy left the value as it was: is such a write recorded too?";
-            let what = format!("a late copy of {}", put.on("key3"));
-            stage.expect("key3", "b", &what, Hints::if_twice(hint));
+            let what = format!("a late copy of {}", put.on(key));
+            stage.expect(key, "b", &what, Hints::if_twice(hint));
         }
         stage.finish();
     });
