@@ -207,8 +207,11 @@ impl<'a> Draft<'a> {
     /// Adds an earlier attempt of a write if it may have taken effect, and the last attempt if its
     /// request differs from an earlier one.
     fn attempts(&mut self, op: &OpRow) {
-        let attempts: Vec<&Call> = self.calls_of(op).filter(|_| op.write).collect();
         let decided = self.answered_by(op).map(|(call, _)| call);
+        // A call of another method, such as one that opens a session, is no attempt of the write.
+        let is_attempt =
+            |call: &&Call| op.write && decided.is_none_or(|it| it.method == call.method);
+        let attempts: Vec<&Call> = self.calls_of(op).filter(is_attempt).collect();
         self.earlier_attempt(Helpful, &attempts, decided);
         // All attempts of a write at one group should be the same request. At another group, the
         // clerk may have another session.

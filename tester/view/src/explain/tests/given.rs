@@ -103,6 +103,22 @@ fn a_write_shows_its_changed_retry_and_not_the_later_read_of_the_store() {
 }
 
 #[test]
+fn opening_a_session_is_no_attempt_of_a_write() {
+    let story = |first| {
+        let mut events = with_client();
+        events.add(0, "test", 0, Operation::Clerk { clerk: 0, node: events.node(3) });
+        add_rpc(&mut events, 6100 * MS, (3, 0), first, Some("Done(23)"));
+        add_rpc(&mut events, 6200 * MS, (3, 0), ("Put", "{k}"), Some("ok"));
+        let (call, returned) = (6 * SECOND, Some(7 * SECOND));
+        let put = Op { op: "put".into(), key: "k".into(), call, returned, ..Op::default() };
+        let run = Run { ops: vec![put], marked: vec![0], ..Run::default() };
+        texts(&explain(events, run, &Evidence::default())).join("\n")
+    };
+    assert!(story(("Put", "{k}")).contains("sent again"), "{}", story(("Put", "{k}")));
+    assert!(!story(("Open", "()")).contains("sent again"), "{}", story(("Open", "()")));
+}
+
+#[test]
 fn a_write_may_be_another_request_at_another_group() {
     let names = ["server-0-0", "server-1-0", "client-0"];
     let mut events = synthetic::Run::of(names.map(String::from).to_vec());
