@@ -40,7 +40,7 @@ pub fn run(arguments: &[String]) -> Result<(), Box<dyn Error>> {
     };
     let seconds = seconds.parse().map_err(|_| format!("{seconds:?} is no number of seconds"))?;
     let client = Arc::new(Client::connect(servers, certs)?);
-    // `#[tokio::main]` works too, with any number of threads.
+    // `#[tokio::main]` works too, with the features `macros` and `rt-multi-thread`.
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     let added = runtime.block_on(add_jobs(client, Duration::from_secs(seconds)));
     println!("{added} jobs added");
