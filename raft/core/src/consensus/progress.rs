@@ -43,7 +43,7 @@ pub(super) const SMALL_BYTES: usize = 48 * 1024;
 pub(super) const LONG_BYTES: usize = 64 * 1024;
 
 /// The slowest link over which a request arrives before it times out: about 8 Mbit/s.
-pub(super) const BYTES_PER_TICK: usize = 1024;
+const BYTES_PER_TICK: usize = 1024;
 
 /// The progress of one follower. Created anew at every election (Figure 2, "Volatile state on
 /// leaders").
@@ -59,7 +59,7 @@ pub(super) struct Progress {
     /// The first index to send next ("nextIndex"). Decreases when the follower rejects a request.
     next: Index,
     /// The requests in flight, oldest first. At most `WINDOW`. A snapshot is always alone.
-    in_flight: VecDeque<InFlight>,
+    in_flight: VecDeque<(InFlight, Size)>,
     /// The lowest index that the leader has backed up to since `matched` last increased. Further
     /// rejections cannot move `next` above it.
     ///
@@ -119,10 +119,15 @@ pub(super) struct InFlight {
     /// The last entry in the request, or the position to which it refers.
     pub(super) last: LogPosition,
     pub(super) is_snapshot: bool,
+}
+
+/// The size of a request in flight. It is not part of [`InFlight`], which students' code builds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Size {
     /// The bytes of commands in the request.
-    pub(super) bytes: usize,
-    /// The time that it may need to cross the link, behind the requests that were in flight.
-    pub(super) transfer: u64,
+    bytes: usize,
+    /// The ticks that it may need to cross the link, behind the requests that were in flight.
+    transfer: u64,
 }
 
 /// The value of `retreat` when nothing has been rejected since `matched` last increased.
@@ -194,24 +199,32 @@ impl Progress {
     }
 
     pub(super) fn latest(&self) -> Option<&InFlight> {
-        self.in_flight.back()
+        self.in_flight.back().map(|(request, _)| request)
     }
 
     /// Records that `request` has been sent, and advances `next` past it.
     pub(super) fn send(&mut self, request: InFlight) {
         self.next = request.last.index.next();
-        self.in_flight.push_back(request);
+        self.in_flight.push_back((request, Size::default()));
         self.check();
+    }
+
+    /// Records that the request which has just been sent has this many bytes of commands.
+    pub(super) fn note_size(&mut self, bytes: usize) {
+        let transfer = ((self.bytes() + bytes) / BYTES_PER_TICK) as u64;
+        if let Some((_, size)) = self.in_flight.back_mut() {
+            *size = Size { bytes, transfer };
+        }
     }
 
     /// The bytes of commands in flight.
     pub(super) fn bytes(&self) -> usize {
-        self.in_flight.iter().map(|request| request.bytes).sum()
+        self.in_flight.iter().map(|(_, size)| size.bytes).sum()
     }
 
     /// Whether the latest request in flight is large, so that a short one would overtake it.
     pub(super) fn awaits_large(&self) -> bool {
-        self.latest().is_some_and(|latest| latest.bytes > SMALL_BYTES)
+        self.in_flight.back().is_some_and(|(_, size)| size.bytes > SMALL_BYTES)
     }
 
     /// Records that the follower's log equals the leader's up to `index`. Returns whether `matched`
@@ -221,7 +234,7 @@ impl Progress {
     /// that differ from this leader's log. So late and repeated answers are as good as prompt ones,
     /// and an older index is ignored.
     pub(super) fn advance(&mut self, index: Index) -> bool {
-        while self.in_flight.front().is_some_and(|request| request.last.index <= index) {
+        while self.in_flight.front().is_some_and(|(request, _)| request.last.index <= index) {
             self.in_flight.pop_front();
         }
         if index <= self.matched {
@@ -243,7 +256,7 @@ impl Progress {
         self.heard = now;
         self.failures = 0;
         self.unanswered = false;
-        let in_flight = self.in_flight.iter().map(|request| (request.number, request.sent_at));
+        let in_flight = self.in_flight.iter().map(|(it, _)| (it.number, it.sent_at));
         let sent = in_flight.chain(self.overdue).find(|&(sent, _)| sent == number);
         self.overdue = self.overdue.filter(|&(overdue, _)| overdue != number);
         if let Some((_, sent_at)) = sent {
@@ -256,7 +269,7 @@ impl Progress {
     /// Whether a rejection of request `number`, with the previous entry at `prev`, contains new
     /// information.
     pub(super) fn heeds_rejection(&self, number: u64, prev: Index) -> bool {
-        let is_heartbeat = self.in_flight.iter().all(|request| request.number != number);
+        let is_heartbeat = self.in_flight.iter().all(|(request, _)| request.number != number);
         let has_overtaken = self.latest().is_some_and(|latest| latest.is_snapshot)
             || is_heartbeat && self.awaits_large();
         number >= self.rejections_from && prev > self.matched && !has_overtaken
@@ -306,10 +319,10 @@ impl Progress {
     /// Abandons request `number` and all later ones, so that their entries will be resent. Returns
     /// whether the request was in flight.
     pub(super) fn give_up(&mut self, number: u64) -> bool {
-        let Some(at) = self.in_flight.iter().position(|request| request.number == number) else {
+        let Some(at) = self.in_flight.iter().position(|(it, _)| it.number == number) else {
             return false;
         };
-        self.next = self.in_flight[at].resume.max(self.matched.next());
+        self.next = self.in_flight[at].0.resume.max(self.matched.next());
         self.in_flight.truncate(at);
         self.check();
         true
@@ -319,8 +332,8 @@ impl Progress {
     /// counts as silent.
     pub(super) fn give_up_overdue(&mut self, now: Time, timing: &Timing) {
         self.overdue = self.overdue.filter(|&(_, at)| now.since(at) < timing.election_max);
-        let Some(&oldest) = self.in_flight.front() else { return };
-        if now.since(oldest.sent_at) >= self.resend_timeout(&oldest, now, timing) {
+        let Some(&(oldest, size)) = self.in_flight.front() else { return };
+        if now.since(oldest.sent_at) >= self.resend_timeout(&oldest, size, now, timing) {
             self.give_up(oldest.number);
             if !oldest.is_snapshot {
                 self.overdue = self.overdue.or(Some((oldest.number, oldest.sent_at)));
@@ -332,13 +345,13 @@ impl Progress {
 
     /// The retransmission timeout of a request, in ticks. Entries get time to cross the link,
     /// provided that the follower's replies to heartbeats show that the link works.
-    fn resend_timeout(&self, request: &InFlight, now: Time, timing: &Timing) -> u64 {
+    fn resend_timeout(&self, request: &InFlight, size: Size, now: Time, timing: &Timing) -> u64 {
         let (base, limit) = if request.is_snapshot {
             (timing.resend_snapshot, timing.resend_max)
         } else if now.since(self.heard) < timing.election_max {
-            let is_large = request.bytes > SMALL_BYTES;
+            let is_large = size.bytes > SMALL_BYTES;
             let limit = if is_large { timing.resend_max } else { timing.election_max };
-            (timing.resend.saturating_add(request.transfer), limit)
+            (timing.resend.saturating_add(size.transfer), limit)
         } else {
             (timing.resend, timing.election_max)
         };
@@ -380,7 +393,7 @@ impl Progress {
     pub(super) fn shift_times(&mut self, shift: impl Fn(&mut Time)) {
         shift(&mut self.heartbeat_due);
         shift(&mut self.heard);
-        for request in &mut self.in_flight {
+        for (request, _) in &mut self.in_flight {
             shift(&mut request.sent_at);
         }
         if let Some((_, sent_at)) = &mut self.overdue {
@@ -392,7 +405,7 @@ impl Progress {
     ///
     /// [`Node::renumber_requests`]: super::Node::renumber_requests
     pub(super) fn renumber(&mut self, renumber: impl Fn(u64) -> u64) {
-        for request in &mut self.in_flight {
+        for (request, _) in &mut self.in_flight {
             request.number = renumber(request.number);
         }
         self.overdue = self.overdue.map(|(number, sent_at)| (renumber(number), sent_at));

@@ -14,7 +14,7 @@
 //! ```
 
 use crate::consensus::event::SentWhat;
-use crate::consensus::progress::{BYTES_PER_TICK, InFlight, LONG_BYTES, Progress, SMALL_BYTES};
+use crate::consensus::progress::{InFlight, LONG_BYTES, Progress, SMALL_BYTES};
 use crate::consensus::{Effects, Node, Role};
 use crate::marks::cover;
 use crate::messages::{AppendEntriesArgs, InstallSnapshotArgs, Request};
@@ -82,11 +82,10 @@ impl Node {
         let bytes = entries.iter().map(|entry| entry.command.len()).sum();
         let number = self.send_append(peer, prev, entries, effects);
         if last_index > matched {
-            let sent_at = self.now;
+            let request = InFlight { number, sent_at: self.now, resume, last, is_snapshot: false };
             let progress = self.progress_mut(peer).expect("the server no longer leads");
-            let transfer = ((progress.bytes() + bytes) / BYTES_PER_TICK) as u64;
-            let is_snapshot = false;
-            progress.send(InFlight { number, sent_at, resume, last, is_snapshot, bytes, transfer });
+            progress.send(request);
+            progress.note_size(bytes);
         }
     }
 
@@ -118,8 +117,7 @@ impl Node {
         let sent_at = self.now;
         let progress = self.progress_mut(peer).expect("the server no longer leads");
         progress.heartbeat_due = heartbeat_due;
-        let (is_snapshot, bytes, transfer) = (true, 0, 0);
-        progress.send(InFlight { number, sent_at, resume, last, is_snapshot, bytes, transfer });
+        progress.send(InFlight { number, sent_at, resume, last, is_snapshot: true });
     }
 
     /// Sends an empty AppendEntries.
