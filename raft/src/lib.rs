@@ -154,5 +154,5 @@ pub use raft_core::consensus::ReadError;
 pub use raft_core::{consensus, messages, timing, types};
 pub use status::{Role, Status};
 pub use types::{Command, Index, ServerId, Term};
-#[doc(hidden)] // the shorter paths, which programs may keep using
+#[doc(hidden)] // the paths without a module, which programs may keep using
 pub use {membership::*, offline::*, rpc::*};

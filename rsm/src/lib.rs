@@ -159,7 +159,7 @@ pub use extensions::{queries, timed, upgrade::check};
 pub use raft::ReadError;
 pub use serve::Reads;
 pub use state_machine::{RestoreError, Snapshot, StateMachine};
-#[doc(hidden)] // the shorter paths, which programs may keep using
+#[doc(hidden)] // programs may keep using these shorter paths
 pub use typed::{Accepts, Query, Request};
 
 /// The traits behind [`requests!`] and [`Rsm::serve`], which give each kind of request its own type

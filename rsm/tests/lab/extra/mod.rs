@@ -55,8 +55,8 @@ pub fn catch_up(f: &Fixture) {
 /// Waits until a connected server leads, without calling `submit`. Returns that of the latest term.
 fn elected(f: &Fixture) -> usize {
     let leads = |&i: &usize| f.group().is_connected(i) && f.state(i).is_leader();
-    let deadline = labrt::now() + PROGRESS_TIME;
-    while labrt::now() < deadline {
+    let began = labrt::now();
+    while began.elapsed() < PROGRESS_TIME {
         if let Some(leader) = (0..SERVERS).filter(leads).max_by_key(|&i| f.state(i).term) {
             return leader;
         }
