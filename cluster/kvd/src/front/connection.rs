@@ -136,7 +136,7 @@ impl Connection {
     /// Sends, receives and executes as much as is possible in one turn.
     pub(super) fn advance(&mut self, context: &Context<'_>) -> NextStep {
         if !self.busy {
-            self.waited += context.turn_began.max(self.served_at).elapsed();
+            self.waited += context.events_since.max(self.served_at).elapsed();
         }
         let next_step = self.take_turn(context);
         self.served_at = labrt::now();

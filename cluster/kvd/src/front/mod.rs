@@ -58,6 +58,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Answers are sent at the end of a turn of the event loop, and at this interval during a long one.
 const ANSWER_INTERVAL: Duration = Duration::from_millis(50);
 
+/// A poll that returns within this time has not waited for an event.
+const INSTANT_POLL: Duration = Duration::from_millis(10);
+
 /// After a stop, the front end keeps serving its connections for this long. So clients learn of the
 /// shutdown from an answer, and not from a connection that breaks during a request.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(200);
@@ -101,8 +104,8 @@ pub struct Front {
     /// Connections that can continue without a new event.
     again: Vec<usize>,
     gathered: Gathered,
-    /// When the current turn of the event loop began.
-    turn_began: Instant,
+    /// Since when the events of the current turn of the event loop may have been waiting.
+    events_since: Instant,
     next_poll: Instant,
     stop: Arc<AtomicBool>,
     stopped_at: Option<Instant>,
@@ -167,7 +170,7 @@ impl Front {
             next_retry: labrt::now(),
             again: Vec::new(),
             gathered: Gathered { received: RefCell::new(vec![0; TURN]), ..Gathered::default() },
-            turn_began: labrt::now(),
+            events_since: labrt::now(),
             next_poll: labrt::now(),
             stop: Arc::new(AtomicBool::new(false)),
             stopped_at: None,
@@ -194,16 +197,21 @@ impl Front {
     /// If the system's event queue fails.
     pub fn run(mut self) -> io::Result<()> {
         let mut events = Events::with_capacity(1024);
+        let mut turn_began = labrt::now();
         while !self.is_over() {
             let is_watchful = self.stopped_at.is_some() || !self.waiting.is_empty();
             let idle = if is_watchful { MEMORY_POLL_INTERVAL } else { POLL_INTERVAL };
             let timeout = if self.again.is_empty() { idle } else { Duration::ZERO };
+            let turn_ended = labrt::now();
             match self.poll.poll(&mut events, Some(timeout)) {
                 Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error),
                 _ => {}
             }
-            self.turn_began = labrt::now();
-            let mut answered_at = self.turn_began;
+            let now = labrt::now();
+            // Events that were ready at once arrived during the last turn, which can take seconds.
+            self.events_since = if now - turn_ended < INSTANT_POLL { turn_began } else { now };
+            turn_began = now;
+            let mut answered_at = now;
             for slot in std::mem::take(&mut self.again) {
                 self.drive(slot);
             }
@@ -342,7 +350,7 @@ impl Front {
             place: Place { slot, serial: connection.serial },
             share: connection.share.clone(),
             held: Cell::new(0),
-            turn_began: self.turn_began,
+            events_since: self.events_since,
             waited: Cell::default(),
             deadline: Cell::new(None),
         };

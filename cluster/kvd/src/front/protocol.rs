@@ -66,8 +66,8 @@ pub(crate) struct Context<'a> {
     pub(super) share: Share,
     /// The part of the share that is for the connection's buffers and state, in bytes.
     pub(super) held: Cell<usize>,
-    /// When this turn of the event loop began.
-    pub(super) turn_began: Instant,
+    /// Since when the events of this turn of the event loop may have been waiting.
+    pub(super) events_since: Instant,
     /// How long the current request has waited for the event loop.
     pub(super) waited: Cell<Duration>,
     /// `None` until the current request needs its deadline.
