@@ -69,6 +69,7 @@ impl AddAssign<Duration> for Instant {
     }
 }
 
+/// The time from the second instant to the first, or zero if the second is later.
 impl Sub for Instant {
     type Output = Duration;
 
