@@ -396,7 +396,7 @@ deny:
 record:
 	UPDATE_GOLDENFILES=1 cargo test --quiet -p raft-core --test scenarios
 	UPDATE_GOLDENFILES=1 cargo test --quiet -p kvraft --test lab play::figure
-	UPDATE_GOLDENFILES=1 cargo test --quiet -p view --test recorded
+	UPDATE_GOLDENFILES=1 cargo test --quiet -p view --test view recorded
 	UPDATE_GOLDENFILES=1 cargo test --quiet -p runner -p tester -p lab \
 	  --test runner --test kit --test command -- as_recorded
 	scripts/book.py record

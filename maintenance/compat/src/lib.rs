@@ -24,7 +24,7 @@ const PROGRAMS: [&str; 9] = [
 pub fn program(name: &str) -> PathBuf {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     let target = BUILT.get_or_init(|| {
-        // target/debug/deps/data-…
+        // target/debug/deps/releases-…
         let this = std::env::current_exe().expect("the system knows it");
         let target = this.ancestors().nth(3).expect("cargo has built this test");
         let mut build = lab::binaries::cargo();

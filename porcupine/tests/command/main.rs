@@ -1,10 +1,11 @@
-//! Tests of the command's output and exit status.
+//! Tests of the command's output and exit status, and of the page that shows a history.
 #![cfg(feature = "cli")]
 
 mod everything;
 mod fields;
 mod formats;
 mod mutations;
+mod picture;
 mod public;
 mod recorders;
 mod timeouts;

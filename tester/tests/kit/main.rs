@@ -13,6 +13,7 @@ mod kv;
 mod lives;
 mod nemesis;
 mod oracle;
+mod page;
 mod planted;
 mod runs;
 mod service;

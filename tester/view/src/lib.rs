@@ -35,7 +35,7 @@ mod merge;
 pub mod page;
 mod run;
 #[cfg(test)]
-#[path = "../tests/synthetic/mod.rs"]
+#[path = "../tests/view/synthetic.rs"]
 mod synthetic;
 mod tail_file;
 mod timeline;

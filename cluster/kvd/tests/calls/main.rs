@@ -1,7 +1,9 @@
-//! What clients get from real servers that pause, stop, or have little memory.
+//! What clients get from servers: the protocols and their limits, and answers from real servers that
+//! pause, stop, or have little memory.
 
 mod files;
 mod followers;
+mod front;
 mod http2;
 mod manual;
 #[cfg(target_os = "linux")]

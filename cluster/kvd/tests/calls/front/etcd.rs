@@ -6,7 +6,7 @@ use kvd::client::{Client, Error, base64, bytes, number};
 use kvd::front::Limits;
 use serde_json::{Value, json};
 
-use crate::Server;
+use super::Server;
 
 fn connect(server: &Server) -> Client {
     Client::new(vec![server.address.to_string()], Duration::from_secs(10))

@@ -1,10 +1,7 @@
 //! The recorded columns and pages of small runs, in `scripts/`.
 //!
-//! After an intended change, `UPDATE_GOLDENFILES=1 cargo test -p view --test recorded` writes the
+//! After an intended change, `UPDATE_GOLDENFILES=1 cargo test -p view --test view` writes the
 //! new output into the scripts. Then review the difference.
-
-#[path = "../synthetic/mod.rs"]
-mod synthetic;
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -13,8 +10,9 @@ use std::str::FromStr;
 use events::raft::{Position, Role, State, What};
 use events::{Cluster, Fault, Log, Mark, Operation, Topic};
 use goldenscript::{ArgumentConsumer, Command, Context, Runner};
-use synthetic::Run;
 use view::columns::{Columns, Layout};
+
+use crate::synthetic::Run;
 
 /// A run that is built by commands and then shown.
 #[derive(Default)]
@@ -222,16 +220,16 @@ impl Runner for Script {
 
 #[test]
 fn columns() -> std::io::Result<()> {
-    goldenscript::run(&mut Script::default(), "tests/recorded/scripts/columns")
+    goldenscript::run(&mut Script::default(), "tests/view/scripts/columns")
 }
 
 #[test]
 fn page() -> std::io::Result<()> {
-    goldenscript::run(&mut Script::default(), "tests/recorded/scripts/page")
+    goldenscript::run(&mut Script::default(), "tests/view/scripts/page")
 }
 
 /// The events of another implementation of Raft: its roles, its table of indexes, its messages.
 #[test]
 fn foreign_raft() -> std::io::Result<()> {
-    goldenscript::run(&mut Script::default(), "tests/recorded/scripts/foreign_raft")
+    goldenscript::run(&mut Script::default(), "tests/view/scripts/foreign_raft")
 }

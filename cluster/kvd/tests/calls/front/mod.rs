@@ -3,8 +3,6 @@
 mod client;
 mod etcd;
 mod http;
-#[path = "../calls/http2.rs"]
-mod http2;
 mod resp;
 
 use std::collections::BTreeMap;
@@ -14,6 +12,8 @@ use std::time::Duration;
 
 use kvd::config::Config;
 use kvd::front::{Limits, Stopper};
+
+use crate::http2;
 
 struct Server {
     address: SocketAddr,

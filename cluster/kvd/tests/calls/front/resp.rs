@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use kvd::front::Limits;
 
-use crate::Server;
+use super::Server;
 
 /// Sends `request` and compares the same number of bytes with `expected`.
 fn exchange(stream: &mut TcpStream, request: &str, expected: &str) {

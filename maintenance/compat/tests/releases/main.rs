@@ -1,5 +1,8 @@
-//! Programs of earlier releases. They are never edited: if one does not compile or fails, this
-//! release breaks a promise (CONTRIBUTING.md).
+//! The data, commands and programs of earlier releases. The programs are never edited: if one does
+//! not compile or fails, this release breaks a promise (CONTRIBUTING.md).
+
+mod data;
+mod interface;
 
 #[path = "../../80358a1/programs/checker.rs"]
 mod checker;

@@ -11,7 +11,7 @@ use kvd::client::{Client, Error, base64, bytes};
 use kvd::front::Limits;
 use serde_json::json;
 
-use crate::Server;
+use super::Server;
 
 /// A mock server that gives this answer to each POST, and reports on `/health` that it is healthy.
 /// Returns its address and a count of its POSTs. Without an answer, it hangs.

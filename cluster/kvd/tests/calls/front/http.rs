@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 
 use kvd::front::Limits;
 
-use crate::Server;
+use super::Server;
 
 #[test]
 fn requests_have_the_forms_of_rfc_9112() {
@@ -80,7 +80,7 @@ fn a_body_may_come_in_chunks() {
         labrt::sleep(std::time::Duration::from_millis(1));
     }
     stream.write_all(format!("{put}{range}").as_bytes()).unwrap();
-    let answers = crate::until_closed(&mut stream);
+    let answers = super::until_closed(&mut stream);
     assert!(answers.contains(r#""version":"2""#), "{answers}");
     for (rest, status) in [
         ("\r\nx\r\n", "400"),

@@ -70,7 +70,7 @@ fn options() {
 fn variables() {
     for name in lines("variable") {
         let mut probe = Command::new(std::env::current_exe().unwrap());
-        probe.args(["--exact", "takes_variables", "--nocapture"]);
+        probe.args(["--exact", "interface::takes_variables", "--nocapture"]);
         let ended = match name.as_str() {
             "LAB_LOG" => probe.env(&name, "debug"),
             // Of `lab`, which builds tests.

@@ -4,9 +4,6 @@
 //! Needs Chromium (`chromium`, or the program that `CHROMIUM` names). If there is none, the tests
 //! print a message and pass.
 
-#[path = "../synthetic/mod.rs"]
-mod synthetic;
-
 use events::raft::{Role, State, What};
 use events::{Cluster, Member, Record, Service};
 use rig::browser::{Browser, browse, data};
@@ -14,6 +11,8 @@ use view::explain::{Step, Story};
 use view::history::Op;
 use view::page::{LIMIT, page};
 use view::{Failure, Run};
+
+use crate::synthetic;
 
 /// The content of the element with this id, up to the next element with an id. The data in the
 /// page's script is ignored.

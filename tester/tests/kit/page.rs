@@ -1,11 +1,7 @@
-//! The page of a failing run in a real browser. `tester/view/tests/page` tests the page itself.
+//! The page of a failing run in a real browser. The crate `view` tests the page itself.
 //!
 //! Needs Chromium (`chromium`, or the program that `CHROMIUM` names). If there is none, the tests
 //! print a message and pass.
-
-#[path = "../kit/service.rs"]
-#[expect(dead_code, reason = "another test uses the rest")]
-mod service;
 
 use std::path::PathBuf;
 
@@ -13,7 +9,7 @@ use rig::browser::{browse, data};
 use runner::{Settings, TestId, TestOptions};
 use tester::kv::KvHarness;
 
-use service::{Flaw, KvClerk, kv_cluster};
+use crate::service::{Flaw, KvClerk, kv_cluster};
 
 /// A failing test leads to a page that marks the contradiction. The test ends with the tenth Get,
 /// which shows an older version than the ninth.

@@ -1,0 +1,5 @@
+//! Handouts as they are written: their files, their repository and their documents.
+
+mod learner;
+mod machines;
+mod pages;
