@@ -15,7 +15,7 @@
 //! 3. Once the load has fallen, every call is answered.
 //! 4. A follower is sent each entry less than 1.5 times, on average.
 //!
-//! The test is in this crate because it needs all layers. docs/services/overload.md has the command
+//! The test is in this crate because it needs all layers. docs/reference/limits.md has the command
 //! that runs it under many seeds.
 
 mod environment;
