@@ -344,10 +344,20 @@ fn pause(waiter: Waiter, until: u64, at: Line) {
     block(waiter, Wait::Pause, at, Some(until));
 }
 
-/// The switch point before a lock is acquired. Unless the task yields here, this calls `take`,
-/// which tries to acquire the lock. It is not generic, or each type of lock would compile it again.
-pub(crate) fn lock_point(at: Line, take: &mut dyn FnMut(&mut World)) {
+/// The switch point before a lock is acquired. If the task goes on without yielding and the lock
+/// `is_free`, this records the task as its holder and returns true, and the caller must take it.
+///
+/// It takes no closure, which each type of lock would compile again, or call indirectly.
+pub(crate) fn lock_point(at: Line, address: usize, created: Line, is_free: bool) -> bool {
+    let mut holds = false;
+    let take = |world: &mut World| {
+        if is_free {
+            world.tasks.took_lock(address, created, at);
+            holds = true;
+        }
+    };
     maybe_yield(at, |world| world.config.lock_yield_one_in, take);
+    holds
 }
 
 /// A switch point for an operation that takes time on a real machine, such as a save. Half of the

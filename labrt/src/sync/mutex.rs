@@ -101,9 +101,10 @@ impl<T: ?Sized> Mutex<T> {
     /// the lock is free.
     #[inline]
     fn take_or_yield(&self, at: Line) -> Option<parking_lot::MutexGuard<'_, T>> {
-        let mut guard = None;
-        sim::lock_point(at, &mut |world| guard = self.take(world, at));
-        guard
+        let is_free = !self.value.is_locked();
+        let holds = sim::lock_point(at, self.state.address(), self.state.created, is_free);
+        // No other task has run since the lock was free.
+        if holds { self.value.try_lock() } else { None }
     }
 
     fn lock_simulated(&self, at: Line) -> MutexGuard<'_, T> {
