@@ -1,5 +1,5 @@
-//! What clients get from servers: the protocols and their limits, and answers from real servers that
-//! pause, stop, or have little memory.
+//! What clients get from servers: the protocols and their limits, and answers from real servers
+//! that pause, stop, or have little memory.
 
 mod files;
 mod followers;
