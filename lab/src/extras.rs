@@ -8,7 +8,7 @@ use anyhow::{Result, bail};
 use clap::ArgAction;
 
 use crate::options::yes_or_no;
-use crate::{programs, service};
+use crate::{Which, programs, service};
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -62,10 +62,26 @@ pub fn execute(command: Command) -> Result<ExitCode> {
 
 /// Puts `option` before a leading part, as in `lab bench 4c`, because `staff` needs that.
 fn with_part(option: &str, mut given: programs::Options) -> programs::Options {
-    if given.options.first().is_some_and(|first| !first.to_string_lossy().starts_with('-')) {
+    let first = given.options.first().map(|first| first.to_string_lossy());
+    if first.is_some_and(|first| !first.starts_with('-') && !first.contains('=')) {
         given.options.insert(0, option.into());
     }
     given
+}
+
+// The option of `lab play` that needs the gallery. Not a doc comment: clap would show that.
+#[derive(clap::Args)]
+pub struct Planted {
+    /// Play with this bug of the gallery (maintenance/gallery), such as commits-earlier-terms
+    #[arg(long)]
+    pub bug: Option<String>,
+}
+
+/// `lab play --bug`.
+pub fn play_with_bug(bug: &str, which: &Which, port: u16) -> Result<ExitCode> {
+    which.warn_unused_because(&[], "the bug decides which test runs");
+    let options = ["--bug", bug, "--play", &port.to_string()].map(Into::into).to_vec();
+    programs::run("staff", &["gallery"], programs::Options { options })
 }
 
 // The first step of `lab hunt`, which needs the gallery. Not a doc comment: clap would show that.

@@ -1,5 +1,6 @@
 //! Start-up and option parsing, shared by the commands of `lab` and `staff`.
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -11,9 +12,17 @@ use runner::Backend;
 /// The exit code after a broken pipe, which is what a shell reports for SIGPIPE.
 const BROKEN_PIPE: u8 = 141;
 
-/// Parses the command line of this process and executes it. Errors go to stderr, with the exit code
-/// 2.
+/// Parses the command line of this process and executes it. `SEEDS=20` stands for `--seeds 20`.
+/// Errors go to stderr, with the exit code 2.
 pub fn run<C: Parser>(execute: impl FnOnce(C) -> Result<ExitCode>) -> ExitCode {
+    run_with(|_, arguments| Ok(arguments), execute)
+}
+
+/// Like [`run`], but `translate` can change the arguments before they are parsed.
+pub(crate) fn run_with<C: Parser>(
+    translate: impl FnOnce(&clap::Command, Vec<OsString>) -> Result<Vec<OsString>>,
+    execute: impl FnOnce(C) -> Result<ExitCode>,
+) -> ExitCode {
     // `println!` panics if stdout is a closed pipe, as in `lab test | head`.
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -22,17 +31,12 @@ pub fn run<C: Parser>(execute: impl FnOnce(C) -> Result<ExitCode>) -> ExitCode {
         }
         report(panic);
     }));
-    let cli = match C::try_parse() {
-        Ok(cli) => cli,
-        Err(error) => {
-            match invalid_value_message(&error) {
-                Some(text) => eprintln!("{text}"),
-                None => error.exit(),
-            }
-            return ExitCode::from(2);
-        }
+    let program = C::command();
+    let arguments = match lab_arguments::of_process(&program) {
+        Ok(arguments) => arguments,
+        Err(code) => return code,
     };
-    match execute(cli) {
+    match translate(&program, arguments).and_then(parse).and_then(execute) {
         Ok(code) => code,
         Err(error) if is_broken_pipe(&error) => ExitCode::from(BROKEN_PIPE),
         Err(error) => {
@@ -40,6 +44,19 @@ pub fn run<C: Parser>(execute: impl FnOnce(C) -> Result<ExitCode>) -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+/// Parses a command line. Unless only a value is invalid, clap prints the error or the help itself,
+/// and exits.
+pub(crate) fn parse<C: Parser>(arguments: Vec<OsString>) -> Result<C> {
+    C::try_parse_from(arguments).map_err(|mut error| match invalid_value_message(&error) {
+        Some(message) => anyhow::Error::msg(message),
+        None => {
+            // This tip is to put `--` before an unknown option, which would only make it a part.
+            error.remove(ContextKind::Suggested);
+            error.exit()
+        }
+    })
 }
 
 fn is_broken_pipe(error: &anyhow::Error) -> bool {
@@ -101,7 +118,7 @@ pub fn under_make() -> bool {
 pub fn typed(option: &str, value: &str) -> String {
     match (option, under_make()) {
         ("", _) => value.to_owned(),
-        (_, true) => format!("{}={value}", option.to_uppercase()),
+        (_, true) => format!("{}={value}", lab_arguments::capitals(option)),
         (_, false) => format!("--{option} {value}"),
     }
 }

@@ -6,31 +6,31 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result};
-use clap::Parser;
+use clap::CommandFactory as _;
 
 use crate::binaries::root;
 use crate::last_run::modified;
+use crate::{Cli, habits, options};
 
 /// How often to check the files for changes.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-#[derive(Parser)]
-struct Watch {
-    #[command(flatten)]
-    test: crate::test::Asked,
-}
-
 /// Runs `lab test` with these arguments after each change, until the user interrupts it.
-pub fn watch(arguments: &[OsString]) -> Result<()> {
+pub fn watch(mut arguments: Vec<OsString>) -> Result<()> {
     // No edit would cure a mistake in the arguments.
-    let program = OsString::from("lab watch");
-    Watch::parse_from([program].iter().chain(arguments)).test.selection()?;
+    arguments.splice(..0, ["lab".into(), "test".into()]);
+    let program = Cli::command();
+    let arguments = lab_arguments::translate(&program, arguments).map_err(anyhow::Error::msg)?;
+    let arguments = habits::translate(&program, arguments)?;
+    if let Cli { command: crate::Command::Test(asked) } = options::parse(arguments.clone())? {
+        asked.selection()?;
+    }
     let root = root();
     loop {
         let before = newest(&root);
         let mut test = Command::new(std::env::current_exe()?);
         // Keep watching even if the tests fail.
-        test.arg("test").args(arguments).status().context("cannot start the tests")?;
+        test.args(&arguments[1..]).status().context("cannot start the tests")?;
         eprintln!("waiting for a source file to change; press Ctrl-C to stop");
         let changed = loop {
             match newest(&root) {

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use clap::Parser as _;
+use clap::{CommandFactory as _, Parser as _};
 
 #[derive(clap::Parser)]
 #[command(about = "Write the labs without their solutions to a folder of their own")]
@@ -15,7 +15,10 @@ struct Cli {
 }
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = match lab_arguments::of_process(&Cli::command()) {
+        Ok(arguments) => Cli::parse_from(arguments),
+        Err(code) => return code,
+    };
     let written =
         if cli.model_solutions { handout::solutions::write() } else { handout::make(&cli.wanted) };
     match written {

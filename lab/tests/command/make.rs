@@ -1,74 +1,104 @@
-//! The Makefile: it passes on every argument, or says why not before it runs anything.
+//! The Makefile, and the variables that `lab` takes in place of options (lab/arguments).
+//!
+//! The tests of earlier releases check that each of their variables still reaches its program.
 
-use std::process::Command;
+use std::path::Path;
+use std::process::{Command, Output};
 
-use super::text;
+use super::{command, text};
 
-/// What `make --dry-run` does with these arguments and environment variables: whether it succeeds,
-/// the commands on one line, and its messages. `None` if make is not installed.
-fn plan(arguments: &str, variables: &[(&str, &str)]) -> Option<(bool, String, String)> {
+/// What a command has done: whether it succeeded, its output on one line, and its messages.
+type Done = (bool, String, String);
+
+fn done(output: &Output) -> Done {
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let printed = printed.split_whitespace().collect::<Vec<_>>().join(" ");
+    (output.status.success(), printed, String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+/// Runs make with these arguments and environment variables. `lab` only prints its arguments.
+/// `None` if make is not installed.
+fn make(arguments: &str, variables: &[(&str, &str)]) -> Option<Done> {
+    let stand_in = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stand-in");
     let mut make = Command::new("make");
-    make.args(["--dry-run", "--no-print-directory", "-C", ".."]);
+    make.current_dir("..").arg("--no-print-directory");
     // `+` stands for a space within an argument.
     make.args(arguments.split(' ').map(|word| word.replace('+', " ")));
-    make.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-    let Ok(output) = make.envs(variables.iter().copied()).output() else {
+    make.env_clear().env("PATH", format!("{stand_in}:{}", std::env::var("PATH").unwrap()));
+    make.env("PROGRAMS", Path::new(env!("CARGO_BIN_EXE_lab")).parent().unwrap());
+    let Ok(output) = make.env("HOME", "/home/a b").envs(variables.iter().copied()).output() else {
         println!("SKIPPED: make is not installed");
         return None;
     };
-    let commands = String::from_utf8_lossy(&output.stdout);
-    let commands = commands.split_whitespace().collect::<Vec<_>>().join(" ");
-    Some((output.status.success(), commands, String::from_utf8_lossy(&output.stderr).into_owned()))
+    Some(done(&output))
 }
 
-const EVERYTHING: &str = "LAB_BUILD=workspace cargo lab test";
+fn runs(arguments: &str) -> Done {
+    (true, arguments.to_owned(), String::new())
+}
 
 #[test]
-fn arguments_are_passed_on_as_single_words() {
+fn variables_become_options() {
     for (arguments, expected) in [
-        ("test", EVERYTHING),
-        ("test LAB=4c", "cargo lab test '4c'"),
-        ("test 4b 4c SEED=7", "cargo lab test '4b,4c' --seed '7' : :"),
-        ("sweep 4c SEED=7", "cargo lab sweep --lab '4c' --first '7' :"),
-        ("test-KV3A VERBOSE=1", "cargo lab test KV3A --verbose"),
-        ("test-3a-3c,5", "cargo lab test 3a-3c,5"),
-        ("test-labs", "cargo lab test labs"),
-        ("test-labrt,labrt-tests", "cargo lab test labrt,labrt-tests"),
-        ("test-4c RUST_LOG=debug LAB_DISK=files", "cargo lab test 4c"),
-        ("test-3a TEST=it's;+exit SEED=7", r"cargo lab test 3a --test 'it'\''s; exit' --seed '7'"),
-        ("new-service NAME=votes TIMED=false", "cargo lab new-service 'votes'"),
-        ("mr", "cargo lab test 1"),
-        ("raft1 RUN=-run+3A", "cargo lab test 3A"),
-        ("kvraft1 RUN=-run=TestBasic4B", "cargo lab test 4b,4c --test 'TestBasic4B'"),
+        ("test", "test"),
+        ("test LAB=4c", "test --lab=4c"),
+        ("test 4b raft SEED=7", "test --lab=4b,raft --seed=7"),
+        ("sweep 4c SEED=7", "sweep --lab=4c --first=7"),
+        (
+            "sweep LAB=4c WORKER_TIMEOUT=9 JSON=~/r",
+            "sweep --json=/home/a b/r --lab=4c --worker-timeout=9",
+        ),
+        ("test-KV3A VERBOSE=1 SEED=", "test --verbose KV3A"),
+        ("test-3a-3c,5", "test 3a-3c,5"),
+        ("test-labrt", "test labrt,labrt-tests"),
+        ("test-4c RUST_LOG=debug LAB_DISK=files", "test 4c"),
+        ("test-3a TEST=it's;+exit", "test --test=it's; exit 3a"),
+        ("determinism", "determinism --lab=3a-4c --seeds=3"),
+        ("determinism 2 SEEDS=9", "determinism --lab=2 --seeds=9"),
+        ("merge REPORTS=a+b JSON=c", "merge --json=c a b"),
+        ("new-service NAME=votes TIMED=False", "new-service votes"),
+        ("raft1 RUN=-run+3A", "test --run=-run 3A 3"),
     ] {
-        let Some(planned) = plan(arguments, &[]) else { return };
-        assert_eq!(planned, (true, expected.to_owned(), String::new()), "{arguments}");
+        let Some(done) = make(arguments, &[]) else { return };
+        assert_eq!(done, runs(expected), "{arguments}");
     }
 }
 
 #[test]
-fn mistakes_are_refused_before_anything_runs() {
+fn lab_itself_takes_variables_but_none_from_the_environment() {
+    let lab = |arguments: &str| {
+        let mut lab = command(true, &arguments.split(' ').collect::<Vec<_>>());
+        done(&lab.env("LAB_DRY_RUN", "1").env("SEED", "5").output().unwrap())
+    };
+    assert_eq!(lab("test 4c SEEDS=20 --verbose"), runs("test --seeds=20 4c --verbose"));
+    assert_eq!(lab("log --file SEED=1"), runs("log --file SEED=1"));
+    assert_eq!(lab("explore SERVERS=5"), runs("explore SERVERS=5"));
     for (arguments, expected) in [
-        ("test-3a test-9z", "there is no part or crate \"9z\": take one of 1 2 3a 3b "),
-        ("test-6", "there is no part or crate \"6\""),
-        ("test-3a SEED=abc", "SEED must be a whole number, not \"abc\""),
-        ("test-3a SEEDS=0", "SEEDS must be at least 1, not 0"),
-        ("test-3a BACKEND=thread", "BACKEND must be sim or threads, not \"thread\""),
-        ("sweep JOBS=x", "JOBS must be a whole number, not \"x\""),
-        ("test4c", "use `make test-4c`"),
-        ("4c", "use `make test-4c`"),
-        ("test 4c LAB=3a", "there is no command \"4c\""),
+        ("test 4c seeds=20", "there is no option seeds: use SEEDS=20"),
+        ("test 4c JOBS=2", "JOBS=2 is no option of this command, which takes LAB TEST "),
+        ("test 4c RUST_LOG=debug", "an environment variable belongs in front of the command"),
+    ] {
+        let (succeeds, _, said) = lab(arguments);
+        assert!(!succeeds && said.contains(expected), "{arguments}: {said}");
+    }
+}
+
+#[test]
+fn mistakes_are_refused() {
+    for (arguments, expected) in [
+        ("test_4c", "there is no command \"test_4c\": write a part and its options as in"),
+        ("raft", "there is no command \"raft\""),
         ("test-4c docs", "there is no command \"docs\""),
-        ("experiment stale-read", "`make experiment` takes NAME"),
+        ("test 4c LAB=3a", "4c and LAB=3a both name a part"),
         ("test-4c seed=17", "there is no option seed: use SEED=17"),
         ("test-4c TESTS=basic", "use TEST=basic"),
-        ("test-4c LAB=3a", "LAB=3a does not apply"),
-        ("check LAB=4c", "LAB=4c does not apply"),
+        ("test-4c LAB=3a", "LAB=3a does not apply: `make test-4c` takes TEST "),
+        ("test 4c OUT=x", "OUT=x does not apply"),
         ("replay TEST=basic_4b SEEDS=5", "SEEDS=5 does not apply"),
+        ("replay TEST=basic_4b BACKEND=threads", "BACKEND=threads does not apply"),
     ] {
-        let Some((succeeds, commands, said)) = plan(arguments, &[]) else { return };
+        let Some((succeeds, commands, said)) = make(arguments, &[]) else { return };
         assert!(!succeeds && commands.is_empty() && said.contains(expected), "{arguments}: {said}");
-        assert_eq!(said.lines().count(), 1, "{said}");
     }
 }
 
@@ -80,62 +110,26 @@ fn an_argument_without_effect_gets_a_warning() {
         ("test-4c", "JOBS=4", &[][..]),
         ("test-4c", "LAB=4c", &[]),
         ("test-4c", "MY_DEBUG=1", &[]),
-        ("fmt", "SEEDS=20", &[]),
+        ("test-4b test-4c", "OUT=dist", &[]),
+        ("example", "SEEDS=20", &[]),
         ("sweep LAB=4c FIRST=3", "SEED=4", &[]),
-        ("play BUG=name", "LAB=4c", &[]),
         ("test-4c", "OUT=dist", &called),
+        ("test-4c", "LIST=yes", &called),
         ("test", "LAB=4c", &called),
     ] {
-        let Some((_, plain, _)) = plan(command, variables) else { return };
-        let (succeeds, commands, said) = plan(&format!("{command} {more}"), variables).unwrap();
+        let Some((_, plain, _)) = make(command, variables) else { return };
+        let (succeeds, commands, said) = make(&format!("{command} {more}"), variables).unwrap();
         assert!(succeeds && commands == plain, "{command} {more}: {commands}{said}");
         assert!(said.contains(more.split('=').next().unwrap()), "{command} {more}: {said}");
     }
-    let exported = plan("test", &[("LAB", "4c"), ("OUT", "dist"), ("VERBOSE", "2")]);
-    assert_eq!(exported, Some((true, EVERYTHING.to_owned(), String::new())));
-}
-
-/// Each command in `make help-all` exists, and each of its options changes what it does.
-#[test]
-fn the_help_is_true() {
-    // These reach a script or a benchmark through the environment.
-    let exported = [("cluster", "PROFILE"), ("compare", "PROFILE"), ("bench", "SEEDS")];
-    let Some((_, help, _)) = plan("help-all", &[]) else { return };
-    let entries: Vec<&str> = help.split(" make ").skip(1).collect();
-    for entry in &entries {
-        let command = entry.split(' ').next().unwrap().replace("PART", "4c");
-        let (succeeds, plain, said) = plan(&command, &[]).unwrap();
-        assert!(succeeds && !plain.contains("Nothing to be done"), "{command}: {said}");
-        for (name, _) in entry.split(' ').filter_map(|word| word.split_once('=')) {
-            let value = match name {
-                "BACKEND" => "threads",
-                "VERBOSE" | "TIMED" => "yes",
-                _ => "4001",
-            };
-            let (succeeds, changed, said) =
-                plan(&format!("{command} {name}={value}"), &[]).unwrap();
-            assert!(succeeds && said.is_empty(), "{command} {name}: {said}");
-            assert_eq!(changed == plain, exported.contains(&(&command, name)), "{command} {name}");
-        }
-    }
-    // A rule without an entry could never be used.
-    let rules = include_str!("../../../Makefile").lines().filter_map(|line| line.split_once(':'));
-    let is_name = |c: char| c.is_ascii_lowercase() || c == '-';
-    for (rule, _) in rules.filter(|(rule, _)| rule.chars().all(is_name)) {
-        assert!(plan(rule, &[]).unwrap().0, "{rule}");
-    }
+    let Some(of_caller) = make("sweep LAB=4c", &called) else { return };
+    assert_eq!(of_caller, runs("sweep --lab=4c"));
 }
 
 /// Other programs export the names of some options. Values that are meant for us still count.
 #[test]
 fn make_ignores_the_variables_of_other_programs() {
-    let planned = |target: &str, variable: (&str, &str)| {
-        let mut make = Command::new("make");
-        make.args(["--dry-run", "--no-print-directory", "-C", "..", target]);
-        make.env_remove("MAKELEVEL").env_remove("MAKEFLAGS").env(variable.0, variable.1);
-        make.output().ok().map(|output| text(&output))
-    };
-    let Some(host) = Command::new("uname").arg("-n").output().ok() else {
+    let Ok(host) = Command::new("uname").arg("-n").output() else {
         return println!("SKIPPED: uname is not installed");
     };
     let host = text(&host);
@@ -144,14 +138,33 @@ fn make_ignores_the_variables_of_other_programs() {
         ("play", "PORT", "tcp://db:5432", "7500"),
         ("test-4c", "BACKEND", "local", "threads"),
         ("test-4c", "PROFILE", "default", "soak"),
+        ("test-4c", "PROFILE", "production", "release"),
         ("test-4c", "TEST", "true", "snapshot"),
         ("new-service", "NAME", host.trim(), "votes"),
     ] {
-        let Some(plain) = planned(target, (name, "")) else {
-            return println!("SKIPPED: make is not installed");
-        };
-        assert_eq!(planned(target, (name, foreign)).unwrap(), plain, "{name}");
-        let with_ours = planned(target, (name, ours)).unwrap();
-        assert!(with_ours.contains(&format!("'{ours}'")), "{name}: {with_ours}");
+        let Some(plain) = make(target, &[]) else { return };
+        assert_eq!(make(target, &[(name, foreign)]).unwrap(), plain, "{name}");
+        assert!(make(target, &[(name, ours)]).unwrap().1.contains(ours), "{name}");
+    }
+    let exported = [("LAB", "4c"), ("RUN", "1"), ("LIST", "yes"), ("VERBOSE", "2"), ("SEEDS", "7")];
+    assert_eq!(make("test", &exported).unwrap(), runs("test --seeds=7"));
+    assert_eq!(
+        make("determinism LAB=2", &exported).unwrap(),
+        runs("determinism --lab=2 --seeds=7")
+    );
+}
+
+#[test]
+fn the_help_is_true_and_runs_nothing() {
+    let Some((_, all, _)) = make("help-all", &[]) else { return };
+    assert_eq!(make("help-all test 4c", &[]).unwrap(), runs(&all));
+    assert_eq!(make("help test", &[]), make("help", &[]));
+    let makefile = include_str!("../../../Makefile").replace("\r\n", "\n");
+    let rules = makefile.lines().filter_map(|line| Some(line.split_once(':')?.0));
+    let is_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    for rule in rules.filter(|rule| rule.chars().all(is_name)) {
+        let (succeeds, plan, said) = make(&format!("--dry-run {rule}"), &[]).unwrap();
+        assert!(succeeds && !plan.contains("up to date"), "{rule}: {plan}{said}");
+        assert!(rule.starts_with("test-") || all.contains(&format!(" {rule} ")), "{rule}");
     }
 }

@@ -15,7 +15,11 @@ fn build_of(arguments: &[&str], variables: &[(&str, &str)]) -> String {
     let temporary = tempfile::tempdir().unwrap();
     let folder = temporary.path();
     fs::write(folder.join("test"), "echo \"$@\" >&2; exit 1").unwrap();
-    let mut lab = command(true, arguments);
+    // `cargo metadata` lists the crates of this workspace.
+    let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
+    let metadata = format!("exec '{}' metadata \"$@\" --manifest-path '{manifest}'", env!("CARGO"));
+    fs::write(folder.join("metadata"), metadata).unwrap();
+    let mut lab = command(false, arguments);
     lab.current_dir(folder).env("CARGO", "/bin/sh").envs(variables.iter().copied());
     let said = text(&lab.env("LAB_RUNS", folder).output().unwrap());
     let (_, rest) = said.split_once("--no-run --profile ").unwrap_or_else(|| panic!("{said}"));
@@ -30,6 +34,28 @@ fn every_command_takes_a_part_in_the_same_ways() {
             assert!(build.ends_with(" -p kvraft -p rsm --test lab"), "{command}: {build}");
         }
     }
+}
+
+#[test]
+fn the_name_of_a_test_tells_what_to_build() {
+    for (arguments, packages) in [
+        (&["test", "figure8_3c"][..], " -p raft --test lab"),
+        (&["sweep", "figure8_3c"], " -p raft --test lab"),
+        (&["test", "4b", "snapshot", "--", "--nocapture"], " -p kvraft --test lab"),
+        (&["test", "-p", "labgob", "a_length"], " -p labgob"),
+        (&["test", "3", "RUN=-v -run '4A'"], " -p rsm --test lab"),
+        (&["test", "a_length"], "=json-render-diagnostics"),
+    ] {
+        let build = build_of(arguments, &[]);
+        assert!(build.ends_with(packages), "{arguments:?}: {build}");
+    }
+}
+
+#[test]
+fn only_optimised_lab_tests_get_mimalloc() {
+    let has_it = |arguments: &[&str]| build_of(arguments, &[]).contains("allocator/mimalloc");
+    assert!(has_it(&["sweep", "4c"]) && has_it(&["sweep", "kvraft"]));
+    assert!(!has_it(&["test", "4c"]) && !has_it(&["sweep", "tally"]));
 }
 
 #[test]

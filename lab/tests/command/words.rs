@@ -67,33 +67,22 @@ fn commands_that_are_not_installed() {
     std::fs::remove_dir_all(folder).unwrap();
 }
 
-/// The Makefile must know all parts and crates, so that it finds mistakes before anything is built.
+/// None of these mistakes starts a build, and the advice leads to a command that works.
 #[test]
-fn the_makefile_names_all_parts_and_crates() {
-    let output = command(true, &["test", "nothing"]).output().unwrap();
-    assert_eq!(output.status.code(), Some(2));
-    let error = text(&output);
-    let makefile = include_str!("../../../Makefile");
-    let words = |name: &str| {
-        let line = makefile.lines().find_map(|line| line.strip_prefix(name));
-        let services = std::fs::read_dir("../services").unwrap();
-        let services: Vec<String> =
-            services.map(|it| it.unwrap().file_name().into_string().unwrap()).collect();
-        let line = line.unwrap().replace("$(SERVICES)", &services.join(" "));
-        let mut words: Vec<&str> = line.split(' ').filter(|it| !it.is_empty()).collect();
-        words.sort_unstable();
-        words.join(", ")
-    };
-    let list = |before: &str, after: &str| {
-        let list = error.split(before).nth(1).unwrap().split(after).next().unwrap().trim();
-        // `make test-porcupine` tests porcupine-checker, which has all tests of its alias.
-        let has_rule = |name: &&str| !["benches", "porcupine"].contains(name);
-        let mut names: Vec<&str> = list.split(", ").filter(has_rule).collect();
-        names.sort_unstable();
-        names.join(", ")
-    };
-    assert_eq!(words("LAB_PARTS := "), list("choose one of ", " or all"));
-    assert_eq!(words("CRATES := "), list("or a crate: ", "\n"));
+fn words_that_select_nothing() {
+    for (make, arguments, expected) in [
+        (false, &["test", "kvraf"][..], "kvraft, "),
+        (true, &["test", "snapshot"], "To select a test, use TEST=NAME"),
+        (false, &["test", "4c", "speed", "size"], "only one name of a test can be given"),
+        (false, &["test", "--endurance", "--exclude", "nothing"], "there is no such crate"),
+        (false, &["test", "4c", "--unknown"], "unexpected argument '--unknown'"),
+        (false, &["watch", "4c", "SEEDS=0"], "--seeds 0: must be a whole number"),
+    ] {
+        let output = command(make, arguments).output().unwrap();
+        let said = text(&output);
+        assert!(output.status.code() == Some(2) && said.contains(expected), "{said}");
+        assert!(!said.contains("-- --"), "{said}");
+    }
 }
 
 #[test]

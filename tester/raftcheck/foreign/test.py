@@ -189,7 +189,8 @@ def main() -> int:
     asked = parser.parse_args()
     if asked.seeds < 1:
         give_up("--seeds must be at least 1")
-    adapters = [Adapter.read(path) for path in asked.adapters or sorted(HERE.glob("adapters/*.rs"))]
+    paths = asked.adapters or sorted(HERE.glob("adapters/*.rs"))
+    adapters = [Adapter.read(path.expanduser()) for path in paths]  # zsh keeps `ADAPTER=~/…`
     if len({adapter.name for adapter in adapters}) < len(adapters):
         give_up("two adapters have the same name")
     folder = ROOT / "target" / "foreign"

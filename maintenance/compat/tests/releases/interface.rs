@@ -11,7 +11,7 @@ use tester::kv::{GenericTest, KvHarness};
 use tester::{Cluster, ClusterOptions, ServerSetup, hosted, lab_test};
 
 /// The lines of all lists that begin with this word, without it.
-fn lines(kind: &str) -> Vec<String> {
+pub fn lines(kind: &str) -> Vec<String> {
     let mut found = Vec::new();
     for release in fs::read_dir(root().join("maintenance/compat")).unwrap() {
         let list = fs::read_to_string(release.unwrap().path().join("interface.txt"));
@@ -22,30 +22,59 @@ fn lines(kind: &str) -> Vec<String> {
     found
 }
 
-/// `make sweep LAB SEEDS`: the target exists, and its command gets the value of each variable.
+/// `make sweep LAB SEEDS`: the target exists, and its command gets the value of each variable, from
+/// the command line and from the environment.
 #[test]
 fn make_targets() {
     if !rig::is_installed("make") {
         return;
     }
+    let crates = lab::binaries::crates().unwrap();
+    fs::create_dir_all(root().join("target/solutions")).unwrap(); // a recipe changes to it
     for line in lines("make") {
         let mut words = line.split(' ');
         let target = words.next().unwrap();
-        let value = |(number, variable): (usize, &str)| match variable {
-            "BACKEND" => (variable.to_owned(), "threads".to_owned()),
-            _ => (variable.to_owned(), (4001 + number).to_string()),
-        };
-        let values: Vec<(String, String)> = words.enumerate().map(value).collect();
-        let mut make = Command::new("make");
-        make.current_dir(root()).args(["--dry-run", "--no-print-directory", target]);
-        make.env_remove("MAKELEVEL").env_remove("MAKEFLAGS");
-        let made = make.args(values.iter().map(|(name, value)| format!("{name}={value}")));
-        let made = made.output().unwrap();
-        assert!(made.status.success(), "make {line}: {}", text(&made));
-        for (name, value) in values {
-            assert!(text(&made).contains(&value), "make {target} ignores {name}: {}", text(&made));
+        let plan = succeeds(make(target).arg("--dry-run"));
+        // The rule `test-%` takes any name.
+        if let Some(name) = target.strip_prefix("test-")
+            && plan.starts_with(&format!("cargo lab test {name} "))
+        {
+            let is_crate = name == "labs" || crates.iter().any(|it| it == name);
+            assert!(is_crate || lab::parts::parse("", name).is_ok(), "make {target}");
+        }
+        for variable in words {
+            let (value, expected) = match variable {
+                "BACKEND" => ("threads", "threads".to_owned()),
+                "PROFILE" => ("soak", "soak".to_owned()),
+                "TIMED" | "VERBOSE" => ("yes", format!("--{}", variable.to_lowercase())),
+                _ => ("4001", "4001".to_owned()),
+            };
+            // Only the program can tell what it makes of the variables after `--make`.
+            let options = if plan.contains(" --make ") { None } else { Some("--dry-run") };
+            let typed = succeeds(make(target).args(options).arg(format!("{variable}={value}")));
+            let exported = succeeds(make(target).args(options).env(variable, value));
+            assert!(typed.contains(&expected), "make {target} ignores {variable}: {typed}");
+            // An exported LAB must not reduce the test of everything.
+            assert!(exported == typed || (target, variable) == ("test", "LAB"), "{exported}");
         }
     }
+}
+
+/// Make, with a cargo that only lets the programs print their arguments.
+fn make(target: &str) -> Command {
+    let stand_in = root().join("lab/tests/stand-in");
+    let mut make = Command::new("make");
+    make.current_dir(root()).args(["--no-print-directory", target]).env_clear();
+    make.env("PATH", format!("{}:{}", stand_in.display(), std::env::var("PATH").unwrap()));
+    make.env("PROGRAMS", program("lab").parent().unwrap());
+    make
+}
+
+/// What a command such as `lab sweep --help` prints.
+pub fn help(command: &str) -> String {
+    let mut words = command.split(' ');
+    // Outside a checkout, `lab` starts the programs beside it, instead of building them again.
+    succeeds(Command::new(program(words.next().unwrap())).args(words).current_dir("/"))
 }
 
 /// `option lab sweep --seeds`: the help of `lab sweep` has the option.
@@ -53,11 +82,7 @@ fn make_targets() {
 fn options() {
     for line in lines("option") {
         let (command, options) = line.split_at(line.find(" -").unwrap_or(line.len()));
-        let mut words = command.split(' ');
-        let name = words.next().unwrap();
-        let help = Command::new(program(name)).args(words).arg("--help").output().unwrap();
-        assert!(help.status.success(), "{command}: {}", text(&help));
-        let text = text(&help);
+        let text = help(&format!("{command} --help"));
         let known: Vec<&str> = text.split(|c: char| c != '-' && !c.is_alphanumeric()).collect();
         for option in options.split_whitespace() {
             assert!(known.contains(&option), "{command} has no {option}: {text}");

@@ -1,0 +1,87 @@
+//! The options that make's commands also take from the environment, as in `SEEDS=20 make test-4c`.
+//!
+//! Other programs export short names too: `TERM` is the terminal and not a grader's term file, and
+//! WSL sets `NAME` to the name of the host. So only the listed variables are read, and a value is
+//! ignored if it cannot be meant for us. The Makefile does the same for `PROFILE`, which scripts
+//! read as well.
+
+use std::process::Command;
+
+use crate::Variable;
+
+/// The variables of every rule that is not in [`RULES`], such as `test-4c`.
+const TESTS: &str = "TEST SEED SEEDS BACKEND PROFILE VERBOSE";
+
+/// The names of rules, and their variables.
+const RULES: [(&str, &str); 18] = [
+    ("mr kvsrv1 lock1 raft1 rsm1 kvraft1 shardkv", "RUN TEST SEED SEEDS BACKEND PROFILE VERBOSE"),
+    ("test-solutions", "LAB TEST SEED SEEDS BACKEND PROFILE VERBOSE"),
+    ("sweep", "LAB TEST PROFILE SEEDS FIRST SEED BACKEND JOBS MINUTES JSON PART FOLDER PARTS"),
+    ("merge", "JSON"),
+    ("hunt", "LAB TEST PROFILE MINUTES FIRST JOBS FILE CANARY"),
+    ("replay", "LAB TEST PROFILE SEED EXPECT SCHEDULE"),
+    ("log", "LAB TEST PROFILE SEED FILE NODES WIDTH TOPICS FROM TO"),
+    ("determinism", "LAB TEST PROFILE SEEDS FIRST SEED JOBS OTHER_PROFILE"),
+    ("play", "LAB TEST PROFILE PORT BUG"),
+    ("explore", EXPLORE),
+    ("experiment", "NAME"),
+    ("new-service", "NAME TIMED"),
+    ("handout", "OUT TRACK LABS SOLVED"),
+    ("handout-check", "TRACK LABS SEEDS"),
+    ("grade", "POINTS SECRET OUT JOBS CSV"),
+    ("gallery", "BUG SEEDS CPU INSIDE WRITE REPORTS JOBS"),
+    ("check-marks", "SEEDS JOBS"),
+    ("bench-labs", "LAB PROFILE INSTRUCTIONS RECORD"),
+];
+
+const EXPLORE: &str = "SERVERS ELECTIONS COMMANDS CRASHES SNAPSHOTS HEARTBEATS CHANGES LEARNERS \
+    TRANSFERS EMPTIED STATES RULES";
+
+/// The variables that only the Makefile's other commands take.
+const OTHERS: &str = "ADAPTER CLIENTS EDITION SECONDS SUBMISSION";
+
+/// Apart from those of `make explore`, these variables are numbers.
+const NUMBERS: &str = "FIRST JOBS MINUTES PORT PARTS CPU WIDTH";
+
+fn lists(list: &str, name: &str) -> bool {
+    list.split(' ').any(|it| it == name)
+}
+
+fn of_rule(rule: &str) -> &'static str {
+    RULES.iter().find(|(rules, _)| lists(rules, rule)).map_or(TESTS, |(_, variables)| variables)
+}
+
+/// Whether a rule takes this variable from the environment.
+pub(crate) fn has(rule: &str, name: &str) -> bool {
+    lists(of_rule(rule), name)
+}
+
+/// Whether any rule takes this variable.
+pub(crate) fn is_option(name: &str) -> bool {
+    lists(OTHERS, name) || RULES.iter().any(|(_, variables)| lists(variables, name))
+}
+
+/// The variables that the environment has for a rule.
+pub(crate) fn read(rule: &str) -> impl Iterator<Item = Variable> {
+    of_rule(rule).split(' ').filter_map(|name| {
+        let value = std::env::var(name).ok().filter(|it| !it.is_empty() && is_ours(name, it))?;
+        Some(Variable { name: name.to_owned(), value })
+    })
+}
+
+fn is_ours(name: &str, value: &str) -> bool {
+    match name {
+        "BACKEND" => lists("sim threads", value),
+        "TEST" => !lists("0 1 true false yes no", value),
+        "VERBOSE" => value == "yes",
+        "NAME" => {
+            let host = Command::new("uname").arg("-n").output();
+            !host.is_ok_and(|host| host.stdout.trim_ascii() == value.as_bytes())
+        }
+        "RULES" => true,
+        _ if lists(NUMBERS, name) || lists(EXPLORE, name) => {
+            value.chars().all(|it| it.is_ascii_digit() || it == '.')
+        }
+        _ => true,
+    }
+}

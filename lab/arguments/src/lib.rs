@@ -1,0 +1,177 @@
+//! Lets a command take `SEEDS=20` in place of `--seeds 20`.
+//!
+//! A *variable* is the name of an option in capitals, with `_` for `-`. This crate turns variables
+//! into options before clap parses the command line, so a new option needs no work here or in the
+//! Makefile, and its value is checked in one place.
+//!
+//! ```text
+//!   lab test 4c SEEDS=20 VERBOSE=yes    ─▶    lab test 4c --seeds=20 --verbose
+//! ```
+//!
+//! The Makefile adds `--make` and what its user has typed, for which [`make`] has further rules.
+#![doc(hidden)] // internal: not part of the API reference, and new items are not promised
+
+mod environment;
+mod make;
+
+use std::ffi::OsString;
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::{Arg, Command};
+
+/// The arguments of this process, with options in place of variables.
+///
+/// # Errors
+/// The code with which the process must exit instead of running the command: 2 after a message
+/// about a variable, or 0 after `LAB_DRY_RUN=1` has printed the arguments.
+pub fn of_process(program: &Command) -> Result<Vec<OsString>, ExitCode> {
+    let arguments = translate(program, std::env::args_os().collect()).map_err(|problem| {
+        eprintln!("{problem}");
+        ExitCode::from(2)
+    })?;
+    if std::env::var_os("LAB_DRY_RUN").is_some_and(|value| value == "1") {
+        arguments.iter().skip(1).for_each(|argument| println!("{}", argument.display()));
+        return Err(ExitCode::SUCCESS);
+    }
+    Ok(arguments)
+}
+
+/// Replaces the variables among `arguments`, of which the first names the program. Warnings go to
+/// stderr.
+///
+/// # Errors
+/// A message for the user, if a variable does not apply to the command.
+pub fn translate(program: &Command, mut arguments: Vec<OsString>) -> Result<Vec<OsString>, String> {
+    let subcommand = arguments.get(1).and_then(|name| program.find_subcommand(name));
+    let command = subcommand.unwrap_or(program);
+    // Clap reports an unknown subcommand, and one that only passes its arguments on needs no help.
+    if command.has_subcommands() || command.get_arguments().any(Arg::is_trailing_var_arg_set) {
+        return Ok(arguments);
+    }
+    let of_make = arguments.iter().position(|it| it == "--make").map(|at| arguments.split_off(at));
+    let own = arguments.split_off(arguments.len().min(1 + usize::from(subcommand.is_some())));
+    let (words, mut variables) = separate(command, own);
+    if let Some(of_make) = of_make {
+        variables = make::variables(command, &words, variables, &of_make[1..])?;
+    }
+    // Options go first, because the words may contain `--`.
+    for variable in &variables {
+        let Some(option) = variable.option(command) else {
+            return Err(variable.misspelling(command).unwrap_or_else(|| {
+                let takes = names(command, |_| true);
+                format!(
+                    "{variable} is no option of this command, which takes {takes}; an environment \
+                     variable belongs in front of the command"
+                )
+            }));
+        };
+        arguments.extend(variable.as_argument(option));
+    }
+    arguments.extend(words);
+    Ok(arguments)
+}
+
+/// Splits arguments into those for clap and the variables. The value of an option is no variable,
+/// even if it contains `=`, and neither is the name of a file.
+fn separate(command: &Command, arguments: Vec<OsString>) -> (Vec<OsString>, Vec<Variable>) {
+    let (mut words, mut variables, mut is_value) = (Vec::new(), Vec::new(), false);
+    for argument in arguments {
+        let text = argument.to_str().unwrap_or_default();
+        let variable = Variable::parse(text).filter(|_| !is_value && !Path::new(text).exists());
+        let option = text.strip_prefix("--").and_then(|long| find(command, long));
+        is_value = option.is_some_and(|option| option.get_action().takes_values());
+        match variable {
+            Some(variable) if variable.value.is_empty() => {}
+            Some(variable) => variables.push(variable),
+            None => words.push(argument),
+        }
+    }
+    (words, variables)
+}
+
+/// `SEEDS=20`. As in make, a variable with an empty value counts as not given.
+#[derive(Clone)]
+struct Variable {
+    name: String,
+    value: String,
+}
+
+impl Variable {
+    fn parse(text: &str) -> Option<Variable> {
+        let (name, value) = text.split_once('=')?;
+        let is_name = name.starts_with(|it: char| it.is_ascii_alphabetic())
+            && name.chars().all(|it| it.is_ascii_alphanumeric() || "_-".contains(it));
+        is_name.then(|| Variable { name: name.to_owned(), value: value.to_owned() })
+    }
+
+    /// The option for which it stands, if `command` has one.
+    fn option<'a>(&self, command: &'a Command) -> Option<&'a Arg> {
+        let long = self.name.to_lowercase().replace('_', "-");
+        find(command, &long).filter(|_| self.name == capitals(&long))
+    }
+
+    /// The argument for clap; `None` for a flag that it turns off.
+    fn as_argument(&self, option: &Arg) -> Option<OsString> {
+        let mut argument = match option.get_long() {
+            Some(long) if !option.get_action().takes_values() => {
+                let is_off =
+                    ["no", "n", "false", "off", "0"].contains(&&*self.value.to_lowercase());
+                return (!is_off).then(|| format!("--{long}").into());
+            }
+            Some(long) => OsString::from(format!("--{long}=")),
+            None => OsString::new(),
+        };
+        // zsh leaves the `~` of `OUT=~/labs` as it is.
+        match self.value.strip_prefix("~/").zip(std::env::home_dir()) {
+            Some((path, home)) => argument.push(home.join(path)),
+            None => argument.push(&self.value),
+        }
+        Some(argument)
+    }
+
+    /// An error message, if this is a variable of `command` in lower case, or in the singular
+    /// instead of the plural or the reverse.
+    fn misspelling(&self, command: &Command) -> Option<String> {
+        let name = capitals(&self.name);
+        let singular = name.strip_suffix('S').unwrap_or(&name).to_owned();
+        let near = [name.clone(), name + "S", singular];
+        let mut near = near.into_iter().map(|name| Variable { name, ..self.clone() });
+        let meant = near.find(|it| it.option(command).is_some())?;
+        Some(format!("there is no option {}: use {meant}", self.name))
+    }
+}
+
+impl std::fmt::Display for Variable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}={}", self.name, self.value)
+    }
+}
+
+/// The options that a variable can set, each with its long name. The only positional argument among
+/// them is `name`, as in `make new-service NAME=votes`.
+fn options(command: &Command) -> impl Iterator<Item = (&str, &Arg)> {
+    command.get_arguments().filter(|option| !option.is_hide_set()).filter_map(|option| {
+        let long = option.get_long().or((option.get_id() == "name").then_some("name"));
+        Some((long?, option))
+    })
+}
+
+/// The option with this long name or alias.
+fn find<'a>(command: &'a Command, long: &str) -> Option<&'a Arg> {
+    let is_alias = |option: &Arg| option.get_all_aliases().is_some_and(|all| all.contains(&long));
+    options(command).find(|(name, option)| *name == long || is_alias(option)).map(|it| it.1)
+}
+
+/// The variables of the options that are `wanted`, for a message.
+fn names(command: &Command, wanted: impl Fn(&Arg) -> bool) -> String {
+    let names = options(command).filter(|(_, option)| wanted(option));
+    let names: Vec<String> = names.map(|(long, _)| capitals(long)).collect();
+    if names.is_empty() { "no options".to_owned() } else { names.join(" ") }
+}
+
+/// The variable of an option: `OTHER_PROFILE` for `other-profile`.
+#[must_use]
+pub fn capitals(long: &str) -> String {
+    long.to_uppercase().replace('-', "_")
+}

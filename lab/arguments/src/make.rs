@@ -1,0 +1,159 @@
+//! The variables of a command that the Makefile has started.
+//!
+//! `make determinism 4c JOBS=2` runs:
+//!
+//! ```text
+//!   lab determinism LAB=3a-4c SEEDS=3 --make determinism 'determinism 4c' 4c JOBS=2
+//!                   └─── defaults ──┘        └─ rule ──┘ └─ all goals ──┘ └ typed ┘
+//! ```
+//!
+//! What the user has typed overrides the [environment](crate::environment), which overrides the
+//! recipe's defaults. Make accepts any variable, so mistakes are found here. One is refused only if
+//! it cannot be meant for another goal, for a calling make, or for the environment of the tests.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+
+use clap::{Arg, Command};
+
+use crate::{Variable, capitals, environment, names};
+
+/// The beginnings of variables that programs read from their environment, as in
+/// `make test-4c RUST_LOG=debug`.
+const FOR_PROGRAMS: [&str; 8] =
+    ["LAB_", "RUST", "CARGO", "CLUSTER_", "KVD_", "PORCUPINE_", "UPDATE_GOLDENFILES", "NO_COLOR"];
+
+/// Without these, a command still does what was meant.
+const HARMLESS: [&str; 4] = ["JOBS", "PROFILE", "VERBOSE", "EXPECT"];
+
+/// Why make runs a rule.
+#[derive(Clone, Copy, PartialEq)]
+enum Reason {
+    OnlyGoal,
+    OneOfSeveralGoals,
+    /// A calling make or another rule needs it, and may have variables of its own.
+    Called,
+}
+
+struct Rule<'a> {
+    name: &'a str,
+    command: &'a Command,
+    reason: Reason,
+    /// The part that the recipe names, as that of `test-4c` does.
+    part: Option<&'a str>,
+}
+
+/// The variables that apply, at most one for each option. `words` and `defaults` are the recipe's
+/// own arguments, and `of_make` are those after `--make`.
+pub(crate) fn variables(
+    command: &Command,
+    words: &[OsString],
+    defaults: Vec<Variable>,
+    of_make: &[OsString],
+) -> Result<Vec<Variable>, String> {
+    let of_make: Option<Vec<&str>> = of_make.iter().map(|word| word.to_str()).collect();
+    let of_make = of_make.ok_or("the variables of make must be valid UTF-8")?;
+    let [name, goals, typed @ ..] = &of_make[..] else {
+        return Err("--make is only for the Makefile".to_owned());
+    };
+    let (typed, parts): (Vec<&str>, Vec<&str>) = typed.iter().partition(|it| it.contains('='));
+    let goals: Vec<&str> = goals.split_whitespace().filter(|it| !parts.contains(it)).collect();
+    // The first make gives its recipes the level 1.
+    let is_nested = std::env::var("MAKELEVEL").is_ok_and(|level| level != "1");
+    let reason = match goals.len() {
+        _ if is_nested || !goals.contains(name) => Reason::Called,
+        1 => Reason::OnlyGoal,
+        _ => Reason::OneOfSeveralGoals,
+    };
+    let part = words.first().and_then(|word| word.to_str()).filter(|it| !it.starts_with('-'));
+    let rule = Rule { name, command, reason, part };
+
+    let mut chosen = BTreeMap::new();
+    let mut choose = |variable: Variable| chosen.insert(variable.name.clone(), variable);
+    for variable in defaults.into_iter().chain(environment::read(name)) {
+        choose(variable);
+    }
+    let mut typed: Vec<Variable> = typed.into_iter().filter_map(Variable::parse).collect();
+    typed.retain(|variable| !variable.value.is_empty());
+    for variable in &typed {
+        if rule.takes(variable) {
+            choose(variable.clone());
+        } else {
+            rule.reject(variable)?;
+        }
+    }
+    // `make test 4b 4c` means `make test LAB=4b,4c`.
+    let lab = Variable { name: "LAB".to_owned(), value: parts.join(",") };
+    if !parts.is_empty() && lab.option(command).is_some_and(|option| rule.is_free(option)) {
+        if let Some(other) = typed.iter().find(|it| it.name == lab.name) {
+            return Err(format!("{} and {other} both name a part: leave one out", lab.value));
+        }
+        choose(lab);
+    }
+    Ok(without_aliases(command, &chosen, &typed))
+}
+
+/// Leaves out each variable that is only an alias of another one, as `SEED` is of a sweep's
+/// `FIRST`.
+fn without_aliases(
+    command: &Command,
+    chosen: &BTreeMap<String, Variable>,
+    typed: &[Variable],
+) -> Vec<Variable> {
+    let mut kept = Vec::new();
+    for variable in chosen.values() {
+        let long = variable.option(command).and_then(Arg::get_long).map(capitals);
+        match long.filter(|long| *long != variable.name && chosen.contains_key(long)) {
+            Some(long) if typed.iter().any(|it| it.name == variable.name) => {
+                eprintln!("warning: {variable} has no effect together with {long}");
+            }
+            Some(_) => {}
+            None => kept.push(variable.clone()),
+        }
+    }
+    kept
+}
+
+impl Rule<'_> {
+    /// Whether the recipe leaves this option to the user.
+    fn is_free(&self, option: &Arg) -> bool {
+        self.part.is_none() || option.get_long() != Some("lab")
+    }
+
+    /// The variables of a calling make are trusted no more than those of the environment. For
+    /// example, its `LAB` must not reduce `make test` to one part.
+    fn takes(&self, variable: &Variable) -> bool {
+        variable.option(self.command).is_some_and(|option| self.is_free(option))
+            && (self.reason != Reason::Called || environment::has(self.name, &variable.name))
+    }
+
+    /// Refuses a variable that the rule does not take, or warns of it.
+    fn reject(&self, variable: &Variable) -> Result<(), String> {
+        let Variable { name, value } = variable;
+        if FOR_PROGRAMS.iter().any(|start| name.starts_with(start)) {
+            return Ok(());
+        }
+        let takes = names(self.command, |option| self.is_free(option));
+        let takes = format!("`make {}` takes {takes}", self.name);
+        let is_harmless = HARMLESS.contains(&name.as_str())
+            || name == "BACKEND" && value == "sim"
+            || name == "LAB" && Some(value.as_str()) == self.part;
+        let option = variable.option(self.command);
+        let (is_mistake, message) = if option.is_some_and(|option| self.is_free(option)) {
+            (false, format!("{variable} has no effect, because it may belong to the caller"))
+        } else if is_harmless {
+            (false, format!("{variable} has no effect: {takes}"))
+        } else if option.is_some() || environment::is_option(name) {
+            (true, format!("{variable} does not apply: {takes}"))
+        } else if let Some(misspelling) = variable.misspelling(self.command) {
+            (true, misspelling)
+        } else {
+            (false, format!("{name} is not an option, so it only sets an environment variable"))
+        };
+        if is_mistake && self.reason == Reason::OnlyGoal {
+            return Err(message);
+        }
+        eprintln!("warning: {message}");
+        Ok(())
+    }
+}
