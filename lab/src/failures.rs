@@ -51,8 +51,14 @@ fn has_story((_, failed): &Failure) -> bool {
     !failed.story.is_empty()
 }
 
+/// Whether a test draws its keys, values and faults at random. Its report is harder to read than
+/// that of a test that stages one situation.
+pub fn is_random(test: &str) -> bool {
+    test.starts_with("any_workload")
+}
+
 /// The failures by cause, the most useful one first. Within a cause, one with a story comes first,
-/// and then one with a hint.
+/// then one that is not [random](is_random), and then one with a hint.
 ///
 /// Code that is not written yet comes first, in the test with which the guide begins. Otherwise the
 /// most specific report comes first, and ties go to the cause that affects more tests. Tests that
@@ -61,7 +67,7 @@ fn has_story((_, failed): &Failure) -> bool {
 /// There are two exceptions. A test of a special situation assumes that the basics work, and its
 /// diagnosis can mislead if they do not. So a [common](COMMON) cause leads, unless it is a mere
 /// timeout or the other report names a held lock. And a run that was too long to trace has no
-/// story, so it gives way to [one that has](first_with_story).
+/// story, so it gives way to [one that has](first_with_story), as a random workload does.
 pub fn by_cause(failures: &[Failure]) -> Vec<Vec<&Failure>> {
     let mut groups: BTreeMap<&Cause, (usize, Vec<&Failure>)> = BTreeMap::new();
     for (place, failure) in failures.iter().enumerate() {
@@ -76,7 +82,7 @@ pub fn by_cause(failures: &[Failure]) -> Vec<Vec<&Failure>> {
     for (_, group) in &mut groups {
         // Of each cause, only one failure with a hint and one without have files and a story.
         group.sort_by_key(|it| {
-            let lacks = (it.1.files.is_empty(), !has_story(it), !has_hint(it));
+            let lacks = (it.1.files.is_empty(), !has_story(it), is_random(&it.0), !has_hint(it));
             (stub(it), lacks, Reverse(it.1.specificity))
         });
     }
@@ -94,8 +100,9 @@ pub fn by_cause(failures: &[Failure]) -> Vec<Vec<&Failure>> {
     groups
 }
 
-/// The position of the first group with a story that is about more than a timeout. `None` if the
-/// leading report needs no story, because it names a stub, a held lock or an endless loop.
+/// The position of the first group with a story that is about more than a timeout, and if possible
+/// not about a random workload. `None` if the leading report needs no story, because it names a
+/// stub, a held lock or an endless loop.
 fn first_with_story(groups: &[Vec<&Failure>]) -> Option<usize> {
     let Failed { cause, specificity, .. } = &groups.first()?[0].1;
     if *specificity >= Specificity::Lock || cause.kind == FailureKind::Runaway.to_string() {
@@ -103,7 +110,8 @@ fn first_with_story(groups: &[Vec<&Failure>]) -> Option<usize> {
     }
     // One timeout may give way to another.
     let least = Specificity::Symptom.min(*specificity);
-    groups.iter().position(|group| has_story(group[0]) && group[0].1.specificity >= least)
+    let is_told = |at: &usize| has_story(groups[*at][0]) && groups[*at][0].1.specificity >= least;
+    (0..groups.len()).filter(is_told).min_by_key(|at| is_random(&groups[*at][0].0))
 }
 
 /// The position of the largest group, if it should lead instead of the first one.
@@ -236,6 +244,27 @@ mod tests {
         assert_eq!(leader("y.rs:2", Specificity::Symptom, Specificity::Timeout), "long");
         assert_eq!(leader("y.rs:2", Specificity::Lock, Specificity::Cause), "long");
         assert_eq!(leader("y.rs:2", Specificity::Unwritten, Specificity::Cause), "long");
+    }
+
+    #[test]
+    fn a_random_workload_gives_way_to_a_staged_test_with_a_story() {
+        let leader = |at_staged, of_staged, story: &[&str]| {
+            let mut failures =
+                [failure("any_workload_4b", "x.rs:1", &[1]), failure("staged", at_staged, &[1])];
+            failures[0].1.specificity = Specificity::Cause;
+            failures[0].1.report.push("hint: is it saved?".to_owned());
+            failures[0].1.story = vec!["how it happened:".to_owned()];
+            failures[1].1.specificity = of_staged;
+            failures[1].1.story = story.iter().map(|line| (*line).to_owned()).collect();
+            order(&failures)[0].to_owned()
+        };
+        assert_eq!(leader("x.rs:1", Specificity::Cause, &["how it happened:"]), "staged");
+        assert_eq!(leader("y.rs:2", Specificity::Symptom, &["how it happened:"]), "staged");
+        assert_eq!(
+            leader("y.rs:2", Specificity::Timeout, &["how it happened:"]),
+            "any_workload_4b"
+        );
+        assert_eq!(leader("y.rs:2", Specificity::Symptom, &[]), "any_workload_4b");
     }
 
     #[test]

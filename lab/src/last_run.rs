@@ -38,10 +38,14 @@ pub fn modified(path: &Path) -> Option<SystemTime> {
 pub struct CommandStart(Option<SystemTime>);
 
 impl CommandStart {
+    /// Call this once the tests are built and selected, so that a mistyped name or an error of the
+    /// compiler leaves the last run's log in place. That run stays the last one until another is
+    /// remembered.
     pub fn now() -> CommandStart {
         let path = path();
         let _ = path.parent().map(fs::create_dir_all);
-        let _ = File::create(&path); // a folder that cannot be written fails elsewhere
+        // Writing sets the modification time. A folder that cannot be written fails elsewhere.
+        let _ = fs::write(&path, fs::read(&path).unwrap_or_default());
         CommandStart(modified(&path))
     }
 

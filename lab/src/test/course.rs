@@ -1,7 +1,8 @@
 //! Arranges the results of lab tests like the output of the course.
 //!
 //! Tests run concurrently, and finish in any order. The course's own tests are printed first, in
-//! the course's order and with its lines. Ours follow under a heading, with one line each.
+//! the course's order and with its lines. Ours follow under a heading, with one line each. A
+//! failure does not wait for its turn: it is announced immediately, and explained at the end.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;

@@ -32,9 +32,10 @@ fn endurance_tests_run_only_on_request() {
         run(&["test", "one", "--test", "marked"]),
         run(&["test", "one", "--test", "apart"]),
         run(&["test", "two", "--endurance"]),
+        run(&["test", "--endurance", "--exclude", "one"]),
     ];
     fs::remove_dir_all(&folder).unwrap();
-    let summary = "LEFT OUT: 1 endurance test, one/tests/long (run with: lab test --endurance)\n\
+    let summary = "did not run. For them: lab test --endurance\n\
                    PASS: 2 tests passed";
     let expected = [
         ([false, false], summary),
@@ -42,6 +43,7 @@ fn endurance_tests_run_only_on_request() {
         ([true, false], "PASS: 1 tests passed"),
         ([false, true], "PASS: 1 tests passed"),
         ([false, false], "there are no endurance tests in two"),
+        ([false, false], "there are no endurance tests in everything"),
     ];
     for ((ran, output), (should_run, says)) in runs.into_iter().zip(expected) {
         assert_eq!(ran, should_run, "{output}");

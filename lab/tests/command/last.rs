@@ -53,6 +53,11 @@ fn the_last_run_is_shown_whether_it_passed_or_not() {
     let (_, notes) = run(&["log", "--test", "TestPanics", "--seed", "99"]);
     assert!(notes.contains("panics-99\n"), "{notes}");
     shows(bad[1]);
+    // A mistyped name does not replace it, and neither does a test that is no lab test.
+    for test in ["panisc", "is_no_lab_test"] {
+        run(&["test", "--test", test]);
+        shows(bad[1]);
+    }
     run(&["sweep", "--test", "misbehaving::panics", "--seeds", "40"]);
     shows(bad[0]);
     let (_, notes) = run(&["log", "4c"]);

@@ -14,6 +14,7 @@ mod parts;
 mod play;
 #[cfg(unix)]
 mod profiles;
+mod same_cause;
 mod service;
 mod units;
 mod words;
@@ -82,17 +83,22 @@ fn failures(report: &serde_json::Value, test: &str) -> (Vec<u64>, Vec<String>) {
 #[test]
 fn a_sweep_continues_after_a_worker_crashes() {
     let json = temporary("sweep.json");
+    // Each endless loop takes the whole timeout, so the seeds end with the first good one after a
+    // bad one.
+    let mut bad = bad_seeds();
+    let last = (bad[0]..).find(|seed| !bad.contains(seed)).unwrap();
+    bad.retain(|seed| *seed < last);
+    let count = last.to_string();
     let output = on_misbehaving(
         "sweep",
         "misbehaving::",
-        &["--seeds", "40", "--worker-timeout", "3", "--json", json.to_str().unwrap()],
+        &["--seeds", &count, "--worker-timeout", "3", "--json", json.to_str().unwrap()],
     );
     let text = text(&output);
     assert_eq!(output.status.code(), Some(1), "{text}");
     let report: serde_json::Value =
         serde_json::from_str(&std::fs::read_to_string(&json).unwrap()).unwrap();
     std::fs::remove_file(&json).unwrap();
-    let bad = bad_seeds();
     for (test, kind) in [
         ("aborts", "aborted (signal 6)"),
         ("overflows_its_stack", "stack overflow"),
@@ -105,8 +111,8 @@ fn a_sweep_continues_after_a_worker_crashes() {
         assert!(kinds.iter().all(|it| it == kind), "{test}: {kinds:?}\n{text}");
         let tests = report["tests"].as_array().unwrap();
         let sums = tests.iter().find(|sums| sums["test"] == test).unwrap();
-        assert_eq!(sums["runs"], 40, "{test}");
-        assert_eq!(sums["passed"], 40 - bad.len(), "{test}");
+        assert_eq!(sums["runs"], last, "{test}");
+        assert_eq!(sums["passed"], last - bad.len() as u64, "{test}");
     }
     assert!(text.contains("misbehaving::is_no_lab_test is not a lab test"), "{text}");
     assert!(text.contains("    | last words\n"), "{text}");

@@ -34,6 +34,38 @@ fn a_failure_ends_with_the_command_that_repeats_it() {
     assert!(text.ends_with(&last), "{text}");
 }
 
+#[test]
+fn a_run_under_the_default_seed_says_how_to_try_more() {
+    let (_, text) = test("misbehaving::counts_its_runs", &[]);
+    assert!(
+        text.starts_with("Each test ran under one seed only. To try more, add SEEDS=20.\nPASS")
+    );
+    let (_, text) = test("misbehaving::counts_its_runs", &["--seeds", "2"]);
+    assert!(!text.contains("one seed"), "{text}");
+}
+
+#[test]
+fn tests_are_named_and_listed_as_with_cargo() {
+    let this = std::env::current_exe().unwrap();
+    for selection in [&["exits_with"][..], &["TEST=exits_with"], &["--run", "-run=TestExitsWith"]] {
+        let mut lab = command(false, &["test", "--binary", this.to_str().unwrap(), "--list"]);
+        let listed = text(&lab.args(selection).output().unwrap());
+        assert_eq!(listed, "misbehaving::exits_with_0\nmisbehaving::is_plain_and_exits_with_0\n");
+    }
+}
+
+/// Both tests fail at one line, and the random one would come first in a process.
+#[test]
+fn each_failure_is_announced_and_the_staged_test_is_explained() {
+    let this = std::env::current_exe().unwrap();
+    let mut lab = command(true, &["test", "--binary", this.to_str().unwrap(), "same_cause::"]);
+    let text = text(&lab.env("RUST_TEST_THREADS", "1").output().unwrap());
+    for test in ["any_workload_fails", "staged_fails", "staged_fails_too"] {
+        assert_eq!(text.matches(&format!("--- FAIL {test} (seed 1)\n")).count(), 1, "{text}");
+    }
+    assert!(text.ends_with("repeat with: make test TEST=staged_fails SEED=1\n"), "{text}");
+}
+
 /// `lab test | head -1`.
 #[test]
 fn a_closed_pipe_is_not_reported_as_an_error() {

@@ -8,7 +8,7 @@ use crate::porcupine;
 /// The folder with some of the histories; `None` if it does not exist.
 fn folder(name: &str) -> Option<PathBuf> {
     let Some(data) = std::env::var_os("PORCUPINE_DATA") else {
-        println!("SKIPPED: PORCUPINE_DATA does not name the folder with the public histories");
+        println!("SKIPPED: the public histories are not installed");
         return None;
     };
     Some(PathBuf::from(data).join(name))
