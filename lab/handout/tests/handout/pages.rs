@@ -42,6 +42,23 @@ fn a_handout_has_only_the_labs_that_were_asked_for() {
 }
 
 #[test]
+fn the_readme_names_the_stubs_that_the_requested_parts_build_on() {
+    for (labs, solved, stubs) in [
+        ("4", None, "2 3A 3B 3C 3D"),
+        ("4a", Some("3a"), "3B 3C"),
+        ("kv3b", Some("3"), "4A 4C KV3A"),
+        ("4", Some("2-3"), ""),
+    ] {
+        let plan = plan(Track::Course, labs, solved);
+        let readme = plan.files[Path::new("README.md")].text();
+        let mut from_notice = readme.lines().skip_while(|line| !line.contains("stubs in this"));
+        let links = from_notice.nth(1).unwrap_or_default().split(['[', ']']).skip(1).step_by(2);
+        assert_eq!(links.collect::<Vec<_>>().join(" "), stubs, "{labs}");
+        assert_eq!(readme.contains("- `raft/src/raft.rs`"), stubs.contains("3B"), "{labs}");
+    }
+}
+
+#[test]
 fn the_classic_lab_comes_only_on_request_and_without_our_sessions() {
     for (labs, solved, has_lab, editable) in [
         ("1-5c", None, false, "kvraft/src/"),
