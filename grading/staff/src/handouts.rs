@@ -1,7 +1,8 @@
 //! `lab handout --check`: checks that a handout is usable and reveals no solution.
 //!
 //! For each part, with all parts before it solved:
-//! - no line of a solution appears in the handout, whether from a library or from `solutions/`;
+//! - no line of a solution's code appears in the handout, whether from a library or from
+//!   `solutions/`;
 //! - each `todo!` is in a file that learners may write;
 //! - it builds without a warning;
 //! - each test of the part fails [quickly](MAX_TIME_TO_FAIL), and its report names the part's
@@ -286,22 +287,25 @@ fn rule_tests(plan: &Plan) -> Result<Vec<(String, Test)>> {
     Ok(found)
 }
 
-/// A line without indentation and comment signs, as it may be quoted elsewhere.
+/// A line without indentation, the signs that may quote it elsewhere, and a comment at its end.
 fn bare(line: &str) -> &str {
-    line.trim().trim_start_matches(['/', '!', '#', '*', '>', '-', '+', ' ']).trim()
+    let line = line.trim().trim_start_matches(['/', '!', '#', '*', '>', '-', '+', ' ']);
+    line.split(" //").next().unwrap_or(line).trim()
 }
 
 /// Whether a line is too common to reveal a solution. Declarations say what exists but not how it
-/// works, and every solution takes locks.
+/// works, every solution takes locks, and an empty match arm does nothing.
 fn is_common(line: &str) -> bool {
-    const STARTS: [&str; 13] = [
-        "use ", "pub ", "pub(", "fn ", "impl ", "type ", "const ", "struct ", "enum ", "[derive(",
-        "[error(", "[arg(", ") -> ",
-    ];
-    STARTS.iter().any(|start| line.starts_with(start)) || line.ends_with(".lock();")
+    const STARTS: [&str; 10] =
+        ["use ", "pub ", "pub(", "fn ", "impl ", "type ", "const ", "struct ", "enum ", ") -> "];
+    STARTS.iter().any(|start| line.starts_with(start))
+        || [".lock();", "=> {}"].iter().any(|end| line.ends_with(end))
 }
 
-/// Lines of solutions that appear in the handout, documents included.
+/// Lines of the solutions' code that appear in the handout, even if in a comment or a document.
+///
+/// The solutions' comments and attributes are not looked for, because two files may well explain a
+/// thing in the same words. An example in a paragraph that was cut counts as code.
 fn leaks(plan: &Plan) -> Vec<String> {
     // By line: where it is, and whether it is in a skeleton.
     let mut shown: BTreeMap<&str, (&Path, usize, bool)> = BTreeMap::new();
@@ -312,11 +316,16 @@ fn leaks(plan: &Plan) -> Vec<String> {
         }
     }
     let mut problems = Vec::new();
+    let mut is_example = false;
     for LeftOut { source, line, with_file } in &plan.left_out {
         let is_comment = line.starts_with("//");
+        is_example = is_comment && !with_file && is_example != bare(line).starts_with("```");
+        if is_comment && !is_example || line.starts_with("#[") || line.starts_with("#![") {
+            continue;
+        }
         let line = bare(line);
         let is_common = is_common(line) || plan.common.iter().any(|common| common == line);
-        if line.chars().count() < MIN_LEAK_LENGTH || is_common || *with_file && is_comment {
+        if line.chars().count() < MIN_LEAK_LENGTH || is_common {
             continue;
         }
         // The few lines that Raft's skeleton shares with its solution are listed as common.
@@ -325,7 +334,10 @@ fn leaks(plan: &Plan) -> Vec<String> {
             && !(may_be_in_skeleton && *is_skeleton)
         {
             let (path, source) = (path.display(), source.display());
-            problems.push(format!("{path}:{number}: has a line cut from {source}: {line}"));
+            problems.push(format!(
+                "{path}:{number}: has a line cut from {source}. If it reveals nothing, add it to \
+                 `common` in lab/handout/data/handout.toml: {line}"
+            ));
         }
     }
     problems.dedup();
@@ -461,6 +473,38 @@ mod tests {
             let is_reported = |leak: &String| leak.starts_with(place) && leak.contains(source);
             assert!(leaks(&plan).iter().any(is_reported), "{source} in {place}");
         }
+    }
+
+    #[test]
+    fn only_code_can_leak() {
+        let leaks = |cut: &str, shown: &str| {
+            let left_out = |line: &str| LeftOut {
+                source: "rsm/src/reader.rs".into(),
+                line: line.to_owned(),
+                with_file: false,
+            };
+            let file = File { source: "raft/src/lib.rs".into(), bytes: shown.into() };
+            let plan = Plan {
+                parts: Vec::new(),
+                files: BTreeMap::from([(file.source.clone(), file)]),
+                editable: Vec::new(),
+                left_out: cut.lines().map(left_out).collect(),
+                common: Vec::new(),
+            };
+            leaks(&plan).len()
+        };
+        let prose = "the shorter paths, which programs may keep using";
+        for start in ["//", "///", "//!", "#[doc(hidden)] //", "drop(state); //"] {
+            let line = format!("{start} {prose}");
+            assert_eq!(leaks(&line, &line) + leaks(&line, prose), 0, "{line}");
+        }
+        let code = "self.waiting.remove(&index).map(wake);";
+        for shown in [code.to_owned(), format!("// {code}"), format!("{code} // reworded")] {
+            assert_eq!(leaks(code, &shown), 1, "{shown}");
+            assert_eq!(leaks(&format!("{code} // {prose}"), &shown), 1, "{shown}");
+        }
+        let documented = format!("/// ```\n/// {code}\n/// ```\n/// {prose}");
+        assert_eq!(leaks(&documented, &documented), 1);
     }
 
     /// A test whose program is a shell script in `folder`.
