@@ -110,7 +110,12 @@ fn a_length_is_not_believed() {
     check::<BTreeMap<u8, ()>>(&[]);
     check::<BTreeMap<(), ()>>(&[]);
     check::<Vec<std::marker::PhantomData<u8>>>(&[]);
-    // The default limit ends elements without bytes, too.
+}
+
+/// It counts up to that limit, which takes seconds.
+#[test]
+#[ignore = "endurance"]
+fn the_default_limit_ends_elements_without_bytes() {
     let endless = frame(&Vec::<()>::new(), &[&[253], &[255; 8][..]].concat());
     assert!(matches!(decode::<Vec<()>>(&endless), Err(Error::OverLimit { .. })));
 }

@@ -42,8 +42,13 @@ fn check(history: &History) -> Report {
     check_operations(&VersionedKv, history, &Options::default()).unwrap()
 }
 
+/// The number of histories for each property. `make test-endurance` sets `PORCUPINE_CASES`.
+fn cases() -> u32 {
+    std::env::var("PORCUPINE_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(500)
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, cases: 2000, ..Default::default() })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, cases: cases(), ..Default::default() })]
 
     #[test]
     fn names_of_clients_do_not_matter(history in any_history(), factor in -1000..1000i64) {

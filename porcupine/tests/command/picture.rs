@@ -174,9 +174,8 @@ fn an_empty_history_has_a_page() {
     assert_eq!(data(&dom, "rendered"), "0");
 }
 
-/// Twenty thousand operations. The page must be small, draw them, and show how long this takes.
-#[test]
-fn a_long_history_stays_small_and_smooth() {
+/// The page of twenty thousand operations, of which one is illegal, and their number.
+fn page_of_a_long_history() -> (String, usize) {
     let mut history = Vec::new();
     for round in 0..1_000u64 {
         for client in 0..20 {
@@ -190,8 +189,20 @@ fn a_long_history_stays_small_and_smooth() {
         }
     }
     history[15_000].returned.as_mut().unwrap().output = Output::value("nobody wrote this", 700);
-    let page = page(&history, &[]);
+    (page(&history, &[]), history.len())
+}
+
+#[test]
+fn a_long_history_stays_small() {
+    let (page, _) = page_of_a_long_history();
     assert!(page.len() < 5_000_000, "{} bytes", page.len());
+}
+
+/// The page must draw all those operations, and show how long this takes.
+#[test]
+#[ignore = "endurance"]
+fn a_long_history_stays_smooth() {
+    let (page, operations) = page_of_a_long_history();
     let Some((dom, console)) = browse("long.html", &page, "frames=60") else { return };
     assert_eq!(console, "");
     // All rows except those below the edge of the window.
@@ -205,7 +216,7 @@ fn a_long_history_stays_small_and_smooth() {
     let [half, most, slowest] = frames[..] else { panic!("{frames:?}") };
     println!(
         "{} operations, {} bytes: half of 60 frames within {half} ms, 9 of 10 within {most} ms, the slowest {slowest} ms",
-        history.len(),
+        operations,
         page.len()
     );
 }

@@ -189,16 +189,24 @@ fn text(calls: &[Call]) -> String {
     calls.iter().map(|call| line(call).to_string() + "\n").collect()
 }
 
-/// `PORCUPINE_CASES` sets the number of files: a fortieth of it for each model.
 #[test]
 fn verdicts_are_those_of_a_search_over_all_orders() {
-    let cases =
-        std::env::var("PORCUPINE_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(20_000u64)
-            / 40;
+    compare_with_all_orders(120);
+}
+
+/// `PORCUPINE_CASES` sets the number of files: a fortieth of it for each model.
+#[test]
+#[ignore = "endurance"]
+fn verdicts_of_many_more_histories_are_those_of_that_search() {
+    let cases = std::env::var("PORCUPINE_CASES").ok().and_then(|n| n.parse().ok());
+    compare_with_all_orders(cases.unwrap_or(20_000) / 40);
+}
+
+fn compare_with_all_orders(cases: u64) {
     for object in &OBJECTS {
         let write = |seed| {
             let calls = calls(object, &mut Rng::seed_from_u64(seed));
-            (file(&format!("orders-{seed}.jsonl"), &text(&calls)), calls)
+            (file(&format!("orders-{seed}-of-{cases}.jsonl"), &text(&calls)), calls)
         };
         let files: BTreeMap<String, Vec<Call>> = (0..cases).map(write).collect();
         let mut arguments = vec!["check", "--json", "--allow-empty", "--model", object.model];
