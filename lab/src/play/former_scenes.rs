@@ -22,13 +22,6 @@ fn all() -> Vec<Scene> {
     serde_json::from_str(include_str!("former_scenes.json")).expect("a test reads this file")
 }
 
-/// Says where the lessons are, if a package has had scenes.
-pub(super) fn notice(package: &str) -> Option<String> {
-    let scenes = all().into_iter().filter(|scene| scene.schedule["package"] == package);
-    let names = Vec::from_iter(scenes.map(|scene| scene.experiment)).join(", ");
-    (!names.is_empty()).then(|| format!("For guided lessons, see the book's experiments: {names}"))
-}
-
 /// The schedule file to read for `path`. That is `path` itself, unless it is missing and was the
 /// file of a former scene.
 pub(crate) fn schedule_file(path: &Path) -> Result<PathBuf> {
