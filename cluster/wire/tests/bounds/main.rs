@@ -120,8 +120,9 @@ fn a_peer_that_never_reads_is_disconnected() {
     let limits = Limits { queue_bytes: 100_000, handled_bytes: 500_000, ..Limits::default() };
     let (server, address) = server(limits);
     let mut stream = introduced(address);
-    // Echo, with 60,000 bytes each time.
-    let request = frame(REQUEST, 7, &request(&labgob::encode(&vec![7_u8; 60_000]).unwrap()));
+    // EchoText, with 60,000 bytes each time. Unoptimised, a vector would be decoded byte by byte.
+    let text = labgob::encode(&"x".repeat(60_000)).unwrap();
+    let request = frame(REQUEST, 7, &[&text[..], b"TestEchoText", &[4, 8]].concat());
     stream.set_write_timeout(Some(Duration::from_secs(1))).unwrap();
     let began = labrt::now();
     loop {

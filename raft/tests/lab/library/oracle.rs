@@ -37,16 +37,25 @@ fn a_deaf_leader_breaks_the_paper_s_availability() {
     assert!(line.contains("faults in force: deafen the leader S"), "{line}");
 }
 
-/// Two hours with one server that receives nothing and another one with a slow disk. All rates stay
-/// constant, and no queue grows.
 #[test]
+fn nemesis_ten_minutes() {
+    lasting_faults(Duration::from_secs(600));
+}
+
+#[test]
+#[ignore = "endurance"]
 fn nemesis_two_hours() {
-    const HOURS: Duration = Duration::from_secs(2 * 3600);
-    let limit = HOURS + Duration::from_secs(60);
+    lasting_faults(Duration::from_secs(2 * 3600));
+}
+
+/// For all this time, one server receives nothing and another one has a slow disk. All rates stay
+/// constant, and no queue grows.
+fn lasting_faults(time: Duration) {
+    let limit = time + Duration::from_secs(60);
     lab_test!(TestOptions::default().time_limit(limit), move || {
-        let always = |kind| Fault { at_ms: 0, lasts_ms: HOURS.as_millis() as u64, kind };
+        let always = |kind| Fault { at_ms: 0, lasts_ms: time.as_millis() as u64, kind };
         let schedule = Schedule {
-            duration_ms: HOURS.as_millis() as u64,
+            duration_ms: time.as_millis() as u64,
             faults: vec![
                 always(FaultKind::Deaf { who: Target::Server(0) }),
                 always(FaultKind::SlowDisk {

@@ -7,8 +7,8 @@ document.head.append(element("style", "", `
   #change { margin: 6px 0 0; font: 12px/1.45 ui-monospace, monospace; color: var(--dim); }
   #change div { white-space: pre-wrap; overflow-wrap: anywhere;
                 padding: 0 6px 0 calc(6px + 4ch); text-indent: -4ch; }
-  #change .removed { background: var(--bad-fill); color: var(--ink); }
-  #change .added { background: var(--added); color: var(--ink); }
+  #change .removed { background: rgb(128 128 128 / 20%); color: var(--ink); }
+  #change .added { background: var(--bad-fill); color: var(--ink); }
   #change summary { cursor: pointer; padding: 0 6px; }
   #verdict, #change:empty, #more { display: none; }
   #story #harm { border-color: var(--bad); background: var(--bad-fill); }
