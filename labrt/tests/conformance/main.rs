@@ -6,6 +6,7 @@
 
 mod channels;
 mod condvar;
+mod destructors;
 mod disk;
 mod events;
 mod futures;
