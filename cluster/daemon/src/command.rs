@@ -149,7 +149,10 @@ fn execute<S: Kind>(app: App<'_, S>, command: Command, process: &Process) -> Exi
         Command::Certs(command) => command.run().map(silent),
         Command::Call(call) => match read_call(&call, app.read_query) {
             Ok(ask) => call.servers.options(name).and_then(Client::start).and_then(|client| {
-                ask(&client, labrt::now() + Duration::from_secs(call.seconds)).map(line)
+                let reply = ask(&client, labrt::now() + Duration::from_secs(call.seconds));
+                // If this fails, the servers merely keep the reply for longer.
+                let _ = client.release_replies(labrpc::servers::TRY_TIME);
+                reply.map(line)
             }),
             Err(problem) => return Exit::of(Err(problem), 2),
         },

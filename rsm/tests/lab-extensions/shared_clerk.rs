@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use labrpc::{ClientEnd, LinkFaults};
-use labrt::{JoinHandle, Mutex, sleep};
+use labrt::future::block_on;
+use labrt::{JoinHandle, Mutex, Node, sleep};
 use rsm::exactly_once::{Answer, Call, CallError, Clerk, Numbered, Open, Server, Service};
 use rsm::queries::Queries;
 use rsm::sessions::Stamp;
@@ -191,6 +192,69 @@ fn a_dropped_clerk_releases_a_large_reply_with_one_entry_and_a_small_one_with_no
     }
 }
 
+/// Whether the state has any reply of a journal that began with 2,000 letters.
+fn keeps_a_reply(server: &Server<Journal>) -> bool {
+    server.rsm().with_machine(|it| it.snapshot().len()) > 4000
+}
+
+/// Nobody answers, and the clerk would wait 20 s for each server.
+#[test]
+fn dropping_a_clerk_takes_no_time_and_starts_no_task() {
+    lab_test!(options(), || {
+        let (cluster, server) = servers_with_journal(2000);
+        let [in_task, in_callback, in_crash] = [(); 3].map(|()| {
+            let clerk = new_clerk(&cluster).with_timeout(2 * GENEROUS);
+            clerk.call('a').unwrap();
+            clerk
+        });
+        let node = Node::new("program");
+        node.spawn_detached("holder", move || (sleep(GENEROUS), drop(in_crash)).0);
+        labrt::after(SLOW, move || drop(in_callback));
+        if node.crash().is_ok() {
+            sleep(2 * SLOW);
+            let entries = server().rsm().with_machine(|it| it.sessions().now().get());
+            assert_eq!(entries, 4, "the callback sends a release, and the crash does not");
+        }
+        cluster.group(0).shutdown();
+        let (node, began) = (Node::new("program"), labrt::now());
+        node.enter(|| drop(in_task));
+        assert_eq!(node.live_tasks(), 0);
+        assert!(began.elapsed() < 2 * SLOW, "it took {:?}", began.elapsed());
+        cluster.end();
+    });
+}
+
+#[test]
+fn release_replies_waits_for_a_leader_and_leaves_the_clerk_usable() {
+    lab_test!(options(), || {
+        let (cluster, server) = servers_with_journal(2000);
+        let (group, clerk) = (cluster.group(0), new_clerk(&cluster));
+        clerk.call('a').unwrap();
+        group.shutdown();
+        assert_eq!(clerk.release_replies(SLOW), Err(CallError::TimedOut));
+        group.start_servers();
+        group.connect_all();
+        assert_eq!(clerk.release_replies(GENEROUS), Ok(()));
+        sleep(SLOW);
+        assert!(!keeps_a_reply(&server()));
+
+        assert!(clerk.call('b').unwrap().ends_with("-ab"));
+        sleep(SLOW);
+        assert!(keeps_a_reply(&server()));
+        let sessions = server().rsm().with_machine(|it| it.sessions().len());
+        assert_eq!(sessions, 2, "a late copy of the release must not meet a later call");
+        fn sendable<F: Future + Send>(future: F) -> F {
+            future
+        }
+        assert_eq!(block_on(sendable(clerk.release_replies_async(GENEROUS))), Ok(()));
+        sleep(SLOW);
+        assert!(!keeps_a_reply(&server()));
+        group.shutdown();
+        assert_eq!(clerk.release_replies(SLOW), Ok(()), "nothing is left to release");
+        cluster.end();
+    });
+}
+
 /// Passes calls on, and keeps the arguments of each `Call`.
 struct Tap(ClientEnd, Arc<Mutex<Vec<Numbered<char>>>>);
 
@@ -256,6 +320,7 @@ fn older_servers_get_one_release_each_which_they_cannot_execute() {
         cluster.begin("Test: a release for older servers");
         new_clerk(&cluster).call('a').unwrap();
         sleep(GENEROUS);
+        releases.lock().sort_unstable();
         assert_eq!(*releases.lock(), [0, 1, 2].map(|server| (server, 0, u64::MAX)));
         cluster.end();
     });

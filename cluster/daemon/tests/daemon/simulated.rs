@@ -12,10 +12,10 @@ use labrt::files::{Folder as _, SimFolder};
 use labrt::net::{SimNet, Stream};
 use labrt::sim::Stalls;
 use labrt::{Node, sim};
-use rsm::StateMachine;
 use rsm::exactly_once::{self, CallError, Clerk, Service};
 use rsm::queries::Queries;
 use rsm::timed::{LogTime, Timed};
+use rsm::{Snapshot as _, StateMachine};
 use serde::{Deserialize, Serialize};
 
 /// A sum. Its state has a `LogTime` whether it is timed or not.
@@ -749,6 +749,71 @@ fn threads_that_share_a_client_use_up_to_64_sessions_concurrently() {
         let sums: BTreeSet<u64> = threads.into_iter().map(|it| it.join().unwrap()).collect();
         assert_eq!(sums, (4..204).collect(), "each call is executed exactly once");
         assert_eq!(sessions(), 64);
+    });
+}
+
+/// Replies with as many bytes as the request says.
+#[derive(Default, Serialize, Deserialize)]
+struct Pages(u8);
+
+impl StateMachine for Pages {
+    type Request = usize;
+    type Reply = String;
+
+    fn do_op(&mut self, bytes: usize) -> String {
+        "x".repeat(bytes)
+    }
+}
+
+impl Service for Pages {
+    const NAME: &'static str = "Pages";
+}
+
+#[derive(Default)]
+struct PagesServer(labrt::Mutex<Option<exactly_once::Server<Pages>>>);
+
+#[test]
+fn a_dropped_client_releases_its_reply_without_waiting_for_the_network() {
+    let program: Program = |line, process| {
+        let app = App::plain(Pages::default()).extend(|server| {
+            *sim::local::<PagesServer>().unwrap().0.lock() = Some(server.clone());
+            Vec::new()
+        });
+        app.run(words(line), process)
+    };
+    simulate(program, |cluster| {
+        cluster.start(&[1], "");
+        let server = sim::local::<PagesServer>().unwrap().0.lock().take().unwrap();
+        let replies = || server.rsm().with_machine(|it| it.snapshot().len() / 5000);
+        let call = |host| {
+            let node = Node::new("program");
+            cluster.net.attach(&node, ip(host));
+            let client = node.enter(|| Client::<Pages>::connect_to("Pages", &list(&[1]), None));
+            client.as_ref().unwrap().call(5000).unwrap();
+            (node, client.unwrap())
+        };
+        let drop_quickly = |client| {
+            let began = labrt::now();
+            drop(client);
+            assert!(began.elapsed() < Duration::from_millis(60), "it took {:?}", began.elapsed());
+        };
+        let [(exits, first), (stays, second), (_, third)] = [101, 102, 103].map(call);
+        assert_eq!(replies(), 3);
+        // The process exits right afterwards, before the server has read its release.
+        cluster.servers[&1].node.pause().unwrap();
+        drop_quickly(first);
+        cluster.net.close(&exits);
+        exits.crash().unwrap();
+        labrt::sleep(Duration::from_millis(200));
+        cluster.servers[&1].node.resume().unwrap();
+        labrt::sleep(Duration::from_secs(1));
+        assert_eq!(replies(), 2);
+
+        cluster.net.cut(ip(102), ip(1));
+        drop_quickly(second);
+        labrt::after(Duration::from_millis(1), move || drop(third));
+        labrt::sleep(Duration::from_millis(1100)); // a thread of wire sleeps for up to 1 s
+        assert_eq!(stays.oldest_task(), None);
     });
 }
 
