@@ -19,6 +19,8 @@ use raft::consensus::{Member, MemberKind};
 use raft::{Change, Command, Directory, Index, Raft, ServerId};
 
 use crate::advice::{Advice, IF_LOST};
+use crate::affinity::ClusterId;
+use crate::changes::{Wish, refuse_foreign};
 use crate::config::{Config, for_servers};
 use crate::identity::{Identity, Unfit, has_data};
 pub use crate::peer::{Peer, Role, changes, present};
@@ -39,6 +41,8 @@ const NO_LEADER_WARNING: Duration = Duration::from_secs(10);
 pub struct Group {
     pub(crate) id: u32,
     pub(crate) endpoint: wire::Endpoint,
+    /// The options with which this server calls one that is not a member.
+    as_client: wire::Options,
     identity: Option<Arc<Identity>>,
     /// The members at the beginning of the log. Empty on a server that has joined later.
     first: Vec<Member>,
@@ -74,9 +78,11 @@ impl Group {
         first: usize,
     ) -> Arc<Group> {
         let member = |peer: &Peer| Member { kind: MemberKind::Voter, ..peer.to_member() };
+        let as_client = wire::Options::new(config.name.clone(), wire::CLIENT, BTreeMap::new());
         Arc::new(Group {
             id: config.id,
             endpoint,
+            as_client: wire::Options { tls: config.tls.clone(), ..as_client },
             identity,
             first: peers.iter().take(first).map(member).collect(),
             written: Mutex::default(),
@@ -146,6 +152,23 @@ impl Group {
     /// The connections of this server.
     pub fn endpoint(&self) -> &wire::Endpoint {
         &self.endpoint
+    }
+
+    /// The cluster of this server. `None` while it has none yet.
+    #[doc(hidden)] // for kvd
+    pub fn cluster_id(&self) -> Option<ClusterId> {
+        let of = |identity: &Arc<Identity>| identity.stored.lock().for_clients();
+        self.identity.as_ref().map_or(Some(ClusterId::default()), of)
+    }
+
+    /// Checks that a change does not give a member the address of another cluster's server.
+    ///
+    /// # Errors
+    /// If it does. The message says what to do.
+    #[doc(hidden)] // for kvd
+    pub fn check_address(&self, wish: &Wish) -> anyhow::Result<()> {
+        let Some(own) = self.cluster_id() else { return Ok(()) };
+        refuse_foreign(wish, for_servers, &self.as_client, own.id, &self.peers())
     }
 
     /// The members and former members, by number. The last change may not be committed.
@@ -242,6 +265,10 @@ impl Group {
         let has_room = report::has_room(raft, disk);
         Report {
             cluster_id: stored.as_ref().and_then(|stored| stored.cluster_id()),
+            began_empty: stored
+                .as_ref()
+                .and_then(|it| it.for_clients())
+                .is_some_and(|it| it.began_empty),
             is_new: stored.as_ref().is_some_and(|stored| stored.is_new),
             has_changed: roster.is_some(),
             committed_at: roster.as_ref().map_or(0, |roster| roster.index.max(followed)),

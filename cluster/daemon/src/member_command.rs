@@ -28,9 +28,15 @@ pub enum Command {
         server: String,
     },
     /// Makes a learner a voter as soon as it has caught up
-    Promote { id: u32 },
+    Promote {
+        /// The learner's id
+        id: u32,
+    },
     /// Removes a server, which then exits
-    Remove { id: u32 },
+    Remove {
+        /// The server's id
+        id: u32,
+    },
     /// Changes the address of a server
     Move {
         /// The server's id and its new address: 3=host:port
@@ -52,17 +58,19 @@ pub enum Command {
 /// # Errors
 /// If the command fails. The message says what to do.
 pub fn run(command: &Command, options: wire::Options, tell: Tell<'_>) -> anyhow::Result<String> {
-    let (options, present) = with_all_members(options)?;
-    let cluster = Cluster::at(options.clone())?;
+    let (cluster, options, present) = connect_to_all(options)?;
     let only_voter = match present[..] {
         [Peer { id, role: Role::Voter, .. }, ref later @ ..] => {
             Some(id).filter(|_| later.iter().all(|peer| peer.role != Role::Voter))
         }
         _ => None,
     };
-    let change = |wish| change(&cluster, &wish, tell);
+    let change = |wish| {
+        cluster.check_address(&wish, &options, &present)?;
+        change(&cluster, &wish, tell)
+    };
     let peers = match command {
-        Command::List => present,
+        Command::List => present.clone(),
         Command::Add { server } => {
             let (id, address) = parse(server)?;
             change(Wish::Add { id: Some(id), address })?
@@ -89,17 +97,26 @@ pub fn run(command: &Command, options: wire::Options, tell: Tell<'_>) -> anyhow:
     Ok(peers.iter().filter(|peer| peer.is_member()).map(line).collect())
 }
 
-/// Asks the servers in `options` for the members. Returns options that reach all of them, too.
+/// Asks the servers in `options` for the members. Returns options that reach all of them, too,
+/// apart from those that answer for another cluster.
 ///
 /// # Errors
 /// If none of the servers answers.
 #[doc(hidden)]
-pub fn with_all_members(mut options: wire::Options) -> anyhow::Result<(wire::Options, Vec<Peer>)> {
+pub fn with_all_members(options: wire::Options) -> anyhow::Result<(wire::Options, Vec<Peer>)> {
+    let (cluster, mut options, peers) = connect_to_all(options)?;
+    cluster.foreign_servers().iter().for_each(|id| _ = options.members.remove(id));
+    Ok((options, peers))
+}
+
+fn connect_to_all(
+    mut options: wire::Options,
+) -> anyhow::Result<(Cluster, wire::Options, Vec<Peer>)> {
     let asked = Cluster::at(options.clone())?;
     let peers = asked.list();
     ensure!(!peers.is_empty(), "no server lists its members: {}", asked.problem());
     add_members(&mut options, &peers);
-    Ok((options, peers))
+    Ok((asked.with(options.clone())?, options, peers))
 }
 
 /// Adds the members that the options lack: any of them may lead.
@@ -165,15 +182,18 @@ fn replace(
     );
     options.members.entry(id).or_insert_with(|| for_clients(&address).to_owned());
     let add = Wish::Add { id: Some(id), address };
+    cluster.check_address(&add, &options, &peers)?;
     if !add.is_true(&peers) {
         ensure!(former.is_member(), Problem::NoMember(old));
         peers = change(cluster, &add, tell)?;
     }
     // From now on the new server may become the leader, so connect to it as well.
     add_members(&mut options, &peers);
-    let cluster = Cluster::at(options)?;
+    let cluster = cluster.with(options.clone())?;
     if !counts {
         wait_for(id, &peers, &cluster, tell)?;
+        // It may have been started only now.
+        cluster.check_address(&add, &options, &peers)?;
     }
     if former.is_member() {
         // This removal can fail, for example if a concurrent command has already replaced the old

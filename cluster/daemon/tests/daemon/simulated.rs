@@ -502,6 +502,100 @@ fn a_client_outlives_all_servers_that_it_was_given() {
     });
 }
 
+/// Server 4 was started with `--cluster` instead of `--join`.
+#[test]
+fn a_server_of_another_cluster_is_not_added() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(&[1, 2, 3], "");
+        cluster.start(&[4], "");
+        for command in ["add", "replace 3"] {
+            let Exit { code, text, .. } =
+                cluster.try_run("member", &[1], &format!("{command} {}", list(&[4])));
+            assert!(code == 1 && text.contains("belongs to another cluster"), "{command}: {text}");
+        }
+        assert_eq!(cluster.run("member", &[1], "list").lines().count(), 3);
+    });
+}
+
+/// Adds server 4 while it is down, and then starts it with the directory of a cluster of its own,
+/// whose sum is 1000.
+fn add_foreign_server(cluster: &mut Cluster, ids: &[u8]) {
+    cluster.start(&[4], "");
+    cluster.add(&[4], 1000);
+    cluster.stop(4);
+    cluster.start(ids, "");
+    cluster.run("member", ids, &format!("add {}", list(&[4])));
+    // Without contact, server 4 does not even notice the mistake.
+    ids.iter().for_each(|id| cluster.net.cut(ip(*id), ip(4)));
+    cluster.start(&[4], "");
+}
+
+#[test]
+fn a_foreign_member_is_not_promoted_and_can_be_removed() {
+    simulate(PLAIN, |cluster| {
+        add_foreign_server(cluster, &[1]);
+        assert!(cluster.try_run("member", &[1], "promote 4").text.contains("another cluster"));
+        // `kv member` starts with the addresses of all members.
+        assert_eq!(cluster.run("member", &[1, 4], "remove 4").trim(), list(&[1]));
+    });
+}
+
+#[test]
+fn clients_stay_with_the_cluster_that_they_have_reached_first() {
+    simulate(PLAIN, |cluster| {
+        add_foreign_server(cluster, &[1, 2, 3]);
+        let connect = |ids| Client::<Sum<false>>::connect_to("Sum", &list(ids), None).unwrap();
+        let add = |client: &Client<_>| client.call_until(soon(), (1, String::new()));
+        let is_refused = |client: &Client<_>| {
+            let text = client.explain(add(client).expect_err("it has strayed")).to_string();
+            assert!(text.contains("belongs to another cluster"), "{text}");
+        };
+        let (learns, lists, idle) = (connect(&[1, 2, 3]), connect(&[1, 2, 3, 4]), connect(&[3, 2]));
+        assert_eq!([add(&learns), add(&lists)], [Ok(1), Ok(2)]);
+        [1, 2].into_iter().for_each(|id| cluster.kill(id));
+        labrt::sleep(Duration::from_secs(3));
+        cluster.kill(3);
+        [&learns, &lists, &idle].into_iter().for_each(is_refused);
+        // An empty cluster takes over the addresses, at which the client has admitted servers.
+        cluster.kill(4);
+        cluster.directories.clear();
+        cluster.start(&[1, 2, 3], "");
+        is_refused(&learns);
+    });
+}
+
+/// Like the earliest releases, this server has no RPC that names its cluster.
+#[test]
+fn a_client_calls_a_server_that_gives_no_report() {
+    use exactly_once::{Answer, Call, Open};
+    simulate(PLAIN, |_| {
+        let members = list(&[200]).parse::<daemon::config::Members>().unwrap().0;
+        let server = wire::Endpoint::start(wire::Options::new("Sum", 200, members)).unwrap();
+        let service = labrpc::Service::new("Sum")
+            .method::<Open<Sum<false>>>(|()| Answer::Done(rsm::sessions::Stamp::ZERO))
+            .method::<Call<Sum<false>>>(|call| Answer::Done(call.request.0));
+        server.serve(labrpc::Server::new().add(service));
+        server.listen_on(labrt::net::Listener::bind(&[(ip(200), 7001).into()]).unwrap()).unwrap();
+        let client = Client::<Sum<false>>::connect_to("Sum", &list(&[200]), None).unwrap();
+        assert_eq!(client.call_until(soon(), (5, String::new())), Ok(5));
+    });
+}
+
+#[test]
+fn a_client_outlives_a_restore() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(&[1, 2, 3], "");
+        let client = Client::<Sum<false>>::connect_to("Sum", &list(&[1, 2, 3]), None).unwrap();
+        assert_eq!(client.call_until(soon(), (1, String::new())), Ok(1));
+        wait_for_page(1, "/readyz", "200 OK");
+        (1..=3).for_each(|id| cluster.stop(id));
+        cluster.backup = cluster.directories[&1].after_kill();
+        (1..=3).for_each(|id| assert_eq!(cluster.restore(id, &[1, 2, 3]).code, 0));
+        cluster.start(&[1, 2, 3], "");
+        assert_eq!(client.call_until(soon(), (1, String::new())), Ok(1002));
+    });
+}
+
 #[test]
 fn a_mistyped_address_of_the_leader_is_corrected_through_a_follower() {
     simulate(PLAIN, |cluster| {

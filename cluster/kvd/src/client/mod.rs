@@ -14,6 +14,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use daemon::affinity::{Affinity, ClusterId, FOREIGN};
 use daemon::certs;
 use daemon::health::still_serves;
 use rustls::pki_types::ServerName;
@@ -38,7 +39,8 @@ pub enum Error {
 /// election.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Calls one server after the other until one answers.
+/// Calls one server after the other until one answers. It stays with the cluster that it has
+/// reached first, as a [`daemon::Client`] does.
 #[derive(Debug)]
 pub struct Client {
     servers: Vec<String>,
@@ -46,6 +48,7 @@ pub struct Client {
     connection: Option<Connection>,
     timeout: Duration,
     credentials: Option<Credentials>,
+    affinity: Affinity,
 }
 
 /// The certificates or the token of a client, for a cluster with TLS.
@@ -99,7 +102,8 @@ impl<T: Read + Write + Send + Sync + Debug> Stream for T {}
 impl Client {
     /// A client of these servers (`host:port`), which waits at most `timeout` for an answer.
     pub fn new(servers: Vec<String>, timeout: Duration) -> Client {
-        Client { servers, at: 0, connection: None, timeout, credentials: None }
+        let affinity = Affinity::default();
+        Client { servers, at: 0, connection: None, timeout, credentials: None, affinity }
     }
 
     /// Uses TLS from the next connection on.
@@ -160,6 +164,9 @@ impl Client {
                 let text = String::from_utf8_lossy(&answer.body);
                 Err(Error::Rejected(format!("{}: {}", self.server(), text.trim_end())))
             }
+            Ok((_, answer)) if !self.admits(&answer) => {
+                Err(Error::Unavailable(format!("{}: {FOREIGN}", self.server())))
+            }
             Ok((_, answer))
                 if answer.closes || answer.status == 503 && !still_serves(&answer.reason()) =>
             {
@@ -178,6 +185,16 @@ impl Client {
                 None => Error::Unavailable(describe(self.server(), &error)),
             }),
         }
+    }
+
+    /// Whether the current server, which has given this answer to `/health`, belongs to the
+    /// client's cluster. etcd and earlier releases do not say.
+    fn admits(&mut self, health: &Answer) -> bool {
+        let mut json = serde_json::from_slice::<Value>(&health.body).unwrap_or_default();
+        let cluster = json.get_mut("cluster").map(|it| serde_json::from_value(it.take()));
+        cluster.and_then(Result::ok).is_none_or(|cluster: ClusterId| {
+            self.affinity.admits(self.at as u32, self.servers.len(), cluster, health.status == 200)
+        })
     }
 
     /// Like [`call`](Client::call), but tries only the current server.

@@ -34,6 +34,9 @@ pub(super) fn call(service: &Arc<Service>, request: Request, is_grpc: bool, then
     };
     let service = Arc::clone(service);
     labrt::spawn_named("member", move || {
+        if let Err(problem) = service.group.check_address(&wish) {
+            return then(Err(Status::failed_precondition(format!("kvd: {problem}"))));
+        }
         then(match Cluster::of(service.router.rsm().raft()).change(&wish) {
             Ok(peers) => {
                 let present = peers.iter().filter(|peer| peer.is_member());

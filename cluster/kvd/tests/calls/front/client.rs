@@ -77,6 +77,16 @@ fn a_client_uses_a_server_with_a_full_disk_and_reports_other_reasons() {
     assert!(text.ends_with("is not ready: no leader answers"), "{text}");
 }
 
+#[test]
+fn a_client_sends_no_write_to_a_second_cluster() {
+    let no_leader = "HTTP/1.1 503 x\r\nContent-Length: 22\r\n\r\n{\"cluster\": {\"id\": 7}}";
+    let (first, other) = (pretend_with(no_leader, Some("")).0, Server::start(Limits::default()));
+    let put = client(&[first, other.address]).call("/v3/kv/put", &json!({ "key": base64("k") }));
+    let is_refused =
+        matches!(&put, Err(Error::Unavailable(why)) if why.contains("another cluster"));
+    assert!(is_refused, "{put:?}");
+}
+
 /// etcd returns status 503 even for a write that may still take effect.
 #[test]
 fn a_write_with_an_unknown_outcome_is_not_repeated() {
