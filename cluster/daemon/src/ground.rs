@@ -94,16 +94,19 @@ pub fn open_site(
     after_sync: wal::AfterSync,
     deadlines: BTreeMap<String, Duration>,
 ) -> anyhow::Result<Site> {
-    open_site_within(config, founding, after_sync, deadlines, wire::Limits::default())
+    open_site_for(config, founding, after_sync, deadlines, None)
 }
 
-pub(crate) fn open_site_within(
+/// `host` has the limits of a server that [`host`](crate::host) runs. Such a server is certain to
+/// call [`Group::look`], so it can start a failed bootstrap over from its first handshake on.
+pub(crate) fn open_site_for(
     config: &Config,
     founding: Founding,
     after_sync: wal::AfterSync,
     mut deadlines: BTreeMap<String, Duration>,
-    limits: wire::Limits,
+    host: Option<wire::Limits>,
 ) -> anyhow::Result<Site> {
+    let limits = host.unwrap_or_default();
     // Lock the data directory before binding the port, so that starting the same server twice
     // reports that the directory is in use.
     let (directory, persister) = identity::open_data(config, after_sync)?;
@@ -130,6 +133,9 @@ pub(crate) fn open_site_within(
     let mut members = config.members.clone();
     if let Some(identity) = identity.as_ref().filter(|identity| identity.is_new_and_alone()) {
         listen_for_a_cluster(identity, wire(&members), &listener)?;
+    }
+    if let Some(identity) = identity.as_ref().filter(|_| host.is_some()) {
+        identity.allow_starting_over();
     }
     let roster = identity.as_ref().and_then(|identity| identity.run());
     let Roster { first, peers, .. } = roster.unwrap_or_else(|| Roster::first(&config.members));

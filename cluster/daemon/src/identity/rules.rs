@@ -22,7 +22,8 @@
 //!    directory is stale, or it holds committed entries that the others have lost.
 //! 5. **An empty server replaces a member only at that member's address.** Admitting it makes the
 //!    member's old directory permanently stale. An id alone is not enough for that, because it may
-//!    have been copied along with a configuration file.
+//!    have been copied along with a configuration file. The same holds for a second process with
+//!    the id of a connected member, which may run on a copy of that member's directory.
 //!
 //! Directories of earlier releases have no founders. Two of them belong to the same cluster if they
 //! know a common directory ([`Stored::shares_a_directory_with`]).
@@ -62,6 +63,9 @@ pub(super) struct Handshake {
     /// Set by the receiver if another server with the same id was connected when this arrived.
     #[serde(skip)]
     pub(super) is_duplicate: bool,
+    /// Set by the receiver if, in addition, it has last admitted another process with that id.
+    #[serde(skip)]
+    pub(super) is_rival: bool,
 }
 
 /// The input of [`decide`].
@@ -74,6 +78,9 @@ pub(super) struct Situation<'a> {
     pub(super) pending: &'a BTreeMap<u32, Handshake>,
     /// Whether every running server has had time to call this one.
     pub(super) has_waited: bool,
+    /// Whether this process has created the directory's identity. Otherwise, a directory without
+    /// data may be a stale copy of one that has voted.
+    pub(super) is_created_here: bool,
     /// Whether this server's Raft has already started, using the members in `stored`.
     pub(super) raft_runs: bool,
     /// Whether the program would act on [`Decision::starts_over`]. Otherwise it must exit instead.
@@ -197,6 +204,7 @@ pub(super) fn handshake(
         offer,
         process: None,
         is_duplicate: false,
+        is_rival: false,
     }
 }
 
@@ -273,8 +281,12 @@ fn find_cluster(
     me: &mut Stored,
     offer: &mut Founders,
 ) -> Result<(), Objection> {
-    let is_founder = |peer: &&Handshake| me.is_among(&peer.stored.founders);
-    if let Some(peer) = now.cluster_members().filter(is_founder).max_by_key(|peer| peer.changes()) {
+    let founded = || now.cluster_members().filter(|peer| me.is_among(&peer.stored.founders));
+    // A founder joins without a majority, unless it may be a copy from before the bootstrap. Two
+    // such copies would elect each other, and serve an empty store.
+    let may_be_stale =
+        !now.is_created_here && !now.disk.has_data && founded().any(|peer| peer.has_data);
+    if let Some(peer) = founded().max_by_key(|peer| peer.changes()).filter(|_| !may_be_stale) {
         return join_cluster(now, me, peer);
     }
     if now.disk.has_data {
@@ -490,6 +502,17 @@ fn admit(
     }
     if !in_same_cluster((me, has_data), peer.dir()) {
         return now.foreign_cluster(me, peer);
+    }
+    // A start begins a new epoch, so admitting a copy would make an idle original stale. This comes
+    // before anything else in the handshake is believed.
+    if peer.is_rival && peer.has_data {
+        *calls_back = true;
+        let finding = format!(
+            "a second process claims the id {from} while server {from} is connected, and is \
+             admitted once it answers at the address of server {from}. If it runs on a copy of \
+             that server's data directory, stop it, and open the copy with `restore`"
+        );
+        return refuse(finding, Advice::Wait);
     }
     let is_certain = !me.founders.is_empty() && me.founders == theirs.founders
         || me.shares_a_directory_with(theirs);

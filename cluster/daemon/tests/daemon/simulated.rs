@@ -231,7 +231,8 @@ fn a_new_server_is_alive_while_it_joins_and_ready_once_it_votes() {
 
 /// The servers in `stalled` accept the offer of the server before them to bootstrap a cluster, and
 /// then stall. That server forgets the offer, and bootstraps a cluster with the remaining ones.
-fn bootstrap_twice(cluster: &mut Cluster, all: &[u8], stalled: &[u8]) {
+/// `meanwhile` runs before they all meet again.
+fn bootstrap_twice(cluster: &mut Cluster, all: &[u8], stalled: &[u8], meanwhile: fn(&mut Cluster)) {
     let (options, author) = (format!("--cluster {}", list(all)), stalled[0] - 1);
     let has_cluster = |cluster: &Cluster, id: &u8| {
         let file = cluster.directories[id].read("identity.json").unwrap_or_default();
@@ -255,6 +256,7 @@ fn bootstrap_twice(cluster: &mut Cluster, all: &[u8], stalled: &[u8]) {
     let recoveries =
         || labrt::mark::counts()["raft: server with an empty disk finds a group with a history"];
     let before = recoveries();
+    meanwhile(cluster);
     cluster.net.heal_all();
     all.iter().for_each(|id| wait_for_page(*id, "/readyz", "200 OK"));
     // They are not new to this cluster for certain, so they may not vote before they have its log.
@@ -266,8 +268,52 @@ fn bootstrap_twice(cluster: &mut Cluster, all: &[u8], stalled: &[u8]) {
 
 #[test]
 fn servers_whose_bootstrap_has_failed_join_the_others_without_a_restart() {
-    simulate(PLAIN, |cluster| bootstrap_twice(cluster, &[1, 2, 3], &[3]));
-    simulate(PLAIN, |cluster| bootstrap_twice(cluster, &[1, 2, 3, 4, 5], &[4, 5]));
+    simulate(PLAIN, |cluster| bootstrap_twice(cluster, &[1, 2, 3], &[3], |_| ()));
+    simulate(PLAIN, |cluster| bootstrap_twice(cluster, &[1, 2, 3, 4, 5], &[4, 5], |_| ()));
+}
+
+/// Server 5 learns of the failure before its service has started.
+#[test]
+fn a_server_that_is_still_starting_also_joins_the_others_without_a_restart() {
+    const FIVE: &[u8] = &[1, 2, 3, 4, 5];
+    fn restart_slowly(cluster: &mut Cluster) {
+        cluster.kill(5);
+        cluster.program = |line, process| {
+            let pause = |_: &_| (labrt::sleep(Duration::from_secs(6)), Vec::new()).1;
+            App::plain(Sum::<false>::default()).extend(pause).run(words(line), process)
+        };
+        cluster.serve(5, &format!("--cluster {}", list(FIVE)));
+        labrt::sleep(Duration::from_secs(1));
+    }
+    simulate(PLAIN, |cluster| bootstrap_twice(cluster, FIVE, &[4, 5], restart_slowly));
+}
+
+/// The images were made while servers 1 and 2 were waiting for server 3.
+#[test]
+fn machines_that_are_reset_to_before_the_bootstrap_serve_no_empty_store() {
+    simulate(PLAIN, |cluster| {
+        let options = format!("--cluster {} --wait-for-all", list(&[1, 2, 3]));
+        (1..=2).for_each(|id| cluster.serve(id, &options));
+        labrt::sleep(Duration::from_secs(1));
+        let images = [1, 2].map(|id| cluster.directories[&id].after_power_cut());
+        cluster.serve(3, &options);
+        cluster.add(&[1, 2, 3], 7);
+        wait_for_page(3, "/readyz", "200 OK");
+        (1..=3).for_each(|id| cluster.kill(id));
+        let second = cluster.directories[&2].clone();
+        cluster.directories.extend((1..).zip(images));
+        (1..=2).for_each(|id| cluster.serve(id, &options));
+        labrt::sleep(Duration::from_secs(2));
+        cluster.serve(3, &options);
+        let Exit { code, text, .. } = cluster.try_run("call", &[1, 2], r#"[0,""]"#);
+        assert_eq!(code, 1, "the sum is {text}");
+        // One image alone does no more harm than an empty disk.
+        cluster.kill(2);
+        cluster.directories.insert(2, second);
+        cluster.serve(2, &options);
+        wait_for_page(1, "/readyz", "200 OK");
+        assert_eq!(cluster.add(&[1], 0), 7);
+    });
 }
 
 #[test]

@@ -65,6 +65,7 @@ impl World {
             }
             Mistake::RestoreOnOne { from_file } => self.restore_on_one(at, from_file),
             Mistake::CopiedId => self.copy_id(at),
+            Mistake::Rehearsal => self.start_copies(),
             _ if count == 2 => return,
             Mistake::StaleMajority => return self.stale_majority(at),
             Mistake::MistypedMove => return self.mistype_move(at, lasts),
@@ -232,6 +233,19 @@ impl World {
         self.stop(at);
         self.pass(2 * HANDSHAKE_TIME); // until connections to a dead machine have timed out
         self.start(at);
+    }
+
+    fn start_copies(&mut self) {
+        self.pass(STALE_AGE); // until the epochs of an idle cluster have stopped changing
+        let mut copies = Vec::new();
+        for original in self.members() {
+            let at = self.add_machine(self.machines[original].id);
+            self.machines[at].dir = self.machines[original].dir.after_power_cut();
+            (self.machines[at].listens, self.machines[at].correct_since) = (random_bool(0.5), None);
+            copies.push(at);
+        }
+        self.start_as_cluster(&copies);
+        self.pass(2 * HANDSHAKE_TIME);
     }
 
     fn boot_retired(&mut self) {

@@ -182,6 +182,9 @@ pub enum Mistake {
     Remove(Removal),
     /// A new machine has the id of a member, which then restarts.
     CopiedId,
+    /// The data directories of all members are copied to other machines, whose options list only
+    /// each other. Only a fixed plan has this, because no original may be down meanwhile.
+    Rehearsal,
     /// A cleanup job deletes the snapshot, the old log files and `identity.json` on all machines.
     Cleanup,
     /// All disks are throttled, and the operator restarts a server in the hope that it helps.
@@ -280,8 +283,8 @@ impl Mistake {
     /// Whether the step may also have a fault: the mistake can be repaired in spite of one, and
     /// does not depend on a particular order of events.
     pub fn tolerates_faults(self) -> bool {
-        use Mistake::{Cleanup, LateVolumes, LostChange, StaleMajority};
-        !matches!(self, Cleanup | LateVolumes { .. } | LostChange | StaleMajority)
+        use Mistake::{Cleanup, LateVolumes, LostChange, Rehearsal, StaleMajority};
+        !matches!(self, Cleanup | LateVolumes { .. } | LostChange | Rehearsal | StaleMajority)
     }
 }
 

@@ -80,6 +80,19 @@ fn foreign_servers_make_no_healthy_server_exit() {
     }));
 }
 
+/// The members have changed, so the copies call the originals, and no write has made them stale.
+#[test]
+fn copies_of_an_idle_cluster_make_no_original_exit() {
+    lab_test!(options(), || run(Program::Kvd, |seed| {
+        let steps = vec![
+            on(FIRST, ReplaceMachine { is_dead: true }),
+            wrong(FIRST, Mistake::Rehearsal),
+            on(FIRST, RollOut),
+        ];
+        Plan { load: Load::None, ..Plan::of(seed, 3, steps) }
+    }));
+}
+
 #[test]
 fn the_last_copy_of_a_write_is_kept() {
     lab_test!(options(), || run(Program::Kvd, |seed| {
