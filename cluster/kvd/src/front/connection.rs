@@ -203,7 +203,7 @@ impl Connection {
         self.add(if self.protocol == Protocol::Http {
             http::out_of_memory()
         } else {
-            resp::out_of_memory()
+            resp::out_of_memory(self.session.is_in_transaction())
         });
         Some(NextStep::Continue)
     }

@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use kvd::client::{base64, bytes};
 use serde_json::json;
 
-use crate::servers::{Servers, wait_for};
+use crate::servers::{Servers, until_closed, wait_for};
 
 /// A busy machine may hold an election in between, so each attempt begins with an empty store.
 #[test]
@@ -43,6 +43,30 @@ fn a_refusal_applies_to_the_rest_of_a_pipeline() {
     let refused = "-CLUSTERDOWN";
     assert_eq!(kinds, [refused, refused, "+OK", "+QUEUED", refused].repeat(4));
     assert!(began.elapsed().as_secs() < 18, "12 searches take 36 s, and one takes 3 s");
+}
+
+/// EXEC ends a watch, so a library that sent MULTI and EXEC again would overwrite a changed key.
+#[test]
+fn a_refused_transaction_with_a_watch_invites_no_retry() {
+    let servers = Servers::start(2);
+    let [mut writes, mut reads, mut later] = [(); 3].map(|()| {
+        wait_for("a watch", || {
+            let mut stream = BufReader::new(servers.send(0, "WATCH n\r\n"));
+            let mut answer = String::new();
+            stream.read_line(&mut answer).unwrap();
+            (answer == "+OK\r\n").then_some(stream.into_inner())
+        })
+    });
+    servers.signal(1, "KILL");
+    wait_for("no leader", || rig::get(&servers.addresses[0], "/metrics")?.find("leader_id 0"));
+    writes.write_all(b"MULTI\r\nINCR n\r\nEXEC\r\nQUIT\r\n").unwrap();
+    reads.write_all(b"MULTI\r\nGET n\r\nEXEC\r\nQUIT\r\n").unwrap();
+    later.write_all(b"GET n\r\nMULTI\r\nINCR n\r\nEXEC\r\nQUIT\r\n").unwrap();
+    let refused_watch = servers.send(0, "WATCH n\r\nMULTI\r\nINCR n\r\nEXEC\r\nQUIT\r\n");
+    for stream in [writes, reads, later, refused_watch] {
+        let answers = until_closed(stream);
+        assert!(answers.ends_with("+QUEUED\r\n*-1\r\n+OK\r\n"), "{answers}");
+    }
 }
 
 /// The leader filters and sorts, and the other server gets only the result.

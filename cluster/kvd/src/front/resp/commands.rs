@@ -1,9 +1,11 @@
 //! The commands: what each does in the store, and the form of its answer.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::batch::STEP_BYTES;
 use super::command_table::wrong_number;
 use super::glob;
 use super::writer::Writer;
@@ -18,19 +20,58 @@ pub(super) struct Step {
     pub(super) form: Form,
 }
 
-/// The keys that a connection watches, as comparisons with the revisions that they had at WATCH,
-/// and the memory that they use, in bytes. Clones are handles to the same keys.
+/// The keys that a connection watches. Clones are handles to the same keys.
 #[derive(Clone, Default)]
-pub(super) struct Watched(Arc<Mutex<(Vec<Compare>, usize)>>);
+pub(super) struct Watched(Arc<Mutex<Watches>>);
+
+#[derive(Default)]
+struct Watches {
+    /// Comparisons with the revisions that the keys had at WATCH.
+    compares: Vec<Compare>,
+    /// The keys whose WATCH is in progress or has failed, so that their revisions are unknown.
+    missing: BTreeSet<Bytes>,
+    /// The memory that both use, in bytes.
+    bytes: usize,
+}
 
 impl Watched {
-    pub(super) fn bytes(&self) -> usize {
-        self.0.lock().1
+    /// The memory that a watched key uses, in bytes.
+    fn bytes_of(key: &[u8]) -> usize {
+        key.len() + STEP_BYTES
     }
 
-    /// Stops watching the keys, and returns their comparisons.
-    pub(super) fn take(&self) -> Vec<Compare> {
-        std::mem::take(&mut *self.0.lock()).0
+    pub(super) fn bytes(&self) -> usize {
+        self.0.lock().bytes
+    }
+
+    /// The memory that would be used with these keys too.
+    pub(super) fn bytes_with(&self, keys: &[Bytes]) -> usize {
+        let watches = self.0.lock();
+        let new = keys.iter().filter(|key| !watches.missing.contains(*key));
+        watches.bytes + new.map(|key| Watched::bytes_of(key.as_slice())).sum::<usize>()
+    }
+
+    /// Records that a WATCH of these keys begins. Repeating this changes nothing.
+    pub(super) fn begin(&self, keys: &[Bytes]) {
+        let watches = &mut *self.0.lock();
+        for key in keys.iter().filter(|key| watches.missing.insert((*key).clone())) {
+            watches.bytes += Watched::bytes_of(key.as_slice());
+        }
+    }
+
+    fn add(&self, key: Bytes, revision: u64) {
+        let watches = &mut *self.0.lock();
+        if !watches.missing.remove(&key) {
+            watches.bytes += Watched::bytes_of(key.as_slice());
+        }
+        let to = Operand::ModRevision(revision);
+        watches.compares.push(Compare { key, is: Relation::Equal, to });
+    }
+
+    /// Stops watching the keys, and returns their comparisons. `None` if a WATCH has failed.
+    pub(super) fn take(&self) -> Option<Vec<Compare>> {
+        let Watches { compares, missing, .. } = std::mem::take(&mut *self.0.lock());
+        missing.is_empty().then_some(compares)
     }
 }
 
@@ -56,7 +97,6 @@ pub(super) enum Form {
     },
     Watch {
         keys: Vec<Bytes>,
-        bytes: usize,
         watched: Watched,
     },
 }
@@ -268,14 +308,10 @@ pub(super) fn answer(to: &mut Writer, form: Form, succeeded: bool, results: Vec<
             to.bulk(next.unwrap_or(0).to_string().as_bytes());
             write_keys(to, &keys, &pattern);
         }
-        Form::Watch { keys, bytes, watched } => {
-            let unchanged = |(key, result): (Bytes, OpResult)| {
-                let revision = entry(result).map_or(0, |entry| entry.mod_revision);
-                Compare { key, is: Relation::Equal, to: Operand::ModRevision(revision) }
-            };
-            let (compares, total) = &mut *watched.0.lock();
-            compares.extend(keys.into_iter().zip(results).map(unchanged));
-            *total += bytes;
+        Form::Watch { keys, watched } => {
+            for (key, result) in keys.into_iter().zip(results) {
+                watched.add(key, entry(result).map_or(0, |entry| entry.mod_revision));
+            }
             to.line("+OK");
         }
     }

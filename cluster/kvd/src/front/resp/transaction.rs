@@ -67,21 +67,30 @@ impl Queue {
     ) {
         let (setback, deadline) = (Arc::clone(setback), context.deadline());
         let (right, share) = (context.answer(), context.share.clone());
+        let has_watches = !watched.is_empty();
         let txn = Txn { compares: watched, then: self.steps, otherwise: Vec::new() };
         let (router, forms) = (&context.service.router, self.forms);
+        let finish = move |mut output: Writer, ending: Ending| match Refusal::of(&ending) {
+            Some(refusal) => {
+                *setback.lock() = Some(Setback::Refused(refusal));
+                output.refusal_of_exec(refusal, has_watches);
+                output.bytes
+            }
+            None => finish(output, forms, outcome_of(ending), &share),
+        };
         if !txn.is_read() {
-            let then = move |ending| right.give(finish(output, forms, ending, &share, &setback));
+            let then = move |ending| right.give(finish(output, ending));
             return router.anywhere_until(txn, deadline, then);
         }
         let then = move |read: Result<Vec<Outcome>, ReadFailure>| match read {
             Err(ReadFailure::OutOfMemory) => {
-                output.bytes.extend(out_of_memory().bytes);
+                output.bytes.extend(out_of_memory(has_watches).bytes);
                 right.give(output.into_last());
             }
             read => {
                 let outcome = read.ok().and_then(|mut outcomes| outcomes.pop());
                 let outcome = outcome.unwrap_or(Err(Failure::Unavailable));
-                right.give(finish(output, forms, Ok(outcome), &share, &setback));
+                right.give(finish(output, Ok(outcome)));
             }
         };
         Reading::new(router, vec![txn.into()], &context.share, deadline, Box::new(then)).begin();
@@ -92,17 +101,11 @@ impl Queue {
 fn finish(
     mut output: Writer,
     forms: Vec<(usize, Form)>,
-    ending: Ending,
+    outcome: Outcome,
     share: &Share,
-    setback: &LastSetback,
 ) -> Vec<u8> {
-    if let Some(refusal) = Refusal::of(&ending) {
-        *setback.lock() = Some(Setback::Refused(refusal));
-        output.refusal(refusal);
-        return output.bytes;
-    }
     let returns_values = forms.iter().any(|(_, form)| form.returns_values());
-    match outcome_of(ending) {
+    match outcome {
         Ok(reply) if returns_values && !output.reserve_memory(&reply, share) => {
             output.out_of_memory_after_write();
         }

@@ -18,10 +18,15 @@ pub(super) struct Writer {
     pub(super) is_v3: bool,
 }
 
-/// An answer that closes the connection because the command exceeds the memory budget.
-pub(in crate::front) fn out_of_memory() -> Output {
-    let mut output = Writer::default();
-    output.line(format_args!("-TRYAGAIN {}", grpc::no_room().message()));
+/// An answer that closes the connection because the command exceeds the memory budget. That ends a
+/// WATCH or a MULTI, so in a transaction it must not invite a retry of this one command.
+pub(in crate::front) fn out_of_memory(is_in_transaction: bool) -> Output {
+    let (mut output, problem) = (Writer::default(), grpc::no_room());
+    if is_in_transaction {
+        output.line(format_args!("-EXECABORT {} from WATCH or MULTI on", problem.message()));
+    } else {
+        output.line(format_args!("-TRYAGAIN {}", problem.message()));
+    }
     output.into_last()
 }
 
@@ -58,6 +63,13 @@ impl Writer {
                 self.line("-TRYAGAIN kvd is overloaded: nothing happened, try again");
             }
         }
+    }
+
+    /// Refuses an EXEC, which ends its watches. Some libraries answer a refusal by sending MULTI
+    /// and EXEC again, which would then be unconditional. So if keys were watched, this gives the
+    /// answer for a changed key, after which clients begin again with WATCH.
+    pub(super) fn refusal_of_exec(&mut self, refusal: Refusal, has_watches: bool) {
+        if has_watches { self.no_list() } else { self.refusal(refusal) }
     }
 
     /// Reserves memory for the values of a reply. Returns `false` if the budget is exhausted. That

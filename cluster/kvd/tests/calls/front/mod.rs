@@ -166,6 +166,20 @@ fn a_request_that_is_too_long_is_refused() {
     assert!(server.serves());
 }
 
+/// These requests are complete when the server first sees that they are too long.
+#[test]
+fn a_request_that_is_slightly_too_long_is_refused() {
+    let server = Server::start(Limits { request_bytes: 40_000, ..Limits::default() });
+    let text = "x".repeat(40_000);
+    let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$40000\r\n{text}\r\nQUIT\r\n");
+    assert!(server.ask(set).contains("it has more than 40000 bytes"));
+    let head = format!("GET /livez HTTP/1.0\r\nLong: {:.33000}\r\n\r\n", text);
+    assert!(server.ask(head).starts_with("HTTP/1.1 431"));
+    let chunked = "GET /livez HTTP/1.1\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n";
+    let trailer = format!("{chunked}0\r\nLong: {:.8000}\r\n\r\n", text);
+    assert!(server.ask(trailer).starts_with("HTTP/1.1 413"));
+}
+
 /// Otherwise the connections of machines that lost their power would stay for ever.
 #[test]
 #[cfg(target_os = "linux")]
@@ -211,16 +225,27 @@ fn large_requests_take_turns() {
 fn a_request_beyond_the_memory_budget_is_refused() {
     let server = Server::start(Limits { buffered_bytes: 8000, ..Limits::default() });
     let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5000\r\n{}\r\n", "x".repeat(5000));
+    // Their connections are closed too, so these two must not simply send the command again.
+    let in_transactions = ["MULTI\r\n", "WATCH k\r\n"].map(|command| {
+        let mut stream = server.connect();
+        stream.write_all(command.as_bytes()).unwrap();
+        stream.read_exact(&mut [0; 5]).unwrap();
+        stream
+    });
     let mut stalled = server.connect();
     stalled.write_all(&set.as_bytes()[..4000]).unwrap();
     assert!(server.ask("GET /readyz HTTP/1.0\r\n\r\n").starts_with("HTTP/1.1 200"));
     let put = format!("POST /v3/kv/put HTTP/1.1\r\nContent-Length: 5000\r\n\r\n{:5000}", "{}");
-    let refused = [(set, "-TRYAGAIN"), (put, "HTTP/1.1 503")].map(|(request, kind)| {
+    let refused = [(&set, "-TRYAGAIN"), (&put, "HTTP/1.1 503")].map(|(request, kind)| {
         let mut stream = server.connect();
         stream.write_all(request.as_bytes()).unwrap();
         (stream, kind)
     });
-    for (mut stream, kind) in refused {
+    let aborted = in_transactions.map(|mut stream| {
+        stream.write_all(set.as_bytes()).unwrap();
+        (stream, "-EXECABORT")
+    });
+    for (mut stream, kind) in refused.into_iter().chain(aborted) {
         let answer = until_closed(&mut stream);
         assert!(answer.starts_with(kind) && answer.contains("is used up"), "{answer}");
     }
