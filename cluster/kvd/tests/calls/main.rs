@@ -10,4 +10,5 @@ mod manual;
 mod memory;
 mod once;
 mod operating;
+mod reference;
 mod servers;

@@ -1,0 +1,123 @@
+//! The page "Options of kvd and kv", which is generated from the help of both programs.
+//! `make record` writes it again.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::process::Command;
+
+use kvd::config::Settings;
+
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/kvd.md");
+
+/// The text before this line is written by hand.
+const GENERATED: &str = "<!-- `make record` generates the rest of this page from the help. -->\n";
+
+/// Each has a name, such as `--id ID`, and a description.
+type Rows = Vec<(String, String)>;
+
+/// What `-h` prints for a command.
+struct Help {
+    about: String,
+    subcommands: Vec<String>,
+    arguments: Rows,
+}
+
+fn help(command: &str) -> Help {
+    let (program, words) = command.split_once(' ').unwrap_or((command, ""));
+    let path = if program == "kv" { env!("CARGO_BIN_EXE_kv") } else { env!("CARGO_BIN_EXE_kvd") };
+    let text = rig::succeeds(Command::new(path).args(words.split_whitespace()).arg("-h"));
+    let rows = |heading: &str| {
+        let section = text.split("\n\n").find_map(|it| it.strip_prefix(heading)).unwrap_or("");
+        let mut rows = Rows::new();
+        for line in section.lines().skip(1) {
+            // After a long name, the description has a line of its own.
+            if line.starts_with("        ") {
+                rows.last_mut().unwrap().1 += line.trim();
+            } else {
+                let (name, about) = line.trim().split_once("  ").unwrap_or((line.trim(), ""));
+                rows.push((name.replace(['<', '>', '[', ']'], ""), about.trim().to_owned()));
+            }
+        }
+        rows.retain(|(name, _)| !["help", "-h, --help", "-V, --version"].contains(&&**name));
+        rows
+    };
+    Help {
+        about: text.lines().next().unwrap().trim_end_matches('.').to_owned(),
+        subcommands: rows("Commands:").into_iter().map(|(name, _)| name).collect(),
+        arguments: [rows("Arguments:"), rows("Options:")].concat(),
+    }
+}
+
+/// The line of `kvd.toml` for an option of the server, with a placeholder for its value.
+fn in_file(option: &str) -> Option<String> {
+    let option = option.trim_start_matches('-');
+    Some(match option.split_once(' ') {
+        Some(("config", _)) => return None,
+        Some(("cluster", _)) => "[cluster]".to_owned(),
+        Some((name, number @ ("ID" | "BYTES"))) => format!("{name} = {number}"),
+        Some((name, text)) => format!("{name} = \"{text}\""),
+        None => format!("{option} = true"),
+    })
+}
+
+/// The sections of a command and its subcommands. Options that were `shown` before are only named,
+/// and `inherited` ones are left out.
+fn sections(
+    command: &str,
+    inherited: &[(String, String)],
+    shown: &mut BTreeSet<(String, String)>,
+) -> String {
+    let Help { about, subcommands, arguments } = help(command);
+    let level = if command.contains(' ') { "###" } else { "##" };
+    let (mut page, mut table, mut known) =
+        (format!("\n{level} {command}\n\n{about}.\n"), String::new(), Vec::new());
+    for (name, about) in arguments.iter().filter(|it| !inherited.contains(it)) {
+        let is_option = name.starts_with('-');
+        if is_option && !shown.insert((name.clone(), about.clone())) {
+            known.push(format!("`{}`", name.split(' ').next().unwrap()));
+            continue;
+        }
+        let line = in_file(name).map_or_else(String::new, |line| format!("`{line}` "));
+        let column = if command == "kvd" { format!("{line}| ") } else { String::new() };
+        table += &format!("| `{name}` | {column}{} |\n", about.replace('|', "\\|"));
+    }
+    if command == "kvd" {
+        page += &format!("\n| Option | In `kvd.toml` | Meaning |\n|---|---|---|\n{table}");
+    } else if !table.is_empty() {
+        page += &format!("\n| Argument | Meaning |\n|---|---|\n{table}");
+    }
+    if !known.is_empty() {
+        let lines: Vec<String> = known.chunks(6).map(|names| names.join(", ")).collect();
+        page += &format!("\nAs above: {}.\n", lines.join(",\n"));
+    }
+    // The options of `kvd` itself are those of a server, which not every command takes.
+    let inherited = if command == "kvd" { &[] } else { &arguments[..] };
+    page.extend(
+        subcommands.iter().map(|name| sections(&format!("{command} {name}"), inherited, shown)),
+    );
+    page
+}
+
+#[test]
+fn the_page_of_options_is_as_recorded() {
+    let generated =
+        ["kvd", "kv"].map(|program| sections(program, &[], &mut BTreeSet::new())).concat();
+    let page = fs::read_to_string(PAGE).unwrap().replace("\r\n", "\n");
+    let (by_hand, recorded) = page.split_once(GENERATED).unwrap();
+    if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
+        return fs::write(PAGE, format!("{by_hand}{GENERATED}{generated}")).unwrap();
+    }
+    assert_eq!(recorded, generated, "docs/reference/kvd.md is stale; run `make record`");
+}
+
+#[test]
+fn the_file_takes_every_option_in_the_form_that_the_page_shows() {
+    let folder = rig::Folder::new("kvd-options");
+    let mut settings = Settings::default();
+    let file = settings.server.config.insert(folder.join("kvd.toml")).clone();
+    for line in help("kvd").arguments.iter().filter_map(|(name, _)| in_file(name)) {
+        let line = line.replace("= ID", "= 1").replace("BYTES", "1").replace("FORMAT", "json");
+        fs::write(&file, line.replace("[cluster]", "[cluster]\n1 = \"a:1\"")).unwrap();
+        settings.founding(false).unwrap_or_else(|problem| panic!("{problem:#}"));
+    }
+}
