@@ -153,6 +153,7 @@ pub trait File: Send + Sync {
     }
 
     /// Drops the synced parts of the file from the page cache, so that the next reads show what the
-    /// device holds. Does nothing on systems without `posix_fadvise`, such as macOS.
+    /// device holds. Does nothing on systems without `posix_fadvise`, such as macOS. ZFS keeps
+    /// the data in a cache of its own.
     fn evict(&self) {}
 }
