@@ -20,7 +20,7 @@ use crate::{Accepts, Request};
 /// #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 /// struct Add(u64);
 ///
-/// impl rsm::Request<Counter> for Add {
+/// impl rsm::typed::Request<Counter> for Add {
 ///     type Reply = u64;
 ///     fn execute(self, counter: &mut Counter) -> u64 {
 ///         counter.0 = counter.0.saturating_add(self.0);
