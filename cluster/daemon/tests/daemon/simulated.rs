@@ -12,10 +12,10 @@ use labrt::files::{Folder as _, SimFolder};
 use labrt::net::{SimNet, Stream};
 use labrt::sim::Stalls;
 use labrt::{Node, sim};
-use rsm::StateMachine;
 use rsm::exactly_once::{self, CallError, Clerk, Service};
 use rsm::queries::Queries;
 use rsm::timed::{LogTime, Timed};
+use rsm::{Snapshot as _, StateMachine};
 use serde::{Deserialize, Serialize};
 
 /// A sum. Its state has a `LogTime` whether it is timed or not.
@@ -231,7 +231,8 @@ fn a_new_server_is_alive_while_it_joins_and_ready_once_it_votes() {
 
 /// The servers in `stalled` accept the offer of the server before them to bootstrap a cluster, and
 /// then stall. That server forgets the offer, and bootstraps a cluster with the remaining ones.
-fn bootstrap_twice(cluster: &mut Cluster, all: &[u8], stalled: &[u8]) {
+/// `meanwhile` runs before they all meet again.
+fn bootstrap_twice(cluster: &mut Cluster, all: &[u8], stalled: &[u8], meanwhile: fn(&mut Cluster)) {
     let (options, author) = (format!("--cluster {}", list(all)), stalled[0] - 1);
     let has_cluster = |cluster: &Cluster, id: &u8| {
         let file = cluster.directories[id].read("identity.json").unwrap_or_default();
@@ -255,6 +256,7 @@ fn bootstrap_twice(cluster: &mut Cluster, all: &[u8], stalled: &[u8]) {
     let recoveries =
         || labrt::mark::counts()["raft: server with an empty disk finds a group with a history"];
     let before = recoveries();
+    meanwhile(cluster);
     cluster.net.heal_all();
     all.iter().for_each(|id| wait_for_page(*id, "/readyz", "200 OK"));
     // They are not new to this cluster for certain, so they may not vote before they have its log.
@@ -266,8 +268,52 @@ fn bootstrap_twice(cluster: &mut Cluster, all: &[u8], stalled: &[u8]) {
 
 #[test]
 fn servers_whose_bootstrap_has_failed_join_the_others_without_a_restart() {
-    simulate(PLAIN, |cluster| bootstrap_twice(cluster, &[1, 2, 3], &[3]));
-    simulate(PLAIN, |cluster| bootstrap_twice(cluster, &[1, 2, 3, 4, 5], &[4, 5]));
+    simulate(PLAIN, |cluster| bootstrap_twice(cluster, &[1, 2, 3], &[3], |_| ()));
+    simulate(PLAIN, |cluster| bootstrap_twice(cluster, &[1, 2, 3, 4, 5], &[4, 5], |_| ()));
+}
+
+/// Server 5 learns of the failure before its service has started.
+#[test]
+fn a_server_that_is_still_starting_also_joins_the_others_without_a_restart() {
+    const FIVE: &[u8] = &[1, 2, 3, 4, 5];
+    fn restart_slowly(cluster: &mut Cluster) {
+        cluster.kill(5);
+        cluster.program = |line, process| {
+            let pause = |_: &_| (labrt::sleep(Duration::from_secs(6)), Vec::new()).1;
+            App::plain(Sum::<false>::default()).extend(pause).run(words(line), process)
+        };
+        cluster.serve(5, &format!("--cluster {}", list(FIVE)));
+        labrt::sleep(Duration::from_secs(1));
+    }
+    simulate(PLAIN, |cluster| bootstrap_twice(cluster, FIVE, &[4, 5], restart_slowly));
+}
+
+/// The images were made while servers 1 and 2 were waiting for server 3.
+#[test]
+fn machines_that_are_reset_to_before_the_bootstrap_serve_no_empty_store() {
+    simulate(PLAIN, |cluster| {
+        let options = format!("--cluster {} --wait-for-all", list(&[1, 2, 3]));
+        (1..=2).for_each(|id| cluster.serve(id, &options));
+        labrt::sleep(Duration::from_secs(1));
+        let images = [1, 2].map(|id| cluster.directories[&id].after_power_cut());
+        cluster.serve(3, &options);
+        cluster.add(&[1, 2, 3], 7);
+        wait_for_page(3, "/readyz", "200 OK");
+        (1..=3).for_each(|id| cluster.kill(id));
+        let second = cluster.directories[&2].clone();
+        cluster.directories.extend((1..).zip(images));
+        (1..=2).for_each(|id| cluster.serve(id, &options));
+        labrt::sleep(Duration::from_secs(2));
+        cluster.serve(3, &options);
+        let Exit { code, text, .. } = cluster.try_run("call", &[1, 2], r#"[0,""]"#);
+        assert_eq!(code, 1, "the sum is {text}");
+        // One image alone does no more harm than an empty disk.
+        cluster.kill(2);
+        cluster.directories.insert(2, second);
+        cluster.serve(2, &options);
+        wait_for_page(1, "/readyz", "200 OK");
+        assert_eq!(cluster.add(&[1], 0), 7);
+    });
 }
 
 #[test]
@@ -499,6 +545,100 @@ fn a_client_outlives_all_servers_that_it_was_given() {
             labrt::sleep(Duration::from_secs(5));
             assert_eq!(client.call_until(soon(), (1, String::new())), Ok(old.into()));
         }
+    });
+}
+
+/// Server 4 was started with `--cluster` instead of `--join`.
+#[test]
+fn a_server_of_another_cluster_is_not_added() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(&[1, 2, 3], "");
+        cluster.start(&[4], "");
+        for command in ["add", "replace 3"] {
+            let Exit { code, text, .. } =
+                cluster.try_run("member", &[1], &format!("{command} {}", list(&[4])));
+            assert!(code == 1 && text.contains("belongs to another cluster"), "{command}: {text}");
+        }
+        assert_eq!(cluster.run("member", &[1], "list").lines().count(), 3);
+    });
+}
+
+/// Adds server 4 while it is down, and then starts it with the directory of a cluster of its own,
+/// whose sum is 1000.
+fn add_foreign_server(cluster: &mut Cluster, ids: &[u8]) {
+    cluster.start(&[4], "");
+    cluster.add(&[4], 1000);
+    cluster.stop(4);
+    cluster.start(ids, "");
+    cluster.run("member", ids, &format!("add {}", list(&[4])));
+    // Without contact, server 4 does not even notice the mistake.
+    ids.iter().for_each(|id| cluster.net.cut(ip(*id), ip(4)));
+    cluster.start(&[4], "");
+}
+
+#[test]
+fn a_foreign_member_is_not_promoted_and_can_be_removed() {
+    simulate(PLAIN, |cluster| {
+        add_foreign_server(cluster, &[1]);
+        assert!(cluster.try_run("member", &[1], "promote 4").text.contains("another cluster"));
+        // `kv member` starts with the addresses of all members.
+        assert_eq!(cluster.run("member", &[1, 4], "remove 4").trim(), list(&[1]));
+    });
+}
+
+#[test]
+fn clients_stay_with_the_cluster_that_they_have_reached_first() {
+    simulate(PLAIN, |cluster| {
+        add_foreign_server(cluster, &[1, 2, 3]);
+        let connect = |ids| Client::<Sum<false>>::connect_to("Sum", &list(ids), None).unwrap();
+        let add = |client: &Client<_>| client.call_until(soon(), (1, String::new()));
+        let is_refused = |client: &Client<_>| {
+            let text = client.explain(add(client).expect_err("it has strayed")).to_string();
+            assert!(text.contains("belongs to another cluster"), "{text}");
+        };
+        let (learns, lists, idle) = (connect(&[1, 2, 3]), connect(&[1, 2, 3, 4]), connect(&[3, 2]));
+        assert_eq!([add(&learns), add(&lists)], [Ok(1), Ok(2)]);
+        [1, 2].into_iter().for_each(|id| cluster.kill(id));
+        labrt::sleep(Duration::from_secs(3));
+        cluster.kill(3);
+        [&learns, &lists, &idle].into_iter().for_each(is_refused);
+        // An empty cluster takes over the addresses, at which the client has admitted servers.
+        cluster.kill(4);
+        cluster.directories.clear();
+        cluster.start(&[1, 2, 3], "");
+        is_refused(&learns);
+    });
+}
+
+/// Like the earliest releases, this server has no RPC that names its cluster.
+#[test]
+fn a_client_calls_a_server_that_gives_no_report() {
+    use exactly_once::{Answer, Call, Open};
+    simulate(PLAIN, |_| {
+        let members = list(&[200]).parse::<daemon::config::Members>().unwrap().0;
+        let server = wire::Endpoint::start(wire::Options::new("Sum", 200, members)).unwrap();
+        let service = labrpc::Service::new("Sum")
+            .method::<Open<Sum<false>>>(|()| Answer::Done(rsm::sessions::Stamp::ZERO))
+            .method::<Call<Sum<false>>>(|call| Answer::Done(call.request.0));
+        server.serve(labrpc::Server::new().add(service));
+        server.listen_on(labrt::net::Listener::bind(&[(ip(200), 7001).into()]).unwrap()).unwrap();
+        let client = Client::<Sum<false>>::connect_to("Sum", &list(&[200]), None).unwrap();
+        assert_eq!(client.call_until(soon(), (5, String::new())), Ok(5));
+    });
+}
+
+#[test]
+fn a_client_outlives_a_restore() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(&[1, 2, 3], "");
+        let client = Client::<Sum<false>>::connect_to("Sum", &list(&[1, 2, 3]), None).unwrap();
+        assert_eq!(client.call_until(soon(), (1, String::new())), Ok(1));
+        wait_for_page(1, "/readyz", "200 OK");
+        (1..=3).for_each(|id| cluster.stop(id));
+        cluster.backup = cluster.directories[&1].after_kill();
+        (1..=3).for_each(|id| assert_eq!(cluster.restore(id, &[1, 2, 3]).code, 0));
+        cluster.start(&[1, 2, 3], "");
+        assert_eq!(client.call_until(soon(), (1, String::new())), Ok(1002));
     });
 }
 
@@ -749,6 +889,71 @@ fn threads_that_share_a_client_use_up_to_64_sessions_concurrently() {
         let sums: BTreeSet<u64> = threads.into_iter().map(|it| it.join().unwrap()).collect();
         assert_eq!(sums, (4..204).collect(), "each call is executed exactly once");
         assert_eq!(sessions(), 64);
+    });
+}
+
+/// Replies with as many bytes as the request says.
+#[derive(Default, Serialize, Deserialize)]
+struct Pages(u8);
+
+impl StateMachine for Pages {
+    type Request = usize;
+    type Reply = String;
+
+    fn do_op(&mut self, bytes: usize) -> String {
+        "x".repeat(bytes)
+    }
+}
+
+impl Service for Pages {
+    const NAME: &'static str = "Pages";
+}
+
+#[derive(Default)]
+struct PagesServer(labrt::Mutex<Option<exactly_once::Server<Pages>>>);
+
+#[test]
+fn a_dropped_client_releases_its_reply_without_waiting_for_the_network() {
+    let program: Program = |line, process| {
+        let app = App::plain(Pages::default()).extend(|server| {
+            *sim::local::<PagesServer>().unwrap().0.lock() = Some(server.clone());
+            Vec::new()
+        });
+        app.run(words(line), process)
+    };
+    simulate(program, |cluster| {
+        cluster.start(&[1], "");
+        let server = sim::local::<PagesServer>().unwrap().0.lock().take().unwrap();
+        let replies = || server.rsm().with_machine(|it| it.snapshot().len() / 5000);
+        let call = |host| {
+            let node = Node::new("program");
+            cluster.net.attach(&node, ip(host));
+            let client = node.enter(|| Client::<Pages>::connect_to("Pages", &list(&[1]), None));
+            client.as_ref().unwrap().call(5000).unwrap();
+            (node, client.unwrap())
+        };
+        let drop_quickly = |client| {
+            let began = labrt::now();
+            drop(client);
+            assert!(began.elapsed() < Duration::from_millis(60), "it took {:?}", began.elapsed());
+        };
+        let [(exits, first), (stays, second), (_, third)] = [101, 102, 103].map(call);
+        assert_eq!(replies(), 3);
+        // The process exits right afterwards, before the server has read its release.
+        cluster.servers[&1].node.pause().unwrap();
+        drop_quickly(first);
+        cluster.net.close(&exits);
+        exits.crash().unwrap();
+        labrt::sleep(Duration::from_millis(200));
+        cluster.servers[&1].node.resume().unwrap();
+        labrt::sleep(Duration::from_secs(1));
+        assert_eq!(replies(), 2);
+
+        cluster.net.cut(ip(102), ip(1));
+        drop_quickly(second);
+        labrt::after(Duration::from_millis(1), move || drop(third));
+        labrt::sleep(Duration::from_millis(1100)); // a thread of wire sleeps for up to 1 s
+        assert_eq!(stays.oldest_task(), None);
     });
 }
 

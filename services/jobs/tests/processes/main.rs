@@ -79,7 +79,7 @@ fn a_client_releases_its_large_reply_before_it_exits() {
     let begun = labrt::now();
     drop(client);
     let waited = begun.elapsed().as_secs_f64();
-    assert!((1.9..30.0).contains(&waited), "without servers, a release waits {waited} s, not 2");
+    assert!(waited < 1.9, "without servers, dropping a client takes {waited} s");
     let files = std::fs::read_dir(servers.data(1)).unwrap().map(Result::unwrap);
     let snapshots = files.filter(|file| file.file_name().to_string_lossy().contains("snap"));
     let bytes = snapshots.map(|file| file.metadata().unwrap().len()).max().unwrap();
