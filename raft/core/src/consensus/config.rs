@@ -51,7 +51,8 @@ pub struct Rules {
     /// and a server that hears from a leader rejects vote requests (dissertation §4.2.3, §6.2).
     pub check_quorum: bool,
     /// A server that starts with an empty disk in an established group does not vote until it has
-    /// recovered the log from a leader, unless it was [declared new](Node::declare_new).
+    /// recovered the log from a leader, unless it was [declared new](Node::declare_new). Until a
+    /// server has heard from a leader, it then uses pre-votes even without `pre_vote`.
     pub recovery: bool,
 }
 

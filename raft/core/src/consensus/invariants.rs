@@ -4,8 +4,9 @@
 //! that span several. [`Node::check`] is cheap and runs after every step of a debug build.
 //! [`Node::check_whole_log`] walks the log and is meant for tests.
 
-use super::{Member, Members, Node, Role, RoleKind, View};
-use crate::types::ServerId;
+use super::{Effects, Member, Members, Node, Past, Recovery, Role, RoleKind, View};
+use crate::messages::Request;
+use crate::types::{Index, ServerId};
 
 impl Node {
     pub(super) fn check(&self, before: &View) {
@@ -56,6 +57,35 @@ impl Node {
         assert!(base == now.base, "the snapshot ends at {base} but the log begins after {now:?}");
         self.check_role();
         self.check_last_change();
+    }
+
+    /// Checks the invariant of `recovery` on a step that began in the state `past` and is not saved
+    /// yet: this server votes only with evidence, and sends no false evidence to others.
+    pub(super) fn check_recovery(&self, before: &View, past: Past, effects: &Effects) {
+        if !cfg!(debug_assertions) || !self.checks_past() {
+            return;
+        }
+        let (me, vote, saved) = (self.id(), self.voted_for(), self.durable.durable_last());
+        if vote.is_some() && (self.term(), vote) != (before.term, before.voted_for) {
+            let has_evidence = match (past, effects.recovery) {
+                (Past::Member, _) => true,
+                (_, Some(Recovery::Ended { last })) => last <= saved,
+                (Past::Recovering, _) | (_, Some(Recovery::Begun)) => false,
+                _ if vote != Some(me) => true,
+                _ => before.role == RoleKind::PreCandidate || self.members().voters.is_single(),
+            };
+            assert!(has_evidence, "recovery: {me} votes, but may have lost its disk: {before:?}");
+        }
+        let Role::Leader(leader) = &self.role else { return };
+        for call in effects.messages.iter().filter(|_| self.last().index > Index::ZERO) {
+            let Request::Append(args) = &call.request else { continue };
+            let looks_new = args.prev.index == Index::ZERO && args.entries.is_empty();
+            assert!(
+                !looks_new || leader.follower(call.to).is_none_or(|it| it.answered == 0),
+                "recovery: {me} has entries, but its heartbeat tells {} that the group is new",
+                call.to
+            );
+        }
     }
 
     /// Checks that the entry which defines the current membership is still in the log or the

@@ -1,15 +1,21 @@
 //! A server that has lost its disk neither votes nor counts towards a majority until it has
 //! recovered from a leader.
 
-use raft_core::consensus::{Config, Effects, Event, Past, Recovery, Refill, RoleKind, Saved};
+use raft_core::consensus::{
+    Config, Effects, Event, Past, Recovery, Refill, RoleKind, Rules, Saved,
+};
 use raft_core::messages::{
-    AppendEntriesArgs, AppendEntriesReply, AppendOutcome, Reply, Request, RequestVoteArgs, VoteKind,
+    AppendEntriesArgs, AppendEntriesReply, AppendOutcome, Reply, Request, RequestVoteArgs,
+    TimeoutNowArgs, VoteKind,
 };
 use raft_core::timing::Timing;
 use raft_core::types::{LogPosition, Snapshot};
 
 use crate::leader;
-use crate::stage::{Actor, HEARTBEAT, append, append_in, append_reply, at, id, ix, term, to, vote};
+use crate::stage::{
+    Actor, HEARTBEAT, append, append_in, append_reply, at, id, ix, snapshot, term, to, vote,
+    vote_reply,
+};
 
 /// Server 0 with an empty disk.
 fn empty() -> Actor {
@@ -239,6 +245,93 @@ fn a_snapshot_is_part_of_the_refill() {
     let reply = actor.ask(crate::stage::install(1, 5, 1));
     let nonce = nonce(&reply).expect("it recovers");
     assert_eq!(actor.node.snapshot().map(|Snapshot { last, .. }| *last), Some(at(5, 1)));
-    actor.ask(refill(append(1, at(5, 1), &[1], 5), nonce, 6));
+    actor.ask(refill(append(1, at(5, 1), &[], 5), nonce, 5));
     assert_eq!(actor.node.past(), Past::Member);
+}
+
+/// The snapshot is written before the header, which is to say that the server recovers.
+#[test]
+fn a_crash_after_the_first_snapshot_does_not_skip_the_recovery() {
+    let disk = Saved { snapshot: Some(snapshot(5, 1)), ..Saved::default() };
+    let mut actor = Actor::start_with(Config::new(id(0), 3), disk);
+    assert!(!actor.ask_vote(vote(2, 2, at(5, 1))));
+    assert_eq!(actor.disk.read().past, Past::Recovering);
+}
+
+/// A torn write can keep the header and lose the entries. Under load, each request brings an entry
+/// that is not saved yet, and that must not postpone the end for ever.
+#[test]
+fn a_recovery_ends_in_a_later_save_than_its_entries() {
+    let config = Config { delayed_saves: true, ..Config::new(id(0), 3) };
+    let mut actor = Actor::start_with(config, Saved::default());
+    actor.wait(Timing::default().election_max);
+    let nonce = nonce(&actor.ask(append(1, at(0, 0), &[1], 0))).expect("it recovers");
+    let extend = |actor: &mut Actor, last: u64| {
+        actor.step(Event::Request(refill(append(1, at(last - 1, 1), &[1], 0), nonce, last)))
+    };
+    let second = extend(&mut actor, 2);
+    assert_eq!((second.recovery, extend(&mut actor, 3).recovery), (None, None));
+    actor.step(Event::Saved { number: second.save_number });
+    assert_eq!(extend(&mut actor, 4).recovery, Some(Recovery::Ended { last: ix(2) }));
+}
+
+/// The leader of the next term has not been confirmed, and may replace the unsaved entries.
+#[test]
+fn the_permission_to_end_a_recovery_lapses_with_its_term() {
+    let mut actor = empty();
+    actor.wait(Timing::default().election_max);
+    let nonce = nonce(&actor.ask(append(1, at(0, 0), &[1], 0))).expect("it recovers");
+    actor.ask(refill(append(1, at(1, 1), &[1], 0), nonce, 2));
+    actor.ask(append(2, at(2, 1), &[], 0));
+    assert_eq!(actor.node.past(), Past::Recovering);
+}
+
+/// The leader still believes that this server has its whole log.
+#[test]
+fn an_empty_server_does_not_take_over() {
+    let mut actor = empty();
+    let request = Request::TimeoutNow(TimeoutNowArgs { term: term(1), leader: id(1) });
+    assert!(actor.step(Event::Request(request)).messages.is_empty());
+    actor.ask(append(1, at(2, 1), &[], 2));
+    assert_eq!(actor.node.past(), Past::Recovering);
+}
+
+/// An empty server would skip its recovery by its own vote. One that was declared new would lead a
+/// wiped server to skip it.
+#[test]
+fn a_non_member_needs_a_pre_vote_under_any_rules() {
+    let rules = Rules { pre_vote: false, ..Rules::default() };
+    let config = Config { rules, ..Config::new(id(0), 5) };
+    for past in [Past::Empty, Past::Voted, Past::Member] {
+        let mut actor = Actor::start_with(config, Saved { past, ..Saved::default() });
+        actor.time_out();
+        let role = if past == Past::Member { RoleKind::Candidate } else { RoleKind::PreCandidate };
+        assert_eq!((actor.role(), actor.node.past()), (role, past));
+    }
+}
+
+#[test]
+fn a_server_that_begins_to_recover_abandons_its_pre_vote() {
+    let mut actor = empty();
+    let pre_votes = actor.time_out();
+    actor.ask(ask(VoteKind::PreVote, 2, at(1, 1), true));
+    actor.reply(to(&pre_votes, 2), vote_reply(0, true));
+    assert_eq!((actor.role(), actor.node.voted_for()), (RoleKind::Follower, None));
+}
+
+/// Without check-quorum, the sender may have been deposed long before the group's first entry.
+#[test]
+fn a_leader_that_never_steps_down_does_not_show_that_the_group_is_new() {
+    let rules = Rules { check_quorum: false, ..Rules::default() };
+    let mut actor = Actor::start_with(Config { rules, ..Config::new(id(0), 3) }, Saved::default());
+    actor.ask(append(1, at(0, 0), &[], 0));
+    assert_eq!(actor.node.past(), Past::Recovering);
+}
+
+/// The server may have elected this leader before it lost its disk.
+#[test]
+fn a_server_that_joins_a_group_without_entries_has_no_vote_left_in_the_term() {
+    let mut actor = empty();
+    actor.ask(append(2, at(0, 0), &[], 0));
+    assert!(!actor.ask_vote(vote(2, 2, LogPosition::ZERO)));
 }

@@ -1,9 +1,10 @@
 //! Elections that may outlast their timeout, because the votes are still being saved.
 
-use raft_core::consensus::{Config, Effects, RoleKind};
+use raft_core::consensus::{Config, Effects, Members, RoleKind};
 use raft_core::messages::VoteKind;
+use raft_core::timing::Time;
 
-use crate::stage::{Actor, at, id, saved, term, to, vote_reply};
+use crate::stage::{Actor, at, id, member_list, saved, term, to, vote_reply};
 use crate::{granted, pre_vote, request, server};
 
 /// A candidate in term 2, in a group of five. Pre-vote is off, so the candidate starts a new term
@@ -93,6 +94,32 @@ fn a_voter_refuses_the_pre_vote_of_a_rival_until_its_own_timer_expires() {
     assert!(!granted(&actor.ask(pre_vote(3, 2, at(1, 1)))));
     actor.time_out();
     assert!(granted(&actor.ask(pre_vote(3, 2, at(1, 1)))));
+}
+
+/// A promoted learner that does not know it yet votes, but never runs for leader. So its timer would
+/// not end the refusal.
+#[test]
+fn a_voter_that_cannot_lead_does_not_wait_for_a_winner() {
+    let members = Some(Members::of(&member_list(&[1, 2], &[0])));
+    let mut actor = Actor::start_with(Config { members, ..Config::new(id(0), 3) }, saved(&[1]));
+    actor.node.tolerate_slow_disks();
+    assert!(granted(&actor.ask(request(2, 1, at(1, 1), VoteKind::Vote))));
+    actor.time_out();
+    assert!(granted(&actor.ask(pre_vote(3, 2, at(1, 1)))));
+}
+
+/// The model checker resets the clock after every step.
+#[test]
+fn an_election_ends_in_time_although_the_clock_is_reset() {
+    let (mut actor, _) = candidate();
+    let timing = actor.node.config().timing;
+    for _ in 0..timing.disk_patience / timing.election_max {
+        assert_eq!(actor.node.term(), term(2));
+        actor.node.forget_past();
+        actor.now = Time::ZERO;
+        outlast_timeout(&mut actor);
+    }
+    assert_eq!(actor.node.term(), term(3));
 }
 
 /// The sender of the pre-votes may be a server that receives nothing, and so can never win.
