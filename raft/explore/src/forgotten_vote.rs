@@ -35,6 +35,7 @@ use raft_core::messages::Request;
 use crate::core::{CoreMessage, CoreServer};
 use crate::search::{InFlight, Search};
 use crate::server::{Event, Server, View};
+use crate::spent::Spent;
 use crate::{Action, Error, Limits, Outcome, Progress};
 
 const SERVERS: usize = 5;
@@ -79,7 +80,8 @@ pub fn explore_forgotten_vote(
     report: &mut dyn FnMut(Progress),
 ) -> Result<(Outcome<TimedMessage>, Coverage), Error> {
     let (group, in_flight) = start()?;
-    let mut search = Search::<Timed, SERVERS>::with_messages(group, in_flight, limits);
+    let events = Spent::limits(limits, 0, 0);
+    let mut search = Search::<Timed, SERVERS>::new(group, in_flight, limits, events);
     let outcome = search.run(report);
     let leads = |server: &Timed, term| {
         server.core.node().is_leader() && server.core.node().term().get() == term

@@ -19,22 +19,22 @@
 //! differ only in how the servers are numbered ([`Limits::forget`]).
 //!
 //! # Where to start
-//! - [`explore_core`] checks this project's Raft. [`explore_changes`] adds membership changes, and
-//!   [`explore_conflicts`] starts from conflicting logs.
+//! - A [`Plan`] checks this project's Raft, with any combination of its rules and faults.
+//!   [`explore_core`], [`explore_changes`] and [`explore_conflicts`] are short forms.
 //! - [`explore`] checks any implementation of the [`Server`] trait, for one to five servers.
 //! - [`Limits`] bounds the search, and [`Outcome`] is its result. A counterexample is a [`Trace`].
 //!
 //! # The faults that are covered
 //! - A message may arrive late, out of order, any number of times, or never. Losses and duplicates
 //!   therefore need no limit.
-//! - A server may crash between any two steps, and between the two writes of a save. It restarts
-//!   from its disk, which holds only what was saved.
-//! - A timer may fire at any moment. There is no other notion of time, except for one assumption in
-//!   [`explore_forgotten_vote`].
+//! - A server may crash between any two steps, between the two writes of a save, and after any part
+//!   of the entries in the second. It restarts from its disk, which holds only what was saved.
+//! - A server may lose its disk, except in the cases that [`Limitation`] names.
+//! - A timer may fire at any moment. There is no other notion of time.
 //!
 //! # Left out on purpose
 //! The search covers neither reads nor liveness, so a run that makes no progress is not a
-//! violation.
+//! violation. Each save ends before the server's next step, so saves never share a write.
 
 #![forbid(unsafe_code)]
 
@@ -45,25 +45,32 @@ mod groups;
 mod invariants;
 mod limits;
 mod locals;
+mod lost_disk;
 mod members;
+mod plan;
 mod renaming;
 mod replay;
 mod script;
 mod search;
 mod server;
 mod spent;
+mod start;
 mod trace;
 
 pub use action::Action;
 pub use core::{CoreMessage, CoreServer};
 pub use forgotten_vote::{Coverage, TimedMessage, explore_forgotten_vote};
 pub use limits::{Limits, Outcome, Progress};
+pub use lost_disk::Limitation;
+pub use plan::{Plan, switches};
 pub use script::{script, script_from, script_of_conflicts};
 pub use server::{Entry, Event, Server, View};
+pub use start::Start;
 pub use trace::{Happened, Step, Trace};
 
 use raft_core::consensus::{RestoreError, Rules};
 use search::Search;
+use spent::Spent;
 
 /// A group that cannot be explored.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -86,14 +93,25 @@ pub fn explore<S: Server>(
     limits: &Limits,
     report: &mut dyn FnMut(Progress),
 ) -> Result<Outcome<S::Message>, Error> {
-    match servers.len() {
-        1 => run::<S, 1>(servers, limits, report),
-        2 => run::<S, 2>(servers, limits, report),
-        3 => run::<S, 3>(servers, limits, report),
-        4 => run::<S, 4>(servers, limits, report),
-        5 => run::<S, 5>(servers, limits, report),
-        size => Err(Error::Size(size)),
-    }
+    explore_within(servers, limits, Spent::limits(limits, 0, 0), report)
+}
+
+/// [`explore`] with limits on the kinds of events that [`Limits`] lacks, too.
+fn explore_within<S: Server>(
+    servers: Vec<S>,
+    limits: &Limits,
+    events: Spent,
+    report: &mut dyn FnMut(Progress),
+) -> Result<Outcome<S::Message>, Error> {
+    let run = match servers.len() {
+        1 => run::<S, 1>,
+        2 => run::<S, 2>,
+        3 => run::<S, 3>,
+        4 => run::<S, 4>,
+        5 => run::<S, 5>,
+        size => return Err(Error::Size(size)),
+    };
+    Ok(run(servers, limits, events, report))
 }
 
 /// [`explore`] for a group of this number of servers with our own Raft. The search is compiled with
@@ -150,7 +168,8 @@ pub fn explore_group(
 fn run<S: Server, const N: usize>(
     servers: Vec<S>,
     limits: &Limits,
+    events: Spent,
     report: &mut dyn FnMut(Progress),
-) -> Result<Outcome<S::Message>, Error> {
-    Ok(Search::<S, N>::new(servers, limits).run(report))
+) -> Outcome<S::Message> {
+    Search::<S, N>::new(servers, Vec::new(), limits, events).run(report)
 }

@@ -6,21 +6,26 @@ use raft_core::types::ServerId;
 
 use crate::Action;
 
-/// Whether a leader can be asked for this change, or to transfer its leadership.
+pub(crate) fn is_voter(node: &Node, at: u8) -> bool {
+    node.members().voters.contains(ServerId::new(at.into()))
+}
+
+/// Whether a leader can be asked for this change.
 pub(crate) fn can_change(node: &Node, action: Action) -> bool {
     let Members { voters, learners } = node.members();
-    let others = voters.without(node.id());
-    node.is_leader()
-        && match action {
-            Action::Promote(at) if node.config().members.is_none() => {
-                node.transfer_target().is_none() && others.contains(ServerId::new(at.into()))
-            }
-            Action::Promote(at) => learners.contains(ServerId::new(at.into())),
-            Action::Remove(at) => {
-                node.config().members.is_some() && others.contains(ServerId::new(at.into()))
-            }
-            _ => false,
-        }
+    let (at, among) = match action {
+        Action::Promote(at) => (at, learners),
+        Action::Remove(at) => (at, voters.without(node.id())),
+        _ => return false,
+    };
+    node.is_leader() && node.config().members.is_some() && among.contains(ServerId::new(at.into()))
+}
+
+/// The first members of a group of `servers`, of which the last `learners` do not vote.
+pub(crate) fn first(servers: u32, learners: u32) -> Members {
+    let voters = Members::first(servers - learners).voters;
+    let others = Members::first(servers).voters.iter().filter(|id| !voters.contains(*id));
+    Members { voters, learners: others.collect() }
 }
 
 /// Asks a leader for a change. If the leader has no entry of its own term yet, it appends the

@@ -99,11 +99,11 @@ impl<const N: usize> Renaming<N> {
         }
         let renamed = match locals.core_origins[id as usize] {
             Origin::Start(at) => locals.starts[self.names[at]],
-            Origin::Step(before, Cause { event, crashed }) => {
+            Origin::Step(before, Cause { event, torn }) => {
                 let before = self.core(before, locals)?;
                 let event = self.event(event, locals)?;
                 let effect = locals.effect(before, event).ok()?;
-                if crashed { effect.halfway? } else { effect.core }
+                torn.map_or(Some(effect.core), |at| effect.torn.get(usize::from(at)).copied())?
             }
             Origin::Sent { .. } | Origin::Rest(..) => return None,
         };
@@ -143,7 +143,8 @@ impl<const N: usize> Renaming<N> {
             Input::Received(message) => Input::Received(self.message(message, locals)?),
             Input::Own(Action::Promote(at)) => Input::Own(Action::Promote(name(at))),
             Input::Own(Action::Remove(at)) => Input::Own(Action::Remove(name(at))),
-            Input::Own(action) => Input::Own(action),
+            Input::Transfer(at) => Input::Transfer(name(at)),
+            Input::Own(_) | Input::LoseDisk => event,
         })
     }
 }

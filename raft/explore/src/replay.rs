@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::Action;
 use crate::locals::{Cause, CoreId, Input, Locals, MessageId};
 use crate::server::Server;
 use crate::trace::{Happened, Step, Trace};
@@ -48,8 +49,8 @@ impl<const N: usize> Replay<N> {
             for (server, message) in waiting {
                 let (core, event) = (self.servers[server], Input::Received(message));
                 let effect = locals.effect(core, event);
-                if effect.is_ok_and(|effect| effect.core == core && effect.halfway.is_none()) {
-                    let cause = Cause { event, crashed: false };
+                if effect.is_ok_and(|effect| effect.core == core && effect.torn.is_empty()) {
+                    let cause = Cause { event, torn: None };
                     self.add(Taken { server, cause, to: Some(core), needed: false }, locals);
                 }
             }
@@ -62,7 +63,7 @@ impl<const N: usize> Replay<N> {
     fn add<S: Server>(&mut self, taken: Taken, locals: &mut Locals<S, N>) {
         let Taken { server, cause, to, .. } = taken;
         let before = self.sent.len();
-        if !cause.crashed
+        if cause.torn.is_none()
             && let Ok(effect) = locals.effect(self.servers[server], cause.event)
         {
             for &(to, message) in effect.sent.iter() {
@@ -90,9 +91,11 @@ impl<const N: usize> Replay<N> {
             server,
             event: match cause.event {
                 Input::Own(action) => Happened::Own(action),
+                Input::Transfer(to) => Happened::Own(Action::Promote(to)),
+                Input::LoseDisk => Happened::Own(Action::Crash),
                 Input::Received(message) => Happened::Received(locals.message(message).clone()),
             },
-            crashed: cause.crashed,
+            crashed: cause.torn.is_some() || cause.event == Input::LoseDisk,
             view: to.map(|to| locals.core_view(to).clone()),
         });
         Trace { steps: steps.collect() }

@@ -26,6 +26,16 @@ pub trait Server: Clone + Eq + Hash {
         send: &mut dyn FnMut(usize, Self::Message),
     ) -> Option<Self>;
 
+    /// Like [`step`](Server::step), for a save that a crash can interrupt in several places.
+    /// Returns the server after each such crash and a restart. The search calls only this method.
+    fn step_with_crashes(
+        &mut self,
+        event: Event<&Self::Message>,
+        send: &mut dyn FnMut(usize, Self::Message),
+    ) -> Vec<Self> {
+        self.step(event, send).into_iter().collect()
+    }
+
     /// Whether the server can take this action now.
     fn can(&self, action: Action) -> bool;
 
@@ -58,6 +68,28 @@ pub trait Server: Clone + Eq + Hash {
     fn voters(&self) -> Option<Vec<usize>> {
         None
     }
+
+    /// Judges a state of the whole group by what the [`View`]s do not show. Returns `false` to
+    /// leave the state out, because it contradicts an assumption of the protocol.
+    ///
+    /// # Errors
+    /// A property that the state breaks.
+    fn admits(group: &[&Self]) -> Result<bool, String> {
+        let _ = group;
+        Ok(true)
+    }
+
+    /// Whether [`Action::Promote`] would now transfer the leadership to server `to`. For
+    /// [`Plan::transfers`](crate::Plan::transfers).
+    #[doc(hidden)]
+    fn can_transfer(&self, to: u8) -> bool {
+        let _ = to;
+        false
+    }
+
+    /// Restarts the server with an empty disk. For [`Plan::lost_disks`](crate::Plan::lost_disks).
+    #[doc(hidden)]
+    fn lose_disk(&mut self) {}
 }
 
 /// An event of a server.

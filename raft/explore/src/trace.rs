@@ -15,7 +15,8 @@ pub struct Trace<M> {
 pub struct Step<M> {
     pub server: usize,
     pub event: Happened<M>,
-    /// Whether the server crashed while it saved the changes of the event.
+    /// Whether the server crashed while it saved the changes of the event. If the event is itself a
+    /// crash: whether the server lost its disk in it.
     pub crashed: bool,
     /// The state of the server after the event; `None` if the server failed while handling it.
     pub view: Option<View>,
@@ -32,6 +33,9 @@ pub enum Happened<M> {
 impl<M: fmt::Display> fmt::Display for Step<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.event {
+            Happened::Own(Action::Crash) if self.crashed => {
+                return f.write_str("loses its disk and restarts");
+            }
             Happened::Own(action) => write!(f, "{action}")?,
             Happened::Received(message) => write!(f, "receives {message}")?,
         }

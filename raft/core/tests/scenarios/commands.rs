@@ -1,7 +1,7 @@
 //! The commands of the scripts; `README.md` describes each.
 
 use goldenscript::{ArgumentConsumer, Command, Context, Runner};
-use raft_core::consensus::{MemberKind, Members};
+use raft_core::consensus::{Config, MemberKind, Members};
 use raft_core::types::ServerId;
 
 use crate::group::{Error, Group, InFlight};
@@ -115,7 +115,8 @@ impl Script {
             }
             "crash_in_save" => {
                 let id = self.server(args)?;
-                self.group.crash_in_save(id);
+                let entries = args.take_key("entries").map(str::parse).transpose()?;
+                self.group.crash_in_save(id, entries);
             }
             "restart" => {
                 let id = self.server(args)?;
@@ -145,10 +146,21 @@ impl Script {
             let terms = log.split_whitespace().map(str::parse);
             logs.push(terms.collect::<Result<Vec<u64>, _>>()?);
         }
-        let paper = match args.take_key("rules") {
-            None | Some("paper") => true,
-            Some("all") => false,
-            Some(other) => return Err(format!("rules are paper or all, not {other}").into()),
+        let mut config = Config::paper(ServerId::new(0), servers as u32);
+        for name in args.take_key("rules").unwrap_or_default().split_whitespace() {
+            match name {
+                "paper" => {}
+                "all" => config = Config::new(config.id, config.servers),
+                "pre-vote" => config.rules.pre_vote = true,
+                "check-quorum" => config.rules.check_quorum = true,
+                "recovery" => config.rules.recovery = true,
+                other => return Err(format!("there is no rule {other}").into()),
+            }
+        }
+        let slow_disks = match args.take_key("disks") {
+            None => false,
+            Some("slow") => true,
+            Some(other) => return Err(format!("disks can only be slow, not {other}").into()),
         };
         let number = |key: Option<&str>| key.map(str::parse).transpose();
         let (voters, learners) = (args.take_key("voters"), args.take_key("learners"));
@@ -162,7 +174,8 @@ impl Script {
                 Some(Members { voters, learners })
             }
         };
-        self.group = Group::start(&logs, paper, members)?;
+        let declared = number(args.take_key("declared"))?.unwrap_or(0);
+        self.group = Group::start(&logs, Config { members, ..config }, declared, slow_disks)?;
         Ok(())
     }
 

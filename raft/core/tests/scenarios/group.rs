@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
 
 use raft_core::consensus::{
-    Config, ConfirmedReads, Effects, Event, Member, MemberKind, Members, Node, Outgoing, Past,
+    Config, ConfirmedReads, Effects, Event, Member, MemberKind, Node, Outgoing, Past,
     ProposeRejected, Recovery, Saved,
 };
 use raft_core::messages::Reply;
@@ -35,8 +35,12 @@ struct Server {
     timeout: u64,
     /// The number of times that the server has started.
     starts: u32,
-    /// Whether the server will crash before the last write of its next save.
+    slow_disk: bool,
+    /// Whether the server will crash in its next save.
     crash_in_save: bool,
+    /// The number of entries that this crash leaves in the log, with the new term and vote. With
+    /// `None`, it comes before the last write.
+    torn_after: Option<usize>,
     /// Highest index that the service has received since the server started.
     applied: Index,
 }
@@ -44,7 +48,12 @@ struct Server {
 impl Server {
     /// The node that starts from this server's disk.
     fn restore(&self) -> Result<Node, Error> {
-        Ok(Node::restore(self.config, self.disk.clone(), self.now, &mut always(self.timeout))?)
+        let mut rng = always(self.timeout);
+        let mut node = Node::restore(self.config, self.disk.clone(), self.now, &mut rng)?;
+        if self.slow_disk {
+            node.tolerate_slow_disks();
+        }
+        Ok(node)
     }
 }
 
@@ -81,36 +90,42 @@ pub struct Group {
 
 impl Group {
     /// Starts one server for each log. A log is a list of terms, as in the paper, and the command
-    /// of entry 3 is `c3`. With `paper`, only the paper's rules apply. With `members`, the
-    /// members can change, and these are the first ones.
-    pub fn start(logs: &[Vec<u64>], paper: bool, members: Option<Members>) -> Result<Group, Error> {
+    /// of entry 3 is `c3`. All have this `config`, apart from their ids, and the first `declared`
+    /// of them are declared new.
+    pub fn start(
+        logs: &[Vec<u64>],
+        config: Config,
+        declared: u32,
+        slow_disk: bool,
+    ) -> Result<Group, Error> {
         let mut group = Group { next_number: 1, ..Group::default() };
         for (id, terms) in (0..).zip(logs) {
             let entries = (1..).zip(terms).map(|(index, &term)| Entry {
                 term: Term::new(term),
                 command: Command::from(format!("c{index}").as_str()),
             });
+            let is_declared = id < declared && config.rules.recovery;
+            let new = if is_declared { Past::Voted } else { Past::Empty };
             let disk = Saved {
                 term: Term::new(terms.last().copied().unwrap_or(0)),
                 entries: entries.collect(),
-                past: if terms.is_empty() { Past::Empty } else { Past::Member },
+                past: if terms.is_empty() { new } else { Past::Member },
                 ..Saved::default()
             };
-            let (id, servers) = (ServerId::new(id), logs.len() as u32);
-            let config = if paper { Config::paper(id, servers) } else { Config::new(id, servers) };
-            let config = Config { members, ..config };
-            let timeout = config.timing.election_min;
-            let node = Node::restore(config, disk.clone(), Time::ZERO, &mut always(timeout))?;
-            group.servers.push(Server {
-                config,
-                node: Some(node),
+            let mut server = Server {
+                config: Config { id: ServerId::new(id), ..config },
+                node: None,
                 disk,
                 now: Time::ZERO,
-                timeout,
+                timeout: config.timing.election_min,
                 starts: 1,
+                slow_disk,
                 crash_in_save: false,
+                torn_after: None,
                 applied: Index::ZERO,
-            });
+            };
+            server.node = Some(server.restore()?);
+            group.servers.push(server);
         }
         Ok(group)
     }
@@ -183,7 +198,7 @@ impl Group {
     }
 
     /// Executes the writes in the effects: first the snapshot, then term, vote and log in one
-    /// write. Returns `false` if the server crashes before the last write.
+    /// write. Returns `false` if the server crashes before that is complete.
     fn save(&mut self, id: ServerId, node: &Node, effects: &Effects) -> bool {
         let save = effects.save;
         if save.is_empty() {
@@ -196,7 +211,8 @@ impl Group {
             self.server(id).disk.snapshot = Some(snapshot);
         }
         let crash = std::mem::take(&mut self.server(id).crash_in_save);
-        if !crash {
+        let torn_after = self.server(id).torn_after.take();
+        if !crash || torn_after.is_some() {
             let disk = &mut self.server(id).disk;
             let past = show::past(disk.past, node.past());
             disk.term = node.term();
@@ -204,10 +220,13 @@ impl Group {
             disk.past = node.past();
             disk.base = node.base();
             disk.entries = node.entries().map(|(_, entry)| entry.clone()).collect();
+            disk.entries.truncate(torn_after.unwrap_or(usize::MAX));
             if save.header {
                 writes.push(format!("{}, {}{past}", node.term(), show::vote(node.voted_for())));
             }
-            if save.log.is_some() {
+            if let Some(entries) = torn_after {
+                writes.push(format!("only {entries} entries of log {}", show::log(node)));
+            } else if save.log.is_some() {
                 writes.push(format!("log {}", show::log(node)));
             }
         }
@@ -433,8 +452,9 @@ impl Group {
         self.server(id).node = None;
     }
 
-    /// Makes the server crash before the last write of its next save.
-    pub fn crash_in_save(&mut self, id: ServerId) {
+    /// Makes the server crash in its next save; see [`Server::torn_after`].
+    pub fn crash_in_save(&mut self, id: ServerId, torn_after: Option<usize>) {
+        self.server(id).torn_after = torn_after;
         self.server(id).crash_in_save = true;
     }
 

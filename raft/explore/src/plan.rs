@@ -1,0 +1,195 @@
+//! A search of our own Raft, in which every rule and every fault can be combined with every other.
+
+use std::fmt;
+
+use raft_core::consensus::{Config, Node, Rules};
+use raft_core::timing::Time;
+use raft_core::types::ServerId;
+
+use crate::core::{CoreMessage, CoreServer, Setting, lowest};
+use crate::spent::Spent;
+use crate::start::Prelude;
+use crate::{Error, Limitation, Limits, Outcome, Progress, Start, Trace, members, script};
+
+/// Every switch of the rules, with its name.
+pub fn switches(rules: &mut Rules) -> Vec<(&'static str, &mut bool)> {
+    // No `..` here: a new switch must not compile until it is in this list, from which the searches
+    // of all pairs of features and the options of `lab explore` are made.
+    let Rules { pre_vote, check_quorum, recovery } = rules;
+    vec![("pre-vote", pre_vote), ("check-quorum", check_quorum), ("recovery", recovery)]
+}
+
+/// One search of our own Raft: the group, its start, and the events that may happen.
+///
+/// ```
+/// use raft_explore::{Limits, Outcome, Plan, Start};
+///
+/// // A server loses its disk, and a leader transfers its leadership, in any order.
+/// let mut plan = Plan::new(Limits { elections: 0, commands: 0, ..Limits::SMALL });
+/// (plan.start, plan.lost_disks, plan.transfers) = (Start::FirstEntry, 1, 1);
+/// assert!(matches!(plan.explore(&mut |_| {})?, Outcome::Complete { .. }));
+/// # Ok::<(), raft_explore::Error>(())
+/// ```
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Plan {
+    /// The size of the group, 1 to 5.
+    pub servers: u32,
+    /// How many servers, the last ones, do not vote at first. Ignored without membership changes.
+    /// One server always votes.
+    pub learners: u32,
+    /// How many servers, the first ones, are [declared new](Node::declare_new).
+    pub declared: u32,
+    pub rules: Rules,
+    /// Whether the servers follow the rules for slow disks, as real servers do.
+    pub slow_disks: bool,
+    /// Whether each heartbeat comes so late that the leader's requests in flight have timed out.
+    pub late_heartbeats: bool,
+    pub start: Start,
+    /// Here `changes` counts only membership changes, and `crashes` only those that keep the disk.
+    pub limits: Limits,
+    /// Requests to leaders to transfer their leadership. At most 63, as are lost disks.
+    pub transfers: u8,
+    /// Crashes in which a server loses its disk.
+    pub lost_disks: u8,
+    /// A limitation of recovery that the search does not leave out.
+    pub includes: Option<Limitation>,
+}
+
+impl Plan {
+    /// Three new servers with the default rules, and no events but those in `limits`.
+    pub fn new(limits: Limits) -> Plan {
+        Plan {
+            servers: 3,
+            learners: 0,
+            declared: 0,
+            rules: Rules::default(),
+            slow_disks: false,
+            late_heartbeats: false,
+            start: Start::New,
+            limits,
+            transfers: 0,
+            lost_disks: 0,
+            includes: None,
+        }
+    }
+
+    /// Whether a server loses its disk, before the search or in it.
+    pub fn loses_disks(&self) -> bool {
+        self.lost_disks > 0 || self.start == Start::Recovering
+    }
+
+    /// Visits all runs. Calls `report` each time all runs of one length have been visited.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn explore(&self, report: &mut dyn FnMut(Progress)) -> Result<Outcome<CoreMessage>, Error> {
+        let events = Spent::limits(&self.limits, self.transfers, self.lost_disks);
+        crate::explore_within(self.prelude()?.group, &self.limits, events, report)
+    }
+
+    /// The commands of a scenario that repeats a trace of this search.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn script(&self, trace: &Trace<CoreMessage>) -> Result<String, Error> {
+        let Prelude { group, script, calls, .. } = self.prelude()?;
+        Ok(script::continued(script, calls, group, trace))
+    }
+
+    /// The number of learners, if the members can change.
+    fn learners(&self) -> Option<u32> {
+        (self.limits.changes > 0).then(|| self.learners.min(self.servers.saturating_sub(1)))
+    }
+
+    /// The names of the rules that are on.
+    fn rule_names(&self) -> Vec<&'static str> {
+        let mut rules = self.rules;
+        switches(&mut rules).into_iter().filter(|(_, on)| **on).map(|(name, _)| name).collect()
+    }
+
+    fn prelude(&self) -> Result<Prelude, Error> {
+        let Plan { servers, rules, slow_disks, includes, .. } = *self;
+        if !(1..=5).contains(&servers) {
+            return Err(Error::Size(servers as usize));
+        }
+        let voters = servers - self.learners().unwrap_or(0);
+        if self.start == Start::Recovering && (voters < 3 || !rules.recovery) {
+            let problem = "to start during a recovery, use three voters and the rule `recovery`";
+            return Err(Error::Start(problem.to_owned()));
+        }
+        let members = self.learners().map(|learners| members::first(servers, learners));
+        let may_lose_disk = self.loses_disks();
+        let setting = Setting { may_lose_disk, slow_disks, includes, ..Setting::default() };
+        let mut group = Vec::new();
+        for id in 0..servers {
+            let config = Config { members, rules, ..Config::paper(ServerId::new(id), servers) };
+            let mut node = Node::new(config, Time::ZERO, &mut lowest)
+                .map_err(|error| Error::Start(error.to_string()))?;
+            if id < self.declared {
+                node.declare_new();
+                // A step hands the declaration out for saving.
+                let _ = node.step(Time::ZERO, raft_core::consensus::Event::Tick, &mut lowest);
+                node.forget_past();
+            }
+            group.push(CoreServer::with(node, setting));
+        }
+        let mut prelude = Prelude::play(group, self.first_command(), self.start);
+        for server in &mut prelude.group {
+            server.setting.late_heartbeats = self.late_heartbeats;
+        }
+        Ok(prelude)
+    }
+
+    /// The command of a scenario that creates the group.
+    fn first_command(&self) -> String {
+        let options = [
+            self.learners().map(|learners| format!(" learners={learners}")),
+            (self.rules != Rules::PAPER)
+                .then(|| format!(" rules=\"{}\"", self.rule_names().join(" "))),
+            (self.declared > 0).then(|| format!(" declared={}", self.declared)),
+            self.slow_disks.then(|| " disks=slow".to_owned()),
+        ];
+        format!("group {}{}\n", self.servers, options.into_iter().flatten().collect::<String>())
+    }
+
+    /// The kinds of events that the search limits, each with its limit.
+    pub fn events(&self) -> Vec<(&'static str, u8)> {
+        let Limits { elections, commands, crashes, snapshots, heartbeats, changes, .. } =
+            self.limits;
+        vec![
+            ("elections", elections),
+            ("commands", commands),
+            ("crashes", crashes),
+            ("snapshots", snapshots),
+            ("heartbeats", heartbeats),
+            ("membership changes", changes),
+            ("leadership transfers", self.transfers),
+            ("lost disks", self.lost_disks),
+        ]
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} servers", self.servers)?;
+        if let Some(learners @ 1..) = self.learners() {
+            write!(f, " ({learners} learners)")?;
+        }
+        if self.declared > 0 {
+            write!(f, " ({} declared new)", self.declared.min(self.servers))?;
+        }
+        f.write_str(match self.start {
+            Start::New => "",
+            Start::Elected => " with a leader",
+            Start::FirstEntry => " with an entry",
+            Start::Recovering => " during a recovery",
+        })?;
+        for (what, count) in self.events().into_iter().filter(|(_, count)| *count > 0) {
+            write!(f, ", {count} {what}")?;
+        }
+        let more = [(self.slow_disks, "slow disks"), (self.late_heartbeats, "late heartbeats")];
+        let more = more.into_iter().filter(|(on, _)| *on).map(|(_, name)| name);
+        self.rule_names().into_iter().chain(more).try_for_each(|name| write!(f, ", {name}"))
+    }
+}

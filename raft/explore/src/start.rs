@@ -1,0 +1,94 @@
+//! The states from which a [`Plan`](crate::Plan) can start, and the runs that lead to them.
+//!
+//! Every event multiplies the size of a search, so a situation that takes many events to reach can
+//! be searched only from a state that is close to it.
+
+use std::collections::VecDeque;
+use std::fmt::Write as _;
+
+use raft_core::types::ServerId;
+
+use crate::core::{CoreMessage, CoreServer};
+use crate::server::{Event, Server as _};
+use crate::{Action, script};
+
+/// The state of the group when a search begins. Each one follows from the one before it, and no
+/// messages are in flight.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
+pub enum Start {
+    /// No server has run before.
+    New,
+    /// S0 leads the first term, and all have heard from it. The logs are empty.
+    Elected,
+    /// All have the first entry of S0.
+    FirstEntry,
+    /// S0 has committed a second entry, which the last voter lacks. S1 has then lost its disk, and
+    /// has told S0 so. This needs three voters, and the rule `recovery`.
+    Recovering,
+}
+
+/// A group on its way to a [`Start`], with the commands of a scenario that does the same.
+pub(crate) struct Prelude {
+    pub(crate) group: Vec<CoreServer>,
+    pub(crate) script: String,
+    /// The number of RPCs so far.
+    pub(crate) calls: usize,
+    in_flight: VecDeque<(usize, CoreMessage)>,
+}
+
+impl Prelude {
+    /// Takes a new group, which `script` sets up, to `start`.
+    pub(crate) fn play(group: Vec<CoreServer>, script: String, start: Start) -> Prelude {
+        let mut prelude = Prelude { group, script, calls: 0, in_flight: VecDeque::new() };
+        if start >= Start::Elected {
+            prelude.act(Action::ElectionTimeout, "timeout S0");
+            prelude.deliver_all();
+        }
+        if start >= Start::FirstEntry {
+            prelude.act(Action::Propose, "propose S0 x");
+            prelude.deliver_all();
+        }
+        if start >= Start::Recovering {
+            let voters = prelude.group[0].node().members().voters.len() as usize;
+            prelude.act(Action::Propose, "propose S0 x");
+            prelude.reach_only(1..voters - 1);
+            prelude.group[1].lose_disk();
+            let _ = writeln!(prelude.script, "{}", script::lost_disk(ServerId::new(1)));
+            prelude.act(Action::Heartbeat, "heartbeat S0");
+            prelude.reach_only(1..2);
+        }
+        prelude
+    }
+
+    fn act(&mut self, action: Action, command: &str) {
+        let _ = writeln!(self.script, "({command})");
+        self.step(0, Event::Own(action));
+    }
+
+    fn step(&mut self, at: usize, event: Event<&CoreMessage>) {
+        self.group[at].step(event, &mut |to, message| {
+            self.calls += usize::from(matches!(message, CoreMessage::Request { .. }));
+            self.in_flight.push_back((to, message));
+        });
+    }
+
+    fn deliver_all(&mut self) {
+        self.script += "(deliver)\n";
+        while let Some((to, message)) = self.in_flight.pop_front() {
+            self.step(to, Event::Receive(&message));
+        }
+    }
+
+    /// Delivers the requests of S0 to these followers, and their replies. The rest is lost.
+    fn reach_only(&mut self, followers: std::ops::Range<usize>) {
+        for receiver in followers.flat_map(|follower| [follower, 0]) {
+            let _ = writeln!(self.script, "(deliver to=S{receiver})");
+            let (now, later) = self.in_flight.drain(..).partition(|(to, _)| *to == receiver);
+            self.in_flight = later;
+            now.iter().for_each(|(to, message)| self.step(*to, Event::Receive(message)));
+        }
+        self.script += "(lose)\n";
+        self.in_flight.clear();
+    }
+}
