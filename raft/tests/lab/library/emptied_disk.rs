@@ -3,6 +3,7 @@
 use labrpc::LinkFaults;
 use raft::Tuning;
 use raft::consensus::Rules;
+use tester::nemesis::{Limits, Schedule};
 use tester::{ClusterOptions, assert_eq, lab_test};
 
 use crate::harness::{Fixture, ms, random_command};
@@ -224,5 +225,19 @@ fn a_vote_of_before_the_loss_costs_no_entry() {
             Some(())
         });
         f.finish();
+    });
+}
+
+/// A wiped server is at its most ignorant just after its restart, so the nemesis must aim at that.
+#[test]
+fn some_schedules_follow_a_restart_with_a_fault() {
+    lab_test!(|| {
+        let follows = |seed: &u64| {
+            let schedule = Schedule::generate(*seed, &Limits::default());
+            let begins = |at| schedule.faults.iter().any(|fault| ms(fault.at_ms) == at);
+            schedule.restarts().into_iter().any(|(at, _)| begins(at))
+        };
+        let count = (0..200).filter(follows).count();
+        assert!((30..=70).contains(&count), "{count} of 200 schedules");
     });
 }

@@ -4,16 +4,17 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use raft::ServerId;
-use tester::nemesis::{self, Lasting, Limits};
+use tester::nemesis::{self, Lasting, Limits, Schedule, Target};
 use tester::oracle::Budgets;
 use tester::{Cluster, lab_test};
 
-use super::{Prepare, run, under, under_with};
+use super::{Prepare, run, under};
 use crate::harness::ms;
 use crate::servers::Peers;
 
-/// Like `nemesis_raft`, but one server may also lose its disk. Acknowledged commands must still be
-/// there.
+/// Like `nemesis_raft`, but one server may also lose its disk, and an operator transfers the
+/// leadership to each server that restarts. One seed in four has no pre-vote. Acknowledged commands
+/// must still be there.
 ///
 /// Availability is not checked (there is no oracle), because that server must recover before it
 /// votes, and in a group of three this needs both of the other servers.
@@ -21,7 +22,9 @@ use crate::servers::Peers;
 fn nemesis_emptied_disk_raft() {
     lab_test!(|| {
         let schedule = nemesis::schedule(&Limits::default().empty_disks(true));
-        under_with(&schedule, schedule.tuning(), None, None);
+        let mut tuning = schedule.tuning();
+        tuning.rules.pre_vote &= !schedule.seed.is_multiple_of(4);
+        run(&schedule, tuning, None, None, Some(transfer_to_restarted), None);
     });
 }
 
@@ -63,19 +66,32 @@ fn nemesis_slow_disks_raft() {
 
 /// Asks a random server to transfer its leadership to a random target, several times a second,
 /// until `stop` is set.
-fn transfer_leadership(cluster: &Cluster, peers: &Peers, stop: &AtomicBool) {
+fn transfer_leadership(cluster: &Cluster, peers: &Peers, _: &Schedule, stop: &AtomicBool) {
     while !stop.load(Ordering::SeqCst) {
         labrt::sleep(ms(labrt::random_range(30..500)));
         let leader = labrt::random_range(0..cluster.n());
-        let target = ServerId::new(labrt::random_range(0..cluster.n()) as u32);
-        if let Some(raft) = peers.raft(leader) {
-            // The call runs on the server's node, so that it is stopped if the server crashes. A
-            // server that is not the leader rejects it.
-            cluster.group(0).node(leader).spawn_detached("operator", move || {
-                let _ = raft.call(|raft| raft.transfer_leadership(Some(target)));
-            });
+        transfer(cluster, peers, leader, labrt::random_range(0..cluster.n()));
+    }
+}
+
+/// Asks for a transfer to each server that has just restarted, before its first heartbeat.
+fn transfer_to_restarted(cluster: &Cluster, peers: &Peers, schedule: &Schedule, _: &AtomicBool) {
+    let start = labrt::now();
+    for (at, who) in schedule.restarts() {
+        labrt::sleep_until(start + at + ms(1));
+        if let Target::Server(target) = who {
+            (0..cluster.n()).for_each(|leader| transfer(cluster, peers, leader, target));
         }
     }
+}
+
+/// Asks a server to transfer its leadership. One that is not the leader rejects that.
+fn transfer(cluster: &Cluster, peers: &Peers, leader: usize, target: usize) {
+    let Some(raft) = peers.raft(leader) else { return };
+    // The call runs on the server's node, so that it is stopped if the server crashes.
+    cluster.group(0).node(leader).spawn_detached("operator", move || {
+        let _ = raft.call(|raft| raft.transfer_leadership(Some(ServerId::new(target as u32))));
+    });
 }
 
 /// Defines tests under a fault that lasts for the whole run. Raft must continue to commit.
