@@ -1,8 +1,8 @@
 //! A server restarts with an empty disk. This goes beyond the paper (`recovery` in raft/core).
 
 use labrpc::LinkFaults;
-use raft::Tuning;
 use raft::consensus::Rules;
+use raft::{ServerId, Tuning};
 use tester::nemesis::{Limits, Schedule};
 use tester::{ClusterOptions, assert_eq, lab_test};
 
@@ -49,6 +49,61 @@ fn an_emptied_disk_loses_no_committed_entry() {
         f.one(&random_command(), 3, true);
         assert_eq!(f.wait(index, 3, None), Some(command));
         f.finish();
+    });
+}
+
+/// As above, but the wiped server is led to start an election before it has heard of the group's
+/// history. With its own vote, it would take itself for new, and later elect the server that lacks
+/// the entry. `provoke` wipes the second server that it is given, and stops the first, which leads.
+fn own_vote_loses_no_entry(title: &str, rules: Rules, provoke: fn(&Fixture, usize, usize)) {
+    let options = ClusterOptions::new(3).tuning(Tuning { rules, ..Tuning::default() });
+    let f = Fixture::with_options(title, options, 3, false);
+    f.one(&random_command(), 3, true);
+    let leader = f.leader();
+    let (emptied, behind) = ((leader + 1) % 3, (leader + 2) % 3);
+    f.split(&[&[leader, emptied], &[behind]]);
+    let command = random_command();
+    let index = f.one(&command, 2, true);
+    provoke(&f, leader, emptied);
+    f.split(&[&[0, 1, 2]]);
+    labrt::sleep(ms(3000));
+    f.no_leader();
+    f.restart(leader);
+    f.one(&random_command(), 3, true);
+    assert_eq!(f.wait(index, 3, None), Some(command));
+    f.finish();
+}
+
+#[test]
+fn a_transfer_to_an_emptied_server_loses_no_entry() {
+    lab_test!(|| {
+        let title = "Test: a transfer to an emptied server";
+        own_vote_loses_no_entry(title, Rules::default(), |f, leader, emptied| {
+            empty(f, emptied);
+            let (raft, target) = (f.peers.raft(leader).expect("it runs"), emptied as u32);
+            f.cluster.group(0).node(leader).spawn_detached("operator", move || {
+                let _ = raft.call(|raft| raft.transfer_leadership(Some(ServerId::new(target))));
+            });
+            labrt::sleep(ms(20));
+            f.down(leader);
+        });
+    });
+}
+
+#[test]
+fn an_emptied_server_without_pre_vote_loses_no_entry() {
+    lab_test!(|| {
+        let rules = Rules { pre_vote: false, ..Rules::default() };
+        own_vote_loses_no_entry(
+            "Test: an emptied server without pre-vote",
+            rules,
+            |f, leader, emptied| {
+                f.down(leader);
+                empty(f, emptied);
+                f.split(&[&[0], &[1], &[2]]);
+                labrt::sleep(ms(1000));
+            },
+        );
     });
 }
 
