@@ -43,10 +43,10 @@ fn features() -> Vec<Feature> {
 /// to 30 times as many states as the one before it.
 const DEPTHS: [(u8, u8); 4] = [(1, 0), (1, 1), (2, 1), (3, 1)];
 
-/// A search for each pair of features, with its name. Each adds its pair to three servers with the
-/// default rules and one entry.
-fn pairs() -> Vec<(String, Plan)> {
-    let (features, mut pairs) = (features(), Vec::new());
+/// A search for each pair of these features, with its name. Each adds its pair to three servers with
+/// the default rules and one entry.
+fn pairs(features: &[Feature]) -> Vec<(String, Plan)> {
+    let mut pairs = Vec::new();
     for (at, (first, add_first)) in features.iter().enumerate() {
         for (second, add_second) in &features[at + 1..] {
             let mut plan = Plan::new(Limits::SMALL);
@@ -61,10 +61,10 @@ fn pairs() -> Vec<(String, Plan)> {
 
 /// Searches every pair, and goes on to the next depth after a search of fewer than `small` states.
 /// A search stops at `most` states. Returns the pairs that have no complete search.
-fn search_pairs(small: usize, most: usize) -> Vec<String> {
+fn search(pairs: Vec<(String, Plan)>, small: usize, most: usize) -> Vec<String> {
     let mut unfinished = Vec::new();
     println!("| pair | complete: elections, commands | states | incomplete |\n|---|---|---|---|");
-    for (name, mut plan) in pairs() {
+    for (name, mut plan) in pairs {
         if plan.loses_disks() && !plan.rules.recovery {
             println!("| {name} | excluded: without recovery, every disk is trusted | | |");
             continue;
@@ -97,15 +97,29 @@ fn search_pairs(small: usize, most: usize) -> Vec<String> {
 /// An incomplete search still visits all the shortest runs. The next test completes it.
 #[test]
 fn no_pair_of_features_is_unsafe_in_a_short_run() {
-    let unfinished = search_pairs(1_000, 30_000);
+    let unfinished = search(pairs(&features()), 1_000, 30_000);
     println!("INCOMPLETE, and left to the endurance test: {unfinished:?}");
 }
 
 #[test]
 #[ignore = "endurance"]
 fn every_pair_of_features_is_safe() {
-    let unfinished = search_pairs(32_000, 2_000_000);
+    let unfinished = search(pairs(&features()), 32_000, 2_000_000);
     assert!(unfinished.is_empty(), "not even the first search is complete for {unfinished:?}");
+}
+
+/// Recovery has had the most faults, so a lost disk also meets every pair of the other features.
+#[test]
+#[ignore = "endurance"]
+fn a_lost_disk_is_safe_with_every_pair_of_features() {
+    let features = features();
+    let ((name, lose_disk), others) = features.split_first().expect("a lost disk comes first");
+    let mut triples = pairs(others);
+    for (pair, plan) in &mut triples {
+        *pair = format!("{name} + {pair}");
+        lose_disk(plan);
+    }
+    println!("INCOMPLETE: {:?}", search(triples, 10_000, 200_000));
 }
 
 /// The exclusions leave out real faults. If this fails, recovery has one limitation less.
