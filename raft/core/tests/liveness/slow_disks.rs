@@ -96,8 +96,8 @@ fn a_voter_refuses_the_pre_vote_of_a_rival_until_its_own_timer_expires() {
     assert!(granted(&actor.ask(pre_vote(3, 2, at(1, 1)))));
 }
 
-/// A promoted learner that does not know it yet votes, but never runs for leader. So its timer would
-/// not end the refusal.
+/// A promoted learner that does not know it yet votes, but never runs for leader. So its timer
+/// would not end the refusal.
 #[test]
 fn a_voter_that_cannot_lead_does_not_wait_for_a_winner() {
     let members = Some(Members::of(&member_list(&[1, 2], &[0])));

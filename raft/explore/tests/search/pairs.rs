@@ -43,8 +43,8 @@ fn features() -> Vec<Feature> {
 /// to 30 times as many states as the one before it.
 const DEPTHS: [(u8, u8); 4] = [(1, 0), (1, 1), (2, 1), (3, 1)];
 
-/// A search for each pair of these features, with its name. Each adds its pair to three servers with
-/// the default rules and one entry.
+/// A search for each pair of these features, with its name. Each adds its pair to three servers
+/// with the default rules and one entry.
 fn pairs(features: &[Feature]) -> Vec<(String, Plan)> {
     let mut pairs = Vec::new();
     for (at, (first, add_first)) in features.iter().enumerate() {
