@@ -9,8 +9,15 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// The most bytes that a message sends in one turn.
-const CHUNK: usize = 64 << 10;
+use crate::Request;
+
+impl Request {
+    /// The most bytes that a message sends in one turn. It is part of the protocol of `wire`.
+    #[doc(hidden)] // for wire, and for Raft's pipeline
+    pub const CHUNK_BYTES: usize = 64 << 10;
+}
+
+const CHUNK: usize = Request::CHUNK_BYTES;
 
 /// The two directions between a node and a server.
 pub(crate) struct Link {

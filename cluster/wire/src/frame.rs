@@ -14,8 +14,8 @@ use std::time::Duration;
 /// Bytes before the body.
 pub(crate) const HEADER: usize = 17;
 
-/// The longest body of a frame.
-pub(crate) const CHUNK: usize = 64 * 1024;
+/// The longest body of a frame: 64 KiB.
+pub(crate) const CHUNK: usize = labrpc::Request::CHUNK_BYTES;
 
 /// Flag in the kind of a frame: the message continues in a later frame.
 const MORE: u8 = 0x80;
