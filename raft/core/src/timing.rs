@@ -87,7 +87,8 @@ pub struct Timing {
     /// A request gets one more tick for each KiB of commands in flight, which suits links of
     /// 8 Mbit/s or more. The actual timeout is at least twice the measured round-trip time, and
     /// doubles after each failed attempt, up to `election_max`, or up to `resend_max` for a request
-    /// with more than 48 KiB of commands.
+    /// with more than 48 KiB of commands. It does not double for a request that the follower has
+    /// dropped for lack of disk space.
     pub resend: u64,
     /// Like `resend`, but for snapshots, which take longer. Doubles up to `resend_max`. Default:
     /// 450.

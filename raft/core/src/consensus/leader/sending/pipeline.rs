@@ -16,6 +16,8 @@ use crate::consensus::progress::SMALL_BYTES;
 use crate::consensus::{Node, Outgoing, Role};
 use crate::types::{Index, ServerId};
 
+const CHUNK_BYTES: usize = Outgoing::CHUNK_BYTES;
+
 /// The usual limit for the bytes of commands in a large request in a pipeline. Its entries commit
 /// together, so if one request carried everything, the link would be idle until the reply.
 const PIPELINED_BYTES: usize = 256 * 1024;
@@ -32,35 +34,46 @@ impl Node {
             return false;
         }
         let has_room = progress.bytes() / 2 < self.config.batch_bytes;
-        !progress.awaits_large() || has_room && self.shortest_chunked_batch(next).is_some()
+        !progress.awaits_large() || has_room && self.batch_above(next, CHUNK_BYTES).is_some()
     }
 
     /// How many bytes of commands the next request to a follower may have. Small entries must
-    /// wait behind a large request, so in a pipeline, requests stay small if they can. Without one,
-    /// each request costs a round trip and a sync, and should carry as much as possible.
+    /// wait behind a large request, so in a pipeline, requests stay small as long as they keep up.
+    /// Without one, each request costs a round trip and a sync, and carries as much as possible.
     pub(super) fn batch_bytes(&self, peer: ServerId) -> usize {
         let Role::Leader(leader) = &self.role else { return 0 };
         let pipeline = leader.follower(peer).filter(|it| it.pipelines(&self.config.timing));
-        let first = pipeline.and_then(|progress| Some((progress, self.entry(progress.next())?)));
-        let Some((progress, first)) = first else { return self.config.batch_bytes };
-        let bytes = if first.command.len() <= SMALL_BYTES && !progress.awaits_large() {
+        let Some(progress) = pipeline else { return self.config.batch_bytes };
+        let next = progress.next();
+        let may_be_small = self.size_at(next) <= Some(SMALL_BYTES) && !progress.awaits_large();
+        let bytes = if may_be_small && self.batch_above(next, PIPELINED_BYTES).is_none() {
             SMALL_BYTES
         } else {
-            self.shortest_chunked_batch(progress.next()).unwrap_or(0).max(PIPELINED_BYTES)
+            self.batch_above(next, CHUNK_BYTES).unwrap_or(0).max(PIPELINED_BYTES)
         };
         bytes.min(self.config.batch_bytes)
     }
 
-    /// The bytes of commands in the fewest entries from `first` on that make a chunked request.
+    /// The bytes of commands in the fewest entries from `first` on that have more than `limit`.
     /// `None` if there are not enough, or if one request cannot hold them.
-    fn shortest_chunked_batch(&self, first: Index) -> Option<usize> {
+    fn batch_above(&self, first: Index, limit: usize) -> Option<usize> {
         let mut bytes = 0;
         for offset in 0..self.config.batch_entries {
-            bytes += self.entry(first + offset)?.command.len();
-            if bytes > Outgoing::CHUNK_BYTES {
+            bytes += self.size_at(first + offset)?;
+            if bytes > limit {
                 return (bytes <= self.config.batch_bytes).then_some(bytes);
             }
         }
         None
+    }
+
+    /// The size of the command at `index`, if it is in the log or retained.
+    fn size_at(&self, index: Index) -> Option<usize> {
+        let log = self.durable.log();
+        if index > log.base().index {
+            return Some(log.entry(index)?.command.len());
+        }
+        log.sendable_after(index.prev())?;
+        Some(log.batch(index, 1, 0).first()?.command.len())
     }
 }
