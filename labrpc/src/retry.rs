@@ -121,10 +121,11 @@ impl Attempts {
             // unresponsive server every time.
             servers.first.store(self.server, Ordering::Relaxed);
         }
-        // A refusal shows the wait in a busy server's queue. The wait in its log comes on top, and
-        // may take most of an attempt's timeout, unless the server is far quicker than that. If it
-        // accepted a request with less time left, it would work for a caller who has gone. Hence
-        // the call sits out the rest of its time.
+        // A busy server that accepted a request with too little time left would work for a caller
+        // who has gone, so the call then sits out the rest of its time. The refusal shows the wait
+        // in the queue, and the wait in the log comes on top. That is at most 1.5 of the server's
+        // timeouts, for which there are two bounds: a clerk should wait for two of them, and rsm
+        // queues a request for at least a tenth of one.
         let in_queue = now - self.began;
         let in_log = (servers.timeout / 4 * 3).min(15 * in_queue);
         if is_busy && self.deadline - now < in_queue + in_log {
