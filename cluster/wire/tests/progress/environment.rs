@@ -11,6 +11,14 @@ use tester::nemesis::{Fault, FaultKind, Schedule, Target};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
+/// One Mbit/s, in bytes per second.
+pub(crate) const MBIT: u64 = 125_000;
+
+/// The most calls in a timeout, and bytes in a second, that a run can afford to simulate. Hardware
+/// that can do more is never overloaded.
+const MAX_CALLS: f64 = 250.0;
+const MAX_BYTES: f64 = 5e6;
+
 /// What a request asks of the group.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request {
@@ -19,25 +27,34 @@ pub(crate) struct Request {
     pub(crate) bytes: usize,
     /// The time for which it occupies the machine.
     pub(crate) cost: Duration,
+    /// The key under which the state keeps the value. Most values are not kept.
+    pub(crate) key: Option<u32>,
+}
+
+impl Request {
+    pub(crate) fn write(bytes: usize) -> Request {
+        Request { is_read: false, bytes, cost: Duration::ZERO, key: None }
+    }
 }
 
 /// A quantity that has a usual value, and a high one in some share of the requests.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Uneven {
-    usual: f64,
-    high: f64,
-    share: f64,
+    pub(crate) usual: f64,
+    pub(crate) high: f64,
+    pub(crate) share: f64,
 }
 
 impl Uneven {
-    const ZERO: Uneven = Uneven { usual: 0.0, high: 0.0, share: 0.0 };
+    pub(crate) fn even(usual: f64) -> Uneven {
+        Uneven { usual, high: usual, share: 0.0 }
+    }
 
     /// Half of the results are even, with a value from `even`. The others have a high value from
     /// `high` in a twentieth to a half of the requests.
     fn draw(even: (f64, f64), high: (f64, f64)) -> Uneven {
         if chance(0.5) {
-            let usual = between(even.0, even.1);
-            return Uneven { usual, high: usual, share: 0.0 };
+            return Uneven::even(between(even.0, even.1));
         }
         let high = between(high.0, high.1);
         Uneven { usual: between(high / 1000.0, high / 10.0), high, share: between(0.05, 0.5) }
@@ -52,13 +69,19 @@ impl Uneven {
     }
 }
 
-/// What happens during the overload.
+/// What happens under the load.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum Upset {
     /// So many more callers arrive at the same moment.
     Burst(usize),
     /// The leader crashes, and restarts after this time.
     Failover(Duration),
+    /// The first server crashes, restarts after this time, and must catch up.
+    Return(Duration),
+    /// A second group of shardkv takes half of the shards.
+    Join,
+    /// That group leaves, so its shards move into the loaded one.
+    Leave,
 }
 
 #[derive(Clone, Debug)]
@@ -68,21 +91,24 @@ pub(crate) struct Environment {
     /// The sync time of each server.
     pub(crate) syncs: Vec<Duration>,
     /// How long after the beginning each server starts.
-    starts: Vec<Duration>,
+    pub(crate) starts: Vec<Duration>,
     /// One way, between any two nodes.
     pub(crate) latency: Duration,
     /// In bytes per second, from each server to each other one.
     pub(crate) bandwidth: u64,
     /// In bytes.
-    sizes: Uneven,
+    pub(crate) sizes: Uneven,
     /// In seconds.
-    costs: Uneven,
-    read_share: f64,
+    pub(crate) costs: Uneven,
+    pub(crate) read_share: f64,
     pub(crate) reads: rsm::Reads,
+    /// The bytes of the state, and those of the log at which a server takes a snapshot.
+    pub(crate) state: usize,
+    pub(crate) log: usize,
     pub(crate) clients: usize,
-    /// The most calls that the clients together begin in a second. Without this limit, a run on
-    /// fast hardware would simulate millions of them.
-    pub(crate) max_rate: f64,
+    /// The calls that the clients together begin in a second, if they are answered in time, as a
+    /// multiple of the [capacity](Environment::capacity).
+    pub(crate) load: f64,
     /// How long a caller waits.
     pub(crate) deadline: Duration,
     pub(crate) upset: Upset,
@@ -91,10 +117,31 @@ pub(crate) struct Environment {
 }
 
 impl Environment {
-    /// `has_costs` is whether requests occupy the machine, which those of kvraft do not.
-    pub(crate) fn draw(uses_wire: bool, has_costs: bool) -> Environment {
-        // Otherwise the tests would get the same hardware from the same seed.
-        (0..u8::from(uses_wire) + 2 * u8::from(has_costs)).for_each(|_| _ = uniform());
+    /// An overload of three servers, for tests that spell out how theirs differs from it.
+    pub(crate) fn plain() -> Environment {
+        Environment {
+            uses_wire: false,
+            syncs: vec![SECOND / 500; 3],
+            starts: Vec::new(),
+            latency: SECOND / 1000,
+            bandwidth: 10 * MBIT,
+            sizes: Uneven::even(100.0),
+            costs: Uneven::even(0.0),
+            read_share: 0.0,
+            reads: rsm::Reads::Logged,
+            state: 1000,
+            log: 16 << 20,
+            clients: 16,
+            load: 4.0,
+            deadline: 3 * SECOND,
+            upset: Upset::Burst(0),
+            timeout: SECOND,
+        }
+    }
+
+    /// Draws all but the load. `has_costs` is whether requests occupy the machine, which those of
+    /// kvraft and shardkv do not.
+    fn hardware(uses_wire: bool, has_costs: bool) -> Environment {
         let servers = if chance(0.5) { 3 } else { 5 };
         let slowest = if chance(0.1) { 0.0 } else { between(0.002, 2.0).min(1.0) };
         let spread = [1.0, 3.0, 100.0][random_range(0..3) as usize];
@@ -113,47 +160,85 @@ impl Environment {
             syncs: (0..servers).map(sync).collect(),
             starts: (0..servers).map(start).collect(),
             latency: Duration::from_secs_f64(between(0.0001, 0.2)),
-            bandwidth: (125_000.0 * between(10.0, if chance(0.8) { 30.0 } else { 1000.0 })) as u64,
+            bandwidth: MBIT * between(10.0, if chance(0.7) { 30.0 } else { 1000.0 }) as u64,
             sizes,
-            costs: if has_costs { Uneven::draw((0.004, 0.5), (0.02, 1.0)) } else { Uneven::ZERO },
             read_share: [0.0, 0.1, 0.5, 0.9][random_range(0..4) as usize],
             reads: if chance(0.5) { rsm::Reads::Logged } else { rsm::Reads::ReadIndex },
-            clients: 0,
-            max_rate: 0.0,
-            deadline: Duration::ZERO,
-            upset: Upset::Burst(0),
-            timeout: SECOND,
+            state: between(1e4, 8e6) as usize,
+            log: between(1e6, 16e6) as usize,
+            ..Environment::plain()
         };
+        if has_costs {
+            it.costs = Uneven::draw((0.004, 0.5), (0.02, 1.0));
+        }
         // kvd always has a timeout of 3 s. Other services follow the advice of
         // docs/services/overload.md.
-        if it.commit_time() > SECOND * 2 / 3 || uses_wire && !has_costs {
+        if it.commit_time() > SECOND * 2 / 3 || uses_wire && chance(0.3) {
             it.timeout = (it.commit_time() * 3 / 2).max(3 * SECOND);
         }
-        it.draw_load();
         it
     }
 
-    /// Draws enough clients to bring two to six timeouts of work.
-    fn draw_load(&mut self) {
-        let timeout = self.timeout.as_secs_f64();
-        self.max_rate = (between(40.0, 250.0) / timeout).min(5e6 / self.mean_bytes());
-        let in_a_timeout = self.ceiling() * timeout;
-        self.clients = (in_a_timeout * between(2.0, 6.0)).max(8.0) as usize;
-        self.deadline = self.shortest_deadline().mul_f64(between(1.0, 8.0));
-        self.upset = match chance(0.4) {
+    /// Draws hardware that a run can afford to saturate.
+    fn slow_hardware(uses_wire: bool, has_costs: bool) -> Environment {
+        let mut draws = std::iter::repeat_with(|| Environment::hardware(uses_wire, has_costs));
+        draws.find(|it| it.capacity() <= it.affordable_rate()).unwrap()
+    }
+
+    /// An overload with a burst or a failover. The clients bring two to six timeouts of work, and a
+    /// call takes about one timeout at most, so they ask for at least twice the capacity.
+    pub(crate) fn overloaded(uses_wire: bool, has_costs: bool) -> Environment {
+        let mut it = Environment::slow_hardware(uses_wire, has_costs);
+        let in_a_timeout = it.capacity() * it.timeout.as_secs_f64();
+        it.clients = (in_a_timeout * between(2.0, 6.0)).max(8.0) as usize;
+        it.deadline = it.shortest_deadline().mul_f64(between(1.0, 4.0));
+        it.upset = match chance(0.4) {
             true => Upset::Burst((10.0 * in_a_timeout).min(500.0) as usize),
-            false => Upset::Failover(self.timeout.mul_f64(between(0.5, 100.0))),
+            false => Upset::Failover(it.timeout.mul_f64(between(0.5, 10.0))),
         };
+        it
+    }
+
+    /// Any hardware, with a failover at no more than half of its capacity.
+    pub(crate) fn below_capacity(uses_wire: bool) -> Environment {
+        let it = Environment::hardware(uses_wire, false);
+        let load = (it.affordable_rate() / it.capacity()).min(1.0) * between(0.2, 0.5);
+        Environment { upset: Upset::Failover(it.timeout), ..it.with_load(load) }
+    }
+
+    /// A server returns to a state of some megabytes, while writes take most of the links.
+    pub(crate) fn with_return(uses_wire: bool) -> Environment {
+        let mut it = Environment::slow_hardware(uses_wire, false);
+        (it.state, it.log) = (between(1e6, 8e6) as usize, between(1e6, 8e6) as usize);
+        let load = between(0.5, 0.75);
+        let fills_log = it.log as f64 / (load * it.bandwidth as f64);
+        let upset = Upset::Return(Duration::from_secs_f64(fills_log * between(0.5, 2.0)));
+        Environment { upset, ..it.with_load(load) }
+    }
+
+    /// With a `load` below 1, and so many clients that no slow call keeps them from offering it.
+    pub(crate) fn with_load(self, load: f64) -> Environment {
+        let deadline = self.shortest_deadline();
+        let clients = (load * self.capacity() * deadline.as_secs_f64()).ceil() as usize;
+        Environment { load, deadline, clients, ..self }
+    }
+
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.load > 1.0
+    }
+
+    fn affordable_rate(&self) -> f64 {
+        (MAX_CALLS / self.timeout.as_secs_f64()).min(MAX_BYTES / self.mean_bytes())
     }
 
     pub(crate) fn shortest_deadline(&self) -> Duration {
-        self.timeout * 5 / 4 + 2 * (self.latency + self.highest_cost())
+        self.timeout * 5 / 2 + 2 * (self.latency + self.highest_cost())
     }
 
     pub(crate) fn request(&self) -> Request {
         let is_read = chance(self.read_share);
         let bytes = if is_read { 0 } else { self.sizes.sample() as usize };
-        Request { is_read, bytes, cost: Duration::from_secs_f64(self.costs.sample()) }
+        Request { is_read, bytes, cost: Duration::from_secs_f64(self.costs.sample()), key: None }
     }
 
     fn mean_bytes(&self) -> f64 {
@@ -174,37 +259,39 @@ impl Environment {
         2 * (self.slowest_sync() + self.latency) + transmission
     }
 
-    /// The seconds for which a request occupies the machine, a link, and the clients' `max_rate`.
-    fn demands(&self, cost: f64, bytes: f64) -> [f64; 3] {
-        [cost, bytes / self.bandwidth as f64, 1.0 / self.max_rate]
+    /// The seconds for which a request occupies the machine, and a link.
+    fn demands(&self, cost: f64, bytes: f64) -> (f64, f64) {
+        (cost, bytes / self.bandwidth as f64)
     }
 
-    fn mean_demands(&self) -> [f64; 3] {
-        self.demands(self.costs.mean(), self.mean_bytes())
+    /// The most requests per second that any implementation could answer on this hardware.
+    pub(crate) fn capacity(&self) -> f64 {
+        let (machine, link) = self.demands(self.costs.mean(), self.mean_bytes());
+        1.0 / machine.max(link)
     }
 
-    /// The most requests per second that any implementation could answer.
-    pub(crate) fn ceiling(&self) -> f64 {
-        1.0 / self.mean_demands().into_iter().fold(0.0, f64::max)
-    }
-
-    /// The seconds for which `request` occupies the bottleneck. Throughput is measured in this
-    /// unit, so that a service gains nothing from a run of cheap requests, or by preferring them.
-    pub(crate) fn work(&self, request: Request) -> f64 {
-        let means = self.mean_demands();
-        let bottleneck = (0..3).max_by(|a, b| means[*a].total_cmp(&means[*b])).unwrap();
-        self.demands(request.cost.as_secs_f64(), request.bytes as f64)[bottleneck]
+    /// The seconds for which `request` occupies the machine, and a link. Throughput is measured in
+    /// these units, so that a service gains nothing from preferring cheap requests.
+    pub(crate) fn work(&self, request: Request) -> (f64, f64) {
+        self.demands(request.cost.as_secs_f64(), request.bytes as f64)
     }
 
     /// The longest that one request occupies anything. Even if that is not the bottleneck, it holds
     /// up the requests behind it.
     pub(crate) fn heaviest_demand(&self) -> Duration {
-        let demands = self.demands(self.costs.high, self.sizes.high);
-        Duration::from_secs_f64(demands.into_iter().fold(0.0, f64::max))
+        let (machine, link) = self.demands(self.costs.high, self.sizes.high);
+        Duration::from_secs_f64(machine.max(link))
     }
 
-    /// The late starts, and the failover at the time `upset`, for a run of this `duration`.
-    pub(crate) fn schedule(&self, upset: Duration, duration: Duration) -> Schedule {
+    /// The time for `bytes` on a link of which the share `busy` is taken. Raft's batches of 4 MiB
+    /// each cost a commit as well.
+    pub(crate) fn transfer_time(&self, bytes: usize, busy: f64) -> Duration {
+        let on_link = bytes as f64 / (self.bandwidth as f64 * (1.0 - busy));
+        Duration::from_secs_f64(on_link) + self.commit_time() * bytes.div_ceil(4 << 20) as u32
+    }
+
+    /// The late starts, and the crash at the time `upset`.
+    pub(crate) fn schedule(&self, upset: Duration) -> Schedule {
         let millis = |time: Duration| time.as_millis() as u64;
         let crash = |at, lasts, who| Fault {
             at_ms: millis(at),
@@ -214,24 +301,28 @@ impl Environment {
         let late = self.starts.iter().enumerate().filter(|(_, start)| !start.is_zero());
         let mut faults: Vec<Fault> =
             late.map(|(me, start)| crash(Duration::ZERO, *start, Target::Server(me))).collect();
-        if let Upset::Failover(downtime) = self.upset {
-            faults.push(crash(upset, downtime, Target::Leader));
+        match self.upset {
+            Upset::Failover(downtime) => faults.push(crash(upset, downtime, Target::Leader)),
+            Upset::Return(downtime) => faults.push(crash(upset, downtime, Target::Server(0))),
+            Upset::Burst(_) | Upset::Join | Upset::Leave => {}
         }
-        let (servers, duration_ms) = (self.syncs.len(), millis(duration));
+        let duration_ms = faults.iter().map(|it| it.at_ms + it.lasts_ms).max().unwrap_or(0);
+        let servers = self.syncs.len();
         Schedule { servers, clients: self.clients, duration_ms, faults, ..Schedule::default() }
     }
 }
 
 impl fmt::Display for Environment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Environment { syncs, latency, sizes, costs, reads, clients, upset, .. } = self;
+        let Environment { syncs, latency, sizes, costs, reads, state, log, .. } = self;
+        let Environment { clients, load, upset, .. } = self;
         write!(
             f,
             "{}syncs {syncs:.0?}, latency {latency:.1?}, {} Mbit/s, {:.0} bytes ({:.2}: {:.0}), \
-             costs {:.3} s ({:.2}: {:.3}), {} reads {reads:?}, {clients} clients, \
-             deadline {:.1?}, timeout {:.1?}, {upset:.1?}",
+             costs {:.3} s ({:.2}: {:.3}), {} reads {reads:?}, state {state}, log {log}, \
+             {clients} clients, load {load:.2}, deadline {:.1?}, timeout {:.1?}, {upset:.1?}",
             if self.uses_wire { "wire, " } else { "" },
-            self.bandwidth / 125_000,
+            self.bandwidth / MBIT,
             sizes.usual,
             sizes.share,
             sizes.high,

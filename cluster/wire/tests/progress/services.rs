@@ -1,15 +1,17 @@
-//! The two services under test, behind one interface: kvraft, and a machine with costs.
+//! The interface of the services under test, and two of them: kvraft, and a machine with costs.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kvapi::{Clerk as _, GetArgs, PutArgs, Version};
+use kvapi::Version;
 use kvraft::versioned::{self, KvServer};
-use labrpc::{ClientEnd, Method, Servers};
+use labrpc::{Method, Servers};
 use labrt::Instant;
-use rsm::{Accepts, Options, Query, Reads, Rsm, StateMachine};
+use rsm::{Options, Query, Reads, Rsm, StateMachine};
 use serde::{Deserialize, Serialize};
 
 use crate::environment::Request;
+use crate::group::Group;
 
 /// Makes a request until a deadline, and returns whether it was answered.
 pub(crate) type Clerk = Box<dyn Fn(Request, Instant) -> bool + Send>;
@@ -17,61 +19,68 @@ pub(crate) type Clerk = Box<dyn Fn(Request, Instant) -> bool + Send>;
 pub(crate) trait Service: StateMachine + Sized {
     fn start(options: Options, reads: Reads) -> (Rsm<Self>, [labrpc::Service; 2]);
 
-    /// `timeout` is the time for which it waits for one server.
-    fn clerk(ends: Vec<ClientEnd>, timeout: Duration) -> Clerk;
+    /// A clerk. Its links have the servers' latency, and unlimited bandwidth.
+    fn clerk(group: &Group<Self>) -> Clerk;
 
-    fn entry(request: Request) -> Self::Request;
+    /// Adds whatever the service needs besides the loaded group.
+    fn prepare(_: &Group<Self>) {}
 
-    fn look(&self, request: Request);
+    /// Carries out a join or a leave.
+    fn move_shards(_: &Group<Self>) {
+        unreachable!("this service has no shards");
+    }
+}
+
+/// A clerk that puts the load on `busy_key`. Those Puts have a wrong version, so the state does
+/// not grow with the load. They go through the log all the same.
+pub(crate) fn key_value_clerk(
+    clerk: impl kvapi::Clerk + Send + 'static,
+    busy_key: String,
+) -> Clerk {
+    Box::new(move |request, deadline| {
+        let key = request.key.map_or(busy_key.clone(), |key| key.to_string());
+        let error = match request.is_read {
+            true => clerk.get_until(deadline, &key).err(),
+            false => clerk.put_until(deadline, &key, &value(request), version(request)).err(),
+        };
+        error != Some(kvapi::Error::TimedOut)
+    })
+}
+
+fn version(request: Request) -> Version {
+    if request.key.is_some() { Version::ZERO } else { Version::new(1) }
 }
 
 fn value(request: Request) -> String {
     "v".repeat(request.bytes)
 }
 
-/// Only the first Put has the right version, so the state stays small. The others go through the
-/// log all the same.
 impl Service for versioned::Machine {
     fn start(options: Options, reads: Reads) -> (Rsm<Self>, [labrpc::Service; 2]) {
         let server = KvServer::start(options).unwrap().with_reads(reads);
         (server.rsm().clone(), server.services())
     }
 
-    fn clerk(ends: Vec<ClientEnd>, timeout: Duration) -> Clerk {
-        let clerk = versioned::Clerk::new(ends).unwrap().with_timeout(timeout);
-        Box::new(move |request, deadline| {
-            let error = match request.is_read {
-                true => clerk.get_until(deadline, "absent").err(),
-                false => clerk.put_until(deadline, "k", &value(request), Version::ZERO).err(),
-            };
-            error != Some(kvapi::Error::TimedOut)
-        })
+    fn clerk(group: &Group<Self>) -> Clerk {
+        let clerk = versioned::Clerk::new(group.ends()).unwrap();
+        key_value_clerk(clerk.with_timeout(group.clerk_timeout()), "k".into())
     }
-
-    fn entry(request: Request) -> Self::Request {
-        if request.is_read {
-            return <Self as Accepts<GetArgs>>::request(GetArgs { key: "absent".into() });
-        }
-        let put = PutArgs { key: "k".into(), value: value(request), version: Version::ZERO };
-        <Self as Accepts<PutArgs>>::request(put)
-    }
-
-    fn look(&self, _: Request) {}
 }
 
 /// Sleeps for as long as each request says, which costs only virtual time.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Costly(u8);
+pub(crate) struct Costly(BTreeMap<u32, String>);
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Work {
     micros: u64,
+    key: Option<u32>,
     value: String,
 }
 
 impl From<Request> for Work {
     fn from(request: Request) -> Work {
-        Work { micros: request.cost.as_micros() as u64, value: value(request) }
+        Work { micros: request.cost.as_micros() as u64, key: request.key, value: value(request) }
     }
 }
 
@@ -80,6 +89,7 @@ impl rsm::Request<Costly> for Work {
 
     fn execute(self, machine: &mut Costly) {
         self.look(machine);
+        machine.0.extend(self.key.map(|key| (key, self.value)));
     }
 }
 
@@ -110,21 +120,13 @@ impl Service for Costly {
         (rsm, services)
     }
 
-    fn clerk(ends: Vec<ClientEnd>, timeout: Duration) -> Clerk {
-        let servers = Servers::new(ends).unwrap().with_timeout(timeout);
+    fn clerk(group: &Group<Self>) -> Clerk {
+        let servers = Servers::new(group.ends()).unwrap().with_timeout(group.clerk_timeout());
         Box::new(move |request, deadline| match request.is_read {
             true => servers.ask_until::<Call<true>, _>(deadline, &request.into(), |it| it).is_ok(),
             false => {
                 servers.ask_until::<Call<false>, _>(deadline, &request.into(), |it| it).is_ok()
             }
         })
-    }
-
-    fn entry(request: Request) -> Entry {
-        Entry::Work(request.into())
-    }
-
-    fn look(&self, request: Request) {
-        Work::from(request).look(self);
     }
 }
