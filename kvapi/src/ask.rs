@@ -26,7 +26,7 @@ pub fn ask_get(
     check_sizes(key, "")?;
     let args = GetArgs { key: key.to_owned() };
     let decide = |reply: GetReply| decisive(reply.outcome);
-    servers.keep_asking::<Get, _>(deadline, deadline, &mut true, &args, decide)?.answer
+    servers.retry_until::<Get, _>(deadline, &args, decide)?.answer
 }
 
 /// Sends a Put to the servers of one group, until one of them decides. Pass the answer to
@@ -44,5 +44,5 @@ pub fn ask_put(
     check_sizes(key, value)?;
     let args = PutArgs { key: key.to_owned(), value: value.to_owned(), version };
     let decide = |reply: PutReply| decisive(reply.outcome);
-    Ok(servers.keep_asking::<Put, _>(deadline, deadline, &mut true, &args, decide)?)
+    Ok(servers.retry_until::<Put, _>(deadline, &args, decide)?)
 }

@@ -1,4 +1,5 @@
-//! The server's handle for replying to one request.
+//! The way back from a server to a client, as a transport provides it. Handlers do not see it: they
+//! reply through a [`Responder`](crate::Responder).
 
 use crate::CallError;
 

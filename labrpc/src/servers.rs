@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use labrt::Instant;
 
-use crate::retry::{Attempts, InProgress, Next};
-use crate::waiting::Waiting;
+use crate::early_builds::OlderServers;
+use crate::retry::{Attempts, Next};
 use crate::{CallError, ClientEnd, Method};
 
 /// The servers of one group, as a clerk sees them. Several tasks may share it.
@@ -67,8 +67,13 @@ pub enum Unanswered {
 }
 
 /// Whether every server would fail in the same way, because it encodes or decodes the same values.
-fn is_final(error: &CallError) -> bool {
+pub(crate) fn is_final(error: &CallError) -> bool {
     matches!(error.failure(), crate::Failure::Arguments { .. } | crate::Failure::Reply)
+}
+
+/// Whether the caller cannot even encode its arguments.
+fn is_unsendable(error: &CallError) -> bool {
+    matches!(error, CallError::Encode { .. }) && error.failure().precedes_handler()
 }
 
 impl Servers {
@@ -115,20 +120,6 @@ impl Servers {
         self.ask_within::<G, R>(deadline, deadline, args, decide)
     }
 
-    /// [`ask_until`](Servers::ask_until) for a caller that blocks or polls.
-    #[doc(hidden)] // for rsm's clerk
-    pub async fn ask_until_with<G: Method, R>(
-        &self,
-        waiting: Waiting,
-        deadline: Instant,
-        args: &G::Args,
-        decide: impl FnMut(G::Reply) -> Option<R>,
-    ) -> Result<Answered<R>, Unanswered> {
-        let mut attempts = Attempts::new(self, deadline);
-        let gives_up = |_, error: &CallError| is_final(error);
-        self.ask::<G, R>(waiting, &mut attempts, deadline, args, decide, gives_up).await
-    }
-
     /// Like [`ask_until`](Servers::ask_until), but stops retrying at `until`, and waits for the
     /// reply to the last attempt until `deadline`. A slow reply then does not cause a second
     /// request.
@@ -142,21 +133,30 @@ impl Servers {
         args: &G::Args,
         decide: impl FnMut(G::Reply) -> Option<R>,
     ) -> Result<Answered<R>, Unanswered> {
-        let mut attempts = Attempts::new(self, deadline);
         let gives_up = |_, error: &CallError| is_final(error);
-        Waiting::block(|it| self.ask::<G, R>(it, &mut attempts, until, args, decide, gives_up))
+        self.ask::<G, R>(&mut Attempts::new(self, deadline), until, args, decide, gives_up)
     }
 
-    /// Like [`ask_within`](Servers::ask_within), but keeps trying if a server rejects the call, for
+    /// Like [`ask_until`](Servers::ask_until), but keeps trying if a server rejects the call, for
     /// example because it uses other types. This suits a clerk whose error type cannot report such
     /// a mismatch. The cause is logged and kept in [`last_error`](Servers::last_error).
     ///
-    /// Clears `first_try` if a failed attempt may take effect, even if the result is an error, so
-    /// that the call can continue with another group.
-    ///
     /// # Errors
     /// [`Unanswered::TimedOut`], or [`Unanswered::Rejected`] if the arguments cannot be encoded.
-    #[doc(hidden)] // for the key/value clerks
+    pub fn retry_until<G: Method, R>(
+        &self,
+        deadline: Instant,
+        args: &G::Args,
+        decide: impl FnMut(G::Reply) -> Option<R>,
+    ) -> Result<Answered<R>, Unanswered> {
+        let gives_up = |_, error: &CallError| is_unsendable(error);
+        self.ask::<G, R>(&mut Attempts::new(self, deadline), deadline, args, decide, gives_up)
+    }
+
+    /// [`retry_until`](Servers::retry_until) with the two limits of
+    /// [`ask_within`](Servers::ask_within). Clears `first_try` if a failed attempt may take effect,
+    /// even if the result is an error, so that the call can continue with another group.
+    #[doc(hidden)] // for the clerk of lab 5
     pub fn keep_asking<G: Method, R>(
         &self,
         until: Instant,
@@ -166,107 +166,66 @@ impl Servers {
         decide: impl FnMut(G::Reply) -> Option<R>,
     ) -> Result<Answered<R>, Unanswered> {
         let mut attempts = Attempts::new(self, deadline);
-        let gives_up = |_, error: &CallError| {
-            matches!(error, CallError::Encode { .. }) && error.failure().precedes_handler()
-        };
-        let answered =
-            Waiting::block(|it| self.ask::<G, R>(it, &mut attempts, until, args, decide, gives_up));
+        let gives_up = |_, error: &CallError| is_unsendable(error);
+        let answered = self.ask::<G, R>(&mut attempts, until, args, decide, gives_up);
         *first_try &= attempts.is_first_try();
         answered
     }
 
-    /// Like [`ask_until`](Servers::ask_until), for a method that the servers may not implement. It
-    /// gives up once a majority has twice reported the method as unknown, unless any server has
-    /// replied to it. Use it only for read-only requests, because a server whose reply was lost may
-    /// have executed the request.
-    ///
-    /// # Errors
-    /// [`Unanswered::Rejected`] if the method is missing; otherwise the same as for `ask_until`.
-    pub fn ask_if_offered<G: Method, R>(
-        &self,
-        deadline: Instant,
-        args: &G::Args,
-        decide: impl FnMut(G::Reply) -> Option<R>,
-    ) -> Result<Answered<R>, Unanswered> {
-        Waiting::block(|waiting| self.ask_if_offered_with::<G, R>(waiting, deadline, args, decide))
-    }
-
-    /// [`ask_if_offered`](Servers::ask_if_offered) for a caller that blocks or polls.
-    #[doc(hidden)] // for rsm's clerk
-    pub async fn ask_if_offered_with<G: Method, R>(
-        &self,
-        waiting: Waiting,
-        deadline: Instant,
-        args: &G::Args,
-        mut decide: impl FnMut(G::Reply) -> Option<R>,
-    ) -> Result<Answered<R>, Unanswered> {
-        use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-        // During a rolling upgrade, the first server that offers the method may not lead yet.
-        let is_offered = AtomicBool::new(false); // a `Cell` would keep the future on one thread
-        let decide = |reply| {
-            is_offered.store(true, Relaxed);
-            decide(reply)
-        };
-        let mut refusals = vec![0_usize; self.ends.len()];
-        let gives_up = |server: usize, error: &CallError| {
-            refusals[server] += usize::from(error.failure() == crate::Failure::NoHandler);
-            let lacking = refusals.iter().filter(|refusals| **refusals >= 2).count();
-            // A list may have spare ends for future members, which have no id until then.
-            let members = self.ends.iter().filter(|end| end.server_id().is_some()).count();
-            let servers = if members > 0 { members } else { self.ends.len() };
-            is_final(error) || !is_offered.load(Relaxed) && lacking > servers / 2
-        };
-        let mut attempts = Attempts::new(self, deadline);
-        self.ask::<G, R>(waiting, &mut attempts, deadline, args, decide, gives_up).await
-    }
-
     /// The retry loop. `gives_up` is called with the server's position for each error other than
     /// a lost message, and ends the loop by returning `true`.
-    ///
-    /// It is `async` so that it can serve futures too. With [`Waiting::Blocking`], as in the labs,
-    /// each `await` simply blocks the task.
-    async fn ask<G: Method, R>(
+    fn ask<G: Method, R>(
         &self,
-        waiting: Waiting,
         attempts: &mut Attempts,
         until: Instant,
         args: &G::Args,
         mut decide: impl FnMut(G::Reply) -> Option<R>,
         mut gives_up: impl FnMut(usize, &CallError) -> bool,
     ) -> Result<Answered<R>, Unanswered> {
-        let mut older = crate::early_builds::OlderServers::default();
+        let mut older = OlderServers::default();
         loop {
             let (server, timeout) = (attempts.server(), attempts.timeout(self));
-            let in_progress = InProgress(self, server);
-            let (outcome, refusal) = waiting.attempt::<G>(&self.ends[server], timeout, args).await;
-            let outcome = older.retry::<G>(waiting, &self.ends, server, timeout, args, outcome);
-            let outcome = outcome.await;
-            in_progress.finish();
-            match outcome {
-                Ok(reply) => {
-                    if let Some(answer) = decide(reply) {
-                        attempts.answered(self);
-                        return Ok(Answered { answer, first_try: attempts.is_first_try() });
-                    }
-                }
-                Err(CallError::NoReply) => {}
-                Err(error) if gives_up(server, &error) => {
-                    return Err(Unanswered::Rejected(error));
-                }
-                // The network is misconfigured. That may be corrected during the run, so retry.
-                Err(error) => {
-                    log::error!(target: "rpc", "{}: {error}", G::METHOD);
-                    *self.last_error.lock() = Some(error);
-                }
+            let (mut outcome, refusal) = self.ends[server].attempt::<G>(timeout, args);
+            if let Some(args) = older.convert::<G>(&self.ends, server, args, &mut outcome) {
+                (outcome, _) = self.ends[server].send_and_wait(Some(timeout), args);
+            }
+            let outcome = outcome.map(&mut decide);
+            if let Some(result) = self.conclude::<G, R>(attempts, outcome, &mut gives_up) {
+                return result;
             }
             let next = attempts.failed(self, refusal, until);
             let (Next::RetryAfter(pause) | Next::TimeOutAfter(pause)) = next;
             if !pause.is_zero() {
-                waiting.sleep(pause).await;
+                labrt::sleep(pause);
             }
             if let Next::TimeOutAfter(_) = next {
                 return Err(Unanswered::TimedOut);
             }
         }
+    }
+
+    /// Returns the result of the call if the outcome of its current attempt ends it.
+    pub(crate) fn conclude<G: Method, R>(
+        &self,
+        attempts: &Attempts,
+        outcome: Result<Option<R>, CallError>,
+        gives_up: impl FnOnce(usize, &CallError) -> bool,
+    ) -> Option<Result<Answered<R>, Unanswered>> {
+        match outcome {
+            Ok(Some(answer)) => {
+                attempts.answered(self);
+                return Some(Ok(Answered { answer, first_try: attempts.is_first_try() }));
+            }
+            Ok(None) | Err(CallError::NoReply) => {}
+            Err(error) if gives_up(attempts.server(), &error) => {
+                return Some(Err(Unanswered::Rejected(error)));
+            }
+            // The network is misconfigured. That may be corrected during the run, so retry.
+            Err(error) => {
+                log::error!(target: "rpc", "{}: {error}", G::METHOD);
+                *self.last_error.lock() = Some(error);
+            }
+        }
+        None
     }
 }

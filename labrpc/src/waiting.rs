@@ -9,22 +9,26 @@
 //! ```
 //! A future needs nothing from its executor but a [`Waker`]. Its timers are labrt's, so it also
 //! runs in a simulation, provided that the waker does not block.
+//!
+//! The retry loop of [`Servers`] is here a second time in this form, for rsm's clerk.
 #![doc(hidden)] // for rsm's clerk
 
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use labrt::Instant;
 use labrt::oneshot::{self, TryRecvError};
 use parking_lot::Mutex;
 
-use crate::{CallError, ClientEnd, Encoded, Method, Refusal};
-
-/// labrt's timers cannot be cancelled, so a long timeout is a chain of timers of at most this
-/// length. The chain ends with the wait, which bounds the timers that finished calls leave behind.
-const LONGEST_TIMER: Duration = Duration::from_secs(2);
+use crate::client_end::Attempt;
+use crate::early_builds::OlderServers;
+use crate::retry::{Attempts, InProgress, Next};
+use crate::servers::is_final;
+use crate::{Answered, CallError, ClientEnd, Encoded, Method, Servers, Unanswered};
 
 /// How a function waits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,47 +55,129 @@ impl Waiting {
     /// A channel for one value, whose receiver waits in this way.
     pub fn channel<T>(self) -> (Sender<T>, Receiver<T>) {
         let (sender, receiver) = oneshot::channel();
-        let alarm = (self == Waiting::Polled).then(Arc::default);
-        let _wake = WakeOnDrop(alarm.as_ref().map_or_else(Weak::new, Arc::downgrade));
-        (Sender { value: sender, _wake }, Receiver { value: receiver, alarm })
+        let waker = (self == Waiting::Polled).then(Arc::default);
+        let _wake = WakeOnDrop(waker.as_ref().map_or_else(Weak::new, Arc::downgrade));
+        (Sender { value: sender, _wake }, Receiver { value: receiver, waker })
     }
 
     /// [`ClientEnd::attempt`].
-    pub(crate) async fn attempt<M: Method>(
+    async fn attempt<M: Method>(
         self,
         end: &ClientEnd,
         timeout: Duration,
         args: &M::Args,
-    ) -> (Result<M::Reply, CallError>, Option<Refusal>) {
+    ) -> Attempt<M> {
         if self == Waiting::Blocking {
             return end.attempt::<M>(timeout, args);
         }
         match Encoded::<M>::new(args) {
-            Ok(args) => self.attempt_encoded(end, timeout, args).await,
+            Ok(args) => self.send(end, timeout, args).await,
             Err(error) => (Err(error), None),
         }
     }
 
     /// The same for arguments that are already encoded.
-    pub(crate) async fn attempt_encoded<M: Method>(
+    async fn send<M: Method>(
         self,
         end: &ClientEnd,
         timeout: Duration,
         args: Encoded<M>,
-    ) -> (Result<M::Reply, CallError>, Option<Refusal>) {
+    ) -> Attempt<M> {
         let (sender, reply) = self.channel();
-        end.attempt_then(&args, move |outcome, refusal| sender.send((outcome, refusal)));
-        drop(args);
+        end.send_then(args, move |outcome, refusal| sender.send((outcome, refusal)));
         reply.recv(Some(timeout)).await.unwrap_or((Err(CallError::NoReply), None))
     }
+}
 
-    /// [`labrt::sleep`].
-    pub(crate) async fn sleep(self, duration: Duration) {
-        if self == Waiting::Blocking {
-            return labrt::sleep(duration);
+impl Servers {
+    /// Like [`ask_until`](Servers::ask_until), for a method that the servers may not implement. It
+    /// gives up once a majority has twice reported the method as unknown, unless any server has
+    /// replied to it. Use it only for read-only requests, because a server whose reply was lost may
+    /// have executed the request.
+    ///
+    /// # Errors
+    /// [`Unanswered::Rejected`] if the method is missing; otherwise the same as for `ask_until`.
+    pub fn ask_if_offered<G: Method, R>(
+        &self,
+        deadline: Instant,
+        args: &G::Args,
+        decide: impl FnMut(G::Reply) -> Option<R>,
+    ) -> Result<Answered<R>, Unanswered> {
+        Waiting::block(|waiting| self.ask_if_offered_with::<G, R>(waiting, deadline, args, decide))
+    }
+
+    /// [`ask_if_offered`](Servers::ask_if_offered) for a caller that blocks or polls.
+    #[doc(hidden)] // for rsm's clerk
+    pub async fn ask_if_offered_with<G: Method, R>(
+        &self,
+        waiting: Waiting,
+        deadline: Instant,
+        args: &G::Args,
+        mut decide: impl FnMut(G::Reply) -> Option<R>,
+    ) -> Result<Answered<R>, Unanswered> {
+        // During a rolling upgrade, the first server that offers the method may not lead yet.
+        let is_offered = AtomicBool::new(false); // a `Cell` would keep the future on one thread
+        let decide = |reply| {
+            is_offered.store(true, Relaxed);
+            decide(reply)
+        };
+        let mut refusals = vec![0_usize; self.ends.len()];
+        let gives_up = |server: usize, error: &CallError| {
+            refusals[server] += usize::from(error.failure() == crate::Failure::NoHandler);
+            let lacking = refusals.iter().filter(|refusals| **refusals >= 2).count();
+            // A list may have spare ends for future members, which have no id until then.
+            let members = self.ends.iter().filter(|end| end.server_id().is_some()).count();
+            let servers = if members > 0 { members } else { self.ends.len() };
+            is_final(error) || !is_offered.load(Relaxed) && lacking > servers / 2
+        };
+        self.ask_with::<G, R>(waiting, deadline, args, decide, gives_up).await
+    }
+
+    /// [`ask_until`](Servers::ask_until) for a caller that blocks or polls.
+    #[doc(hidden)] // for rsm's clerk
+    pub async fn ask_until_with<G: Method, R>(
+        &self,
+        waiting: Waiting,
+        deadline: Instant,
+        args: &G::Args,
+        decide: impl FnMut(G::Reply) -> Option<R>,
+    ) -> Result<Answered<R>, Unanswered> {
+        self.ask_with::<G, R>(waiting, deadline, args, decide, |_, error| is_final(error)).await
+    }
+
+    /// The loop of `Servers::ask`, for a caller that blocks or polls.
+    async fn ask_with<G: Method, R>(
+        &self,
+        waiting: Waiting,
+        deadline: Instant,
+        args: &G::Args,
+        mut decide: impl FnMut(G::Reply) -> Option<R>,
+        mut gives_up: impl FnMut(usize, &CallError) -> bool,
+    ) -> Result<Answered<R>, Unanswered> {
+        let (mut attempts, mut older) = (Attempts::new(self, deadline), OlderServers::default());
+        loop {
+            let (server, timeout) = (attempts.server(), attempts.timeout(self));
+            let (end, in_progress) = (&self.ends[server], InProgress(self, server));
+            let (mut outcome, refusal) = waiting.attempt::<G>(end, timeout, args).await;
+            if let Some(args) = older.convert::<G>(&self.ends, server, args, &mut outcome) {
+                (outcome, _) = waiting.send(end, timeout, args).await;
+            }
+            in_progress.finish();
+            let outcome = outcome.map(&mut decide);
+            if let Some(result) = self.conclude::<G, R>(&attempts, outcome, &mut gives_up) {
+                return result;
+            }
+            let next = attempts.failed(self, refusal, deadline);
+            let (Next::RetryAfter(pause) | Next::TimeOutAfter(pause)) = next;
+            match waiting {
+                _ if pause.is_zero() => {}
+                Waiting::Blocking => labrt::sleep(pause),
+                Waiting::Polled => labrt::future::sleep(pause).await,
+            }
+            if let Next::TimeOutAfter(_) = next {
+                return Err(Unanswered::TimedOut);
+            }
         }
-        let (_silent, nothing) = self.channel::<()>();
-        nothing.recv(Some(duration)).await;
     }
 }
 
@@ -115,77 +201,46 @@ impl<T> Sender<T> {
 pub struct Receiver<T> {
     value: oneshot::Receiver<T>,
     /// `None` if the receiver blocks.
-    alarm: Option<Arc<Mutex<Alarm>>>,
+    waker: Option<Arc<LatestWaker>>,
 }
 
 impl<T> Receiver<T> {
     /// Waits for the value. Returns `None` after the timeout, or if the sender was dropped.
     pub async fn recv(self, timeout: Option<Duration>) -> Option<T> {
-        let Receiver { value, alarm } = self;
-        let Some(alarm) = alarm else {
+        let Receiver { value, waker } = self;
+        let Some(waker) = waker else {
             return match timeout {
                 Some(timeout) => value.recv_timeout(timeout).ok(),
                 None => value.recv().ok(),
             };
         };
-        if let Some(timeout) = timeout {
-            expire_after(timeout, Arc::downgrade(&alarm));
-        }
-        poll_fn(move |context| {
+        let received = poll_fn(move |context| {
             // The waker comes first, so that a value that arrives in between is not missed.
-            let has_expired = register(&alarm, context.waker());
+            let latest = context.waker().clone();
+            let _former = waker.lock().replace(latest);
             match value.try_recv() {
-                Err(TryRecvError::Empty) if !has_expired => Poll::Pending,
+                Err(TryRecvError::Empty) => Poll::Pending,
                 outcome => Poll::Ready(outcome.ok()),
             }
-        })
-        .await
-    }
-}
-
-/// What a polled receiver shares with its sender and its timer. Its lock is not labrt's, because
-/// timer callbacks take it. It is never held across a switch point, or while a waker is woken.
-#[derive(Default, Debug)]
-struct Alarm {
-    /// The waker of the latest poll, until it is woken.
-    waker: Option<Waker>,
-    has_expired: bool,
-}
-
-/// Stores the waker, and returns whether the timeout has passed.
-fn register(alarm: &Mutex<Alarm>, waker: &Waker) -> bool {
-    let waker = waker.clone();
-    let _former; // dropped after the lock, because it runs the executor's code
-    let mut alarm = alarm.lock();
-    _former = alarm.waker.replace(waker);
-    alarm.has_expired
-}
-
-fn wake(alarm: &Mutex<Alarm>) {
-    let waker = alarm.lock().waker.take();
-    if let Some(waker) = waker {
-        waker.wake();
-    }
-}
-
-fn expire_after(timeout: Duration, weak: Weak<Mutex<Alarm>>) {
-    labrt::after(timeout.min(LONGEST_TIMER), move || {
-        let Some(alarm) = weak.upgrade() else { return };
-        if timeout > LONGEST_TIMER {
-            return expire_after(timeout - LONGEST_TIMER, weak);
+        });
+        match timeout {
+            Some(timeout) => labrt::future::timeout(timeout, received).await?,
+            None => received.await,
         }
-        alarm.lock().has_expired = true;
-        wake(&alarm);
-    });
+    }
 }
+
+/// The waker of a receiver's latest poll, until it is woken. The lock is not labrt's, because timer
+/// callbacks take it. It is never held across a switch point, or while the executor's code runs.
+type LatestWaker = Mutex<Option<Waker>>;
 
 #[derive(Debug)]
-struct WakeOnDrop(Weak<Mutex<Alarm>>);
+struct WakeOnDrop(Weak<LatestWaker>);
 
 impl Drop for WakeOnDrop {
     fn drop(&mut self) {
-        if let Some(alarm) = self.0.upgrade() {
-            wake(&alarm);
+        if let Some(waker) = self.0.upgrade().and_then(|latest| latest.lock().take()) {
+            waker.wake();
         }
     }
 }

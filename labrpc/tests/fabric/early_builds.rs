@@ -8,7 +8,7 @@ use labrpc::{Answer, CallError, Caller, ClientEnd, Failure, Method, Request, Ser
 use labrt::oneshot;
 use serde::{Deserialize, Serialize};
 
-use crate::{ms, on_both};
+use crate::{ms, on_both, simulated};
 
 /// A key that rejects the first made-up value, as a `Uuid` does.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -138,4 +138,36 @@ fn an_error_means_the_same_when_another_process_reports_it() {
     ] {
         assert_eq!([error.failure(), Remote(error.to_string()).failure()], [failure; 2], "{error}");
     }
+}
+
+/// Takes 600 ms for each reply, and for each rejection.
+struct Distant(ClientEnd);
+
+impl labrpc::Transport for Distant {
+    fn send(&self, request: Request, answer: Answer) {
+        let end = self.0.clone();
+        labrt::after(ms(600), move || end.forward(request, answer));
+    }
+}
+
+#[test]
+fn the_second_try_at_an_early_server_has_a_timeout_of_its_own() {
+    simulated(|| {
+        let end = ClientEnd::new(Arc::new(Distant(ClientEnd::new(Arc::new(EarlyServer)))));
+        assert_eq!(end.call_within::<Echo>(ms(1000), &ledgers(0)), Ok(ledgers(0)));
+        assert_eq!(end.call_within::<Echo>(ms(500), &ledgers(0)), Err(CallError::NoReply));
+    });
+}
+
+/// Arguments with a shallow fingerprint are no exception.
+#[test]
+fn a_server_sees_that_a_caller_has_timed_out() {
+    simulated(|| {
+        let (group, (to, callers)) = (labrpc::Group::new(1), labrt::channel::unbounded());
+        let hold = move |_, caller| to.send(caller).unwrap();
+        group.hosts()[0].serve([Service::new("Ledgers").deferred_method::<Echo>(hold)]);
+        let reply = group.ends()[0].call_within::<Echo>(ms(100), &ledgers(0));
+        assert_eq!(reply, Err(CallError::NoReply));
+        assert!(!callers.recv().unwrap().is_awaited());
+    });
 }
