@@ -24,6 +24,9 @@ use crate::{CallError, Name, NetworkError, Server};
 /// The bounds of a message's latency in a simulation, in nanoseconds.
 const SIMULATED_LATENCY: (u64, u64) = (100_000, 500_000);
 
+/// The reason why a clerk cannot reach any server after its network has gone out of scope.
+pub(crate) const DROPPED: &str = "its network was dropped (keep the `Group` or the `Network`)";
+
 /// A simulated LAN. Clones are cheap and are handles to the same network. When the last one is
 /// dropped, the network is [cleaned up](Network::cleanup).
 ///
@@ -46,7 +49,7 @@ struct Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.fabric.clean_up();
+        self.fabric.clean_up(DROPPED);
     }
 }
 
@@ -60,8 +63,8 @@ pub(crate) struct Fabric {
 pub(crate) struct State {
     pub(crate) conditions: Conditions,
     pub(crate) long_delays: bool,
-    /// Whether the network was cleaned up. It then accepts no calls. Never reset.
-    pub(crate) finished: bool,
+    /// How the network has ended, after which it accepts no calls. Never reset.
+    pub(crate) finished: Option<&'static str>,
     pub(crate) accepted: u64,
     /// Bytes of arguments accepted and of replies delivered.
     pub(crate) bytes: u64,
@@ -153,7 +156,7 @@ impl Network {
     /// [`CallError::NoReply`], although running handlers may finish. The servers are dropped, but
     /// you can still read the totals. Calling this again has no effect.
     pub fn cleanup(&self) {
-        self.fabric().clean_up();
+        self.fabric().clean_up("its network was cleaned up");
     }
 
     // ---- conditions ----
@@ -289,8 +292,11 @@ impl Network {
         let id = server.id;
         let mut state = self.lock();
         let index = state.server_slot(name.into());
-        let old =
-            if state.finished { Some(server) } else { state.servers[index].object.replace(server) };
+        let old = if state.finished.is_some() {
+            Some(server)
+        } else {
+            state.servers[index].object.replace(server)
+        };
         drop(state);
         if old.is_some_and(|old| old.id != id) {
             self.fabric().poll_soon(|call| call.is_to(index));
@@ -412,12 +418,24 @@ impl Transport for Port {
     fn send(&self, request: Request, answer: Answer) {
         self.fabric.accept(self.end, request, answer);
     }
+
+    fn problem(&self) -> Option<&'static str> {
+        let state = self.fabric.state.lock();
+        let end = &state.ends[self.end];
+        state.finished.or(match end.server.filter(|_| end.enabled) {
+            None => Some("its client end is disabled or not connected"),
+            Some(server) if state.servers[server].object.is_none() => {
+                Some("it is down, or was never passed to `Host::serve` or `Network::add_server`")
+            }
+            Some(_) => None,
+        })
+    }
 }
 
 impl Fabric {
-    fn clean_up(&self) {
+    fn clean_up(&self, how: &'static str) {
         let mut state = self.state.lock();
-        state.finished = true;
+        state.finished.get_or_insert(how);
         let calls = state.calls.drain();
         let servers: Vec<_> =
             state.servers.iter_mut().filter_map(|slot| slot.object.take()).collect();

@@ -7,6 +7,7 @@ use labrt::Instant;
 
 use crate::early_builds::OlderServers;
 use crate::retry::{Attempts, Next};
+use crate::silence::Silence;
 use crate::{CallError, ClientEnd, Method};
 
 /// The servers of one group, as a clerk sees them. Several tasks may share it.
@@ -17,6 +18,10 @@ use crate::{CallError, ClientEnd, Method};
 /// it is random (jitter), so that clerks do not all retry at the same moment. A leader that is
 /// [busy](crate::Refusal::Busy) is asked again, after a pause that doubles from 10 ms up to
 /// 320 ms. If too little time is left for its reply, the call waits for its deadline instead.
+///
+/// Once its attempts have failed for 3 s without any answer, the clerk warns, with what each server
+/// last did. It does not warn again until it has had an answer. The warning goes to the log target
+/// `rpc`, or to stderr in a program without a logger.
 #[derive(Debug)]
 pub struct Servers {
     pub(crate) ends: Vec<ClientEnd>,
@@ -26,6 +31,7 @@ pub struct Servers {
     /// The timeout of one attempt.
     pub(crate) timeout: Duration,
     last_error: parking_lot::Mutex<Option<CallError>>,
+    pub(crate) silence: parking_lot::Mutex<Option<Silence>>,
 }
 
 /// The maximum pause between two rounds of retries: 80 ms.
@@ -85,8 +91,8 @@ impl Servers {
         if ends.is_empty() {
             return Err(NoServers);
         }
-        let (first, last_error) = Default::default();
-        Ok(Servers { ends, first, timeout: TRY_TIME, last_error })
+        let (first, last_error, silence) = Default::default();
+        Ok(Servers { ends, first, timeout: TRY_TIME, last_error, silence })
     }
 
     /// Sets how long to wait for one server's reply before asking the next, instead of
@@ -184,12 +190,14 @@ impl Servers {
     ) -> Result<Answered<R>, Unanswered> {
         let mut older = OlderServers::default();
         loop {
-            let (server, timeout) = (attempts.server(), attempts.timeout(self));
+            let (server, timeout, began) =
+                (attempts.server(), attempts.timeout(self), labrt::now());
             let (mut outcome, refusal) = self.ends[server].attempt::<G>(timeout, args);
             if let Some(args) = older.convert::<G>(&self.ends, server, args, &mut outcome) {
                 (outcome, _) = self.ends[server].send_and_wait(Some(timeout), args);
             }
             let outcome = outcome.map(&mut decide);
+            self.note_attempt(server, began, &outcome, refusal);
             if let Some(result) = self.conclude::<G, R>(attempts, outcome, &mut gives_up) {
                 return result;
             }

@@ -60,23 +60,7 @@ impl Waiting {
         (Sender { value: sender, _wake }, Receiver { value: receiver, waker })
     }
 
-    /// [`ClientEnd::attempt`].
-    async fn attempt<M: Method>(
-        self,
-        end: &ClientEnd,
-        timeout: Duration,
-        args: &M::Args,
-    ) -> Attempt<M> {
-        if self == Waiting::Blocking {
-            return end.attempt::<M>(timeout, args);
-        }
-        match Encoded::<M>::new(args) {
-            Ok(args) => self.send(end, timeout, args).await,
-            Err(error) => (Err(error), None),
-        }
-    }
-
-    /// The same for arguments that are already encoded.
+    /// Sends one request, and waits until its reply arrives or `timeout` has passed.
     async fn send<M: Method>(
         self,
         end: &ClientEnd,
@@ -156,14 +140,22 @@ impl Servers {
     ) -> Result<Answered<R>, Unanswered> {
         let (mut attempts, mut older) = (Attempts::new(self, deadline), OlderServers::default());
         loop {
-            let (server, timeout) = (attempts.server(), attempts.timeout(self));
+            let (server, timeout, began) =
+                (attempts.server(), attempts.timeout(self), labrt::now());
             let (end, in_progress) = (&self.ends[server], InProgress(self, server));
-            let (mut outcome, refusal) = waiting.attempt::<G>(end, timeout, args).await;
+            let (mut outcome, refusal) = match waiting {
+                Waiting::Blocking => end.attempt::<G>(timeout, args),
+                Waiting::Polled => match Encoded::<G>::new(args) {
+                    Ok(args) => waiting.send(end, timeout, args).await,
+                    Err(error) => (Err(error), None),
+                },
+            };
             if let Some(args) = older.convert::<G>(&self.ends, server, args, &mut outcome) {
                 (outcome, _) = waiting.send(end, timeout, args).await;
             }
             in_progress.finish();
             let outcome = outcome.map(&mut decide);
+            self.note_attempt(server, began, &outcome, refusal);
             if let Some(result) = self.conclude::<G, R>(&attempts, outcome, &mut gives_up) {
                 return result;
             }
