@@ -39,7 +39,7 @@ pub trait Accepts<Q: Request<Self>>: StateMachine + Sized {
 /// #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 /// struct Add(u64);
 ///
-/// impl rsm::Request<Counter> for Add {
+/// impl rsm::typed::Request<Counter> for Add {
 ///     type Reply = u64;
 ///     fn execute(self, counter: &mut Counter) -> u64 {
 ///         counter.0 += self.0;
@@ -50,7 +50,7 @@ pub trait Accepts<Q: Request<Self>>: StateMachine + Sized {
 /// #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 /// struct IsZero;
 ///
-/// impl rsm::Request<Counter> for IsZero {
+/// impl rsm::typed::Request<Counter> for IsZero {
 ///     type Reply = bool;
 ///     fn execute(self, counter: &mut Counter) -> bool {
 ///         counter.0 == 0

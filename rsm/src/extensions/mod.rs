@@ -7,8 +7,10 @@
 //! | [`timed`] | a replicated clock, and deadlines | sessions and queries |
 //! | [`upgrade`] | rolling upgrades | the core, which calls it through [`hooks`](crate::hooks) |
 
-pub mod queries;
+// First, because the API reference lists the methods of a clerk in the order of these modules.
 pub mod sessions;
+
+pub mod queries;
 pub mod timed;
 pub(crate) mod upgrade;
 

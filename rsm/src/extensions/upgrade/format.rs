@@ -8,7 +8,7 @@ use std::sync::Arc;
 use labrpc::Service;
 use raft::Command;
 
-use super::group::Releases;
+use super::group::{Layout, Releases};
 use super::release::Announcement;
 use crate::operation::Operation;
 use crate::reader::guarded;
@@ -41,11 +41,9 @@ impl<M: StateMachine> Format<M> {
         Operation::decode(command)
     }
 
-    pub(crate) fn snapshot(&self, machine: &M) -> Result<Vec<u8>, labgob::Error> {
-        if let Some(releases) = self.releases() {
-            return releases.layout().snapshot(machine);
-        }
-        machine.try_snapshot(None)
+    /// How to write a snapshot of the machine as it is now, even if that happens later, from a copy.
+    pub(crate) fn layout(&self) -> Layout {
+        self.releases().map(|releases| releases.layout()).unwrap_or_default()
     }
 
     /// Replaces the machine's state with the one in a snapshot.
@@ -80,15 +78,6 @@ impl<M: StateMachine> Format<M> {
         }
     }
 
-    /// Returns a function that encodes a copy of the machine later, with the definitions that apply
-    /// now.
-    pub(crate) fn snapshot_later(
-        &self,
-    ) -> impl FnOnce(&M) -> Result<Vec<u8>, labgob::Error> + Send + use<M> {
-        let layout = self.releases().map(|releases| releases.layout()).unwrap_or_default();
-        move |copy| layout.snapshot(copy)
-    }
-
     /// Holds back an error from restoring the snapshot until [`check`](Format::check), because an
     /// announcement in the log may name the type change that caused it.
     pub(crate) fn postpone_error(
@@ -108,7 +97,7 @@ impl<M: StateMachine> Format<M> {
         }
         for command in log {
             let decoded = guarded(|| Operation::<M::Request>::decode(command).map(drop));
-            decoded.and_then(|decoded| decoded).map_err(|why| {
+            decoded.flatten().map_err(|why| {
                 format!(
                     "this build cannot read a request in the log as {}: {why}. The data is \
                      intact: run the build that wrote it",
