@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rig::{Folder, Servers, succeeds, text};
-use rsm::{Request as _, Snapshot as _};
+use rsm::Snapshot as _;
+use rsm::typed::Request as _;
 use shardbank::client::{balance_async, deposit_async, move_shard};
 use shardbank::machine::{Bank, Deposit, Discard, Freeze, Install, Reply, Request};
 

@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use service_tester::TestClerk;
 use tally::machine::{Reply, Request, Tally};
 use tester::nemesis::{self, LIVENESS, Limits, Nemesis};
-use tester::{Cluster, ClusterOptions, History, Hosted, ServerSetup, hosted, lab_test};
+use tester::parts::Hosted;
+use tester::{Cluster, ClusterOptions, History, ServerSetup, hosted, lab_test};
 
 use crate::model::TallyModel;
 use crate::random_request;
