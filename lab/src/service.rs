@@ -59,6 +59,7 @@ fn in_own_workspace(name: &str, from: Option<&str>, is_timed: bool) -> Result<()
     println!(
         "{name} is a replicated service. Next, in this folder:\n  \
          lab test --seeds 100   runs it under faults; so does cargo test\n  \
+         cargo clippy   finds clocks and hash maps, which tests may miss\n  \
          src/machine.rs   has its requests: add your own"
     );
     Ok(())

@@ -119,8 +119,8 @@ fn installed_from(list: &str) -> Option<&str> {
     place.strip_suffix("):")?.split(['?', '#']).next()
 }
 
-/// The files of the new service that are not copied: its manifest, and the versions with which the
-/// labs are tested. `root` is the folder of the labs.
+/// The files of the new service that are not copied: its manifest, the versions with which the labs
+/// are tested, and the lints that catch a clock, which tests may miss. `root` is the labs' folder.
 pub fn own_files(root: &Path, origin: &Origin) -> Result<Vec<(PathBuf, String)>> {
     let read = |path: &str| read_text(&root.join(path));
     let template = without_own_lines(&read("services/tally/Cargo.toml")?);
@@ -128,6 +128,7 @@ pub fn own_files(root: &Path, origin: &Origin) -> Result<Vec<(PathBuf, String)>>
     let mut files = vec![
         ("Cargo.toml", manifest),
         ("Cargo.lock", read("Cargo.lock")?),
+        ("clippy.toml", read("clippy.toml")?),
         (".gitignore", "/target\n".to_owned()),
     ];
     // The archive that `scripts/dist` writes has the sources of all crates.
@@ -145,6 +146,11 @@ pub fn own_files(root: &Path, origin: &Origin) -> Result<Vec<(PathBuf, String)>>
 /// The end of the manifest. Profiles are set at the root of a workspace, so they cannot come with
 /// the crates of the labs.
 const END: &str = r#"
+# `cargo clippy` rejects what clippy.toml lists, such as the real clock and hash maps.
+[lints.clippy]
+disallowed_methods = "deny"
+disallowed_types = "deny"
+
 [workspace]
 
 # `dev` is for many seeds, and `lab test` chooses it from 50 on.
