@@ -1,10 +1,14 @@
 //! The size and the settings of a test's groups.
 
-use tester::ClusterOptions;
 use tester::nemesis::Schedule;
+use tester::{ClusterOptions, fatal};
 
 /// Small enough that even a short test takes snapshots and sends them to other servers.
 const MAX_RAFT_STATE: usize = 2000;
+
+/// The largest `max_raft_state` that leaves a correct server room below the oracle's limit on the
+/// size of the log, which is at least 16 KiB.
+const LARGEST_CHECKED: usize = 8 << 10;
 
 /// What a [`Harness`](crate::Harness) starts. You can make one from a number of servers, from a
 /// [`Schedule`] or from [`ClusterOptions`], and it then describes a single group.
@@ -16,18 +20,31 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// Sets the number of groups, which must be at least 1. They are numbered from 0, and all have
-    /// the same size.
+    /// Sets the number of groups, which must be at least 1. They are numbered from 0, or after
+    /// the existing groups, and all have the same size.
     #[must_use]
     pub fn groups(self, groups: u64) -> Setup {
         Setup { groups, ..self }
     }
 
-    /// Sets [`rsm::Options::max_raft_state`]. The default is 2,000 bytes. The oracle's limit on the
-    /// size of the log assumes such a small value.
+    /// Sets [`rsm::Options::max_raft_state`]. The default is 2,000 bytes. The oracle checks the
+    /// size of the log only for values of up to 8 KiB.
     #[must_use]
     pub fn max_raft_state(self, max_raft_state: Option<usize>) -> Setup {
         Setup { max_raft_state, ..self }
+    }
+
+    pub(crate) fn has_long_logs(&self) -> bool {
+        self.max_raft_state.is_none_or(|bytes| bytes > LARGEST_CHECKED)
+    }
+
+    #[track_caller]
+    pub(crate) fn checked(self) -> Setup {
+        let (groups, size) = (self.groups, self.options.servers);
+        if groups == 0 || size == 0 {
+            fatal!("a harness needs at least one server, not {groups} groups of {size}");
+        }
+        self
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use jobs::machine::{MAX_BODY_BYTES, Query, Reply, Request};
-use labrpc::NEVER;
+use jobs::machine::{Jobs, MAX_BODY_BYTES, Query, Reply, Request};
+use labrpc::servers::NEVER;
 use tester::{assert_eq, lab_test};
 
 use crate::harness::{Harness, log_length, punctual};
@@ -48,20 +48,36 @@ fn a_job_returns_at_its_time_and_an_idle_queue_writes_nothing() {
     });
 }
 
-/// No client calls after the restart, so the leader must learn of the deadline by itself.
+/// No client calls after the restart, so the leader must learn of the deadline by itself. The test
+/// does without a harness, which would give the new leader an entry.
 #[test]
 fn a_deadline_survives_a_restart_of_all_servers() {
     lab_test!(|| {
-        let harness = punctual("Test: a deadline after a restart");
-        let clerk = harness.clerk();
+        labrt::sim::set_pauses(Some(labrt::sim::Pauses::NONE));
+        let group = labrpc::Group::new(3);
+        let start = |host: &labrpc::Host| {
+            let (peers, me, persister) = (host.peers(), host.index(), host.disk());
+            let (max_raft_state, tuning) = (None, Default::default());
+            let options = rsm::Options { peers, me, persister, max_raft_state, tuning };
+            let node = labrt::Node::new(format!("S{me}"));
+            node.restart_clock();
+            node.enter(|| {
+                let server = jobs::Server::start(options, Jobs::default()).unwrap();
+                host.serve(server.services());
+                server
+            })
+        };
+        let before: Vec<_> = group.hosts().iter().map(start).collect();
+        let clerk = rsm::exactly_once::Clerk::<Jobs>::new(group.ends()).unwrap();
         clerk.call(Request::Put { body: "job".into() }).unwrap();
         labrt::sleep(Duration::from_secs(20)); // so that the clocks go far back
         jobs::take(&clerk, 3000, NEVER).unwrap();
-        restart(&harness, &[0, 1, 2]);
+        before.iter().for_each(jobs::Server::kill);
+        let servers: Vec<_> = group.hosts().iter().map(start).collect();
         let ready = || -> Vec<Option<usize>> {
             use rsm::queries::Queries as _;
-            let servers = harness.servers(0).into_iter();
             servers
+                .iter()
                 .map(|it| it.rsm().with_machine(|it| it.machine().query(&Query::Ready)))
                 .collect()
         };
@@ -69,7 +85,7 @@ fn a_deadline_survives_a_restart_of_all_servers() {
         assert_eq!(ready(), [None; 3], "the job returns early");
         labrt::sleep(Duration::from_secs(4));
         assert_eq!(ready(), [Some(1); 3], "the job never returns to the queue");
-        harness.end();
+        servers.iter().for_each(jobs::Server::kill);
     });
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jobs::machine::{Query, Reply, Request};
-use labrpc::NEVER;
+use labrpc::servers::NEVER;
 use labrt::sleep;
 use tester::{assert_eq, lab_test};
 

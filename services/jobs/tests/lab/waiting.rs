@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jobs::machine::{Jobs, Query, Request};
-use labrpc::NEVER;
+use labrpc::servers::NEVER;
 use labrt::future::block_on;
 use labrt::{Instant, Mutex};
 use rsm::exactly_once::{CallError, Clerk};

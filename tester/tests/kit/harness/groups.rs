@@ -1,0 +1,244 @@
+//! Groups of several types, second clusters, and the ways in which a harness resembles real servers.
+
+use tester::nemesis::Limits;
+use tester::{Outcome, ServerSetup, hosted};
+
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Another type than `Counts`. A request of `true` is a bug: it stores a random number.
+#[derive(Default, PartialEq, Debug, Serialize, Deserialize)]
+struct Controller(u64);
+
+impl rsm::StateMachine for Controller {
+    type Request = bool;
+    type Reply = ();
+
+    fn do_op(&mut self, is_random: bool) {
+        self.0 = if is_random { labrt::random_u64() } else { 1 };
+    }
+}
+
+impl Service for Controller {
+    const NAME: &'static str = "Controller";
+}
+
+fn outcome(body: impl Fn() + Send + Sync + 'static) -> Outcome {
+    tester::run(Backend::Sim, 1, &TestOptions::default(), body)
+}
+
+#[track_caller]
+fn assert_passes(body: impl Fn() + Send + Sync + 'static) {
+    let Outcome { verdict, skips, .. } = outcome(body);
+    assert_eq!((verdict.report(), skips), (Default::default(), BTreeSet::new()));
+}
+
+#[track_caller]
+fn assert_skipped(expected: &str, body: impl Fn() + Send + Sync + 'static) {
+    let Outcome { verdict, skips, .. } = outcome(body);
+    assert_eq!(verdict.report(), "");
+    assert!(skips.iter().any(|it| it.contains(expected) && it.contains("add_plain")), "{skips:?}");
+}
+
+/// Crashes the leader of the second of two groups, from 2 s to 3 s.
+fn crash_of_the_second_leader() -> Schedule {
+    let kind = FaultKind::Crash { who: Target::Leader };
+    Schedule { duration_ms: 3500, ..schedule(vec![Fault { at_ms: 2001, lasts_ms: 1000, kind }]) }
+}
+
+fn running(harness: &Harness<Server<Counts>>, gid: u64) -> usize {
+    (0..3).filter(|&i| harness.cluster().group(gid).is_running(i)).count()
+}
+
+/// Starts group 9 without the harness, and without snapshots.
+fn start_foreign(harness: &Harness<Server<Counts>>) {
+    harness.cluster().make_group_start(
+        9,
+        3,
+        |ServerSetup { peers, me, persister, tuning, .. }| {
+            let options = rsm::Options { peers, me, persister, max_raft_state: None, tuning };
+            let server = Server::start(options, Counts::default()).unwrap();
+            vec![hosted(server.services(), move || server.kill())]
+        },
+    );
+}
+
+#[test]
+fn an_added_group_gets_faults_and_has_clerks_of_its_type() {
+    assert_passes(|| {
+        let harness = start(1);
+        let controller = harness.add_plain(3, |_| Controller::default());
+        assert_eq!((harness.groups(), controller.groups()), (0..1, 1..2));
+        let nemesis = harness.nemesis(&crash_of_the_second_leader());
+        labrt::sleep(2500 * SECOND / 1000);
+        assert_eq!([running(&harness, 0), running(&harness, 1)], [3, 2]);
+        assert_eq!(controller.clerk().call(false), Ok(()));
+        nemesis.finish();
+        assert!(harness.leader(1).is_some());
+        harness.end();
+    });
+}
+
+#[test]
+fn either_handle_compares_the_replicas_of_the_other() {
+    assert_fails("the states of G1.S0 and G1.S1 differ", || {
+        let harness = start(1);
+        harness.add_plain(3, |_| Controller::default()).clerk().call(true).unwrap();
+        harness.end();
+    });
+    assert_fails("the states of G0.S0 and G0.S1 differ", || {
+        let harness = start(1);
+        harness.clerk().request(Diverge).unwrap();
+        harness.add_plain(3, |_| Controller::default()).end();
+    });
+}
+
+#[test]
+fn mistakes_with_added_groups_are_named() {
+    assert_fails("add it before `run` or `nemesis`", || {
+        let harness = start(1);
+        let _nemesis = harness.nemesis(&schedule(Vec::new()));
+        harness.add_plain(3, |_| Controller::default());
+    });
+    assert_fails("group 0 has another type", || {
+        start(1).add_plain(3, |_| Controller::default()).servers(0);
+    });
+}
+
+/// Its long log is no fault either.
+#[test]
+fn a_group_that_the_test_starts_gets_faults_but_is_no_full_pass() {
+    assert_skipped("the replicas of group 9 cannot be compared", || {
+        let harness = start(1);
+        start_foreign(&harness);
+        let clerk = service_tester::TestClerk::<Counts>::new(harness.cluster(), 9);
+        while harness.cluster().group(9).log_size() < 20_000 {
+            clerk.request(Increment(u64::MAX)).unwrap();
+        }
+        let nemesis = harness.nemesis(&crash_of_the_second_leader());
+        labrt::sleep(2500 * SECOND / 1000);
+        assert_eq!(running(&harness, 9), 2);
+        nemesis.finish();
+        harness.end();
+    });
+}
+
+#[test]
+fn a_group_that_is_removed_during_its_crash_stays_down() {
+    assert_passes(|| {
+        let harness = start(1);
+        start_foreign(&harness);
+        let nemesis = harness.nemesis(&crash_of_the_second_leader());
+        labrt::sleep(2500 * SECOND / 1000);
+        let group = harness.cluster().group(9);
+        harness.cluster().exit_group(9);
+        nemesis.finish();
+        assert!((0..3).all(|i| !group.is_running(i)));
+        harness.end();
+    });
+}
+
+#[test]
+fn a_second_harness_without_faults_is_no_full_pass_unless_it_has_ended() {
+    let second_gets_faults = |is_first_ended| {
+        move || {
+            let first = start(1);
+            if is_first_ended {
+                first.end();
+            }
+            let second = start(1);
+            second.nemesis(&Schedule { duration_ms: 100, ..schedule(Vec::new()) }).finish();
+            second.end();
+        }
+    };
+    assert_skipped("do not cover a second one", second_gets_faults(false));
+    assert_passes(second_gets_faults(true));
+}
+
+/// The servers of both clusters have the same names. The checks once held the votes of the first
+/// against the slow disks of the second, and its elections against the second's calm.
+#[test]
+fn the_elections_of_one_cluster_are_not_blamed_on_another() {
+    assert_passes(|| {
+        let (busy, calm) = (start(1), start(1));
+        let nemesis = calm.nemesis(&schedule(Vec::new()));
+        let disks = (0..3).map(|i| calm.cluster().group(0).persister(i));
+        disks.for_each(|disk| disk.set_write_times(SECOND / 1000..=SECOND / 500));
+        let crash = |second: u64| {
+            let kind = FaultKind::Crash { who: Target::Leader };
+            Fault { at_ms: 1000 * second, lasts_ms: 100, kind }
+        };
+        busy.nemesis(&schedule((1..12).map(crash).collect())).finish();
+        nemesis.finish();
+        busy.end();
+        calm.end();
+    });
+}
+
+#[test]
+#[ignore = "endurance"]
+fn two_harnesses_pass_under_different_schedules() {
+    for seed in 1..=60 {
+        let run = tester::run(Backend::Sim, seed, &TestOptions::default(), move || {
+            let mut limits = Limits::default();
+            (limits.servers, limits.crowds) = (vec![3], false);
+            let schedules = [seed, seed + 1000].map(|seed| Schedule::generate(seed, &limits));
+            let harnesses =
+                schedules.each_ref().map(|it| Harness::with_queries(it, |_| Counts::default()));
+            let nemesis = harnesses[1].nemesis(&schedules[1]);
+            let clerk = harnesses[1].clerk();
+            harnesses[1].repeat(move |_| clerk.request(Increment(1)));
+            harnesses[0].run(&schedules[0], || {
+                let clerk = harnesses[0].clerk();
+                move || _ = clerk.request(Increment(1)).unwrap()
+            });
+            nemesis.finish();
+            harnesses.iter().for_each(Harness::end);
+        });
+        assert_eq!(run.verdict.report(), "", "seed {seed}");
+    }
+}
+
+/// Restarts all servers late in the run, so that their clocks are far behind that of the test.
+/// Returns the new leader, which no client has called.
+fn idle_leader(harness: &Harness<Server<Counts>>) -> Server<Counts> {
+    labrt::sleep(10 * SECOND);
+    harness.clerk().request(Increment(1)).unwrap();
+    let group = harness.cluster().group(0);
+    group.shutdown();
+    group.start_servers();
+    labrt::sleep(3 * SECOND);
+    harness.servers(0).swap_remove(harness.leader(0).expect("there is a leader"))
+}
+
+#[test]
+fn an_idle_new_leader_serves_reads_and_stays_in_office() {
+    assert_passes(|| {
+        let harness = start(1);
+        let leader = idle_leader(&harness);
+        let before = leader.rsm().raft().state();
+        assert_eq!(leader.rsm().read(SECOND, |it| it.machine().query(&1)), Ok(Some(1)));
+        labrt::sleep(3 * SECOND);
+        assert_eq!(leader.rsm().raft().state(), before);
+        harness.end();
+    });
+}
+
+#[test]
+fn the_timeouts_of_a_direct_call_follow_the_servers_clock() {
+    assert_passes(|| {
+        let harness = start(1);
+        let leader = idle_leader(&harness);
+        harness.cluster().group(0).disconnect_all(harness.leader(0).unwrap());
+        let request = || {
+            let id = rsm::sessions::Client::new().next_request();
+            rsm::exactly_once::Numbered { id, request: Request::Increment(Increment(1)) }
+        };
+        let (began, (to, failed)) = (labrt::now(), labrt::oneshot::channel());
+        leader.rsm().submit_for_client(request(), move |it| _ = to.send(it.is_err()));
+        assert_eq!(leader.rsm().submit_within(SECOND, request()), Err(rsm::SubmitError::TimedOut));
+        assert_eq!(failed.recv(), Ok(true));
+        assert!((SECOND..2 * SECOND).contains(&began.elapsed()), "{:?}", began.elapsed());
+    });
+}
