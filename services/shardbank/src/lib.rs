@@ -2,3 +2,4 @@
 
 pub mod client;
 pub mod machine;
+pub mod store;

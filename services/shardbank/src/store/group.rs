@@ -1,0 +1,157 @@
+//! The state machine of a group that stores shards. Each reply of `None` means "not here".
+
+use std::collections::BTreeMap;
+
+use rsm::sessions::{Admission, RequestId, Sessions, Stamp};
+use serde::{Deserialize, Serialize};
+
+use super::{SHARDS, shard_of};
+
+/// Everything that moves from one group to the next.
+#[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Shard {
+    texts: BTreeMap<String, String>,
+    sessions: Sessions,
+}
+
+/// What a group knows about a shard.
+#[derive(Default, PartialEq, Debug, Serialize, Deserialize)]
+struct Slot {
+    /// That of the latest move to or from this group. It fences off the steps of earlier moves.
+    epoch: u64,
+    is_serving: bool,
+    shard: Shard,
+}
+
+#[derive(PartialEq, Debug, Serialize, Deserialize)]
+pub struct Store {
+    slots: [Slot; SHARDS],
+}
+
+impl Store {
+    /// The initial state of the group with this number.
+    pub fn new(group: u64) -> Store {
+        let slot = |_| Slot { is_serving: group == 0, ..Slot::default() };
+        Store { slots: std::array::from_fn(slot) }
+    }
+
+    fn serving(&mut self, key: &str) -> Option<&mut Shard> {
+        let slot = &mut self.slots[shard_of(key)];
+        slot.is_serving.then_some(&mut slot.shard)
+    }
+}
+
+rsm::requests! {
+    pub enum Request for Store => #[derive(Serialize, Deserialize)] Reply {
+        Open(Open),
+        Append(Append),
+        Freeze(Freeze),
+        Install(Install),
+        Discard(Discard),
+    }
+}
+
+impl rsm::exactly_once::Service for Store {
+    const NAME: &'static str = "Store";
+}
+
+impl rsm::queries::Queries for Store {
+    type Query = String;
+    type Answer = String;
+
+    /// The text of a key, which is empty at first.
+    fn query(&self, key: &String) -> Option<String> {
+        let slot = Some(&self.slots[shard_of(key)]).filter(|slot| slot.is_serving)?;
+        Some(slot.shard.texts.get(key).cloned().unwrap_or_default())
+    }
+}
+
+/// Asks for the time of the sessions in this key's shard, which a client needs to open one.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Open(pub String);
+
+impl rsm::typed::Request<Store> for Open {
+    type Reply = Option<Stamp>;
+
+    fn execute(self, store: &mut Store) -> Option<Stamp> {
+        Some(store.serving(&self.0)?.sessions.now())
+    }
+}
+
+/// Appends to a key's text once, however many groups get the request. Replies with `false` if the
+/// session has expired, in which case an earlier copy may have been executed.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Append {
+    pub id: RequestId,
+    pub key: String,
+    pub text: String,
+}
+
+impl rsm::typed::Request<Store> for Append {
+    type Reply = Option<bool>;
+
+    fn execute(self, store: &mut Store) -> Option<bool> {
+        let shard = store.serving(&self.key)?;
+        match shard.sessions.admit(self.id) {
+            Admission::Execute => *shard.texts.entry(self.key).or_default() += &self.text,
+            Admission::Duplicate(_) => {}
+            Admission::Ended { .. } => return Some(false),
+        }
+        Some(true)
+    }
+}
+
+/// Stops serving a shard, and replies with it. A late copy may get anything, which does no harm,
+/// because the new group has then had its `Install` already.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Freeze {
+    pub number: usize,
+    pub epoch: u64,
+}
+
+impl rsm::typed::Request<Store> for Freeze {
+    type Reply = Shard;
+
+    fn execute(self, store: &mut Store) -> Shard {
+        let Some(slot) = store.slots.get_mut(self.number) else { return Shard::default() };
+        if slot.epoch < self.epoch {
+            (slot.epoch, slot.is_serving) = (self.epoch, false);
+        }
+        slot.shard.clone()
+    }
+}
+
+/// Starts serving a shard, unless this group has already had it in this epoch or a later one.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Install {
+    pub number: usize,
+    pub epoch: u64,
+    pub shard: Shard,
+}
+
+impl rsm::typed::Request<Store> for Install {
+    type Reply = ();
+
+    fn execute(self, store: &mut Store) {
+        if let Some(slot) = store.slots.get_mut(self.number).filter(|it| it.epoch < self.epoch) {
+            *slot = Slot { epoch: self.epoch, is_serving: true, shard: self.shard };
+        }
+    }
+}
+
+/// Drops the copy that was frozen in this epoch.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Discard {
+    pub number: usize,
+    pub epoch: u64,
+}
+
+impl rsm::typed::Request<Store> for Discard {
+    type Reply = ();
+
+    fn execute(self, store: &mut Store) {
+        if let Some(slot) = store.slots.get_mut(self.number).filter(|it| it.epoch == self.epoch) {
+            slot.shard = Shard::default();
+        }
+    }
+}
