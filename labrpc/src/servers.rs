@@ -190,8 +190,8 @@ impl Servers {
     ) -> Result<Answered<R>, Unanswered> {
         let mut older = OlderServers::default();
         loop {
-            let (server, timeout, began) =
-                (attempts.server(), attempts.timeout(self), labrt::now());
+            let (server, timeout) = (attempts.server(), attempts.timeout(self));
+            let began = labrt::now();
             let (mut outcome, refusal) = self.ends[server].attempt::<G>(timeout, args);
             if let Some(args) = older.convert::<G>(&self.ends, server, args, &mut outcome) {
                 (outcome, _) = self.ends[server].send_and_wait(Some(timeout), args);

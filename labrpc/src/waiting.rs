@@ -140,8 +140,8 @@ impl Servers {
     ) -> Result<Answered<R>, Unanswered> {
         let (mut attempts, mut older) = (Attempts::new(self, deadline), OlderServers::default());
         loop {
-            let (server, timeout, began) =
-                (attempts.server(), attempts.timeout(self), labrt::now());
+            let (server, timeout) = (attempts.server(), attempts.timeout(self));
+            let began = labrt::now();
             let (end, in_progress) = (&self.ends[server], InProgress(self, server));
             let (mut outcome, refusal) = match waiting {
                 Waiting::Blocking => end.attempt::<G>(timeout, args),

@@ -41,7 +41,7 @@ impl<M: StateMachine> Format<M> {
         Operation::decode(command)
     }
 
-    /// How to write a snapshot of the machine as it is now, even if that happens later, from a copy.
+    /// How to write a snapshot of the machine's present state, now or later from a copy.
     pub(crate) fn layout(&self) -> Layout {
         self.releases().map(|releases| releases.layout()).unwrap_or_default()
     }

@@ -2,8 +2,8 @@
 //! their shards. See "Add a controller" in docs/services/shards.md.
 //!
 //! The [`controller`] is a Raft group of its own type, which decides where each shard is. Clients
-//! therefore ask only the [`group`] that owns a shard. And because a shard takes its sessions along,
-//! a [`client`] can repeat a request at another group, so no group has to outlive its last shard.
+//! therefore ask only the [`group`] that owns a shard. Because a shard takes its sessions along, a
+//! [`client`] can repeat a request at another group, so no group has to outlive its last shard.
 
 pub mod client;
 pub mod controller;

@@ -1,4 +1,4 @@
-//! Groups of several types, second clusters, and the ways in which a harness resembles real servers.
+//! Groups of several types, second clusters, and servers that behave like real ones.
 
 use tester::nemesis::Limits;
 use tester::{Outcome, ServerSetup, hosted};
