@@ -58,7 +58,8 @@ static RECORDED: AtomicUsize = AtomicUsize::new(0);
 pub(crate) fn install(filter: Option<&str>) -> LevelFilter {
     *LIVE.get_or_init(|| {
         let live = filter.map(|filter| env_logger::Builder::new().parse_filters(filter).build());
-        let level = live.as_ref().map_or(LevelFilter::Off, env_logger::Logger::filter);
+        // Not `Off`, from which a clerk would conclude that it must print its warnings itself.
+        let level = live.as_ref().map_or(LevelFilter::Error, env_logger::Logger::filter);
         if let Some(live) = live {
             events::listen_everywhere(Some(Arc::new(Live(live))));
         }

@@ -1,5 +1,7 @@
 //! The crate `service-tester` must find slow and diverging services, and accept correct ones.
 
+mod groups;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
