@@ -123,7 +123,11 @@ pub fn show(asked: &LogArgs) -> Result<()> {
         columns.print(records.iter(), &layout, &mut out)?;
         out.flush()
     };
-    match print() {
+    let printed = print();
+    if let Some(problem) = columns.problem(&layout) {
+        eprintln!("warning: {problem}");
+    }
+    match printed {
         // The reader, such as `head`, needs no more output.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         other => Ok(other?),

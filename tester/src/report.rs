@@ -31,6 +31,7 @@ pub(crate) struct Figures {
 
 /// `Test: one client (4B basic) (reliable network)...`, or `Test: one client (3A) ...`.
 pub(crate) fn title_line(lines: Lines, title: &str, reliable: bool) -> String {
+    let title = view::text::one_line(title);
     let network = if reliable { "reliable" } else { "unreliable" };
     match lines {
         Lines::Labelled => format!("{title} ({network} network)..."),

@@ -171,9 +171,9 @@ impl Fixture {
                 )
             } else if 2 * copies > n {
                 (
-                    format!("though {copies} of {n} servers have saved the entry"),
-                    "does the leader advance matchIndex and commitIndex, and wake the task that \
-                     applies (Figure 2, Leaders)?",
+                    format!("though {copies} of {n} servers have saved the command"),
+                    "does the leader send its last entry too, advance matchIndex and commitIndex, \
+                     and wake the task that applies (Figure 2, Leaders)?",
                 )
             } else if copies > 0 {
                 (format!("and only {copies} of the connected servers saved the command"), "")
@@ -192,7 +192,8 @@ impl Fixture {
         } else if lacks_it(&leader) {
             (
                 format!("and the leader S{leader} does not apply what a follower has applied"),
-                "does it wake the task that applies (Figure 2, All Servers)?",
+                "does it wake the task that applies, and does that task deliver every entry up to \
+                 the commit index (Figure 2, All Servers)?",
             )
         } else if has_it(&behind) && has_latest(behind) {
             (

@@ -37,7 +37,6 @@ pub(crate) fn evidence(outcome: &Outcome) -> Option<Evidence> {
     }
     let listed = if topics.contains(&Topic::Tasks) { &nodes[..] } else { &[] };
     evidence.tasks = failure.map(|it| blocked_tasks(it, listed)).unwrap_or_default();
-    evidence.is_lock_held = outcome.held_lock.is_some();
     (evidence.steps, evidence.topics) = (steps, topics);
     evidence.is_over_time = outcome.kind == Some(FailureKind::TimeLimit);
     Some(evidence)

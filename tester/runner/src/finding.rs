@@ -15,6 +15,7 @@ use std::fmt;
 use std::time::Duration;
 
 use view::explain::Topic;
+use view::text::one_line;
 
 use crate::facts::Facts;
 use crate::wording::broken_rule;
@@ -47,7 +48,7 @@ impl Finding {
     pub fn new(rule: &'static str, observed: impl Into<String>) -> Finding {
         Finding {
             rule,
-            observed: observed.into(),
+            observed: one_line(&observed.into()),
             facts: Facts::default(),
             caused_at: None,
             seen_at: Duration::ZERO,
@@ -89,7 +90,7 @@ impl Finding {
     /// page marks each on the lane of its first node. Where `text` has the name of one of these
     /// nodes, such as `client-3`, the report writes its role or short name, such as `controller`.
     ///
-    /// A story has at most six steps. If there is room, the report adds the restarts of the
+    /// A story has at most six steps, or ten if it follows a shard. If there is room, the report adds the restarts of the
     /// finding's [`nodes`](Finding::nodes()), the snapshots that they have installed, the entries
     /// that they have overwritten, and the last requests of clients to which the test has given a
     /// role, such as `controller`.
@@ -231,7 +232,7 @@ impl Notes {
     }
 
     /// Adds the findings and the hints to the lines that describe a failure. All hints come after
-    /// the facts.
+    /// the facts. Any line may quote a user's keys and values, so all are escaped.
     pub(crate) fn report(&self, failure: impl IntoIterator<Item = String>) -> Vec<String> {
         let (own_hints, mut facts): (Vec<String>, Vec<String>) =
             failure.into_iter().partition(|line| line.starts_with(HINT));
@@ -254,6 +255,6 @@ impl Notes {
                 lines.push(hint);
             }
         }
-        lines
+        lines.iter().map(|line| one_line(line)).collect()
     }
 }

@@ -173,7 +173,8 @@ fn under_plain_cargo_test_the_story_comes_first_and_names_both_groups() {
     });
     let lines: Vec<&str> = judged.text.lines().skip_while(|it| !it.starts_with("FAIL")).collect();
     assert_eq!(lines[2], "  how it happened:", "{}", judged.text);
-    let step = "returns 2 from G1.S0; it also reached G0, whose reply did not come back";
+    let step =
+        "2 after a reply from G1.S0; an attempt reached G0.S0, whose reply did not come back";
     assert!(judged.text.contains(step), "{}", judged.text);
     assert!(!judged.text.contains("spawned at"), "{}", judged.text);
 }

@@ -19,3 +19,4 @@ mod runs;
 mod service;
 mod skips;
 mod statistics;
+mod stories;

@@ -15,7 +15,7 @@ pub(crate) enum Kind {
     Other,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Members {
     kinds: BTreeMap<String, Kind>,
     groups: BTreeSet<u64>,
@@ -67,6 +67,11 @@ impl Members {
     /// Records that the clerk with this number in the history calls through the client `node`.
     pub(crate) fn learn_clerk(&mut self, node: &str, clerk: i64) {
         self.clerks.entry(node.to_owned()).or_insert(clerk);
+    }
+
+    /// Whether the run has clients or clerks, and so tests a service.
+    pub(crate) fn has_clients(&self) -> bool {
+        !self.clerks.is_empty() || self.kinds.values().any(|it| matches!(it, Kind::Client(_)))
     }
 
     pub(crate) fn has_role(&self, name: &str) -> bool {

@@ -34,6 +34,8 @@ pub struct Row {
     /// The last seed that was begun.
     pub seeds: u64,
     pub cpu_s: f64,
+    /// What the story of the failure says against a part that the bug has not changed.
+    pub accusation: Option<String>,
 }
 
 impl Row {
@@ -221,7 +223,13 @@ mod tests {
         let before =
             "head\n\tone\tseed 1\tt\tyes\ty\n\ttwo\tseed 7\tt\t\ty\n\tgone\tmissed\t\t\ty\n";
         let (test, kind, what) = ("t".to_owned(), "panic".to_owned(), "the Rule".to_owned());
-        let row = |at: usize, caught| Row { bug: all[at].clone(), caught, seeds: 9, cpu_s: 1.0 };
+        let row = |at: usize, caught| Row {
+            bug: all[at].clone(),
+            caught,
+            seeds: 9,
+            cpu_s: 1.0,
+            accusation: None,
+        };
         let (named, hints) = (what.clone(), vec![what]);
         let hinted = Caught { seed: 1, test, kind, what: "a fact".to_owned(), hints };
         let caught = Caught { seed: 3, what: named, ..hinted.clone() };

@@ -12,6 +12,7 @@ use crate::harness::{Sharded, group};
 use crate::line::{Line, STORE_SERVER};
 use crate::witness::WatchedClerk;
 use crate::witness::facts::{Facts, Work};
+use crate::witness::keys::{Content, Seen};
 
 fn judge(
     name: &str,
@@ -125,7 +126,7 @@ fn a_change_that_another_controller_has_ended_names_that_one() {
         s.start_group(2);
         drop(s.kv.get(&s.kv.make_clerk(), &key));
     });
-    let steps = ["controller 2 begins to move", "controller 1 has published it in init_controller"];
+    let steps = ["controller 2 begins to move", "only controller 1 is at work, in init_controller"];
     assert_in_order(&report, &steps);
 }
 
@@ -141,7 +142,8 @@ fn a_rejected_put_whose_value_shows_is_told_from_its_call() {
         clerk.get("k").unwrap();
         tester::fatal!("the end");
     });
-    let steps = ["calls Put(k, version 0)", "G1 rejects the Put", "G1 answers", "version 1"];
+    let steps =
+        ["calls Put(k, version 0)", "ErrVersion after a reply from G1", "G1 answers", "version 1"];
     assert_in_order(&report, &steps);
 }
 
@@ -189,4 +191,70 @@ fn a_group_with_the_servers_of_another_number_is_said_to_have_them() {
     });
     assert_in_order(&report, &["G2 owns shard", "its servers are those named G7"]);
     assert!(!report.contains("is sent no request"), "{report}");
+}
+
+/// Moves all shards from group 1 to each of these groups in turn. `meanwhile` precedes each move.
+fn move_along(s: &Sharded, gids: [u64; 2], meanwhile: impl Fn(usize)) {
+    for (nth, gid) in gids.into_iter().enumerate() {
+        meanwhile(nth);
+        let before = s.sck.query().unwrap().groups().keys().map(|it| it.get()).collect::<Vec<_>>();
+        assert!(s.join_groups(&s.sck, &[gid]));
+        assert!(s.leave_groups(&s.sck, &before));
+    }
+}
+
+/// The answers are made up, because a correct group serves no shard that it has given up.
+#[test]
+fn a_story_follows_a_shard_through_every_move_and_blames_only_a_former_owner() {
+    let report = |reader: u64| {
+        failure(&format!("route_to_{reader}"), move |s| {
+            let seen = |group, version, is_write| Seen {
+                content: Content::new(version, &version.to_string()),
+                is_write,
+                server: Some(tester::ServerName::new(group, 0)),
+                client: 0,
+                called: run_time(),
+                returned: run_time(),
+            };
+            let first = seen(1, 5, true);
+            move_along(s, [s.new_gid(), s.new_gid()], |_| labrt::sleep(Duration::from_secs(1)));
+            labrt::sleep(Duration::from_secs(1));
+            let before = if reader == 1 { seen(3, 5, true) } else { first };
+            labrt::sleep(Duration::from_secs(1));
+            let now = seen(reader, 4, false);
+            Findings::of_run().fail(s.witness.with_facts(|it| it.contradiction("k", before, now)))
+        })
+    };
+    let route = ["from G1 to G2 in configuration", "then to G3 in configuration"];
+    let former = ["a former owner accepts nothing", "from G1 to G2", "G3 becomes the owner"];
+    assert_in_order(&report(1), &[&route[..], &former, &["G3 accepts", "G1 answers"]].concat());
+    let whole = ["a shard arrives whole", "G1 accepts", "G2 becomes the owner", "G3 owns shard"];
+    assert_in_order(&report(3), &[&route[..], &whole, &["G3 answers"]].concat());
+}
+
+/// A clerk writes while shards move over an unreliable network, and a group restarts.
+fn moving_shards() {
+    tester::lab_test!(|| {
+        let s = Sharded::new("Test: stories", false, Some(1000));
+        let clerk = s.kv.make_clerk();
+        let spread = s.spread_puts(&clerk);
+        move_along(&s, [s.new_gid(), s.new_gid()], |nth| {
+            let group = s.kv.cluster().group(nth as u64 + 1);
+            group.shutdown();
+            group.start_servers();
+            s.check_all(&clerk, &spread);
+        });
+        s.finish();
+    });
+}
+
+#[test]
+fn a_correct_run_is_never_accused() {
+    runner::audit_stories(1, 2, moving_shards);
+}
+
+#[test]
+#[ignore = "endurance"]
+fn many_correct_runs_are_never_accused() {
+    runner::audit_stories(10, 10, moving_shards);
 }

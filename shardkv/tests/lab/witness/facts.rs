@@ -27,9 +27,10 @@ pub enum Work {
     Change(u64),
 }
 
-/// A key as it appears in a report, where even an empty one must be visible.
+/// A key as it appears in a report, where white space and an empty key must be visible.
 fn shown(key: &str) -> String {
-    if key.is_empty() { r#""""#.to_owned() } else { key.escape_debug().to_string() }
+    let is_word = !key.is_empty() && key.chars().all(|it| it.is_ascii_alphanumeric());
+    if is_word { key.to_owned() } else { format!("{key:?}") }
 }
 
 impl fmt::Display for Work {
@@ -65,20 +66,18 @@ pub struct Dated {
 pub struct Facts {
     /// The configurations that have been current, by number.
     pub configs: BTreeMap<u64, Dated>,
-    /// The first argument of `change_config_to` for each number.
-    pub proposed: BTreeMap<u64, Dated>,
-    /// For each configuration number, the last controller that began a change to it before it
-    /// became current: the number of that controller's client, and the time of its call.
-    pub proposers: BTreeMap<u64, (u64, Duration)>,
-    /// For each configuration number, the controller function that made it current. This is known
-    /// only if no other one was running at the time.
+    /// For each configuration number, the calls of `change_config_to` that were made before it
+    /// became current: the number of the controller's client, and the argument with the time.
+    pub proposed: BTreeMap<u64, Vec<(u64, Dated)>>,
+    /// For each configuration number, the controller function that was running when it became
+    /// current, if there was only one.
     pub publishers: BTreeMap<u64, Function>,
     /// The function of a controller that has returned last, and the time of its return.
     pub returned: Option<(Function, Duration)>,
     /// For each shard, the last successful answer for one of its keys.
     pub served: BTreeMap<ShardId, Seen>,
-    /// The last time at which a server of each group started from a snapshot.
-    pub restored: BTreeMap<u64, Duration>,
+    /// For each group, the server that has last started from a snapshot, and when.
+    pub restored: BTreeMap<u64, (ServerName, Duration)>,
     /// What the test is doing. Reports do not present this as the cause, because most bugs show up
     /// in several situations.
     pub situation: Option<String>,
@@ -105,9 +104,27 @@ impl Facts {
         self.configs.get(&num)?.config.groups().get(&Gid::new(gid))?.first()?.parse().ok()
     }
 
+    /// The last call of `change_config_to` for configuration `num`, or `None` if rivals still
+    /// compete for this number.
+    fn proposal(&self, num: u64) -> Option<&(u64, Dated)> {
+        let proposals = self.proposed.get(&num)?;
+        match self.configs.get(&num) {
+            Some(current) => proposals.iter().rfind(|(_, it)| it.config == current.config),
+            None => proposals
+                .last()
+                .filter(|(_, last)| proposals.iter().all(|(_, it)| it.config == last.config)),
+        }
+    }
+
+    /// The time of the first call of `change_config_to` with this number.
+    pub fn began(&self, num: u64) -> Option<Duration> {
+        Some(self.proposed.get(&num)?.first()?.1.since)
+    }
+
     /// The moves of a shard, the latest first. A change that is not yet current counts, too.
     pub fn moves(&self, shard: ShardId) -> Vec<Move> {
-        let next = self.current().and_then(|now| self.proposed.get(&now.num().next().get()));
+        let next = self.current().and_then(|now| self.proposal(now.num().next().get()));
+        let next = next.map(|(_, proposed)| proposed);
         let configs: Vec<_> = self.configs.values().chain(next).map(|it| &it.config).collect();
         let owner = |config: &ShardConfig| config.gid_of(shard).get();
         let moves = configs.windows(2).map(|it| (it[1].num().get(), owner(it[0]), owner(it[1])));
@@ -131,9 +148,9 @@ impl Facts {
     /// Adds the step in which a controller begins the change to configuration `num`. `what`
     /// continues the sentence "the controller begins".
     fn with_beginning(&self, finding: Finding, num: u64, what: &str) -> Finding {
-        let Some(&(client, began)) = self.proposers.get(&num) else { return finding };
-        let controller = node_of(client);
-        finding.step(began, [&controller], format!("{controller} begins {what}"))
+        let Some((client, proposed)) = self.proposal(num) else { return finding };
+        let controller = node_of(*client);
+        finding.step(proposed.since, [&controller], format!("{controller} begins {what}"))
     }
 
     /// Adds the call and the return of a controller's function, if it has just returned.
@@ -145,7 +162,7 @@ impl Facts {
             finding.step(*called, [&controller], format!("{controller} calls {work}"));
         // This call may be about the unfinished change of another controller.
         let next = self.current().map_or(0, |config| config.num().next().get());
-        if self.proposers.get(&next).is_some_and(|(proposer, _)| proposer != client) {
+        if self.proposal(next).is_some_and(|(proposer, _)| proposer != client) {
             finding = self.with_change(finding, next);
         }
         if *returned >= run_time() {
@@ -166,10 +183,10 @@ impl Facts {
         let Some(current) = self.configs.get(&num) else { return finding };
         let mut nodes = vec![STORE_SERVER.to_string()];
         // Usually the controller that has begun the change also ends it.
-        let proposer = self.proposers.get(&num).map(|(client, _)| *client);
+        let proposer = self.proposal(num).map(|(client, _)| *client);
         if let Some(other) = self.publishers.get(&num).filter(|it| Some(it.client) != proposer) {
             nodes.push(node_of(other.client));
-            text += &format!("; {} has published it in {}", nodes[1], other.work);
+            text += &format!("; only {} is at work, in {}", nodes[1], other.work);
         }
         finding.step(current.since, nodes, text)
     }
@@ -196,19 +213,59 @@ impl Facts {
     pub fn with_move(&self, finding: Finding, shard: ShardId, moved: Move) -> Finding {
         let (num, from, to) = moved;
         let mut finding = self.with_handover(finding.calls_with("shard", shard), shard, moved);
-        if let Some(proposed) = self.proposed.get(&num).filter(|_| self.configs.contains_key(&num))
-        {
+        if let Some(began) = self.began(num).filter(|_| self.configs.contains_key(&num)) {
             let owners = [self.server_of(num - 1, from), self.server_of(num, to)];
             for server in owners.into_iter().flatten() {
-                finding = finding.expects_call(proposed.since, server);
+                finding = finding.expects_call(began, server);
             }
         }
         finding
     }
 
+    /// Adds one step for these consecutive moves of a shard, the earliest first.
+    fn with_route(&self, finding: Finding, shard: ShardId, moves: &[Move]) -> Finding {
+        let Some(&(num, _, owner)) = moves.last() else { return finding };
+        let route = self.describe_route(shard, moves);
+        if self.configs.contains_key(&num) {
+            self.with_current(finding, num, format!("G{owner} becomes the owner: {route}"))
+        } else {
+            self.began(num).into_iter().fold(finding, |it, at| it.step(at, [STORE_SERVER], &route))
+        }
+    }
+
+    /// `shard 3 moved from G1 to G3 in configuration 2, and moved on to G2 in configuration 3`
+    fn describe_route(&self, shard: ShardId, moves: &[Move]) -> String {
+        let later = moves.iter().skip(1).map(|(num, _, to)| {
+            let verb = if self.configs.contains_key(num) { "then" } else { "and is moving on" };
+            format!(", {verb} to G{to} in configuration {num}")
+        });
+        moves.first().map(|it| self.describe_move(shard, *it)).into_iter().chain(later).collect()
+    }
+
+    /// The moves of a shard that were in progress at some time in this span, the earliest first.
+    fn moves_during(&self, shard: ShardId, from: Duration, to: Duration) -> Vec<Move> {
+        let overlaps = |(num, ..): &Move| {
+            let ended = self.configs.get(num).map(|it| it.since);
+            self.began(*num).or(ended).is_some_and(|began| began <= to)
+                && ended.is_none_or(|ended| ended >= from)
+        };
+        self.moves(shard).into_iter().rev().filter(overlaps).collect()
+    }
+
+    /// The move by which a shard had left the group that gave an answer, if that move was complete
+    /// before the call, and no move back had begun by its end.
+    fn departure(&self, shard: ShardId, seen: Seen) -> Option<Move> {
+        let gid = self.gid_of(seen.server?);
+        let moves = self.moves_during(shard, Duration::ZERO, seen.returned);
+        let last = moves.into_iter().rfind(|&(_, from, to)| from == gid || to == gid)?;
+        let has_ended = self.configs.get(&last.0).is_some_and(|it| it.since <= seen.called);
+        (last.1 == gid && has_ended).then_some(last)
+    }
+
     /// The name of the group that has given an answer.
     pub fn group_of(&self, seen: Seen) -> String {
-        seen.server.map_or("a group".to_owned(), |it| format!("G{}", self.gid_of(it)))
+        let alone = || "a clerk that has got no reply".to_owned();
+        seen.server.map_or_else(alone, |it| format!("G{}", self.gid_of(it)))
     }
 
     /// Adds the step in which a clerk gets an answer.
@@ -228,11 +285,10 @@ impl Facts {
     /// If the group of `server` has restarted a server from a snapshot since the time `after`,
     /// returns a clause that says so, and a hint. Otherwise both are empty.
     pub fn restart(&self, server: Option<ServerName>, after: Duration) -> (String, Option<&str>) {
-        let restored =
-            server.and_then(|it| Some((self.gid_of(it), *self.restored.get(&it.group)?)));
+        let restored = server.and_then(|it| self.restored.get(&it.group).copied());
         match restored.filter(|(_, at)| *at >= after) {
-            Some((gid, at)) => (
-                format!("; G{gid} restarted from a snapshot at {}", seconds(at)),
+            Some((server, at)) => (
+                format!("; {server} restarted from a snapshot at {}", seconds(at)),
                 Some(
                     "does the snapshot have the data, the state and the number of each shard, and \
                      does `restore` replace them all?",
@@ -245,16 +301,15 @@ impl Facts {
     /// Names the rule that two answers for a key break.
     pub fn contradiction(&self, key: &str, before: Seen, now: Seen) -> Finding {
         let (shard, old, new) = (ShardId::of_key(key), before.content, now.content);
-        let [first, second] = [before, now].map(|seen| seen.server.map(|it| self.gid_of(it)));
-        let name = |gid: Option<u64>| gid.map_or("a group".to_owned(), |gid| format!("G{gid}"));
+        let [first, second] = [before, now].map(|seen| self.group_of(seen));
         let answers = format!(
             "{} {} version {} of {} at {}, {} {}",
-            name(first),
+            first,
             if before.is_write { "accepted" } else { "returned" },
             old.version,
             shown(key),
             seconds(before.returned),
-            name(second),
+            second,
             match new.version {
                 0 => "returns ErrNoKey".to_owned(),
                 version if now.is_write => format!("accepts another Put as version {version}"),
@@ -263,58 +318,55 @@ impl Facts {
                 version => format!("returns version {version} with a value of no such Put"),
             }
         );
-        let moves = self.moves(shard);
-        let arrival = |gid| moves.iter().copied().find(|(_, _, to)| Some(*to) == gid);
-        let departure = |gid| moves.iter().copied().find(|(_, from, _)| Some(*from) == gid);
-        let is_current_at = |num, time| self.configs.get(&num).is_some_and(|it| it.since <= time);
-        const FORMER: &str = "a former owner accepts nothing";
-        const WHOLE: &str = "a shard arrives whole";
-        let (rule, moved) = match arrival(second) {
-            gained if first != second && gained < arrival(first) => (FORMER, departure(second)),
-            Some(gained) if first != second => {
-                let was_late = before.is_write && is_current_at(gained.0, before.called);
-                (if was_late { FORMER } else { WHOLE }, Some(gained))
-            }
-            // The shard has left the group and has returned.
-            Some(gained)
-                if self.proposed.get(&gained.0).is_some_and(|it| it.since > before.returned)
-                    && self.configs.contains_key(&gained.0) =>
-            {
-                (WHOLE, Some(gained))
-            }
-            _ => ("a group keeps its writes", None),
+        // Either answer may have come from a group that had given the shard away.
+        let former =
+            [before, now].into_iter().find_map(|it| Some((it, self.departure(shard, it)?)));
+        let left_at = former.and_then(|(_, (num, ..))| Some(self.configs.get(&num)?.since));
+        let since = left_at.map_or(before.called, |at| at.min(before.called));
+        let moves = self.moves_during(shard, since, now.returned);
+        let moved = former.map(|(_, moved)| moved).or(moves.last().copied());
+        let began = moved.and_then(|(num, ..)| self.began(num));
+        // A former owner may have forgotten in a restart that it had given up the shard, and the
+        // present one may have lost the write in one.
+        let (suspect, after) = match former {
+            Some((seen, _)) => (seen, began.unwrap_or_default()),
+            None => (now, before.returned),
         };
-        let began = moved.and_then(|(num, ..)| self.proposed.get(&num)).map(|it| it.since);
-        let (restart, about_restart) = self.restart(now.server, before.returned);
-        // The former owner may have forgotten in a restart that it had given up the shard.
-        let former = before.server.filter(|_| first != second);
-        let former_restart = former.zip(began).and_then(|(server, began)| {
-            let at = *self.restored.get(&server.group)?;
-            (began..=before.returned).contains(&at).then_some((server, at))
-        });
-        let has_overlapped = before.is_write && began.is_some_and(|began| began <= before.returned);
+        let restored = suspect.server.and_then(|it| self.restored.get(&it.group).copied());
+        let restored = restored.filter(|(_, at)| (after..=suspect.returned).contains(at));
+        let (restart, about_restart) = self.restart(restored.map(|(server, _)| server), after);
+        let rule = match (former, moved, restored) {
+            (Some(_), ..) => "a former owner accepts nothing",
+            (None, Some(_), None) => "a shard arrives whole",
+            (None, None, _) if first == second => "a group keeps its writes",
+            _ => "an acknowledged write is not lost",
+        };
+        let has_overlapped = before.is_write
+            && moves
+                .first()
+                .and_then(|it| self.began(it.0))
+                .is_some_and(|at| at <= before.returned);
         // A Put that overlapped the move would explain the loss of one version, but not of all.
         let is_all_lost = new.version == 0 && old.version > 1;
-        let hint = if old.value == new.value && new.version > 0 {
-            Some("the value is there with another version: do versions move with the values?")
-        } else if former_restart.is_some() {
-            self.restart(former, Duration::ZERO).1
-        } else if rule == FORMER {
-            Some(
-                "the group has served a shard that it had given up: in which states of a shard \
-                 does `do_op` accept a request, and what can bring such a state back?",
-            )
-        } else if about_restart.is_some() {
+        let hint = if about_restart.is_some() && (former.is_some() || moved.is_none()) {
             about_restart
+        } else if former.is_some() {
+            Some(
+                "the group has served a shard that it had given up: was the shard frozen there, in \
+                 which states of a shard does `do_op` accept a request, and what can bring such a \
+                 state back?",
+            )
         } else if has_overlapped && !is_all_lost {
             Some(
                 "the Put overlapped the move: does one operation in the log both freeze the shard \
                  and copy its data, and does `do_op` reject every later Put?",
             )
+        } else if old.value == new.value && new.version > 0 && moved.is_some() {
+            Some("the value is there with another version: do versions move with the values?")
         } else {
-            None
+            about_restart.map(|_| "did the move bring all keys, and does a snapshot keep them?")
         };
-        let described = moved.map_or(String::new(), |it| self.describe_move(shard, it) + "; ");
+        let described = moved.map_or(String::new(), |_| self.describe_route(shard, &moves) + "; ");
         // The group may still have the write, if only one of its servers is out of date.
         let servers = match (before.server, now.server) {
             (Some(one), Some(other)) if moved.is_none() && first == second && one != other => {
@@ -324,12 +376,15 @@ impl Facts {
         };
         let finding = self.finding(rule, format!("{described}{answers}{servers}{restart}"), hint);
         let mut finding = finding.calls_with("shard", shard);
-        if let Some((server, at)) = former_restart {
-            finding =
-                finding.step(at, [server], format!("{} restarts from a snapshot", name(first)));
+        if let Some((server, at)) = restored {
+            finding = finding.step(at, [server], format!("{server} restarts from a snapshot"));
         }
-        let finding =
-            moved.into_iter().fold(finding, |finding, it| self.with_move(finding, shard, it));
+        // One move is told in full, and those before and after it get a step each.
+        if let Some(at) = moves.iter().position(|it| Some(*it) == moved) {
+            finding = self.with_route(finding, shard, &moves[..at]);
+            finding = self.with_move(finding, shard, moves[at]);
+            finding = self.with_route(finding, shard, &moves[at + 1..]);
+        }
         [before, now]
             .into_iter()
             .fold(finding, |finding, seen| self.with_answer(finding, key, seen))
@@ -340,7 +395,8 @@ impl Facts {
     /// `put` has returned `ErrVersion`, and `seen` shows its value.
     pub fn rejected_put_shows(&self, key: &str, put: Seen, seen: Seen) -> Finding {
         let (version, shard) = (seen.content.version, ShardId::of_key(key));
-        let moved = self.moves(shard).first().map(|it| self.describe_move(shard, *it));
+        let moves = self.moves_during(shard, put.called, put.returned);
+        let moved = moves.first().map(|_| self.describe_route(shard, &moves));
         let observed = format!(
             "Put({}, version {}) returned ErrVersion, but version {version} has its value{}",
             shown(key),
@@ -353,13 +409,13 @@ impl Facts {
         });
         let mut finding =
             self.finding("a Put that returns ErrVersion has no effect", observed, hint);
-        if let Some(&last) = self.moves(shard).first() {
-            finding = self.with_move(finding, shard, last);
+        if let Some((&first, later)) = moves.split_first() {
+            finding = self.with_route(self.with_move(finding, shard, first), shard, later);
         }
         let clerk = node_of(put.client);
         let call = format!("{clerk} calls Put({}, version {})", shown(key), version - 1);
-        let rejection =
-            format!("{} rejects the Put, and it returns ErrVersion", self.group_of(put));
+        let reply = put.server.map(|it| format!(" after a reply from G{}", self.gid_of(it)));
+        let rejection = format!("the Put returns ErrVersion{}", reply.unwrap_or_default());
         let finding =
             finding.step(put.called, [&clerk], call).step(put.returned, [&clerk], rejection);
         self.with_answer(finding, key, seen).nodes(seen.server)

@@ -8,7 +8,7 @@ use tester::{Finding, run_time};
 
 use super::facts::{Facts, Work, seconds};
 use super::keys::Seen;
-use crate::line::{Line, Trail, node_of};
+use crate::line::{Line, Reply, Trail, node_of};
 
 /// Replies that are older than this are ignored.
 const RECENT: Duration = Duration::from_secs(5);
@@ -18,10 +18,7 @@ impl Facts {
     pub fn stuck(&self, work: &Work, line: &Line, since: Duration, waited: Duration) -> Finding {
         let (trail, caller) = (line.trail(), node_of(line.number()));
         let asked = trail.asked.map(|(server, _)| server);
-        let reply = trail.reply.filter(|reply| {
-            let is_of_group = asked.is_some_and(|asked| asked.group == reply.server.group);
-            is_of_group && reply.at >= since && is_recent(reply.at)
-        });
+        let reply = trail.reply.filter(|reply| reply.at >= since && is_recent(reply.at));
         let trail = Trail { reply, ..trail };
         let (rule, state, hint) = match work {
             Work::Operation(_, key) => self.stuck_clerk(key, trail),
@@ -73,7 +70,7 @@ impl Facts {
             let moved = departure.or(moves.first()).into_iter();
             let finding = moved.fold(finding, |it, &moved| self.with_handover(it, shard, moved));
             let read = trail.read_store.filter(|at| !is_recent(*at)).into_iter();
-            let text = format!("{caller} reads the store for the last time");
+            let text = format!("{caller} gets its last reply from the store");
             return read.fold(finding, |finding, at| finding.step(at, [caller], &text));
         }
         match (self.served_since_move(shard), moves.first()) {
@@ -108,7 +105,8 @@ impl Facts {
         if let Some(last_move) = last_move.filter(|(next, ..)| *next > num) {
             state += &format!(", and {}", self.describe_move(shard, last_move));
         }
-        let is_rejected = trail.reply.is_some_and(|reply| reply.error == Some(Error::WrongGroup));
+        let reply = trail.reply.filter(|it| self.gid_of(it.server) == gid.get());
+        let is_rejected = reply.is_some_and(|reply| reply.error == Some(Error::WrongGroup));
         let about_rejection = is_rejected.then_some(match last_move {
             Some((next, ..)) if next > num => {
                 "the move has begun but never ended: why did its controller, or the next one, stop?"
@@ -117,14 +115,17 @@ impl Facts {
                 "the group has served this shard, and no move of it has begun since: can a request \
                  for another shard, or a late one, make the group reject it?"
             }
-            Some(_) => "was the shard never installed, or was it frozen or deleted afterwards?",
+            Some(_) => {
+                "was the shard never installed, or was it frozen, deleted or forgotten in a \
+                 restart afterwards?"
+            }
             None => "the shard has never moved: does group 1 begin with all shards?",
         });
-        let (restart, _) = self.restart(asked, Duration::ZERO);
         // A restart explains a rejection only if the shard had arrived before it.
-        let arrived = last_move.and_then(|(num, ..)| self.proposed.get(&num)).map(|it| it.since);
-        let (_, since_arrival) = self.restart(asked, arrived.unwrap_or_default());
-        let hint = since_arrival.or(about_rejection);
+        let arrived = last_move.and_then(|(num, ..)| self.began(num));
+        let (restart, about_restart) = self.restart(asked, arrived.unwrap_or_default());
+        let has_arrived = last_move.is_none() || self.served_since_move(shard).is_some();
+        let hint = about_restart.filter(|_| is_rejected && has_arrived).or(about_rejection);
         ("a reachable owner serves its shard", state + &restart, hint)
     }
 
@@ -156,17 +157,19 @@ fn last_call(trail: Trail) -> String {
     if !is_recent(trail.asked_at) && trail.read_store.is_some_and(is_recent) {
         return format!("since {} it has called only the store", seconds(trail.asked_at));
     }
-    let answer = match trail.reply.map(|reply| reply.error) {
-        Some(Some(error)) => format!("answers {error}"),
-        Some(None) => "replies".to_owned(),
-        None => "gives no answer".to_owned(),
+    let answer = match trail.reply {
+        Some(reply) if reply.server.group != server.group => String::new(),
+        Some(Reply { error: Some(error), .. }) => format!(", whose group answers {error}"),
+        Some(_) => ", whose group replies".to_owned(),
+        // A trail does not record such replies.
+        None => ", and lately gets no answer, or only ErrWrongLeader".to_owned(),
     };
-    format!("it last sent {method} to {server}, whose group {answer}")
+    format!("it last sent {method} to {server}{answer}")
 }
 
 fn last_read(trail: Trail) -> String {
     match trail.read_store {
-        Some(at) => format!("it last read the store at {}", seconds(at)),
-        None => "it has never read the store".to_owned(),
+        Some(at) => format!("its last reply from the store came at {}", seconds(at)),
+        None => "it has never had a reply from the store".to_owned(),
     }
 }

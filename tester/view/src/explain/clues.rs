@@ -4,16 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
-use events::raft::Role;
-
 use super::SECOND;
-use super::messages::{request, shortened};
+use super::messages::is_same_request;
 use crate::Failure;
+use crate::text::shortened;
 use crate::timeline::{Call, End, OpRow, Timeline};
 use crate::trace::TRACE_FILE;
 
 /// After this many calls, a caller should have asked another server.
-const MANY_CALLS: u64 = 20;
+const MANY_CALLS: usize = 20;
+
+/// No call takes this many nanoseconds, so a caller that has sent nothing for so long has stopped.
+const IDLE: u64 = 10 * SECOND;
 
 /// The number of different answers that are listed for a waiting clerk.
 const ANSWERS: usize = 3;
@@ -45,8 +47,8 @@ pub fn last_message(folder: &Path, failure: &Failure, method: &str) -> io::Resul
     Ok(read(folder)?.last_message(failure, method))
 }
 
-/// The node that keeps calling one server, although that server never answers or another one is the
-/// leader.
+/// The node that keeps calling one server until the end of the run, although that server never
+/// answers or another one is the leader.
 ///
 /// # Errors
 /// If there is no trace in `folder`.
@@ -65,13 +67,19 @@ pub fn longest_wait(folder: &Path) -> io::Result<Option<String>> {
 
 impl Timeline {
     pub(super) fn longest_wait(&self) -> Option<String> {
-        let op = self.ops.iter().find(|op| op.returned.is_none())?;
+        let op = self.ops.iter().find(|op| op.ended.is_none())?;
         if self.end.saturating_sub(op.call) < SECOND {
             return self.latest_answers(op.lane);
         }
-        let (clerk, since) = (op.lane as i64, op.call + self.end.saturating_sub(op.call) / 2);
-        let calls = || self.calls.iter().filter(|call| call.from == clerk && call.sent >= since);
-        let (who, seconds) = (self.name(clerk), since as f64 / 1e9);
+        // The calls of a clerk cannot be told from others unless its client is known.
+        if self.unnamed_clerks.contains_key(&op.lane) {
+            return None;
+        }
+        let since =
+            op.call.midpoint(self.end).max(self.horizon()).checked_next_multiple_of(SECOND / 10)?;
+        let sent = self.sent_during(since..=self.end).ok().filter(|_| since < self.end)?;
+        let calls = || sent.iter().filter(|call| self.is_from_clerk(call, op));
+        let (who, seconds) = (self.short(op.lane), since as f64 / 1e9);
         let called: BTreeSet<String> = calls().map(|call| self.name(call.to)).collect();
         if called.is_empty() {
             return Some(format!("{who} has called nobody since {seconds:.1} s"));
@@ -83,6 +91,7 @@ impl Timeline {
     fn replies_to<'a>(&self, calls: impl Iterator<Item = &'a Call>) -> String {
         most_frequent(calls.map(|call| match usize::try_from(call.reply_text) {
             Ok(text) if call.end == End::Answered => &self.texts.texts[text],
+            _ if call.end == End::Answered => "a reply",
             _ => "no reply",
         }))
     }
@@ -109,9 +118,9 @@ impl Timeline {
         let last =
             self.calls.iter().rfind(|it| is_client(it.from)).filter(|it| is_recent(it.sent))?;
         let own = self.calls.iter().rev().filter(|call| call.from == last.from);
-        let same: Vec<&Call> = own.take_while(|call| request(call) == request(last)).collect();
+        let same: Vec<&Call> = own.take_while(|call| is_same_request(call, last)).collect();
         let (who, count, since) = (self.name(last.from), same.len(), same.last()?.sent);
-        (count as u64 >= MANY_CALLS).then(|| {
+        (count >= MANY_CALLS).then(|| {
             let (sent, got) =
                 (shortened(&self.request_of(last)), self.replies_to(same.into_iter()));
             let since = since as f64 / 1e9;
@@ -119,98 +128,49 @@ impl Timeline {
         })
     }
 
-    fn last_message(&self, failure: &Failure, method: &str) -> Option<String> {
+    pub(super) fn last_message(&self, failure: &Failure, method: &str) -> Option<String> {
         let message = self.last_received(self.find_lane(&failure.node)?, failure.t, method)?;
         let (from, to) = (self.name(message.from), self.members.short(&failure.node));
-        let (text, at) = (message.text, message.t as f64 / 1e9);
+        let text = if message.is_reply { Self::reply_of } else { Self::request_of };
+        let (text, at) = (text(self, message.call), message.t as f64 / 1e9);
         Some(format!("after this message: {from} → {to} {text}, at {at:.6} s"))
     }
 
     pub(super) fn in_vain(&self) -> Option<String> {
-        let leaders = self.states.iter().filter(|it| it.state.role == Role::Leader);
-        let leaders: BTreeMap<Option<u64>, i64> =
-            leaders.map(|it| (self.group_of(it.lane), it.lane as i64)).collect();
-        // For each caller: the server that it has called last, the time since which it has called
-        // no other, the number of these calls, and how many of the latest had no answer.
-        let mut streaks: BTreeMap<i64, (i64, u64, u64, u64)> = BTreeMap::new();
+        // For each caller, its last calls, as long as they all go to one server.
+        let mut series: BTreeMap<i64, Vec<&Call>> = BTreeMap::new();
         for call in self.calls.iter().filter(|call| call.from >= 0 && call.to >= 0) {
-            let streak = streaks.entry(call.from).or_insert((call.to, call.sent, 0, 0));
-            if streak.0 != call.to {
-                *streak = (call.to, call.sent, 0, 0);
+            let calls = series.entry(call.from).or_default();
+            if calls.last().is_some_and(|last| last.to != call.to) {
+                calls.clear();
             }
-            streak.2 += 1;
-            streak.3 = if call.end == End::Answered { 0 } else { streak.3 + 1 };
+            calls.push(call);
         }
-        let in_vain = streaks.into_iter().filter_map(|(from, (to, since, calls, unanswered))| {
-            let why = match leaders.get(&self.group_of(to as usize)).copied() {
-                _ if unanswered >= MANY_CALLS => "gets no answer".to_owned(),
-                Some(leader) if calls >= MANY_CALLS && leader != to => {
-                    format!("{} leads", self.name(leader))
-                }
-                _ => return None,
+        let in_vain = series.into_iter().filter_map(|(from, calls)| {
+            let (first, last, count) = (calls[0], calls[calls.len() - 1], calls.len());
+            let latest = &calls[count.checked_sub(MANY_CALLS)?..];
+            let servers = self.servers_of(self.group_of(last.to as usize)?);
+            let other = |t| self.leader_at(&servers, t).filter(|it| it.lane as i64 != last.to);
+            let leader = match other(latest[0].sent).and(other(self.end)) {
+                Some(leader) => format!("; {} leads", self.short(leader.lane)),
+                None if latest.iter().all(|it| it.end != End::Answered) => String::new(),
+                None => return None,
             };
-            let (from, to, since) = (self.name(from), self.name(to), since as f64 / 1e9);
-            let text =
-                format!("{from} has called only {to} since {since:.3} s, {calls} times, but {why}");
-            Some((calls, text))
+            // Another client of the same clerk may call other servers.
+            let name = self.name(from);
+            let is_named = |it: &Call| it.from != from && self.name(it.from) == name;
+            let mut others =
+                self.sent_during(first.sent.max(self.horizon())..=self.end).ok()?.iter();
+            if last.sent + IDLE < self.end || others.any(is_named) {
+                return None;
+            }
+            let (to, since) = (self.name(last.to), first.sent as f64 / 1e9);
+            let got = self.replies_to(calls.into_iter());
+            Some((
+                count,
+                format!("{name} has called only {to} since {since:.3} s, and got {got}{leader}"),
+            ))
         });
         in_vain.max().map(|(_, text)| text)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::synthetic;
-    use crate::timeline::Words;
-
-    #[test]
-    fn messages_explain_failures() {
-        let mut run = synthetic::Run::new(3);
-        for number in 0..30 {
-            run.call(number, 1_000_000 * (number + 1), 1, 2, number > 4);
-        }
-        let content = Timeline::read(run.records.into_iter(), Words::default());
-        let failure = Failure { t: 3_300_000, node: "server-0-2".to_owned(), what: String::new() };
-        let text = content.last_message(&failure, "").unwrap();
-        assert!(text.starts_with("after this message: S1 → S2 AppendEntries T1"), "{text}");
-        assert!(text.ends_with(", at 0.003200 s"), "{text}");
-        assert_eq!(content.last_message(&failure, "Vote"), None);
-        let expected = "S1 has called only S2 since 0.001 s, 30 times, but gets no answer";
-        assert_eq!(content.in_vain().as_deref(), Some(expected));
-    }
-
-    #[test]
-    fn a_wait_is_explained_by_the_calls_of_the_clerk() {
-        use events::Operation::{Called, Clerk};
-        let mut run = synthetic::Run::new(3);
-        run.add(0, "test", 0, Clerk { clerk: 0, node: run.node(1) });
-        run.add(0, "test", 0, Called { clerk: 0, request: "get(k)".to_owned() });
-        for number in 1..=10 {
-            let to = if number < 5 { 0 } else { 2 };
-            run.call(number, 1_000_000_000 * number, 1, to, number == 7);
-        }
-        let content = Timeline::read(run.records.into_iter(), Words::default());
-        let expected =
-            "since 5.0 s S1 has called S2, and got 4 × T1: entries matched, 1 × no reply";
-        assert_eq!(content.longest_wait().as_deref(), Some(expected));
-    }
-
-    #[test]
-    fn a_clerk_that_is_busy_is_explained_by_its_answers() {
-        use events::Operation::{Called, Returned};
-        let mut run = synthetic::Run::new(3);
-        for nth in 0..=150 {
-            let t = nth * SECOND / 10;
-            run.add(t, "test", 0, Called { clerk: 0, request: "put(k)".to_owned() });
-            if nth < 150 {
-                let answer = if nth == 140 { "ok" } else { "ErrMaybe" }.to_owned();
-                run.add(t + 1, "test", 0, Returned { clerk: 0, answer });
-            }
-        }
-        let content = Timeline::read(run.records.into_iter(), Words::default());
-        let expected =
-            "the last 100 operations of clerk 0, since 5.0 s, gave 99 × ErrMaybe, 1 × ok";
-        assert_eq!(content.longest_wait().as_deref(), Some(expected));
     }
 }

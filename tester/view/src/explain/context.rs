@@ -1,10 +1,11 @@
 //! Steps that many stories need, such as elections, restarts and snapshots, and the story of a
 //! failure whose check has no evidence.
 
-use super::Weight::{Cause, Essential, Helpful};
-use super::messages::shortened;
+use std::collections::BTreeSet;
+
+use super::Weight::{Essential, Helpful};
 use super::{Draft, SECOND, Weight};
-use crate::timeline::{Mark, State};
+use crate::timeline::{Call, Mark, State};
 
 /// An event counts as right before another if it is at most this many nanoseconds earlier.
 pub(super) const RIGHT_BEFORE: u64 = SECOND / 1000;
@@ -28,7 +29,6 @@ impl Draft<'_> {
             if !self.last_line(lane, self.end, "") {
                 self.last_message(Essential, lane, self.end, "");
             }
-            self.troubled_operation_at(lane);
         }
         for &lane in &lanes {
             self.recovery(Helpful, lane, 0);
@@ -43,6 +43,30 @@ impl Draft<'_> {
         }
         groups.into_iter().for_each(|group| self.group(group, named));
         self.last_fault(&lanes);
+    }
+
+    /// The story of a check that compares the servers of a service. Unless their logs differ, only
+    /// the service can be at fault, so the story tells how each has got its state. Returns whether
+    /// it has done so.
+    pub(super) fn replicas(&mut self, named: &[usize]) -> bool {
+        let timeline = self.timeline;
+        let is_comparison = named.iter().any(|it| *it != named[0]) && !self.is_about_raft();
+        let states = named.iter().filter_map(|&lane| timeline.state_at(lane, self.end));
+        let states: Vec<&State> = states.filter(|it| it.has_indexes).collect();
+        let log = |it: &State| (it.state.last, it.state.commit);
+        if !is_comparison || states.iter().any(|it| log(it) != log(states[0])) {
+            return false;
+        }
+        named.iter().for_each(|&lane| self.recovery(Essential, lane, 0));
+        if let Some(state) = states.first().filter(|_| states.len() == named.len()) {
+            let names: BTreeSet<String> = named.iter().map(|&it| timeline.short(it)).collect();
+            let (names, (last, commit)) = (Vec::from_iter(names).join(" and "), log(state));
+            let text =
+                format!("the logs of {names} end with {last}, and are committed up to {commit}");
+            self.propose(Essential, self.step(self.end, named, text));
+        }
+        self.group = None;
+        true
     }
 
     /// Proposes the latest elections among these servers. The most recent election gets
@@ -66,37 +90,32 @@ impl Draft<'_> {
 
     /// The last restart of a server and the last snapshot that it was sent, if they are not earlier
     /// than `since`. Both replace its state.
-    pub(super) fn recovery(&mut self, weight: Weight, lane: usize, since: u64) {
+    pub(crate) fn recovery(&mut self, weight: Weight, lane: usize, since: u64) {
         let timeline = self.timeline;
         self.restart(weight, lane, since);
         if let Some(t) = self.erasure(lane) {
-            self.add(Cause, t, lane, "saves its state without the snapshot that its disk had");
+            self.add(
+                Essential,
+                t,
+                lane,
+                "saves its state, and has no snapshot on its disk any more",
+            );
             self.restart(Essential, lane, t);
         }
-        let mut calls = timeline.calls.iter().filter(|call| call.to == lane as i64);
-        let installed = timeline.last_mark(lane, self.end, &[Mark::Install]);
-        let until = installed.map_or(self.end, |(t, ..)| t);
-        let call = calls.rfind(|call| {
-            timeline.methods.texts[call.method].contains("Snapshot")
-                && call.arrived.is_some_and(|arrived| (since..=until).contains(&arrived))
-        });
-        let Some(call) = call else { return };
-        let sender = timeline.name(call.from);
-        let (t, text) = match installed {
-            Some((t, _, text)) => (t, format!("{text}, sent by {sender}")),
+        let is_snapshot = |it: &&Call| {
+            it.to == lane as i64
+                && timeline.methods.texts[it.method].contains("Snapshot")
+                && it.arrived.is_some_and(|t| (since..=self.end).contains(&t))
+        };
+        let Some(call) = self.calls().iter().rfind(is_snapshot) else { return };
+        self.group = self.group.or(timeline.group_of(lane));
+        match timeline.last_mark(lane, self.end, &[Mark::Install]).filter(|it| it.0 >= since) {
+            Some((t, _, text)) => self.add(weight, t, lane, text),
+            None if self.is_shown(call) => {}
             // If the Raft does not expose its state, the trace only proves that the message
             // arrived.
-            None if self.steps.iter().any(|(_, step)| step.call == Some(call.number)) => {
-                self.group = self.group.or(timeline.group_of(lane));
-                return;
-            }
-            None => {
-                let request = shortened(&timeline.request_of(call));
-                (call.arrived.unwrap_or(until), format!("receives from {sender}: {request}"))
-            }
-        };
-        self.add_call(weight, t, lane, call, &text);
-        self.group = self.group.or(timeline.group_of(lane));
+            None => self.arrival(call, false).into_iter().for_each(|it| self.propose(weight, it)),
+        }
     }
 
     /// The time at which a server's disk has lost its snapshot, unless it has saved another one
@@ -116,7 +135,7 @@ impl Draft<'_> {
         line.inspect(|(t, text)| self.add(Essential, *t, lane, &format!("logs: {text}"))).is_some()
     }
 
-    /// The time at which a server was last started.
+    /// The time at which a server was last started; 0 if that was before the trace begins.
     pub(super) fn last_start(&self, lane: usize) -> u64 {
         self.timeline.last_mark(lane, self.end, &[Mark::Start]).map_or(0, |(t, ..)| t)
     }
@@ -134,7 +153,7 @@ impl Draft<'_> {
     }
 
     /// The last restart of a server, if it is not earlier than `since`.
-    pub(super) fn restart(&mut self, mut weight: Weight, lane: usize, since: u64) {
+    pub(super) fn restart(&mut self, weight: Weight, lane: usize, since: u64) {
         let timeline = self.timeline;
         let start = timeline.last_mark(lane, self.end, &[Mark::Start]);
         let Some((t, ..)) = start.filter(|(t, ..)| *t >= since) else { return };
@@ -148,6 +167,7 @@ impl Draft<'_> {
             format!("restarts after a {}", if how == Mark::Crash { "crash" } else { "shutdown" });
         // The old instance may have emitted states at the same instant, so take the last one.
         let first = timeline.states.iter().find(|it| it.lane == lane && it.t >= t);
+        let first = first.filter(|it| it.t <= self.end.min(t + SECOND / 100));
         if let Some(first) = first.and_then(|it| timeline.state_at(lane, it.t)) {
             let (state, base) = (first.state, first.state.base.index);
             text += &format!(", in T{}", state.term);
@@ -161,12 +181,9 @@ impl Draft<'_> {
             let before = t.checked_sub(1).and_then(|t| timeline.state_at(lane, t));
             if let Some(before) = before.filter(|before| before.state.term > state.term) {
                 text += &format!("; it was in T{} before", before.state.term);
-                // A real disk may lose a term that the server had not yet told anybody.
-                weight = weight.or_cause(how == Mark::ShutDown);
             }
             if state.commit > base {
                 text += &format!("; it starts with the commit index {}", state.commit);
-                weight = weight.or_cause(timeline.violation.as_ref().is_some_and(|it| it.t == t));
             }
         }
         self.add(weight, t, lane, &text);
@@ -174,6 +191,8 @@ impl Draft<'_> {
 
     /// The last time that the test began or ended a fault.
     fn last_fault(&mut self, lanes: &[usize]) {
+        // In a shortened trace, a fault that the test merely repeats would seem to begin.
+        let Ok(()) = self.timeline.covers(0) else { return };
         let faults = self.timeline.all_faults(self.run, |lane| lanes.contains(&lane));
         let faults = || faults.iter().filter(|fault| fault.end != Some(fault.start));
         let ends = faults().filter_map(|fault| Some((fault.end?, "ends", fault)));

@@ -4,24 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use events::raft::Role;
 
-use super::Weight::{Background, Cause, Essential, Helpful};
+use super::Weight::{Background, Cause, Essential, Helpful, Suspect};
 use super::context::RIGHT_BEFORE;
-use super::{Draft, Topic, Weight};
-use crate::timeline::{Mark, State};
+use super::{Draft, Topic};
+use crate::timeline::{Holding, NotRecorded, State};
 
-/// A change at one index of a server's log: from this moment, it has this entry there, or none.
-struct Holding {
-    t: u64,
-    lane: usize,
-    entry: Option<usize>,
-}
-
-/// The entry that a server has at time `t`.
-fn held(history: &[Holding], lane: usize, t: u64) -> Option<usize> {
-    history.iter().rfind(|it| it.lane == lane && it.t <= t)?.entry
-}
-
-impl Draft<'_> {
+impl<'a> Draft<'a> {
     /// The server of `lane` has violated `rule`, at `index` if the rule concerns an entry.
     pub(super) fn violation(&mut self, lane: usize, rule: &str, index: Option<u64>) {
         let timeline = self.timeline;
@@ -31,16 +19,10 @@ impl Draft<'_> {
         // A violation at the moment of a restart comes from the disk, and not from a message.
         self.restart(Essential, lane, self.end);
         match rule {
-            "leader completeness" => self.deciding_vote(&servers, lane, self.end),
+            "leader completeness" => self.deciding_vote(&servers, lane),
             // Look only at votes, because the very last message may be a reply to a heartbeat.
-            // The last vote of a second leader was either not to be given, or not to be counted.
-            _ if is_election => {
-                let weight = Helpful.or_cause(rule == "election safety");
-                self.last_message(weight, lane, self.end, "Vote");
-            }
-            // The applier breaks this rule, and a request only wakes it.
-            "monotonic state" => self.trigger(Essential, lane),
-            _ => self.trigger(Cause, lane),
+            _ if is_election => self.last_message(Essential, lane, self.end, "Vote"),
+            _ => self.trigger(lane, self.end),
         }
         match index {
             Some(index) => self.entry(&servers, lane, index),
@@ -58,9 +40,6 @@ impl Draft<'_> {
             self.overwritten(lane, self.start());
         }
         self.recovery(Helpful, lane, if index.is_some() || is_election { self.start() } else { 0 });
-        if let Some(index) = index {
-            self.own_snapshot(lane, index);
-        }
         (self.group, self.index) = (group.filter(|_| rule != "election safety"), index);
         let (name, term) =
             (timeline.short(lane), timeline.state_at(lane, self.end).map(|it| it.state.term));
@@ -76,35 +55,12 @@ impl Draft<'_> {
         self.last = Some(self.step(self.end, &[lane], text));
     }
 
-    /// The last message before a violation. A request that has arrived right before gets `weight`.
-    fn trigger(&mut self, weight: Weight, lane: usize) {
-        let heard = self.timeline.last_received(lane, self.end, "");
-        let is_cause =
-            heard.is_some_and(|it| it.call.to == lane as i64 && it.t + RIGHT_BEFORE >= self.end);
-        self.last_message(if is_cause { weight } else { Helpful }, lane, self.end, "");
-    }
-
-    /// Proposes a server's last snapshot, if the server took it itself after the story began and it
-    /// covers `index` or ends just before it.
-    fn own_snapshot(&mut self, lane: usize, index: u64) {
-        let (timeline, since) = (self.timeline, self.start());
-        // After an InstallSnapshot or a restart, a new snapshot may not be the server's own.
-        let is_sent_one = timeline.calls.iter().any(|call| {
-            call.to == lane as i64
-                && timeline.methods.texts[call.method].contains("Snapshot")
-                && call.arrived.is_some_and(|t| (since..=self.end).contains(&t))
-        });
-        let replaced = timeline.last_mark(lane, self.end, &[Mark::Install, Mark::Start]);
-        if is_sent_one || replaced.is_some_and(|(t, ..)| t >= since) {
-            return;
-        }
-        let base = timeline.state_at(lane, self.end).map_or(0, |it| it.state.base.index);
-        let states = timeline.states_until(self.end).iter().rev().filter(|it| it.lane == lane);
-        let first = states.take_while(|it| it.state.base.index == base).last();
-        if let Some(first) =
-            first.filter(|it| base > 0 && index.saturating_sub(1) <= base && it.t >= since)
-        {
-            self.add(Helpful, first.t, lane, &format!("has taken a snapshot up to {base}"));
+    /// Adds the last message that a server has received by time `t`. It matters only if it arrived
+    /// right before, and even then it may be correct.
+    fn trigger(&mut self, lane: usize, t: u64) {
+        let heard = self.timeline.last_received(lane, t, "");
+        if heard.is_some_and(|it| it.t + RIGHT_BEFORE >= t) {
+            self.last_message(Essential, lane, t, "");
         }
     }
 
@@ -115,26 +71,40 @@ impl Draft<'_> {
         let Some(term) = timeline.state_at(culprit, self.end).map(|it| it.state.term) else {
             return;
         };
-        let states = timeline.states_until(self.end).iter();
-        let mut votes: BTreeMap<usize, Vec<(u64, u32)>> = BTreeMap::new();
-        let mut candidates = BTreeSet::new();
-        for it in states.filter(|it| servers.contains(&it.lane) && it.state.term == term) {
-            if it.state.role == Role::Candidate && candidates.insert(it.lane) {
-                self.add(Helpful, it.t, it.lane, &format!("becomes a candidate in T{term}"));
-            }
-            let cast = votes.entry(it.lane).or_default();
-            let vote = it.state.vote.filter(|vote| cast.iter().all(|(_, known)| known != vote));
-            cast.extend(vote.map(|vote| (it.t, vote)));
-        }
-        for (&voter, cast) in &votes {
-            for (nth, (t, vote)) in cast.iter().enumerate().filter(|_| cast.len() > 1) {
-                let text = format!("votes for S{vote} in T{term}");
-                self.add(Essential.or_cause(nth > 0), *t, voter, &text);
-            }
-        }
         let mut leaders = timeline.elections(servers, self.end);
         leaders.retain(|leader| leader.state.term == term);
         leaders.iter().for_each(|leader| self.election(Essential, leader));
+        let states = timeline.states_until(self.end).iter();
+        let mut votes: BTreeMap<usize, Vec<(u64, u32)>> = BTreeMap::new();
+        for it in states.filter(|it| servers.contains(&it.lane) && it.state.term == term) {
+            let Ok(before) = timeline.before(it) else { continue };
+            let before = before.map(|it| it.state).filter(|it| it.term == term);
+            if it.state.role == Role::Candidate
+                && before.is_none_or(|it| it.role != Role::Candidate)
+            {
+                self.add(Helpful, it.t, it.lane, &format!("becomes a candidate in T{term}"));
+            }
+            let cast = votes.entry(it.lane).or_default();
+            let is_new = |vote: &u32| {
+                before.is_none_or(|it| it.vote != Some(*vote))
+                    && cast.iter().all(|it| it.1 != *vote)
+            };
+            let vote = it.state.vote.filter(is_new);
+            cast.extend(vote.map(|vote| (it.t, vote)));
+        }
+        for (&voter, cast) in votes.iter().filter(|(_, cast)| cast.len() > 1) {
+            for (nth, &(t, vote)) in cast.iter().enumerate() {
+                // A correct server may record the leader as its vote. And a crash may erase a vote
+                // that it has not sent yet, but such a vote elects nobody.
+                let is_early = leaders
+                    .iter()
+                    .all(|it| it.t > t || Some(&it.lane) != servers.get(vote as usize));
+                let has_counted = leaders.len() > 1 || self.last_start(voter) < cast[0].0;
+                let is_cause = nth > 0 && is_early && has_counted && timeline.covers(0).is_ok();
+                let text = format!("votes for S{vote} in T{term}");
+                self.add(if is_cause { Cause } else { Essential }, t, voter, &text);
+            }
+        }
         if let ([first, second], false) = (&leaders[..], votes.values().any(|it| it.len() > 1)) {
             self.shared_voter(servers, first, second);
         }
@@ -149,8 +119,8 @@ impl Draft<'_> {
     /// The history of one index: who created, committed, replaced and lost entries there.
     fn entry(&mut self, servers: &[usize], culprit: usize, index: u64) {
         let timeline = self.timeline;
-        let history = self.holdings(servers, index);
-        let held = |lane, t| held(&history, lane, t);
+        let (slot, end) = (timeline.slot(servers, index), self.end);
+        let held = |lane, t| slot.held(lane, t);
         let name =
             |entry: usize| format!("entry {index} of T{}", timeline.logs.entries[entry].term);
 
@@ -165,7 +135,9 @@ impl Draft<'_> {
         }
         let first_applied =
             timeline.applied.iter().find(|it| servers.contains(&it.0) && it.2 >= index);
-        if let Some(&(lane, t, _)) = first_applied.filter(|_| committed.is_empty()) {
+        if let (Some(&(lane, t, _)), true, Ok(())) =
+            (first_applied, committed.is_empty(), timeline.covers(0))
+        {
             self.add(Essential, t, lane, &format!("is the first server to apply index {index}"));
         }
 
@@ -173,11 +145,13 @@ impl Draft<'_> {
         let disputed = [Some(culprit), leader].map(|lane| held(lane?, self.end));
         let matters = |entry| committed.contains(&entry) || disputed.contains(&Some(entry));
         let (mut created, mut now) = (BTreeSet::new(), BTreeMap::new());
-        for &Holding { t, lane, entry } in &history {
+        for &Holding { t, lane, entry } in slot.history.iter().filter(|it| it.t <= end) {
             let before = now.insert(lane, entry).flatten();
             // The trace may have missed an entry that a server has appended just before a crash.
             let is_from_disk = t > 0 && t == self.last_start(lane);
-            if let Some(entry) = entry.filter(|entry| created.insert(*entry) && !is_from_disk) {
+            if let Some(entry) = entry.filter(|entry| created.insert(*entry) && !is_from_disk)
+                && slot.creation(entry).is_ok()
+            {
                 let command = &timeline.logs.entries[entry].command;
                 let weight = if matters(entry) { Essential } else { Background };
                 let is_twin = created.iter().any(|it| *it != entry && name(*it) == name(entry));
@@ -185,16 +159,18 @@ impl Draft<'_> {
                 self.add(weight, t, lane, &format!("appends {which}{}: {command}", name(entry)));
             }
             let Some(before) = before.filter(|before| Some(*before) != entry) else { continue };
+            let is_restart = timeline.is_read_from_disk(lane, t);
             let text = match entry.map(|entry| timeline.logs.entries[entry].term) {
-                _ if self.is_first_change(lane, t) => {
+                _ if is_restart => {
                     self.shown_restarts.push((lane, t));
                     format!("restarts without {}, which it had before", name(before))
                 }
                 Some(term) => format!("replaces {} with an entry of T{term}", name(before)),
                 None => format!("removes {} from its log", name(before)),
             };
+            // Even a correct server may lose an entry that it has not acknowledged yet.
             let weight = if committed.contains(&before) {
-                Essential.or_cause(self.is_first_change(lane, t))
+                if is_restart { Suspect } else { Essential }
             } else if lane == culprit {
                 Helpful
             } else {
@@ -219,39 +195,53 @@ impl Draft<'_> {
         self.elections(servers, &[weight, Background]);
     }
 
-    /// The text of the step for a server that has committed `index` in `state`, and the number of
-    /// servers that had the entry then. `None` if the trace does not show the entry.
-    pub(super) fn commit_of(
+    /// Adds a leader's last commit, if only a minority had the entry. Returns whether it has.
+    pub(super) fn commit_without_majority(&mut self, servers: &[usize], leader: &'a State) -> bool {
+        let (timeline, index) = (self.timeline, leader.state.commit);
+        let Ok(commit) = timeline.onset(leader, |it| it.commit) else { return false };
+        let Some((text, Some(copies))) = self.commit_of(servers, commit, index) else {
+            return false;
+        };
+        // A server may have acknowledged the entry, and lost its disk afterwards.
+        let slot = timeline.slot(servers, index);
+        let entry = slot.held(commit.lane, commit.t);
+        let had_it = slot.history.iter().filter(|it| it.t <= commit.t && it.entry == entry);
+        let ever: BTreeSet<usize> = had_it.map(|it| it.lane).chain(copies).collect();
+        if commit.state.role != Role::Leader || 2 * ever.len() > servers.len() {
+            return false;
+        }
+        let weight = match timeline.are_all_voters(servers, commit.t) {
+            Ok(true) => Cause,
+            Err(NotRecorded) if self.is_about_raft() => Suspect,
+            _ => return false,
+        };
+        // Either this message claims too much, or the leader counts it wrongly.
+        self.trigger(leader.lane, commit.t);
+        self.add(weight, commit.t, leader.lane, &text);
+        (self.group, self.index) = (timeline.group_of(leader.lane), Some(index));
+        true
+    }
+
+    /// The text of the step for a server that has committed `index` in `state`, and the servers that
+    /// had the entry then, if the trace shows them. `None` if it has not followed the entry.
+    fn commit_of(
         &self,
         servers: &[usize],
         state: &State,
         index: u64,
-    ) -> Option<(String, usize)> {
-        let (timeline, history) = (self.timeline, self.holdings(servers, index));
-        let entry = held(&history, state.lane, state.t)?;
-        // The trace may record a log change late. So a server counts as having the entry if its
-        // next change adds it and no request arrived in between.
-        let had_it_unseen = |lane: usize| {
-            let next = history.iter().find(|it| it.lane == lane && it.t > state.t);
-            next.filter(|next| next.entry == Some(entry)).is_some_and(|next| {
-                let mut calls = timeline.calls.iter().filter(|it| it.to == lane as i64);
-                !calls.any(|it| it.arrived.is_some_and(|t| state.t < t && t <= next.t))
-            })
-        };
-        let has_it = |&&lane: &&usize| {
-            held(&history, lane, state.t) == Some(entry)
-                || had_it_unseen(lane)
-                || timeline.state_at(lane, state.t).is_some_and(|it| it.state.base.index >= index)
-        };
-        let holders: Vec<_> = servers.iter().filter(has_it).map(|&it| timeline.short(it)).collect();
+    ) -> Option<(String, Option<Vec<usize>>)> {
+        let (timeline, slot) = (self.timeline, self.timeline.slot(servers, index));
+        let entry = slot.held(state.lane, state.t).filter(|it| slot.creation(*it).is_ok())?;
         let (role, term) = (state.state.role.word(), state.state.term);
-        let (count, all, holders) = (holders.len(), servers.len(), holders.join(", "));
-        let text = format!(
-            "commits entry {index} of T{} as {role} in T{term}, when {count} of {all} servers have \
-             it ({holders})",
-            timeline.logs.entries[entry].term
-        );
-        Some((text, count))
+        let of = timeline.logs.entries[entry].term;
+        let mut text = format!("commits entry {index} of T{of} as {role} in T{term}");
+        let copies = slot.copies(entry, state.t).ok();
+        if let Some(copies) = &copies {
+            let names: Vec<String> = copies.iter().map(|&it| timeline.short(it)).collect();
+            let (count, all, names) = (names.len(), servers.len(), names.join(", "));
+            text += &format!(", when {count} of {all} servers have it ({names})");
+        }
+        Some((text, copies))
     }
 
     /// The last time since `since` that a server has overwritten entries of its log.
@@ -293,31 +283,9 @@ impl Draft<'_> {
             let weight = if is_about_disk { Essential } else { Helpful };
             self.add(weight, now.t, lane, &text);
         } else if let Some(now) = own.last().filter(|it| is_about_disk && it.has_indexes) {
-            let grown = own.iter().find(|it| last(it) == last(now)).unwrap_or(now);
-            let text = format!("has a log up to {} in memory, which loses no entry", last(now));
+            let Ok(grown) = timeline.onset(now, |it| it.last.index) else { return };
+            let text = format!("has a log up to {} in memory, from here on", last(now));
             self.add(Essential, grown.t, lane, &text);
         }
-    }
-
-    /// Each time that one of the servers has written or cut its log at or before `index`.
-    fn holdings(&self, servers: &[usize], index: u64) -> Vec<Holding> {
-        let changes = self.timeline.logs.list.iter().take_while(|change| change.t <= self.end);
-        let holdings = changes.filter(|it| servers.contains(&it.lane)).filter_map(|change| {
-            let offset = usize::try_from(index.checked_sub(change.first)?).ok()?;
-            Some(Holding {
-                t: change.t,
-                lane: change.lane,
-                entry: change.entries.get(offset).copied(),
-            })
-        });
-        holdings.collect()
-    }
-
-    /// Whether a server's log changes at time `t` because it has restarted and read its disk.
-    fn is_first_change(&self, lane: usize, t: u64) -> bool {
-        let Some((start, ..)) = self.timeline.last_mark(lane, t, &[Mark::Start]) else {
-            return false;
-        };
-        !self.timeline.logs.list.iter().any(|it| it.lane == lane && (start..t).contains(&it.t))
     }
 }

@@ -1,8 +1,7 @@
 //! Steps about snapshots that keep growing, or that fail to shorten the log.
 
-use events::raft::Role;
-
 use super::Weight::Essential;
+use super::messages::Note;
 use super::{Draft, SECOND, Topic};
 use crate::timeline::{Call, End, Mark, State};
 
@@ -15,7 +14,8 @@ impl<'a> Draft<'a> {
         let mut saves = saves.filter(|it| it.2 == Mark::Snapshot);
         let (Some(first), Some(last)) = (saves.next(), saves.next_back()) else { return };
         if self.topics.contains(&Topic::SnapshotSizes) {
-            for (&(_, t, _, text), which) in [(first, "first"), (last, "latest")] {
+            let first = timeline.covers(0).map(|()| (first, "first"));
+            for (&(_, t, _, text), which) in first.into_iter().chain([(last, "latest")]) {
                 let text = format!("{}, its {which}", timeline.texts.texts[text]);
                 self.add(Essential, t, lane, &text);
             }
@@ -29,14 +29,18 @@ impl<'a> Draft<'a> {
         let is_snapshot = |call: &&Call| {
             call.end == End::Answered && timeline.methods.texts[call.method].contains("Snapshot")
         };
-        let Some(call) = self.calls_between(leader, follower).rfind(is_snapshot) else { return };
-        let base_at = |t| Some(timeline.state_at(leader, t?)?.state.base.index);
-        if let (Some(sent), Some(now)) = (base_at(Some(call.sent)), base_at(call.ended))
-            && sent < now
-        {
-            let note = format!("; by then the sender's own snapshot ends at {now}");
-            self.exchange(Essential, call, &note);
+        let call = self.calls_between(leader, follower).rfind(is_snapshot);
+        if let Some(call) = call.filter(|it| self.newer_snapshot(it).is_some()) {
+            self.exchange(Essential, call, &[Note::NewerSnapshot]);
         }
+    }
+
+    /// The end of the sender's snapshot when a call ends, if it has changed during the call.
+    pub(super) fn newer_snapshot(&self, call: &Call) -> Option<u64> {
+        let sender = usize::try_from(call.from).ok()?;
+        let base_at = |t| Some(self.timeline.state_at(sender, t)?.state.base.index);
+        let (sent, now) = (base_at(call.sent)?, base_at(call.ended?)?);
+        (sent < now).then_some(now)
     }
 
     /// Proposes a step for a server that should have compacted its log by now. Either it has saved
@@ -46,7 +50,7 @@ impl<'a> Draft<'a> {
         if self.erasure(now.lane).is_some() {
             return;
         }
-        let since = self.first_with(now, |it| it.state.base.index);
+        let Ok(since) = timeline.onset(now, |it| it.base.index) else { return };
         let saves =
             timeline.marks.iter().filter(|it| it.0 == now.lane as i64 && it.2 == Mark::Snapshot);
         let mut saves = saves.filter(|it| (since.t..=self.end).contains(&it.1));
@@ -62,23 +66,8 @@ impl<'a> Draft<'a> {
             let text = format!("{saved}, but its log still begins after index {base}");
             self.add(Essential, t, now.lane, &text);
         } else if is_overtaken && since.t + SECOND <= self.end {
-            let role = now.state.role.word();
-            let text =
-                format!("has {has}, and takes none as {role} while it commits up to {commit}");
+            let text = format!("has {has}, and gets no newer one while it commits up to {commit}");
             self.add(Essential, since.t, now.lane, &text);
-            // A follower may have received its snapshot, but a leader has taken it itself.
-            let leader = running
-                .iter()
-                .find(|it| it.state.role == Role::Leader && it.state.base.index > base);
-            if let Some(leader) = leader {
-                let text = format!("takes a snapshot up to {} as leader", leader.state.base.index);
-                self.add(
-                    Essential,
-                    self.first_with(leader, |it| it.state.base).t,
-                    leader.lane,
-                    &text,
-                );
-            }
         }
     }
 }

@@ -1,7 +1,9 @@
 mod causes;
+mod clues;
 mod given;
 mod injected;
 mod latest;
+mod proofs;
 
 use events::raft::Role::{Candidate, Follower, Leader};
 use events::raft::{State, What};
@@ -78,7 +80,9 @@ fn a_lost_entry_is_followed_from_its_creation() {
         (10, "S1 violates the rule \"leader completeness\" at index 1"),
     ];
     assert_eq!(steps(&explanation), expected);
-    assert_eq!(cause(&explanation), Some(expected[3].1));
+    // A correct server may lose an entry that it has not acknowledged.
+    assert_eq!(cause(&explanation), None);
+    assert_eq!(explanation.story.as_ref().unwrap().suspects, [3]);
     assert!(explanation.lines.iter().any(|line| line.starts_with("logs at 10.000 s")));
 }
 
@@ -136,14 +140,16 @@ fn a_stale_read_names_the_old_leader_and_the_faults() {
     ];
     let run = Run { ops, marked: vec![0, 2], focus: Some(7 * SECOND), ..Run::default() };
     let explanation = explain(events, run, &Evidence::default());
-    let last = "clerk 1: Read, called at 6.0000 s, returns 0 from S0; no order of the \
-                operations explains this";
+    let last = "clerk 1: Read, called at 6.0000 s, returns 0 after a reply from S0; no order of \
+                the operations explains this";
     let expected = [
-        (3, "S1 becomes leader of T2, while S0 still acts as leader of T1"),
+        (3, "S1 becomes leader of T2; at the end, S0 still acts as leader of T1"),
         (5, "clerk 0: Add, called at 4.0000 s, returns 1"),
         (7, last),
     ];
-    assert_eq!(steps(&explanation), expected);
+    let mut steps = steps(&explanation);
+    assert!(steps.remove(2).1.ends_with("without a message from another server meanwhile"));
+    assert_eq!(steps, expected);
     assert!(
         explanation.lines.contains(&"faults in force: S0→S1: cut".to_owned()),
         "{explanation:?}"
@@ -186,19 +192,6 @@ fn without_evidence_the_latest_events_are_not_called_a_cause() {
     assert!(explain(synthetic::Run::new(2), Run::default(), &Evidence::default()).story.is_none());
 }
 
-#[test]
-fn a_snapshot_next_to_the_violated_index_is_a_step() {
-    let story = |index| {
-        let mut events = synthetic::Run::new(1);
-        events.log(SECOND, 0, (Leader, 1), 0, &[1, 1, 1, 1], 4);
-        events.log(2 * SECOND, 0, (Leader, 1), 2, &[1, 1], 4);
-        violation(events, 0, "monotonic state", Some(index))
-    };
-    let snapshot = (2, "S0 has taken a snapshot up to 2");
-    assert!(steps(&story(3)).contains(&snapshot), "{:?}", story(3));
-    assert!(!steps(&story(4)).contains(&snapshot), "{:?}", story(4));
-}
-
 /// Adds a request about `shard` from node `from` to node 1, at second `call`.
 fn add_shard_request(events: &mut synthetic::Run, call: u64, from: u32, method: &str, shard: u32) {
     let sent = rpc::What::Sent {
@@ -237,26 +230,9 @@ fn a_request_without_a_reply_is_a_step_if_no_attempt_got_one() {
     let evidence = Evidence { steps: given, topics, ..Evidence::default() };
     let expected = [
         (2, "mover sends S1 Freeze {shard: 1}; the reply is {keys: 2}"),
-        (5, "mover sends S1 Install {shard: 1}; it is still in flight; no attempt gets a reply"),
+        (5, "mover sends S1 Install {shard: 1}; it has not arrived by the end"),
     ];
     assert_eq!(steps(&explain(events, Run::default(), &evidence))[1..3], expected);
-}
-
-#[test]
-fn a_full_story_keeps_the_call_of_another_sender() {
-    let mut events = synthetic::Run::new(3);
-    for (node, name) in [(0, "mover"), (2, "repeater")] {
-        events.add(0, "test", 0, Cluster::Named { node: events.node(node), name: name.to_owned() });
-    }
-    for (call, from, method) in [(5, 0, "Freeze"), (6, 0, "Delete"), (7, 2, "Install")] {
-        add_shard_call(&mut events, call, from, method, 1);
-    }
-    let given = (1..=3).map(|t| Step::new(t * SECOND, Vec::new(), format!("step {t}"))).collect();
-    let topics = calls_about_shard_1();
-    let evidence = Evidence { steps: given, topics, ..Evidence::default() };
-    let explained = explain(events, Run::default(), &evidence);
-    let times: Vec<_> = steps(&explained).iter().map(|(t, _)| *t).collect();
-    assert_eq!(times, [1, 2, 3, 6, 7, 10]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! legible on light and dark pages alike, and it depends on nothing but the trace.
 
 use super::{Cell, Picture, Row, heading};
-use crate::columns::one_line;
+use crate::text::one_line;
 
 /// The colours of terms, which repeat. `page.html` has the same ones.
 const TERMS: [&str; 8] =

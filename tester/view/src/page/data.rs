@@ -18,14 +18,15 @@ use crate::Run;
 use crate::annotation::{Annotation, Kind, NEMESIS_ROW};
 use crate::explain::Story;
 use crate::members;
-use crate::timeline::{Call, Configuration, Mark, OpRow, Timeline, lane_or_none};
+use crate::text::{escaped, one_line};
+use crate::timeline::{Call, Configuration, Mark, OpRow, Timeline, lane_or_none, with_target};
 
 /// The data of a page. The page's scripts read these fields by name.
 #[derive(Serialize)]
 struct Data<'a> {
-    title: &'a str,
+    title: String,
     verdict: &'a str,
-    report: &'a str,
+    report: String,
     /// Name, short name and kind of each lane: 0 server, 1 clerk, 2 anything else.
     lanes: Vec<LaneRow>,
     methods: Vec<String>,
@@ -69,7 +70,7 @@ struct Data<'a> {
     end: u64,
     focus: Option<u64>,
     /// The time of the failure, its lane or -1, and its text.
-    failure: Option<(u64, i64, &'a str)>,
+    failure: Option<(u64, i64, String)>,
     /// The start and the end of the shown part, and the number of events outside of it.
     cut: Option<(u64, u64, u64)>,
 }
@@ -194,7 +195,7 @@ impl Timeline {
                 members::Kind::Client(_) => 1,
                 members::Kind::Other => 2,
             };
-            (names[*lane].clone(), self.members.short(&names[*lane]), number)
+            (names[*lane].clone(), one_line(&self.short(*lane)), number)
         };
         (order.iter().map(row).collect(), positions)
     }
@@ -274,9 +275,9 @@ impl Timeline {
         });
         let ops = ops.collect();
         Data {
-            title: &run.title,
+            title: one_line(&run.title),
             verdict: &run.verdict,
-            report: &run.report,
+            report: escaped(&run.report),
             lanes,
             methods: self.methods.texts,
             targets: self.targets.texts,
@@ -305,7 +306,7 @@ impl Timeline {
             since: opening.since,
             end,
             focus,
-            failure: failure.map(|(t, at, what)| (t, maybe(at), what)),
+            failure: failure.map(|(t, at, what)| (t, maybe(at), escaped(what))),
             cut,
         }
     }
@@ -354,7 +355,8 @@ impl Used {
 
 const LONG: usize = 400;
 
-fn shortened(mut text: String) -> String {
+fn shortened(text: String) -> String {
+    let mut text = escaped(&text);
     if text.len() > LONG {
         text.truncate(text.floor_char_boundary(LONG));
         text.push('…');
@@ -408,7 +410,10 @@ fn note(note: &Annotation) -> NoteRow {
             .replace("Failure", "Faults"),
         note.start,
         note.end.map_or(-1, |end| end as i64),
-        shortened(note.text.clone()),
+        shortened(match note.tag.as_str() {
+            NEMESIS_ROW => with_target(&note.text, &note.details),
+            _ => note.text.clone(),
+        }),
         shortened(note.details.clone()),
         match note.kind {
             Kind::Success => "good",

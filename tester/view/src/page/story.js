@@ -31,6 +31,7 @@ function takeStory() {
     const open = own.filter((op) => op.t <= step.t + slack && step.t <= (op.ret ?? step.t) + slack);
     step.op = open.find((op) => step.words.includes(text(op.request))) ??
       (step.call ? open.findLast((op) => op.t <= step.call.t + slack) : open[0]);
+    step.majority = majorityOf(step);
     return step;
   });
   cause = steps[D.story?.cause] ?? null;
@@ -41,8 +42,23 @@ function takeStory() {
   const isRepetition = (c, { call, op }) => isSameRequest(c, call) &&
     (op?.ret ? !isRoutine(c) && c.t >= op.t - slack && c.t < op.ret : isRoutine(c) || isOfClerk(c));
   const belongs = (c) => steps.some((step) => (step.call ? isRepetition : isEvent)(c, step));
-  mentioned = new Set([...storyCalls, ...calls.filter(belongs), ...steps.map((step) => step.op)]);
+  const ofSteps = steps.flatMap((step) => [step.op, ...step.majority]);
+  mentioned = new Set([...storyCalls, ...calls.filter(belongs), ...ofSteps]);
   shades = notes.filter(isPartition).flatMap(sidesOf);
+}
+
+// The calls whose replies a leader had when it was elected, or when it committed an entry: for each
+// other server, the last one since the server became a candidate, or since it appended the entry.
+function majorityOf({ words, lane, t }) {
+  const entry = /commits entry (\d+) of T\d+ as leader/.exec(words)?.[1];
+  if (lane < 0 || !entry && !words.includes("becomes leader")) return [];
+  const own = lanes[lane].states.filter((state) => state.t <= t), term = own.at(-1)?.term;
+  const since = own.find((it) => it.term === term && (!entry || it.last >= entry))?.t ?? t;
+  const counts = (call) => call.from === lane && call.end === 1 && call.t >= since &&
+    call.ended <= t && !entry === D.methods[call.method].includes("Vote");
+  // A heartbeat counts only if no request with entries was answered.
+  const answered = calls.filter(counts).sort((a, b) => b.heartbeat - a.heartbeat);
+  return [...new Map(answered.map((call) => [call.to, call])).values()];
 }
 
 // ---- what the first view shows ----
@@ -166,8 +182,9 @@ function goToStep(step) {
 // Shows the time span of all steps, with the messages and operations that they describe.
 function openStory() {
   // A call ends at a timeout unless its reply has arrived, and the timeout is not drawn.
-  const times = steps.flatMap(({ t, call, op }) =>
-    [t, op?.t, op?.ret, call?.t, call?.arrived, call?.handled, call?.end === 1 && call.ended]);
+  const timesOf = (call) => [call?.t, call?.arrived, call?.handled, call?.end === 1 && call.ended];
+  const times = steps.flatMap(({ t, call, op, majority }) =>
+    [t, op?.t, op?.ret, ...[call, ...majority].flatMap(timesOf)]);
   const known = times.filter(Number.isFinite).map((t) => Math.max(first, t)).sort((a, b) => a - b);
   const end = known.at(-1), begin = Math.min(end - 1e6, known[0]);
   select(null);

@@ -2,9 +2,14 @@
 //!
 //! The explanation of a failure, the picture of the logs and the page all start from here. Nodes
 //! are identified by *lanes*, which are numbered in the order of their first events.
+//!
+//! The lists and `queries.rs` tell what has happened. To learn that something has not happened, or
+//! how often it has, ask `recorded.rs`.
 
+mod entries;
 mod faults;
 mod queries;
+mod recorded;
 mod routine;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,12 +19,17 @@ use std::path::Path;
 
 use events::{Cluster, Event, Fault, Operation, Record, Service, raft, rpc};
 
+pub(crate) use self::entries::Holding;
 use self::faults::Condition;
-pub(crate) use self::faults::Stall;
+pub(crate) use self::faults::{Stall, with_target};
+pub(crate) use self::recorded::{NotRecorded, Recorded};
 use crate::Run;
 use crate::logs::Changes;
 use crate::members::{Kind, Members, is_shown};
 use crate::trace::Records;
+
+/// A history moves its time stamps by up to this many nanoseconds, so that no two are equal.
+pub(crate) const MAX_TIME_SHIFT: u64 = 100;
 
 /// Time, number, and the group of each shard.
 pub(crate) type Configuration = (u64, u64, Vec<Option<u64>>);
@@ -61,7 +71,7 @@ pub(crate) struct Call {
     pub(crate) handled: Option<u64>,
     pub(crate) ended: Option<u64>,
     pub(crate) end: End,
-    /// The numbers of the task that has sent the request, and of the one that has handled it.
+    /// The [task](task_of) that has sent the request, and the number of the one that has handled it.
     pub(crate) sender: u64,
     pub(crate) handler: u64,
     pub(crate) request_text: i64,
@@ -99,6 +109,8 @@ pub(crate) struct State {
     pub(crate) has_indexes: bool,
     pub(crate) task: u64,
     pub(crate) text: i64,
+    /// The position of the server's previous state in the trace: see [`Timeline::before`].
+    previous: Option<usize>,
 }
 
 #[derive(Default)]
@@ -158,16 +170,19 @@ pub struct Timeline {
     pub(crate) faults: BTreeMap<usize, (u64, String)>,
     /// The position of each call in `calls`, by the call's number.
     numbers: BTreeMap<u64, usize>,
-    /// By number of the task: the text of the message that Raft is sending, and whether it is
-    /// a heartbeat.
-    messages: BTreeMap<u64, (usize, bool)>,
-    /// By number of the task: the clerk whose operation it runs. The calls of that task show which
-    /// clients the clerk uses.
-    operating: BTreeMap<u64, i64>,
+    /// The times at which requests or replies have arrived whose sending the trace lacks.
+    strays: Vec<u64>,
+    /// By lane: the position of its latest state in `states`.
+    latest: BTreeMap<usize, usize>,
+    /// By task and lane: the text of the message that Raft is sending, and whether it is a
+    /// heartbeat.
+    messages: BTreeMap<(u64, i64), (usize, bool)>,
+    /// By the clerk of each pending operation: the task that runs it. The calls of that task show
+    /// which clients the clerk uses.
+    operating: BTreeMap<i64, u64>,
     /// By the lane of a client: the clerks that call through that client, each with its task.
     users: BTreeMap<i64, BTreeSet<(i64, u64)>>,
-    /// By number of the task: the last call that it has made, or to which it has received the
-    /// reply.
+    /// By task: the last call that it has made, or to which it has received the reply.
     callers: BTreeMap<u64, usize>,
     /// Times of the first and the last event.
     pub(crate) begin: Option<u64>,
@@ -189,6 +204,15 @@ impl Default for Words {
 /// `Get` of `KVServer.Get`.
 fn method_of(name: &str) -> &str {
     name.rsplit('.').next().unwrap_or(name)
+}
+
+/// Stands for the task of a callback, which has none.
+const CALLBACK: u64 = u64::MAX;
+
+/// The number of the task of an event. A trace gives all callbacks the number 0, which the body of
+/// the test has too.
+fn task_of(record: &Record) -> u64 {
+    if record.number == 0 && record.task != "root" { CALLBACK } else { record.number }
 }
 
 /// The lane, or -1.
@@ -215,10 +239,18 @@ impl Timeline {
         if run.ops.is_empty() {
             return;
         }
-        self.ops.clear();
+        let traced = std::mem::take(&mut self.ops);
+        let given_up: Vec<&OpRow> = traced.iter().filter(|op| op.has_given_up).collect();
         for (at, op) in run.ops.iter().enumerate() {
+            // A history does not say when a call has ended without an answer.
+            let is_same = |it: &&&OpRow| {
+                it.clerk == op.client && (it.call..=it.call + MAX_TIME_SHIFT).contains(&op.call)
+            };
+            let ended = op.returned.or_else(|| given_up.iter().find(is_same)?.ended);
             let row = OpRow {
                 clerk: op.client,
+                ended,
+                has_given_up: op.returned.is_none() && ended.is_some(),
                 key: (!op.op.is_empty()).then(|| self.texts.number(&op.key)),
                 lane: self.lane_of_clerk(op.client),
                 call: op.call,
@@ -268,7 +300,7 @@ impl Timeline {
                 }
             }
             Operation::Called { clerk, request } => {
-                self.operating.insert(record.number, *clerk);
+                self.operating.insert(*clerk, task_of(record));
                 self.open.insert(*clerk, self.ops.len());
                 let row = OpRow {
                     clerk: *clerk,
@@ -281,10 +313,12 @@ impl Timeline {
                 self.ops.push(row);
             }
             Operation::Returned { clerk, answer } => {
-                self.operating.remove(&record.number);
+                self.operating.remove(clerk);
+                let has_given_up = answer == crate::history::NO_ANSWER;
                 let (failed, answer) = (answer.starts_with("Err"), self.texts.number(answer));
                 if let Some(op) = self.open.remove(clerk).and_then(|at| self.ops.get_mut(at)) {
                     (op.returned, op.answer, op.failed) = (Some(record.t), answer, failed);
+                    (op.ended, op.has_given_up) = (op.returned, has_given_up);
                 }
             }
             _ => self.line(record),
@@ -332,16 +366,22 @@ impl Timeline {
         is_shown(name).then(|| self.lanes.number(name))
     }
 
-    /// Records that an operation of `clerk`, in `task`, has called through the client `node`.
-    fn learn_client(&mut self, clerk: i64, task: u64, lane: usize, node: &str) {
+    /// Records that `task` has called through the client `node`. If the task is running exactly one
+    /// operation, the client belongs to the clerk of that operation.
+    fn learn_client(&mut self, task: u64, node: &str) {
+        let mut own = self.operating.iter().filter(|it| task != CALLBACK && *it.1 == task);
+        let (Some((&clerk, _)), None) = (own.next(), own.next()) else { return };
         // `submit` in lab 4A sends Raft's requests from the task of the operation.
-        if !matches!(self.members.kind(node), Kind::Server(..)) {
-            self.users.entry(lane as i64).or_default().insert((clerk, task));
-        } else if self.clerks.contains_key(&clerk) {
-            return;
-        }
+        let is_server = matches!(self.members.kind(node), Kind::Server(..));
+        let Some(lane) = self.lane(node).filter(|_| !is_server) else { return };
+        self.users.entry(lane as i64).or_default().insert((clerk, task));
         self.clerks.entry(clerk).or_insert(lane);
         self.members.learn_clerk(node, clerk);
+    }
+
+    /// Whether a client carries the calls of a clerk whose operations are recorded.
+    pub(crate) fn is_of_clerk(&self, lane: usize) -> bool {
+        self.users.contains_key(&(lane as i64)) || self.clerks.values().any(|it| *it == lane)
     }
 
     /// Whether a call comes from the clerk of an operation. A clerk may have a client for each
@@ -379,16 +419,13 @@ impl Timeline {
     }
 
     fn call(&mut self, record: &Record, rpc: &events::Rpc) {
-        let number = rpc.call;
+        let (number, task) = (rpc.call, task_of(record));
         if let rpc::What::Sent { from, to, service, method, bytes, fate } = &rpc.what {
-            if let Some(&clerk) = self.operating.get(&record.number)
-                && let Some(lane) = self.lane(from)
-            {
-                self.learn_client(clerk, record.number, lane, from);
-            }
-            let message = self.messages.remove(&record.number);
+            self.learn_client(task, from);
+            let from = lane_or_none(self.lane(from));
+            let message = self.messages.remove(&(task, from));
             let call = Call {
-                from: lane_or_none(self.lane(from)),
+                from,
                 to: lane_or_none(to.as_deref().and_then(|to| self.lane(to))),
                 method: self.methods.number(&format!("{service}.{method}")),
                 number,
@@ -396,19 +433,25 @@ impl Timeline {
                 lost: *fate == rpc::Fate::Lost,
                 unreachable: *fate == rpc::Fate::Unreachable,
                 sent: record.t,
-                sender: record.number,
+                sender: task,
                 request_text: message.map_or(-1, |(text, _)| text as i64),
                 is_empty: message.map(|(_, is_empty)| is_empty),
                 reply_text: -1,
                 ..Call::default()
             };
             self.numbers.insert(number, self.calls.len());
-            self.callers.insert(record.number, self.calls.len());
+            self.callers.insert(task, self.calls.len());
             self.calls.push(call);
             return;
         }
         let at = self.numbers.get(&number);
-        let Some(call) = at.and_then(|at| self.calls.get_mut(*at)) else { return };
+        let Some(call) = at.and_then(|at| self.calls.get_mut(*at)) else {
+            if matches!(rpc.what, rpc::What::Delivered | rpc::What::Answered { .. }) {
+                self.strays.push(record.t);
+                self.callers.remove(&task);
+            }
+            return;
+        };
         let method = method_of(&self.methods.texts[call.method]);
         match &rpc.what {
             // If a Raft describes its own messages, prefer that description.
@@ -418,20 +461,34 @@ impl Timeline {
             rpc::What::Reply { text } if call.reply_text < 0 => {
                 call.reply_text = self.texts.number(&format!("{method}: {text}")) as i64;
             }
+            // The request has arrived twice, and the trace does not say which reply gets through.
+            rpc::What::Reply { text } if call.end == End::Open => {
+                let first = &self.texts.texts[call.reply_text as usize];
+                if !first.ends_with(text) {
+                    let both = format!("{first} or, to a duplicate, {text}");
+                    call.reply_text = self.texts.number(&both) as i64;
+                }
+            }
             // If a request arrives twice, the first arrival counts.
-            rpc::What::Delivered => call.arrived = call.arrived.or(Some(record.t)),
+            rpc::What::Delivered => {
+                (call.arrived, call.lost) = (call.arrived.or(Some(record.t)), false);
+            }
             rpc::What::Handled if call.handled.is_none() => {
                 call.handled = Some(record.t);
                 call.handler = record.number;
             }
-            rpc::What::Corrupted { reply: false } => call.lost = true,
-            rpc::What::Corrupted { reply: true } | rpc::What::ReplyLost { .. } => {
+            rpc::What::Corrupted { reply: false } if call.arrived == Some(record.t) => {
+                (call.arrived, call.lost) = (None, true);
+            }
+            rpc::What::Corrupted { reply: true } | rpc::What::ReplyLost { .. }
+                if call.end != End::Answered =>
+            {
                 call.end = End::ReplyLost
             }
             rpc::What::ReplyLate if call.end == End::Failed => call.end = End::Late,
             rpc::What::Answered { .. } => {
                 (call.ended, call.end) = (Some(record.t), End::Answered);
-                self.callers.extend(at.map(|at| (record.number, *at)));
+                self.callers.extend(at.map(|at| (task, *at)));
             }
             rpc::What::Failed { .. } => {
                 call.ended = Some(record.t);
@@ -453,18 +510,14 @@ impl Timeline {
                 // The page generates the lines about indexes itself.
                 let plain = matches!(change, raft::Change::Commit | raft::Change::Log { .. });
                 let text = if plain { -1 } else { self.text(&raft.what) as i64 };
-                let (task, state) = (record.number, *state);
                 self.show_state.insert(lane);
-                self.states.push(State { lane, t: record.t, state, has_indexes: true, task, text });
-                return;
+                return self.add_state(record, lane, *state, text);
             }
             raft::What::Reported { .. } if self.show_state.contains(&lane) => return,
             raft::What::Reported { term, role } => {
                 let state = raft::State { term: *term, role: *role, ..raft::State::default() };
-                let (task, text) = (record.number, self.text(&raft.what) as i64);
-                let t = record.t;
-                self.states.push(State { lane, t, state, has_indexes: false, task, text });
-                return;
+                let text = self.text(&raft.what) as i64;
+                return self.add_state(record, lane, state, text);
             }
             raft::What::Applied { index } => {
                 self.applied.push((lane, record.t, *index));
@@ -473,17 +526,26 @@ impl Timeline {
             raft::What::Sent { message, .. } => {
                 let text = self.text(message);
                 let is_empty = matches!(message, raft::Message::AppendEntries { entries: 0, .. });
-                self.messages.insert(record.number, (text, is_empty));
+                self.messages.insert((task_of(record), lane as i64), (text, is_empty));
                 return;
             }
             raft::What::Entries { first, entries } => {
                 return self.logs.add(lane, record.t, *first, entries);
             }
-            raft::What::Received { reply, .. } => {
+            raft::What::Received { from, reply } => {
                 let text = self.text(reply);
-                let at = self.callers.get(&record.number);
-                if let Some(call) = at.and_then(|at| self.calls.get_mut(*at)) {
-                    call.reply_text = text as i64;
+                let is_from_peer = |it: &usize| {
+                    let (call, group) = (&self.calls[*it], self.group_of(lane).unwrap_or(0));
+                    let peer = usize::try_from(call.to).ok().map(|to| &self.lanes.texts[to]);
+                    let peer = peer.map(|node| self.members.kind(node));
+                    (call.from, call.end) == (lane as i64, End::Answered)
+                        && peer == Some(Kind::Server(group, (*from).into()))
+                };
+                let at = self.callers.get(&task_of(record)).copied().filter(is_from_peer);
+                // Only a request that Raft has described can have a reply of Raft.
+                if let Some(at) = at.filter(|at| self.calls[*at].is_empty.is_some()) {
+                    self.calls[at].reply_text = text as i64;
+                    self.callers.remove(&task_of(record));
                 }
                 return;
             }
@@ -496,6 +558,12 @@ impl Timeline {
         };
         let text = self.text(&raft.what);
         self.marks.push((lane as i64, record.t, mark, text));
+    }
+
+    fn add_state(&mut self, record: &Record, lane: usize, state: raft::State, text: i64) {
+        let previous = self.latest.insert(lane, self.states.len());
+        let (t, task, has_indexes) = (record.t, record.number, self.show_state.contains(&lane));
+        self.states.push(State { lane, t, state, has_indexes, task, text, previous });
     }
 
     /// Records the first violation. A checker may run in a task of the test, or of another server
@@ -514,8 +582,8 @@ impl Timeline {
 
     fn fault(&mut self, record: &Record, fault: &Fault) {
         match fault {
-            Fault::Began { fault, name, .. } => {
-                self.faults.insert(*fault, (record.t, name.clone()));
+            Fault::Began { fault, name, targets } => {
+                self.faults.insert(*fault, (record.t, with_target(name, &format!("{targets:?}"))));
             }
             Fault::Ended { fault, .. } => {
                 self.faults.remove(fault);
@@ -525,7 +593,8 @@ impl Timeline {
             }
             Fault::Stalls { nanos, .. } => return self.add_stall(record, *nanos),
             Fault::DropsReply => {
-                let call = self.callers.get(&record.number).and_then(|at| self.calls.get_mut(*at));
+                let at = self.callers.get(&task_of(record));
+                let call = at.and_then(|at| self.calls.get_mut(*at));
                 if let Some(call) = call.filter(|call| call.ended == Some(record.t)) {
                     call.end = End::ReplyLost;
                 }
@@ -554,13 +623,17 @@ impl Timeline {
 #[derive(Default)]
 pub(crate) struct OpRow {
     /// The number of the clerk in the history.
-    clerk: i64,
+    pub(crate) clerk: i64,
     /// The operation's key, as an index into the timeline's `texts`. `None` unless the operation
     /// comes from a key/value history.
     pub(crate) key: Option<usize>,
     pub(crate) lane: usize,
     pub(crate) call: u64,
     pub(crate) returned: Option<u64>,
+    /// When the call ended, with or without an answer, if that is known.
+    pub(crate) ended: Option<u64>,
+    /// Whether the call has ended without an answer.
+    pub(crate) has_given_up: bool,
     pub(crate) request: usize,
     pub(crate) answer: usize,
     pub(crate) write: bool,

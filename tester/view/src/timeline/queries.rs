@@ -12,7 +12,7 @@ pub(crate) struct Received<'a> {
     pub(crate) t: u64,
     /// The lane of the sender, or -1.
     pub(crate) from: i64,
-    pub(crate) text: String,
+    pub(crate) is_reply: bool,
     pub(crate) call: &'a Call,
 }
 
@@ -50,6 +50,11 @@ impl Timeline {
         let mut lanes: Vec<usize> = all.filter(|&it| self.group_of(it) == Some(group)).collect();
         lanes.sort_by_key(|&lane| self.members.kind(&self.lanes.texts[lane]));
         lanes
+    }
+
+    /// The requests that the trace has, up to and including time `t`.
+    pub(crate) fn calls_until(&self, t: u64) -> &[Call] {
+        &self.calls[..self.calls.partition_point(|call| call.sent <= t)]
     }
 
     /// The states of all servers up to and including time `t`.
@@ -92,37 +97,33 @@ impl Timeline {
         states.filter(|it| it.state.role == Role::Leader).max_by_key(|it| it.state.term)
     }
 
-    /// The first state of each leadership among these servers, up to time `t`.
+    /// The first state of each leadership among these servers, up to time `t`. A server that leads
+    /// when a shortened trace begins has none.
     pub(crate) fn elections(&self, servers: &[usize], t: u64) -> Vec<&State> {
-        let mut seen = BTreeSet::new();
+        let leads = |it: &State| (it.state.role == Role::Leader).then_some(it.state.term);
+        let is_new = |it: &State| self.before(it).is_ok_and(|old| old.and_then(leads) != leads(it));
         let states = self.states_until(t).iter().filter(|it| servers.contains(&it.lane));
-        let mut known = BTreeSet::new();
-        let is_election = |it: &&State| {
-            // If the trace lacks its beginning, a server may have been leading for a long time.
-            let has_unknown_past = known.insert(it.lane) && self.missing > 0;
-            let begins = it.state.role == Role::Leader && seen.insert((it.lane, it.state.term));
-            begins && !has_unknown_past
-        };
-        states.filter(is_election).collect()
+        states.filter(|it| leads(it).is_some() && is_new(it)).collect()
     }
 
-    /// The last message that a node has received up to time `t`, of a method whose name contains
-    /// `method`.
-    pub(crate) fn last_received(&self, lane: usize, t: u64, method: &str) -> Option<Received<'_>> {
-        let calls = self.calls.iter().filter(|it| self.methods.texts[it.method].contains(method));
-        let arrivals = calls.filter_map(|call| match lane as i64 {
-            lane if lane == call.to => Some((call.arrived?, call, false)),
+    /// The messages to a node that the trace has, in the order in which their calls began.
+    pub(super) fn received(&self, lane: usize) -> impl Iterator<Item = Received<'_>> {
+        self.calls.iter().filter_map(move |call| match lane as i64 {
+            lane if lane == call.to => {
+                Some(Received { t: call.arrived?, from: call.from, is_reply: false, call })
+            }
             lane if lane == call.from && call.end == End::Answered => {
-                Some((call.ended?, call, true))
+                Some(Received { t: call.ended?, from: call.to, is_reply: true, call })
             }
             _ => None,
-        });
-        let (t, call, is_reply) = arrivals.filter(|it| it.0 <= t).max_by_key(|it| it.0)?;
-        Some(if is_reply {
-            Received { t, from: call.to, text: self.reply_of(call), call }
-        } else {
-            Received { t, from: call.from, text: self.request_of(call), call }
         })
+    }
+
+    /// The last message in the trace that a node has received up to time `t`, of a method whose
+    /// name contains `method`.
+    pub(crate) fn last_received(&self, lane: usize, t: u64, method: &str) -> Option<Received<'_>> {
+        let is_meant = |it: &Received| self.methods.texts[it.call.method].contains(method);
+        self.received(lane).filter(|it| it.t <= t).filter(is_meant).max_by_key(|it| it.t)
     }
 
     /// Whether a request may change something. Stories leave out the others, because controllers

@@ -20,6 +20,7 @@ fn mentions(story: &[String], words: &str) -> bool {
 fn two_leaders_of_a_term_show_the_server_that_has_answered_both_alike() {
     let story = |second_reply| {
         let mut events = synthetic::Run::new(3);
+        (0..2).for_each(|it| events.log(SECOND, it, (Candidate, 3), 0, &[], 0));
         add_rpc(&mut events, SECOND, (0, 2), ("RequestVote", "A"), Some("yes"));
         events.log(2 * SECOND, 0, (Leader, 3), 0, &[], 0);
         add_rpc(&mut events, 3 * SECOND, (0, 2), ("Beat", "{}"), Some("ok"));
@@ -28,7 +29,7 @@ fn two_leaders_of_a_term_show_the_server_that_has_answered_both_alike() {
         texts(&violation(events, 1, "election safety", None))
     };
     assert_has(&story("yes"), "S0 sends S2 RequestVote A; the reply is yes");
-    assert!(mentions(&story("yes"), "B; the reply is yes, as it was for the first leader"));
+    assert_has(&story("yes"), "S1 sends S2 RequestVote B; the reply is yes");
     assert_has(&story("yes"), "S2 receives a request from S0: Beat {}; it replies ok");
     assert!(!mentions(&story("no"), "RequestVote A"));
 }
@@ -49,21 +50,6 @@ fn the_request_right_before_a_wrong_commit_outweighs_the_election() {
 }
 
 #[test]
-fn a_stuck_follower_shows_requests_that_have_overlapped() {
-    let story = |gap| {
-        let mut events = synthetic::Run::new(2);
-        events.log(SECOND, 0, (Leader, 1), 0, &[1, 1], 1);
-        add_rpc(&mut events, 2 * SECOND, (0, 1), ("Append", "{1}"), Some("yes"));
-        add_rpc(&mut events, 2 * SECOND + gap, (0, 1), ("Append", "{1}"), Some("yes"));
-        events.log(3 * SECOND, 1, (Follower, 1), 0, &[1], 1);
-        add_rpc(&mut events, 9 * SECOND, (0, 1), ("Append", "{3}"), Some("no"));
-        story(events, "no agreement")
-    };
-    assert!(mentions(&story(MS), "it overlaps with other requests, and 2 get this reply"));
-    assert!(!mentions(&story(5 * MS), "overlaps"));
-}
-
-#[test]
 fn a_saved_log_that_shrinks_is_compared_with_the_log_in_memory() {
     let story = |topic: Option<Topic>, last: &[u64]| {
         let mut events = synthetic::Run::new(1);
@@ -78,7 +64,7 @@ fn a_saved_log_that_shrinks_is_compared_with_the_log_in_memory() {
     };
     assert_has(
         &story(Some(Topic::SavedLog), &[1, 1]),
-        "S0 has a log up to 2 in memory, which loses no entry",
+        "S0 has a log up to 2 in memory, from here on",
     );
     assert_has(&story(Some(Topic::SavedLog), &[1]), "S0 had a log up to 2, and cuts it back to 1");
     assert!(!mentions(&story(None, &[1, 1]), "in memory"));
@@ -108,7 +94,7 @@ fn two_named_servers_show_their_last_request_or_a_flood_of_them() {
         story_about(events, &[0, 1])
     };
     assert_has(&story(1), "S0 sends S1 Beat {}; the reply is ok");
-    assert!(mentions(&story(80), "78 such requests follow within a second"));
+    assert!(mentions(&story(80), "79 more Beat to S1 follow within a second"));
 }
 
 #[test]
@@ -121,38 +107,8 @@ fn a_client_without_recorded_operations_shows_its_attempts() {
         }
         events
     };
-    assert!(mentions(&story(events(3), "too many"), "it makes 3 attempts, the last at 4.0000 s"));
-    assert!(mentions(&story_about(events(1), &[3]), "it sends nothing after this"));
-}
-
-/// The story of a shard's move in which `room` steps (1 or 2) are left for `requests`. Each request
-/// is given as its time in seconds, its sender and its method.
-fn story_of_move(room: u64, requests: &[(u64, u32, &str)]) -> Vec<String> {
-    let names = ["server-1-0", "client-0", "client-1"].map(String::from);
-    let mut events = synthetic::Run::of(names.to_vec());
-    for nth in [1, 2] {
-        events.add(0, "test", 0, Cluster::Named { node: events.node(nth), name: "mover".into() });
-    }
-    for &(t, from, method) in requests {
-        add_rpc(&mut events, t * SECOND, (from, 0), (method, "{shard: 1}"), Some("ok"));
-    }
-    let step = |t| Step::new(t * SECOND, Vec::new(), format!("step {t}"));
-    let (steps, topics) = ((1..=5 - room).map(step).collect(), calls_about_shard_1());
-    let evidence = Evidence { steps, topics, ..Evidence::default() };
-    texts(&explain(events, Run::default(), &evidence))
-}
-
-#[test]
-fn a_move_that_is_taken_over_keeps_the_last_request_of_its_first_controller() {
-    assert!(mentions(&story_of_move(1, &[(2, 1, "Delete"), (3, 2, "Freeze")]), "Delete"));
-}
-
-#[test]
-fn a_late_duplicate_comes_with_the_last_regular_request() {
-    let earlier = [(0, 1, "Old"), (0, 1, "Install")];
-    let later = [(2, 1, "Freeze"), (3, 1, "Delete"), (4, 2, "Old"), (5, 2, "Install")];
-    let story = story_of_move(2, &[&earlier[..], &later].concat());
-    assert!(mentions(&story, "Delete") && mentions(&story, "Install"), "{story:?}");
+    assert!(mentions(&story(events(3), "too many"), "it sends this 2 more times until 4.0000 s"));
+    assert!(!mentions(&story_about(events(1), &[3]), "it sends this"));
 }
 
 #[test]
@@ -177,60 +133,29 @@ fn a_move_shows_the_last_requests_of_a_controller_whose_rpcs_lack_the_field() {
     assert!(mentions(&texts(&explain(events, Run::default(), &evidence)), "Release(1)"));
 }
 
-/// Explains a history in which clerk 0's Put has lost this reply and then returned `error`, and
+/// Explains a history in which clerk 0's Put has lost its reply and then returned ErrMaybe, and
 /// clerk 1's Get is the illegal operation.
-fn put_with_lost_reply(reply: &str, error: &str, is_marked: bool, observed: &str) -> Explanation {
+fn put_with_lost_reply(observed: &str) -> Explanation {
     let mut events = with_client();
     events.add(0, "test", 0, Operation::Clerk { clerk: 0, node: events.node(3) });
     events.log(0, 0, (Leader, 1), 0, &[], 0);
-    add_rpc(&mut events, 6100 * MS, (3, 0), ("Put", "{v}"), Some(reply));
+    add_rpc(&mut events, 6100 * MS, (3, 0), ("Put", "{v}"), Some("Ok(())"));
     events.add(6102 * MS, "test", 0, Fault::DropsReply);
     add_rpc(&mut events, 6200 * MS, (3, 0), ("Put", "{v}"), Some("Err(Version)"));
     let op = |client, op: &str, call| {
         let returned = Some(call + SECOND);
         Op { client, op: op.into(), key: "k".into(), call, returned, ..Op::default() }
     };
-    let put = Op { value: Some("v".into()), err: Some(error.into()), ..op(0, "put", 6 * SECOND) };
-    let marked = if is_marked { vec![0, 1] } else { vec![1] };
+    let put =
+        Op { value: Some("v".into()), err: Some("ErrMaybe".into()), ..op(0, "put", 6 * SECOND) };
+    let marked = vec![1];
     let run = Run { ops: vec![put, op(1, "get", 8 * SECOND)], marked, ..Run::default() };
     explain(events, run, &Evidence { observed: observed.to_owned(), ..Evidence::default() })
 }
 
 #[test]
-fn a_lost_ok_is_the_cause_if_its_clerk_denies_the_write() {
-    let denied = put_with_lost_reply("Ok(())", "ErrVersion", true, "");
-    let expected = "clerk 0 sends S0 (leader) Put {v}; the reply Ok(()) is lost; it sends the \
-                    request again, and returns ErrVersion";
-    assert_eq!(cause(&denied), Some(expected));
-    assert_eq!(cause(&put_with_lost_reply("Ok(())", "ErrMaybe", true, "")), None);
-    assert_eq!(cause(&put_with_lost_reply("Err(Version)", "ErrVersion", true, "")), None);
-}
-
-#[test]
 fn a_write_whose_value_the_check_quotes_is_shown_with_its_attempts() {
-    let story = |observed| texts(&put_with_lost_reply("Ok(())", "ErrMaybe", false, observed));
+    let story = |observed| texts(&put_with_lost_reply(observed));
     assert!(mentions(&story("duplicate element \"v\""), "the reply Ok(()) is lost"));
     assert!(!mentions(&story("duplicate element \"w\""), "is lost"));
-}
-
-/// The check calls its clerk directly, and ends with a Get that the follower has not yet seen.
-#[test]
-fn a_denial_that_only_the_check_has_seen_blames_the_lost_reply_and_no_follower() {
-    let explained = |observed: &str| {
-        let mut events = with_client();
-        events.log(SECOND, 0, (Leader, 1), 0, &[1], 1);
-        events.log(SECOND, 1, (Follower, 1), 0, &[1], 1);
-        add_rpc(&mut events, 2 * SECOND, (3, 0), ("Put", "{v}"), Some("Ok(())"));
-        events.add(2002 * MS, "test", 0, Fault::DropsReply);
-        add_rpc(&mut events, 3 * SECOND, (3, 0), ("Put", "{v}"), Some("Err(Version)"));
-        add_rpc(&mut events, 9 * SECOND, (0, 1), ("Beat", "{}"), Some("ok"));
-        add_rpc(&mut events, 9998 * MS, (3, 0), ("Get", "{k}"), Some("v"));
-        events.log(9999 * MS, 0, (Leader, 1), 0, &[1, 1], 1);
-        let evidence = Evidence { observed: observed.to_owned(), ..Evidence::default() };
-        explain(events, Run::default(), &evidence)
-    };
-    let denied = explained("the Put returns ErrVersion");
-    assert!(cause(&denied).is_some_and(|it| it.contains("Ok(()) is lost")), "{denied:?}");
-    assert!(!mentions(&texts(&denied), "gets no further"), "{denied:?}");
-    assert_eq!(cause(&explained("the Get is too slow")), None);
 }

@@ -12,6 +12,7 @@ fn an_incomplete_leader_shows_the_vote_of_the_server_with_the_newer_log() {
     let mut events = synthetic::Run::new(5);
     [0, 2, 3, 4].into_iter().for_each(|it| events.log(SECOND, it, (Follower, 2), 0, &[1], 0));
     events.log(SECOND, 1, (Follower, 2), 0, &[1, 2], 2);
+    events.log(9000 * MS, 0, (Candidate, 3), 0, &[1], 0);
     add_rpc(&mut events, 9000 * MS, (0, 1), ("RequestVote", "T3"), Some("yes"));
     add_rpc(&mut events, 9500 * MS, (0, 2), ("RequestVote", "T3"), Some("yes"));
     events.log(10 * SECOND, 0, (Leader, 3), 0, &[1], 0);
@@ -88,7 +89,7 @@ fn a_write_shows_its_changed_retry_and_not_the_later_read_of_the_store() {
         let mut events = with_client();
         events.add(0, "test", 0, Cluster::Named { node: events.node(2), name: "store".into() });
         events.add(0, "test", 0, Operation::Clerk { clerk: 0, node: events.node(3) });
-        add_rpc(&mut events, 6100 * MS, (3, 0), ("Put", "{version: 1}"), None);
+        add_rpc(&mut events, 6100 * MS, (3, 0), ("Put", "{version: 1}"), Some("no"));
         add_rpc(&mut events, 6200 * MS, (3, 1), ("Put", retry), Some("ok"));
         add_rpc(&mut events, 6300 * MS, (3, 2), ("Get", "{config}"), Some("c"));
         let (call, returned) = (6 * SECOND, Some(7 * SECOND));
@@ -96,10 +97,13 @@ fn a_write_shows_its_changed_retry_and_not_the_later_read_of_the_store() {
         let run = Run { ops: vec![put], marked: vec![0], ..Run::default() };
         texts(&explain(events, run, &Evidence::default())).join("\n")
     };
-    let changed = "Put {version: 2}; the reply is ok; its first attempt was a different request";
+    let changed = "Put {version: 2}; the reply is ok\n";
     assert!(story("{version: 2}").contains(changed), "{}", story("{version: 2}"));
     let same = story("{version: 1}");
-    assert!(same.contains("ok from server-0-1") && !same.contains("different"), "{same}");
+    assert!(
+        same.contains("a reply from server-0-1") && !same.contains("the reply is ok"),
+        "{same}"
+    );
 }
 
 #[test]
@@ -114,27 +118,8 @@ fn opening_a_session_is_no_attempt_of_a_write() {
         let run = Run { ops: vec![put], marked: vec![0], ..Run::default() };
         texts(&explain(events, run, &Evidence::default())).join("\n")
     };
-    assert!(story(("Put", "{k}")).contains("sent again"), "{}", story(("Put", "{k}")));
-    assert!(!story(("Open", "()")).contains("sent again"), "{}", story(("Open", "()")));
-}
-
-#[test]
-fn a_write_may_be_another_request_at_another_group() {
-    let names = ["server-0-0", "server-1-0", "client-0"];
-    let mut events = synthetic::Run::of(names.map(String::from).to_vec());
-    for group in 0..2_u32 {
-        let (node, member) =
-            (events.node(group), Member::Server { group: group.into(), server: 0 });
-        events.add(0, "test", 0, Cluster::Member { node, member });
-    }
-    events.add(0, "test", 0, Operation::Clerk { clerk: 0, node: events.node(2) });
-    add_rpc(&mut events, 6100 * MS, (2, 0), ("Put", "{session: 1}"), Some("not here"));
-    add_rpc(&mut events, 6200 * MS, (2, 1), ("Put", "{session: 2}"), Some("ok"));
-    let (call, returned) = (6 * SECOND, Some(7 * SECOND));
-    let put = Op { op: "put".into(), key: "k".into(), call, returned, ..Op::default() };
-    let run = Run { ops: vec![put], marked: vec![0], ..Run::default() };
-    let story = texts(&explain(events, run, &Evidence::default())).join("\n");
-    assert!(story.contains("ok from G1.S0") && !story.contains("different"), "{story}");
+    assert!(story(("Put", "{k}")).contains("Done(23)"), "{}", story(("Put", "{k}")));
+    assert!(!story(("Open", "()")).contains("Done(23)"), "{}", story(("Open", "()")));
 }
 
 #[test]
@@ -143,6 +128,7 @@ fn a_lost_entry_that_was_committed_with_a_later_one_shows_the_copies_of_that_one
     events.log(SECOND, 1, (Follower, 3), 0, &[1], 0);
     events.log(SECOND, 2, (Follower, 3), 0, &[2], 0);
     events.log(SECOND, 0, (Leader, 3), 0, &[1, 3], 0);
+    (1..3).for_each(|to| add_rpc(&mut events, SECOND, (0, to), ("Beat", "{}"), None));
     events.log(2 * SECOND, 0, (Leader, 3), 0, &[1, 3], 2);
     events.log(10 * SECOND, 2, (Leader, 4), 0, &[2], 0);
     assert_has(
@@ -165,7 +151,7 @@ fn a_step_at_the_call_of_a_write_brings_its_first_attempt() {
     add_rpc(&mut events, 3 * SECOND, (3, 1), ("Put", "{k}"), Some("Version"));
     let put = Op { op: "put".into(), call: SECOND, returned: Some(4 * SECOND), ..Op::default() };
     let story = story_of_client(events, Run { ops: vec![put], ..Run::default() });
-    assert!(story.contains("the reply is WrongGroup; the request is sent again"), "{story}");
+    assert!(story.contains("the reply is WrongGroup; it sends this again"), "{story}");
 }
 
 #[test]
@@ -177,7 +163,7 @@ fn a_controller_that_repeats_a_request_shows_how_often() {
         add_rpc(&mut events, t * SECOND + 9 * MS, (3, 0), ("Get", "{k}"), Some("v"));
     }
     let story = story_of_client(events, Run::default());
-    assert!(story.contains("the reply is Version; this happens 4 times"), "{story}");
+    assert!(story.contains("the reply is Version; it sends this 3 more times"), "{story}");
 }
 
 #[test]

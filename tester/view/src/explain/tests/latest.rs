@@ -70,13 +70,17 @@ fn the_last_step_is_the_observation_at_the_server_that_it_names_last() {
 fn the_votes_of_a_leader_are_shown_if_too_few_have_replied() {
     let story = |third_reply| {
         let mut events = synthetic::Run::new(4);
+        events.log(9500 * MS, 0, (Candidate, 2), 0, &[], 0);
         for (to, reply) in [(1, Some("yes")), (2, third_reply), (3, None)] {
             add_rpc(&mut events, 9500 * MS, (0, to), ("RequestVote", "T2"), reply);
         }
         events.log(9600 * MS, 0, (Leader, 2), 0, &[], 0);
         story(events, "")
     };
-    assert_has(&story(None), "S0 sends RequestVote T2, and gets nothing from S2, S3; yes from S1");
+    assert_has(
+        &story(None),
+        "S0 sends RequestVote T2, and by 9.6000 s has got nothing from S2, S3; yes from S1",
+    );
     assert!(story(Some("yes")).iter().all(|it| !it.contains("RequestVote")));
 }
 
@@ -88,13 +92,14 @@ fn a_commit_without_a_majority_follows_the_late_reply() {
     // Delay the reply.
     let answer = events.records.pop().unwrap();
     events.add(9 * SECOND, "test", 0, answer.event);
+    add_rpc(&mut events, 3 * SECOND, (0, 2), ("AppendEntries", "old"), None);
     events.log(8 * SECOND, 0, (Leader, 3), 0, &[3], 0);
     events.log(9 * SECOND, 2, (Follower, 3), 0, &[], 0);
     events.log(9 * SECOND, 0, (Leader, 3), 0, &[3], 1);
     let story = story(events, "");
     let reply =
         "S0 receives a reply to AppendEntries from S1: ok; the request was sent at 2.0000 s";
-    assert_has(&story, &format!("{reply}, in T1"));
+    assert_has(&story, &format!("{reply}, when its sender was in T1"));
     assert_has(
         &story,
         "S0 commits entry 1 of T3 as leader in T3, when 1 of 3 servers have it (S0)",
@@ -127,7 +132,7 @@ fn a_candidate_that_never_tries_again_and_a_silent_leader_are_shown() {
     let story = story(events, "");
     assert_has(&story, "S1 becomes a candidate in T2, and stays one for 7.0 s");
     let last = "S0 sends S1 AppendEntries {}; it never arrives";
-    assert_has(&story, &format!("{last}; it sends this server nothing more for 8.0 s"));
+    assert_has(&story, &format!("{last}; it sends S1 nothing more for 8.0 s"));
 }
 
 #[test]
@@ -141,7 +146,8 @@ fn a_stuck_follower_shows_the_reply_that_differs_from_the_repeated_one() {
     }
     let story = story(events, "");
     assert_has(&story, "S0 sends S1 AppendEntries [2]; the reply is yes");
-    assert_has(&story, "S0 sends S1 AppendEntries []; the reply is no; this happens 3 times");
+    let repeats = "it sends this 2 more times until 9.9000 s, with the same outcome";
+    assert_has(&story, &format!("S0 sends S1 AppendEntries []; the reply is no; {repeats}"));
 }
 
 #[test]
@@ -166,7 +172,7 @@ fn a_snapshot_that_does_not_shorten_the_log_is_shown() {
         }
         story(events, "S0 is too large").join("\n")
     };
-    let none = "S0 has a snapshot up to 2, and takes none as leader while it commits up to 5";
+    let none = "S0 has a snapshot up to 2, and gets no newer one while it commits up to 5";
     assert!(story(&[SECOND]).contains(none), "{}", story(&[SECOND]));
     let second = story(&[SECOND, 3 * SECOND]);
     assert!(second.contains("but its log still begins after index 2"), "{second}");
@@ -185,8 +191,10 @@ fn without_operations_the_requests_of_the_client_are_shown() {
     add_rpc(&mut events, 10 * SECOND - 2 * MS, (3, 0), put, Some("Version"));
     let story = story(events, "");
     let sent = "C0 sends S0 (leader) Put {k}";
-    assert_has(&story, &format!("{sent}; the reply is WrongLeader; the request is sent again"));
-    assert_has(&story, &format!("{sent}; it appends nothing to its log, and replies Version"));
+    let alone = "without a message from another server meanwhile";
+    let again = "it sends this again at 9.9980 s";
+    assert_has(&story, &format!("{sent}; the reply is WrongLeader, {alone}; {again}"));
+    assert_has(&story, &format!("{sent}; the reply is Version, {alone}"));
     assert!(story.iter().all(|it| !it.contains("sends S1")), "{story:#?}");
 }
 
@@ -200,9 +208,9 @@ fn a_clerk_that_waits_shows_the_server_that_it_keeps_calling() {
         add_rpc(&mut events, (9000 + 10 * nth) * MS, (3, 1), ("Get", "{k}"), Some("WrongLeader"));
     }
     let story = story(events, "");
-    assert_has(&story, "clerk 0 calls get(k), which has not returned by the end");
+    assert_has(&story, "clerk 0 calls get(k), and has no answer");
     let last = "clerk 0 sends S1 (follower) Get {k}; the reply is WrongLeader";
-    assert_has(&story, &format!("{last}; its last 12 calls have all gone to this server"));
+    assert_has(&story, &format!("{last}; its next 11 calls all go to S1 too"));
 }
 
 #[test]
@@ -222,7 +230,7 @@ fn a_controller_is_named_by_its_role_and_shows_its_changes_or_else_its_last_get(
     assert_eq!((with_put.len(), &*with_put[0]), (3, "boss calls client-01"));
     assert!(with_put[1].ends_with("éé … version: 7}; the reply is ok"), "{with_put:#?}");
     assert!(story("Get")[1].contains("Get {key: k, "));
-    assert!(story("Get")[2].ends_with("Get {j}; the reply is ok; it has sent nothing but Gets"));
+    assert!(story("Get")[2].ends_with("Get {j}; the reply is ok"));
 }
 
 #[test]
@@ -242,12 +250,13 @@ fn an_election_right_after_a_vote_is_shown_unless_the_candidate_had_an_older_log
         events.log(9000 * MS, 0, (Follower, 1), 0, &[1], 0);
         events.log(9400 * MS, 1, (Candidate, 2), 0, log, 0);
         add_rpc(&mut events, 9500 * MS, (1, 0), ("RequestVote", "T2"), Some("a reply"));
+        events.log(9508 * MS, 0, (Candidate, 3), 0, &[1], 0);
         add_rpc(&mut events, 9508 * MS, (0, 1), ("RequestVote", "T3"), Some("a reply"));
         events.log(9510 * MS, 0, (Leader, 3), 0, &[1], 0);
         story(events, "S0 was elected")
     };
-    assert_has(&story(&[1]), "S0 starts an election 7 ms later");
-    assert!(story(&[]).iter().all(|it| !it.contains("later")));
+    assert_has(&story(&[1]), "S0 starts an election for T3");
+    assert!(story(&[]).iter().all(|it| !it.contains("starts an election for")));
 }
 
 #[test]
@@ -258,7 +267,7 @@ fn a_restart_shows_what_the_server_has_forgotten_or_made_up() {
     restart(&mut events, 9 * SECOND, 0);
     events.log(9 * SECOND, 0, (Follower, 1), 0, &[1, 1], 2);
     let story = story(events, "S0 is wrong");
-    assert_has(&story, "S0 saves its state without the snapshot that its disk had");
+    assert_has(&story, "S0 saves its state, and has no snapshot on its disk any more");
     let restart = "S0 restarts after a crash, in T1 with a log up to 2";
     assert_has(
         &story,
@@ -295,8 +304,8 @@ fn a_repeated_request_with_another_reply_comes_with_the_first_one() {
     let evidence = Evidence { steps: begins, topics, ..Evidence::default() };
     let explanation = explain(events, Run::default(), &evidence);
     let steps = steps(&explanation);
-    assert!(steps[1].1.ends_with("data; the request is sent again"), "{steps:?}");
-    assert!(steps[2].1.ends_with("nothing; this repeats a request of 2.0000 s"), "{steps:?}");
+    assert!(steps[1].1.ends_with("the reply is data"), "{steps:?}");
+    assert!(steps[2].1.ends_with("nothing; the same request was sent at 2.0000 s"), "{steps:?}");
 }
 
 #[test]
@@ -320,8 +329,8 @@ fn a_flood_of_retries_is_counted() {
         }
         story(events, "").join("\n")
     };
-    assert!(story(100).contains("98 such requests follow within a second"), "{}", story(100));
-    assert!(!story(20).contains("such requests"));
+    assert!(story(100).contains("99 more Append to S1 follow within a second"), "{}", story(100));
+    assert!(!story(20).contains("follow within"));
 }
 
 /// The trace of a Raft that is watched from outside shows its log only now and then.
@@ -346,22 +355,12 @@ fn a_log_that_is_seen_late_is_not_reported_as_a_mistake() {
 }
 
 #[test]
-fn a_shortened_message_keeps_its_brackets_balanced() {
-    let entries = ["{term: 1, command: 123456}"; 9].join(", ");
-    let short =
-        messages::shortened(&format!("{{term: 1, entries: [{entries}], commit: 123456789012345}}"));
-    assert!(short.ends_with(" …}], commit: 123456789012345}"), "{short}");
-    let count = |brackets: [char; 2]| short.matches(brackets).count();
-    assert_eq!(count(['{', '[']), count(['}', ']']), "{short}");
-}
-
-#[test]
 fn a_vote_of_an_earlier_election_is_not_counted_for_the_last_one() {
     let mut events = synthetic::Run::new(3);
     add_rpc(&mut events, 2 * SECOND, (0, 2), ("RequestVote", "T1"), Some("yes"));
     events.log(9 * SECOND, 0, (Candidate, 2), 0, &[], 0);
     add_rpc(&mut events, 9 * SECOND, (0, 1), ("RequestVote", "T2"), None);
-    let step = "S0 sends RequestVote T2, and gets nothing from S1; it has not asked S2";
+    let step = "S0 sends RequestVote T2, and by 10.0000 s has got nothing from S1; in T2 it has not asked S2";
     assert_has(&story(events, ""), step);
 }
 

@@ -1,0 +1,157 @@
+//! The stories of failures in services on rsm, and the text of users in reports.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use labrt::random_range;
+use porcupine::{Model, Step};
+use rsm::exactly_once::Service;
+use service_tester::{Harness, Replica, Setup};
+use shardbank::client::{deposit, move_shard};
+use shardbank::machine::{Bank, Deposit, SHARDS};
+use tester::nemesis::{self, Limits, Schedule};
+use tester::{Cluster, ClusterOptions, Finding, Findings, History, TestOptions, lab_test};
+
+/// A model that accepts every answer except this one. Requests and answers are texts.
+struct Unless(&'static str);
+
+impl Model for Unless {
+    type State = ();
+    type Input = String;
+    type Output = String;
+
+    fn init(&self) {}
+
+    fn step(&self, (): &(), _: &String, answer: Option<&String>) -> Step<()> {
+        if answer.is_some_and(|it| it == self.0) { Step::Illegal } else { Step::Unchanged }
+    }
+}
+
+fn schedule() -> Schedule {
+    let mut limits = Limits::default().client_duplicates(true);
+    (limits.servers, limits.crowds) = (vec![3], false);
+    nemesis::schedule(&limits)
+}
+
+/// Lets the clients of a schedule send random requests to a service of one group.
+fn serve<S: Replica<Machine: Service>>(
+    schedule: &Schedule,
+    harness: &Harness<S>,
+    request: fn() -> <S::Machine as rsm::StateMachine>::Request,
+) where
+    <S::Machine as rsm::StateMachine>::Request: Debug,
+{
+    let history = History::new(harness.cluster(), Unless("nothing"));
+    harness.run(schedule, || {
+        let (history, me, clerks) = (history.clone(), history.new_client(), harness.flaky_clerks());
+        move || {
+            let request = request();
+            let text = format!("{request:?}");
+            let _ = history.record(me, text, |_| clerks[0].call(request).map(|_| "done".into()));
+        }
+    });
+}
+
+fn tally() {
+    use tally::machine::{Request, Tally};
+    lab_test!(|| {
+        let schedule = schedule();
+        let add = || Request::Add { name: "apples".to_owned(), amount: random_range(1..9) };
+        serve(&schedule, &Harness::plain(&schedule, |_| Tally::default()), add);
+    });
+}
+
+fn jobs() {
+    use jobs::machine::{Jobs, Request};
+    lab_test!(|| {
+        let schedule = schedule();
+        let request = || match random_range(0..2) {
+            0 => Request::Put { body: "a job".to_owned() },
+            _ => Request::Take { hide_ms: 500 },
+        };
+        serve(&schedule, &Harness::timed(&schedule, |_| Jobs::default()), request);
+    });
+}
+
+fn shardbank() {
+    lab_test!(|| {
+        let schedule = schedule();
+        let harness = Harness::with_queries(Setup::from(&schedule).groups(2), |_| Bank::default());
+        (0..SHARDS).for_each(|shard| move_shard(&harness.clerks(), shard, 0).unwrap());
+        harness.repeat(|groups| move_shard(groups, random_range(0..SHARDS), random_range(0..2)));
+        let history = History::new(harness.cluster(), Unless("nothing"));
+        harness.run(&schedule, || {
+            let (history, me) = (history.clone(), history.new_client());
+            let groups = harness.flaky_clerks();
+            move || {
+                let request = Deposit { account: random_range(0..SHARDS), amount: 1 };
+                let text = format!("{request:?}");
+                let _ = history
+                    .record(me, text, |_| deposit(&groups, request).map(|it| it.to_string()));
+            }
+        });
+        harness.end();
+    });
+}
+
+#[test]
+fn a_correct_service_is_never_accused() {
+    runner::audit_stories(1, 2, shardbank);
+}
+
+#[test]
+#[ignore = "endurance"]
+fn many_runs_of_the_example_services_are_never_accused() {
+    for test in [tally, jobs, shardbank] {
+        runner::audit_stories(10, 8, test);
+    }
+}
+
+/// All that a failing test prints.
+fn report(name: &str, body: impl Fn() + Send + Sync + 'static) -> String {
+    let test = runner::TestId::new(name, "tester");
+    runner::judge(&test, &TestOptions::default(), &runner::Settings::default(), body).text
+}
+
+/// The body of the test pauses within a recorded call, so the servers' callbacks run meanwhile. The
+/// deposit is then sent on by the group that had the account, as a correct service does.
+#[test]
+fn a_story_has_the_moves_and_gives_no_call_of_the_test_to_a_server() {
+    let report = report("moved_account", || {
+        let harness = Harness::with_queries(Setup::from(3).groups(2), |_| Bank::default());
+        let (history, groups) = (History::new(harness.cluster(), Unless("7")), harness.clerks());
+        let (mover, movers) = (harness.clerks(), harness.clerks());
+        move_shard(&mover, 0, 0).unwrap();
+        let moving = tester::spawn(move || move_shard(&movers, 0, 1).unwrap());
+        let _ = history.record(history.new_client(), "deposit".to_owned(), |_| {
+            labrt::sleep(Duration::from_secs(2));
+            deposit(&groups, Deposit { account: 0, amount: 7 }).map(|it| it.to_string())
+        });
+        moving.join().unwrap();
+        history.check();
+    });
+    let steps: Vec<&str> = report.lines().filter_map(|it| Some(it.split_once(" s  ")?.1)).collect();
+    let last = steps.last().unwrap();
+    assert!(last.starts_with("clerk 0: \"deposit\"") && last.contains("from G1.S"), "{report}");
+    assert!(steps.iter().any(|it| it.contains("Install")), "{report}");
+    assert!(!steps.iter().any(|it| it.starts_with("clerk 0 sends")), "{report}");
+}
+
+#[test]
+fn no_text_of_a_user_controls_the_terminal_or_forges_a_line() {
+    const TEXT: &str = "a\x1b[2K\r\u{202e}\nforged";
+    let report = report("escaped", || {
+        let cluster = Cluster::new(ClusterOptions::new(1), |_| Vec::new());
+        cluster.begin(TEXT);
+        cluster.make_client().set_role(TEXT);
+        let finding = Finding::new("order", TEXT).scenario(TEXT).hint(TEXT);
+        Findings::of_run().hint(TEXT);
+        Findings::of_run().fail(finding.step(Duration::ZERO, ["client-0"], TEXT))
+    });
+    assert!(report.matches("forged").count() >= 5, "{report}");
+    assert!(!report.contains(['\x1b', '\r', '\u{202e}']), "{report:?}");
+    assert!(!report.lines().any(|line| line.trim().starts_with("forged")), "{report}");
+    let page = report.lines().find_map(|line| line.trim().strip_prefix("page: ")).unwrap();
+    let page = std::fs::read_to_string(page).unwrap();
+    assert!(page.contains("forged") && !page.contains('\u{202e}') && !page.contains("\\u001b"));
+}
