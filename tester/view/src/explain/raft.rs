@@ -255,7 +255,9 @@ impl<'a> Draft<'a> {
             let differs = |(index, old): (u64, usize)| {
                 log.get(&index).filter(|new| **new != old).map(|new| (change.t, index, old, *new))
             };
-            last = old.into_iter().find_map(differs).or(last);
+            // A shortened trace may lack the first of the entries that were replaced.
+            let is_known = old.contains_key(&change.first) || timeline.covers(0).is_ok();
+            last = old.into_iter().find_map(differs).map_or(last, |it| is_known.then_some(it));
         }
         let Some((t, index, old, new)) = last.filter(|(t, ..)| *t >= since) else { return };
         let [old, new] = [old, new].map(|entry| timeline.logs.entries[entry].term);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use events::raft::Role;
 
-use super::{Mark, NotRecorded, Recorded, State, Timeline};
+use super::{Mark, NotRecorded, Recorded, Timeline};
 
 /// A test samples a log of at least this many entries only now and then, if the Raft does not
 /// report its own steps.
@@ -74,21 +74,19 @@ impl Slot<'_> {
 
     /// The servers that have an entry at time `t`, in their logs or in snapshots.
     pub(crate) fn copies(&self, entry: usize, t: u64) -> Recorded<Vec<usize>> {
-        let (timeline, created) = (self.timeline, self.creation(entry)?);
-        let mut copies = Vec::new();
+        let (timeline, mut copies) = (self.timeline, Vec::new());
+        self.creation(entry)?;
         for &lane in self.servers {
-            let seen = timeline.state_at(lane, t);
-            let is_in_snapshot = seen.is_some_and(|it| it.state.base.index >= self.index);
-            if self.held(lane, t) == Some(entry) || is_in_snapshot {
+            let seen = timeline.state_at(lane, t).ok_or(NotRecorded)?;
+            if self.held(lane, t) == Some(entry) || seen.state.base.index >= self.index {
                 copies.push(lane);
                 continue;
             }
             // The trace may record the change of a log late, but only a request can cause one.
             let next = self.history.iter().find(|it| it.lane == lane && it.t > t);
-            let is_long = |it: &State| it.state.last.index >= it.state.base.index + LONG_LOG;
-            if seen.is_none_or(is_long) || next.is_some_and(|it| it.entry == Some(entry)) {
-                let since = seen.map_or(created, |it| it.t + 1);
-                let mut messages = timeline.received_during(lane, since..=t)?;
+            let is_long = seen.state.last.index >= seen.state.base.index + LONG_LOG;
+            if is_long || next.is_some_and(|it| it.entry == Some(entry)) {
+                let mut messages = timeline.received_during(lane, seen.t + 1..=t)?;
                 if messages.any(|it| !it.is_reply && !it.call.is_heartbeat) {
                     return Err(NotRecorded);
                 }

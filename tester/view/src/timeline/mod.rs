@@ -607,6 +607,11 @@ impl Timeline {
 
     fn cluster(&mut self, record: &Record, cluster: &Cluster) {
         let (mark, node) = match cluster {
+            // A group has all its servers, even those of which a shortened trace has no event.
+            Cluster::Member { node, member: events::Member::Server { .. } } => {
+                self.lane(node);
+                return;
+            }
             Cluster::Member { .. } | Cluster::Named { .. } => return,
             Cluster::Started { node } => (Mark::Start, Some(node)),
             Cluster::ShutDown { node } => (Mark::ShutDown, Some(node)),

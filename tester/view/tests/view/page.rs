@@ -392,6 +392,41 @@ fn a_story_shows_only_its_own_stall_and_leaves_a_crash_visible() {
     assert!(details.contains("S1's task ticker is stalled for 5 ms at raft.rs:80"), "{details}");
 }
 
+/// S0 commits an entry among many other calls, and under many faults.
+#[test]
+fn a_crowded_story_shows_the_majority_the_muted_server_and_all_lanes() {
+    let Some(mut browser) = Browser::start() else { return };
+    let mut events = synthetic::Run::new(7);
+    (0..7).for_each(|server| events.log(0, server, (Role::Follower, 1), 0, &[], 0));
+    events.log(1_000_000, 0, (Role::Leader, 1), 0, &[1], 0);
+    for number in 1..=30 {
+        events.call(number, 1_000_000 * number, 0, 1 + number as u32 % 3, false);
+    }
+    let step = |t, text: &str| Step::new(t, vec![events.node(0)], text.to_owned());
+    let (mut story, mut run) = (Story::default(), Run::default());
+    story.steps =
+        vec![step(0, "it begins"), step(40_000_000, "S0 commits entry 1 of T1 as leader")];
+    (story.group, run.focus) = (Some(0), Some(40_000_000));
+    run.story = Some(story);
+    let fault = serde_json::json!({
+        "tag": "$ Nemesis", "start": 0, "text": "mute the leader", "details": "[4]", "kind": "fault",
+    });
+    run.annotations = vec![serde_json::from_value(fault).unwrap(); 12];
+    let path = format!("{}/crowded.html", env!("CARGO_TARGET_TMPDIR"));
+    std::fs::write(&path, draw(&run, &events.records, LIMIT)).unwrap();
+    browser.resize(1366, 650, false);
+    browser.call("Page.navigate", serde_json::json!({ "url": format!("file://{path}") }));
+    browser.wait_for("document.body?.dataset.ready === '1'");
+    for claim in [
+        "calls.filter(shown).map((call) => call.number).join() === '28,29,30'",
+        "notes.every((note) => note.label.startsWith('mute S4 '))",
+        "top0() + total <= canvas.clientHeight",
+    ] {
+        assert_eq!(browser.value(claim), true, "{claim}");
+    }
+    assert_eq!(browser.problems, [""; 0]);
+}
+
 /// A story with a wait of a minute and two steps that are microseconds apart, among other calls.
 #[test]
 fn a_failure_opens_on_plain_steps_with_everything_else_one_click_away() {

@@ -94,7 +94,7 @@ fn a_commit_without_a_majority_follows_the_late_reply() {
     events.add(9 * SECOND, "test", 0, answer.event);
     add_rpc(&mut events, 3 * SECOND, (0, 2), ("AppendEntries", "old"), None);
     events.log(8 * SECOND, 0, (Leader, 3), 0, &[3], 0);
-    events.log(9 * SECOND, 2, (Follower, 3), 0, &[], 0);
+    (1..3).for_each(|it| events.log(9 * SECOND, it, (Follower, 3), 0, &[], 0));
     events.log(9 * SECOND, 0, (Leader, 3), 0, &[3], 1);
     let story = story(events, "");
     let reply =
