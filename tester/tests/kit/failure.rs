@@ -120,7 +120,8 @@ fn a_first_line_escapes_the_control_characters_of_a_key() {
             harness.get(&clerk, "a\r\nb").unwrap();
         }
     });
-    let problem = r"Fatal: history is not linearizable: get(a\r\nb) gave v at version 9 although";
+    let problem =
+        r#"Fatal: history is not linearizable: get("a\r\nb") gave v at version 9 although"#;
     assert!(judgement.text.contains(problem), "{}", judgement.text);
 }
 

@@ -87,23 +87,18 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The last commit of the group, and a server that has been stuck behind its leader for at
+    /// The last commit of the leader, and a server that has been stuck behind its leader for at
     /// least a second.
     fn progress(&mut self, group: u64, servers: &[usize], running: &[&'a State]) {
         let timeline = self.timeline;
-        let states = timeline.states_until(self.end);
-        let of_group = || states.iter().filter(|it| it.has_indexes && servers.contains(&it.lane));
-        let highest = of_group().map(|it| it.state.commit).max().unwrap_or(0);
-        let first = of_group().find(|it| highest > 0 && it.state.commit == highest);
-        let first = first.and_then(|it| timeline.onset(it, |it| it.commit).ok());
-        if let Some(first) =
-            first.filter(|it| self.index != Some(highest) && it.t != self.last_start(it.lane))
-        {
-            self.add(Background, first.t, first.lane, &format!("commits up to {highest}"));
-        }
         let Some(leader) = timeline.leader_at(servers, self.end).filter(|it| it.has_indexes) else {
             return;
         };
+        let (commit, onset) = (leader.state.commit, timeline.onset(leader, |it| it.commit).ok());
+        let is_new = |it: &&State| it.t > self.last_start(it.lane) && self.index != Some(commit);
+        if let Some(first) = onset.filter(is_new).filter(|_| commit > 0) {
+            self.add(Background, first.t, first.lane, &format!("commits up to {commit}"));
+        }
         let numbers = |it: &State| (it.state.last, it.state.commit);
         // A follower is not stuck if it lacks only what the leader has just added.
         let earlier = timeline.state_at(leader.lane, self.end.saturating_sub(SECOND));

@@ -28,6 +28,8 @@ const UNFOLDED: [u64; 4] = [40, 12, 3, 1];
 
 /// Stands in for the boxes of a server that does not show its log.
 const NOT_SHOWN: &str = "log unknown: this Raft does not implement `Raft::inside`";
+/// The same for a server of which a shortened trace has no state at all.
+const NOT_RECORDED: &str = "log unknown: it is not in the trace";
 
 /// The logs of one group at one moment.
 pub struct Picture {
@@ -48,6 +50,8 @@ struct Row {
     /// `leader T3`, or `down`.
     status: String,
     is_down: bool,
+    /// Whether the trace has at least the term and the role of the server.
+    is_recorded: bool,
     /// `None` if the server does not show its indexes.
     state: Option<State>,
     applied: Option<u64>,
@@ -199,7 +203,8 @@ impl Timeline {
         };
         let state = shown.filter(|it| it.has_indexes).map(|it| it.state);
         let applied = self.applied_at(lane, t).filter(|_| !is_down);
-        Row { name: self.short(lane), status, is_down, state, applied, cells: Vec::new() }
+        let (name, is_recorded) = (self.short(lane), shown.is_some());
+        Row { name, status, is_down, is_recorded, state, applied, cells: Vec::new() }
     }
 }
 
@@ -221,10 +226,15 @@ impl Picture {
 impl Row {
     /// `commit 4, applied 3`, or the note that the log is unknown.
     fn numbers(&self) -> String {
-        let Some(state) = self.state else { return NOT_SHOWN.to_owned() };
+        let Some(state) = self.state else { return unknown(self.is_recorded) };
         let applied = self.applied.map(|index| format!(", applied {index}"));
         format!("commit {}{}", state.commit, applied.unwrap_or_default())
     }
+}
+
+/// The note for a log that is not drawn.
+fn unknown(has_state: bool) -> String {
+    if has_state { NOT_SHOWN } else { NOT_RECORDED }.to_owned()
 }
 
 /// The heading of a column: `7`, or `3-17`.
