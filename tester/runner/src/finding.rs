@@ -90,10 +90,10 @@ impl Finding {
     /// page marks each on the lane of its first node. Where `text` has the name of one of these
     /// nodes, such as `client-3`, the report writes its role or short name, such as `controller`.
     ///
-    /// A story has at most six steps, or ten if it follows a shard. If there is room, the report adds the restarts of the
-    /// finding's [`nodes`](Finding::nodes()), the snapshots that they have installed, the entries
-    /// that they have overwritten, and the last requests of clients to which the test has given a
-    /// role, such as `controller`.
+    /// A story has at most six steps, or ten if it follows a shard. If there is room, the report
+    /// adds the restarts of the finding's [`nodes`](Finding::nodes()), the snapshots that they have
+    /// installed, the entries that they have overwritten, and the last requests of clients to which
+    /// the test has given a role, such as `controller`.
     pub fn step(
         mut self,
         time: Duration,

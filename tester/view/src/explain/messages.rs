@@ -139,7 +139,8 @@ impl<'a> Draft<'a> {
         own.filter(|it| it.method == call.method).take_while(is_alike).last().unwrap_or(call)
     }
 
-    /// The last earlier request, of any sender, that equals this one and that a leader has answered.
+    /// The last earlier request, of any sender, that equals this one and that a leader has
+    /// answered.
     pub(super) fn original(&self, call: &Call) -> Option<&'a Call> {
         let earlier = self.timeline.calls_until(call.sent.checked_sub(1)?).iter();
         let mut equal = earlier.filter(|it| is_same_request(it, call) && it.reply_text >= 0);

@@ -222,8 +222,8 @@ impl<'a> Draft<'a> {
         true
     }
 
-    /// The text of the step for a server that has committed `index` in `state`, and the servers that
-    /// had the entry then, if the trace shows them. `None` if it has not followed the entry.
+    /// The text of the step for a server that has committed `index` in `state`, and the servers
+    /// that had the entry then, if the trace shows them. `None` if it has not followed the entry.
     fn commit_of(
         &self,
         servers: &[usize],
@@ -285,6 +285,8 @@ impl<'a> Draft<'a> {
             let weight = if is_about_disk { Essential } else { Helpful };
             self.add(weight, now.t, lane, &text);
         } else if let Some(now) = own.last().filter(|it| is_about_disk && it.has_indexes) {
+            // The log may have been cut in a part of this term that the trace lacks.
+            let Ok(_) = timeline.onset(now, |it| it.term) else { return };
             let Ok(grown) = timeline.onset(now, |it| it.last.index) else { return };
             let text = format!("has a log up to {} in memory, from here on", last(now));
             self.add(Essential, grown.t, lane, &text);

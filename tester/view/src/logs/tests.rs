@@ -125,9 +125,9 @@ fn a_leader_that_lacks_the_committed_entry_is_the_one_that_conflicts() {
 
 #[test]
 fn a_server_without_a_recorded_state_is_not_said_to_hide_its_log() {
-    let mut events = crate::synthetic::Run::new(2);
-    events.log(1, 0, (events::raft::Role::Leader, 1), 0, &[1], 1);
-    let timeline = Timeline::read(events.records.into_iter(), crate::timeline::Words::default());
+    let mut events = Run::new(2);
+    events.log(1, 0, (Leader, 1), 0, &[1], 1);
+    let timeline = timeline(events);
     let text = timeline.logs(0, 1, None, 10).text();
     assert!(text[3].ends_with("log unknown: it is not in the trace"), "{text:#?}");
 }

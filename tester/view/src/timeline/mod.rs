@@ -71,7 +71,8 @@ pub(crate) struct Call {
     pub(crate) handled: Option<u64>,
     pub(crate) ended: Option<u64>,
     pub(crate) end: End,
-    /// The [task](task_of) that has sent the request, and the number of the one that has handled it.
+    /// The [task](task_of) that has sent the request, and the number of the one that has handled
+    /// it.
     pub(crate) sender: u64,
     pub(crate) handler: u64,
     pub(crate) request_text: i64,
