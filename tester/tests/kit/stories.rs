@@ -113,16 +113,15 @@ fn report(name: &str, body: impl Fn() + Send + Sync + 'static) -> String {
     runner::judge(&test, &TestOptions::default(), &runner::Settings::default(), body).text
 }
 
-/// The body of the test pauses within a recorded call, so the servers' callbacks run meanwhile. The
+/// The body of the test pauses within a recorded call, while callbacks run the elections. The
 /// deposit is then sent on by the group that had the account, as a correct service does.
 #[test]
 fn a_story_has_the_moves_and_gives_no_call_of_the_test_to_a_server() {
     let report = report("moved_account", || {
         let harness = Harness::with_queries(Setup::from(3).groups(2), |_| Bank::default());
         let (history, groups) = (History::new(harness.cluster(), Unless("7")), harness.clerks());
-        let (mover, movers) = (harness.clerks(), harness.clerks());
-        move_shard(&mover, 0, 0).unwrap();
-        let moving = tester::spawn(move || move_shard(&movers, 0, 1).unwrap());
+        let movers = harness.clerks();
+        let moving = tester::spawn(move || [0, 1].map(|to| move_shard(&movers, 0, to).unwrap()));
         let _ = history.record(history.new_client(), "deposit".to_owned(), |_| {
             labrt::sleep(Duration::from_secs(2));
             deposit(&groups, Deposit { account: 0, amount: 7 }).map(|it| it.to_string())

@@ -56,9 +56,6 @@ impl<'a> Draft<'a> {
         let is_of_clerk = is_client && !(self.has_role(call.from) && timeline.is_change(call));
         let outcome = match (call.end, call.reply_text >= 0) {
             (End::Answered, false) => "it is answered".to_owned(),
-            (End::Answered, true) if is_of_clerk && self.is_answered_alone(call) => {
-                format!("the reply is {reply}, without a message from another server meanwhile")
-            }
             (End::Answered, true) => match call.ended.filter(|ended| *ended >= call.sent + SLOW) {
                 Some(ended) => format!("the reply, at {}, is {reply}", seconds(ended)),
                 None => format!("the reply is {reply}"),
@@ -70,6 +67,9 @@ impl<'a> Draft<'a> {
             _ => "it has not arrived by the end".to_owned(),
         };
         let mut text = format!("{} sends {to}{role} {request}; {outcome}", timeline.short(from));
+        if is_of_clerk && call.end == End::Answered && self.is_answered_alone(call) {
+            text += ", without a message from another server meanwhile";
+        }
         text.extend(notes.iter().filter_map(|&it| Some(format!("; {}", self.note(call, it)?))));
         Some(self.step_of_call(call.sent, from, call, text))
     }

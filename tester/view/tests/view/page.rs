@@ -409,7 +409,8 @@ fn a_crowded_story_shows_the_majority_the_muted_server_and_all_lanes() {
     (story.group, run.focus) = (Some(0), Some(40_000_000));
     run.story = Some(story);
     let fault = serde_json::json!({
-        "tag": "$ Nemesis", "start": 0, "text": "mute the leader", "details": "[4]", "kind": "fault",
+        "tag": "$ Nemesis", "start": 0, "text": "mute the leader", "details": "[4]",
+        "kind": "fault",
     });
     run.annotations = vec![serde_json::from_value(fault).unwrap(); 12];
     let path = format!("{}/crowded.html", env!("CARGO_TARGET_TMPDIR"));

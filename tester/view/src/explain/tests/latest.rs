@@ -360,7 +360,8 @@ fn a_vote_of_an_earlier_election_is_not_counted_for_the_last_one() {
     add_rpc(&mut events, 2 * SECOND, (0, 2), ("RequestVote", "T1"), Some("yes"));
     events.log(9 * SECOND, 0, (Candidate, 2), 0, &[], 0);
     add_rpc(&mut events, 9 * SECOND, (0, 1), ("RequestVote", "T2"), None);
-    let step = "S0 sends RequestVote T2, and by 10.0000 s has got nothing from S1; in T2 it has not asked S2";
+    let step = "S0 sends RequestVote T2, and by 10.0000 s has got nothing from S1; in T2 it has \
+                not asked S2";
     assert_has(&story(events, ""), step);
 }
 
