@@ -80,10 +80,10 @@ pub fn by_cause(failures: &[Failure]) -> Vec<Vec<&Failure>> {
     };
     let mut groups: Vec<(usize, Vec<&Failure>)> = groups.into_values().collect();
     for (_, group) in &mut groups {
-        // Of each cause, only one failure with a hint and one without have files and a story.
+        // Of each cause, only a few failures have files and a story. The shortest is shown.
         group.sort_by_key(|it| {
             let lacks = (it.1.files.is_empty(), !has_story(it), is_random(&it.0), !has_hint(it));
-            (stub(it), lacks, Reverse(it.1.specificity))
+            (stub(it), lacks, Reverse(it.1.specificity), it.1.cost)
         });
     }
     groups.sort_by_key(|(place, group)| {

@@ -173,7 +173,8 @@ impl Group {
             breach.detail = format!("reports that it leads T{term}, so {}", breach.detail);
             if let Some(led) = led.filter(|_| !breach.detail.contains("\nhint:")) {
                 breach.detail += &format!(
-                    "\nhint: it has led T{led}; does it report that role with its present term?"
+                    "\nhint: it has led T{led}; does it report that role with its present term? If \
+                     not, a server has voted twice, or a vote was miscounted"
                 );
             }
             breach

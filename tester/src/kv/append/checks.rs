@@ -51,7 +51,7 @@ pub(super) fn check_emptied(client: usize, before: &str, value: &str, count: usi
         fatal!(
             "{kind}Put({client}, \"\") has returned, but its write is lost: a later Get still \
              begins with the {} bytes of the old value\n\
-             hint: it was the first write of a new clerk",
+             hint: the value was empty, and it was the first write of a new clerk",
             before.len()
         );
     }
