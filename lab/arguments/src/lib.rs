@@ -8,7 +8,7 @@
 //!   lab test 4c SEEDS=20 VERBOSE=yes    ─▶    lab test 4c --seeds=20 --verbose
 //! ```
 //!
-//! The Makefile adds `--make` and what its user has typed, for which [`make`] has further rules.
+//! The Makefile adds `--make` and what its user has typed, for which `make.rs` has further rules.
 #![doc(hidden)] // internal: not part of the API reference, and new items are not promised
 
 mod environment;

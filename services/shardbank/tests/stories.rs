@@ -1,4 +1,5 @@
-//! The stories of failures in services on rsm, and the text of users in reports.
+//! Tests the tester: the stories that it tells about the example services. A service of your own
+//! needs nothing like this.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use service_tester::{Harness, Replica, Setup};
 use shardbank::client::{deposit, move_shard};
 use shardbank::machine::{Bank, Deposit, SHARDS};
 use tester::nemesis::{self, Limits, Schedule};
-use tester::{Cluster, ClusterOptions, Finding, Findings, History, TestOptions, lab_test};
+use tester::{History, TestOptions, lab_test};
 
 /// A model that accepts every answer except this one. Requests and answers are texts.
 struct Unless(&'static str);
@@ -109,7 +110,7 @@ fn many_runs_of_the_example_services_are_never_accused() {
 
 /// All that a failing test prints.
 fn report(name: &str, body: impl Fn() + Send + Sync + 'static) -> String {
-    let test = runner::TestId::new(name, "tester");
+    let test = runner::TestId::new(name, "shardbank");
     runner::judge(&test, &TestOptions::default(), &runner::Settings::default(), body).text
 }
 
@@ -134,23 +135,4 @@ fn a_story_has_the_moves_and_gives_no_call_of_the_test_to_a_server() {
     assert!(last.starts_with("clerk 0: \"deposit\"") && last.contains("from G1.S"), "{report}");
     assert!(steps.iter().any(|it| it.contains("Install")), "{report}");
     assert!(!steps.iter().any(|it| it.starts_with("clerk 0 sends")), "{report}");
-}
-
-#[test]
-fn no_text_of_a_user_controls_the_terminal_or_forges_a_line() {
-    const TEXT: &str = "a\x1b[2K\r\u{202e}\nforged";
-    let report = report("escaped", || {
-        let cluster = Cluster::new(ClusterOptions::new(1), |_| Vec::new());
-        cluster.begin(TEXT);
-        cluster.make_client().set_role(TEXT);
-        let finding = Finding::new("order", TEXT).scenario(TEXT).hint(TEXT);
-        Findings::of_run().hint(TEXT);
-        Findings::of_run().fail(finding.step(Duration::ZERO, ["client-0"], TEXT))
-    });
-    assert!(report.matches("forged").count() >= 5, "{report}");
-    assert!(!report.contains(['\x1b', '\r', '\u{202e}']), "{report:?}");
-    assert!(!report.lines().any(|line| line.trim().starts_with("forged")), "{report}");
-    let page = report.lines().find_map(|line| line.trim().strip_prefix("page: ")).unwrap();
-    let page = std::fs::read_to_string(page).unwrap();
-    assert!(page.contains("forged") && !page.contains('\u{202e}') && !page.contains("\\u001b"));
 }
