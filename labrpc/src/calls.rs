@@ -9,7 +9,7 @@ use crate::transport::Answer;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct CallId {
     slot: usize,
-    number: u64,
+    pub(crate) number: u64,
 }
 
 /// A call that is waiting for its reply.
