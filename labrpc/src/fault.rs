@@ -174,13 +174,11 @@ pub(crate) fn next_poll(word: u64) -> Duration {
     Duration::from_nanos(below(POLL.as_nanos() as u64, word))
 }
 
-/// The time that one message takes.
-pub(crate) fn latency(bounds: (u64, u64), mut rng: impl FnMut() -> u64) -> Duration {
-    latencies(bounds, &mut rng).0
-}
-
 /// The latencies of the request and of the reply, from one random number.
-fn latencies((low, high): (u64, u64), rng: &mut impl FnMut() -> u64) -> (Duration, Duration) {
+pub(crate) fn latencies(
+    (low, high): (u64, u64),
+    rng: impl FnOnce() -> u64,
+) -> (Duration, Duration) {
     if low >= high {
         return (Duration::from_nanos(low), Duration::from_nanos(low));
     }

@@ -8,7 +8,7 @@
 /// Flips one to four bits of `bytes`, chosen by `word`. Returns whether the checksum is still
 /// correct, so that the receiver accepts the message.
 pub(crate) fn damage(bytes: &mut [u8], word: u64) -> bool {
-    let sent = checksum(bytes);
+    let sent = crc32fast::hash(bytes);
     let bits = bytes.len() as u64 * 8;
     let mut at = word;
     for _ in 0..=word % 4 {
@@ -16,11 +16,7 @@ pub(crate) fn damage(bytes: &mut [u8], word: u64) -> bool {
         bytes[(bit / 8) as usize] ^= 1 << (bit % 8);
         at = at.rotate_left(23) ^ 0x9e37_79b9_7f4a_7c15;
     }
-    checksum(bytes) == sent
-}
-
-fn checksum(bytes: &[u8]) -> u32 {
-    crc32fast::hash(bytes)
+    crc32fast::hash(bytes) == sent
 }
 
 #[cfg(test)]
