@@ -34,9 +34,3 @@ pub(in crate::driver) struct Known {
     /// The entry that defines that membership, or `None` before the first change.
     pub(in crate::driver) entry: Option<Command>,
 }
-
-impl Known {
-    pub(in crate::driver) fn new(directory: Directory) -> Known {
-        Known { directory, entry: None }
-    }
-}
