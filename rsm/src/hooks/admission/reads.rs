@@ -2,43 +2,35 @@
 //! turn comes.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use labrpc::{Method, Responder};
 
-use super::Meter;
 use crate::shared::Shared;
 use crate::{Rsm, StateMachine};
 
-/// What a read notes when it arrives.
-pub(crate) struct Arrival {
-    number: u64,
-    /// The total time of the reads before it, and of those that run while it is being confirmed.
-    reading: Duration,
-    timeout: Duration,
-    /// How long a refused clerk needs for a round trip, a pause and another confirmation.
-    retry_time: Duration,
-}
-
-impl<M: StateMachine> Shared<M> {
-    pub(crate) fn note_read(&self) -> Arrival {
-        let (meter, timeout) = (&self.hooks.admission.meter, self.timeout());
-        let confirmation = self.raft.confirmation_time();
-        let (reading, retry_time) =
-            (meter.reading() + confirmation, 2 * confirmation + timeout / 4);
-        Arrival { number: meter.count_read(), reading, timeout, retry_time }
-    }
-}
-
-impl Arrival {
-    /// Whether the read may still run. Once it has waited behind other reads for a third of the
-    /// timeout, it is refused, so that reads cannot stop the writes. But after one expensive read,
-    /// that would refuse all the others together, and the machine would be idle until their clerks
-    /// are back. So the last few may wait for a whole timeout.
-    pub(crate) fn is_in_time(&self, meter: &Meter) -> bool {
-        let waited = meter.reading().saturating_sub(self.reading);
-        waited <= self.timeout / 3
-            || waited <= self.timeout && meter.work_after_read(self.number) < self.retry_time
+/// Returns the function that runs `look` when it is the turn of a read that has just arrived.
+///
+/// That function returns `None` instead once the read has waited behind other reads for a third of
+/// the timeout, so that reads cannot stop the writes. But after one expensive read, that would
+/// refuse all the others together, and the machine would be idle until their clerks are back. So
+/// the last few may wait for a whole timeout.
+pub(crate) fn prepare_read<M: StateMachine, R, F: FnOnce(&M) -> R>(
+    shared: &Shared<M>,
+    look: F,
+) -> impl FnOnce(&Shared<M>, &M) -> Option<R> + use<M, R, F> {
+    let (meter, timeout) = (&shared.hooks.admission.meter, shared.timeout());
+    let confirmation = shared.raft.confirmation_time();
+    // The total time of the reads before this one, and of those that run while it is confirmed.
+    let reading = meter.reading() + confirmation;
+    // How long a refused clerk needs for a round trip, a pause and another confirmation.
+    let retry_time = 2 * confirmation + timeout / 4;
+    let number = meter.count_read();
+    move |shared, machine| {
+        let meter = &shared.hooks.admission.meter;
+        let waited = meter.reading().saturating_sub(reading);
+        let is_in_time = waited <= timeout / 3
+            || waited <= timeout && meter.work_after_read(number) < retry_time;
+        is_in_time.then(|| meter.read(|| look(machine)))
     }
 }
 
