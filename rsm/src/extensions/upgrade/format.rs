@@ -5,11 +5,12 @@ use std::any::type_name;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use labgob::Fingerprint;
 use labrpc::Service;
 use raft::Command;
 
 use super::group::{Layout, Releases};
-use super::release::Announcement;
+use super::release::{Announcement, CanExecute, Incompatible};
 use crate::operation::Operation;
 use crate::reader::guarded;
 use crate::state_machine::{RestoreError, StateMachine};
@@ -33,10 +34,10 @@ impl<M: StateMachine> Format<M> {
         if M::ANNOUNCES { self.releases.as_ref() } else { None }
     }
 
-    /// Decodes the operation in the next committed command.
+    /// Decodes the operation in the next committed command, and records its definition.
     pub(crate) fn decode(&self, command: &[u8]) -> Result<Operation<M::Request>, String> {
-        if let Some(releases) = self.releases() {
-            releases.note_request(command);
+        if let Some(releases) = self.releases().filter(|releases| !releases.is_current()) {
+            releases.group.lock().requests = Fingerprint::of_value(command);
         }
         Operation::decode(command)
     }
@@ -72,10 +73,13 @@ impl<M: StateMachine> Format<M> {
 
     /// Adds the RPC method with which other members ask whether this server can execute a release.
     pub(crate) fn serve(&self, service: Service) -> Service {
-        match self.releases() {
-            Some(releases) => releases.serve(service),
-            None => service,
-        }
+        let Some(releases) = self.releases().cloned() else { return service };
+        service.method::<CanExecute>(move |release| match releases.own.check(&release) {
+            Ok(()) => Ok(releases.group.lock().state()),
+            Err(Incompatible::Newer(what) | Incompatible::Changed(what)) => {
+                Err(format!("its build has version {}: {what}", releases.own.version))
+            }
+        })
     }
 
     /// Holds back an error from restoring the snapshot until [`check`](Format::check), because an
