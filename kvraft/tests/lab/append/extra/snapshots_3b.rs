@@ -25,7 +25,7 @@ fn fill_log(stage: &mut Stage) {
 fn restart_from_snapshots(stage: &mut Stage) {
     fill_log(stage);
     let leader = stage.leader();
-    stage.tell(run_time(), &[&leader], "all servers take snapshots, and restart from them");
+    stage.tell(run_time(), &[&leader], "all servers restart, after filling their logs");
     stage.group.shutdown();
     stage.group.start_servers();
 }
@@ -79,8 +79,8 @@ fn a_retry_reaches_a_server_that_installed_a_snapshot_kv3b() {
             stage.group.connect_all();
             stage.leader();
             let away = stage.group.server_name(away);
-            let text = format!("{}, which missed all this, installs a snapshot", short(away));
-            stage.tell(run_time(), &[&away], text + " and becomes leader");
+            let text = format!("{}, which missed all this, is back", short(away));
+            stage.tell(run_time(), &[&away], text + ", and alone can ask for votes");
         });
 
         stage.next_scenario();
@@ -89,7 +89,7 @@ fn a_retry_reaches_a_server_that_installed_a_snapshot_kv3b() {
             let (put, away) = (Write::Put("").on("emptied"), stage.group.server_name(away));
             let text = format!("clerk B: {put} returns OK, while {} is cut off", short(away));
             stage.tell(emptied_at, &[&b.node(), &away], text);
-            let text = format!("{} has installed a snapshot, and is the leader", short(away));
+            let text = format!("{} is back, and alone can ask for votes", short(away));
             stage.tell(run_time(), &[&away], text);
             let observed = format!("after {put}, a Get returns the stale value {found:?}");
             stage.tell(run_time(), &[&b.node()], format!("clerk B: {observed}"));
