@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use labrpc::LinkFaults;
 use labrt::Mutex;
 use rsm::{Options, Rsm, StateMachine, SubmitError};
 use serde::{Deserialize, Serialize};
@@ -216,6 +217,29 @@ fn an_old_group_returns_to_its_build() {
             (0..3).for_each(|server| restart(&cluster, &servers, server, build));
             assert_eq!(submit(&servers, Some(1)), Ok(sum));
         }
+        cluster.end();
+    });
+}
+
+/// A round trip takes longer than the leader first waits for a member's answer.
+#[test]
+fn a_distant_member_does_not_prevent_an_upgrade() {
+    lab_test!(|| {
+        let servers: Servers = Arc::default();
+        servers.lock().resize_with(3, || ("announcing", None));
+        let started = Arc::clone(&servers);
+        let cluster = Cluster::new(ClusterOptions::new(3), move |setup| start(setup, &started));
+        cluster.begin("Test: an upgrade with a distant member");
+        assert_eq!(submit(&servers, Some(1)), Ok(1));
+        (0..2).for_each(|server| restart(&cluster, &servers, server, "second"));
+        let distant = LinkFaults { latency: Duration::from_millis(150), ..LinkFaults::default() };
+        for near in 0..2 {
+            cluster.group(0).set_link(near, 2, distant.clone());
+            cluster.group(0).set_link(2, near, distant.clone());
+        }
+        restart(&cluster, &servers, 2, "second");
+        labrt::sleep(Duration::from_secs(3));
+        assert_eq!(submit(&servers, None), Ok(1));
         cluster.end();
     });
 }
