@@ -13,9 +13,11 @@ use runner::{Finding, Run};
 /// random numbers.
 ///
 /// ```
-/// use tester::{Backend, Finding, Findings, ServerName, TestOptions};
+/// use tester::safety::{Finding, Findings};
+/// use tester::verdicts::{Backend, run};
+/// use tester::{ServerName, TestOptions};
 ///
-/// let outcome = tester::run(Backend::Sim, 1, &TestOptions::default(), || {
+/// let outcome = run(Backend::Sim, 1, &TestOptions::default(), || {
 ///     let lost = Finding::new("a shard arrives whole", "G2 returns version 8 of k, not 9");
 ///     Findings::of_run().record_violation(lost.nodes([ServerName::new(2, 0)]));
 ///     tester::fatal!("the history is not linearizable");
