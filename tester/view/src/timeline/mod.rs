@@ -235,8 +235,10 @@ impl Timeline {
     }
 
     /// Replaces the operations from the trace with those from the run's histories, if it has any.
-    /// Histories have more details, and mark the operations that contradict each other.
+    /// Histories have more details, and mark the operations that contradict each other. The run
+    /// also knows when its faults have ended.
     pub fn add_histories(&mut self, run: &Run) {
+        self.forget_ended_faults(run);
         if run.ops.is_empty() {
             return;
         }

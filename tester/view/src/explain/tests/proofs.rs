@@ -6,6 +6,7 @@ use events::raft::{Outcome, Reply};
 use super::given::texts;
 use super::latest::{MS, add_rpc, with_client};
 use super::*;
+use crate::annotation::{Annotation, Kind, NEMESIS_ROW};
 
 /// S0 appends an entry at second 9 and commits it at once, long after its last reply.
 fn lone_commit(events: &mut synthetic::Run) {
@@ -78,6 +79,28 @@ fn a_reply_of_raft_is_not_given_to_the_call_of_a_client() {
     events.raft(2 * SECOND, 0, 0, What::Received { from: 1, reply });
     let timeline = Timeline::read(events.records.into_iter(), Words::default());
     assert_eq!(timeline.reply_of(&timeline.calls[0]), "Put: Done");
+}
+
+#[test]
+fn a_fault_whose_end_the_trace_lacks_lasts_as_long_as_its_annotation() {
+    let faults = |end: u64| {
+        let (mut events, name) = (synthetic::Run::new(3), "slow disks".to_owned());
+        let began = Fault::Began { fault: 0, name: name.clone(), targets: Vec::new() };
+        events.add(SECOND, "test", 0, began);
+        let ended = Annotation {
+            tag: NEMESIS_ROW.to_owned(),
+            start: SECOND,
+            end: Some(end),
+            text: name,
+            details: String::new(),
+            kind: Kind::Fault,
+        };
+        let run = Run { annotations: vec![ended], ..Run::default() };
+        let evidence = Evidence { steps: vec![Step::default()], ..Evidence::default() };
+        explain(events, run, &evidence).story.unwrap().faults
+    };
+    assert_eq!(faults(11 * SECOND), ["slow disks"]);
+    assert_eq!(faults(9 * SECOND), [""; 0]);
 }
 
 #[test]
