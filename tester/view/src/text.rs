@@ -42,7 +42,9 @@ pub(crate) fn shortened(message: &str) -> String {
     let tail = tail.split_once(", ").map_or(tail, |(_, fields)| fields).trim_start_matches("…, ");
     let (closed, opened) = unmatched_brackets(&message[head.len()..message.len() - tail.len()]);
     let comma = if closed.is_empty() { "" } else { "," };
-    format!("{head} …{closed}{comma} {opened}{tail}")
+    // Without a second ellipsis, what remains of an inner value would look like all of it.
+    let gap = if opened.is_empty() { "" } else { "…, " };
+    format!("{head} …{closed}{comma} {opened}{gap}{tail}")
 }
 
 /// The brackets that `text` closes without having opened them, and those that it leaves open.
@@ -75,6 +77,13 @@ mod tests {
         assert!(short.ends_with(" …}], commit: 123456789012345}"), "{short}");
         let count = |brackets: [char; 2]| short.matches(brackets).count();
         assert_eq!(count(['{', '[']), count(['}', ']']), "{short}");
+    }
+
+    #[test]
+    fn an_inner_value_shows_that_it_has_lost_fields() {
+        let (text, recent) = ("v".repeat(100), "7".repeat(40));
+        let short = shortened(&format!("{{text: {text}, table: {{new: {recent}, old: 0}}}}"));
+        assert!(short.ends_with(" {…, old: 0}}"), "{short}");
     }
 
     #[test]
