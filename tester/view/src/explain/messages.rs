@@ -53,7 +53,8 @@ impl<'a> Draft<'a> {
         let role = self.role_of_receiver(call).filter(|_| is_client);
         let role = role.map_or(String::new(), |role| format!(" ({})", role.word()));
         let reply = self.reply(call);
-        let is_of_clerk = is_client && !(self.has_role(call.from) && timeline.is_change(call));
+        let is_operator = self.has_role(call.from) && timeline.is_change(call)
+            || !timeline.ops.is_empty() && !timeline.is_of_clerk(from);
         let outcome = match (call.end, call.reply_text >= 0) {
             (End::Answered, false) => "it is answered".to_owned(),
             (End::Answered, true) => match call.ended.filter(|ended| *ended >= call.sent + SLOW) {
@@ -67,7 +68,7 @@ impl<'a> Draft<'a> {
             _ => "it has not arrived by the end".to_owned(),
         };
         let mut text = format!("{} sends {to}{role} {request}; {outcome}", timeline.short(from));
-        if is_of_clerk && call.end == End::Answered && self.is_answered_alone(call) {
+        if is_client && !is_operator && call.end == End::Answered && self.is_answered_alone(call) {
             text += ", without a message from another server meanwhile";
         }
         text.extend(notes.iter().filter_map(|&it| Some(format!("; {}", self.note(call, it)?))));

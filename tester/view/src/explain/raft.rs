@@ -49,8 +49,9 @@ impl<'a> Draft<'a> {
             (Some(index), Some(term)) if rule == "commit rule" => format!(
                 "{name} commits index {index} as leader in T{term}, which violates the commit rule"
             ),
-            (Some(index), _) => format!("{name} violates the rule \"{rule}\" at index {index}"),
-            (None, _) => format!("{name} violates the rule \"{rule}\""),
+            // The server may only have stored what another has sent it, so it is not accused.
+            (Some(index), _) => format!("the rule \"{rule}\" breaks on {name}, at index {index}"),
+            (None, _) => format!("the rule \"{rule}\" breaks on {name}"),
         };
         self.last = Some(self.step(self.end, &[lane], text));
     }

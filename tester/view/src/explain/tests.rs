@@ -77,7 +77,7 @@ fn a_lost_entry_is_followed_from_its_creation() {
         (3, "S0 commits entry 1 of T1 as leader in T1, when 2 of 3 servers have it (S0, S1)"),
         (4, "S1 restarts without entry 1 of T1, which it had before"),
         (10, "S1 becomes leader of T2 with an empty log"),
-        (10, "S1 violates the rule \"leader completeness\" at index 1"),
+        (10, "the rule \"leader completeness\" breaks on S1, at index 1"),
     ];
     assert_eq!(steps(&explanation), expected);
     // A correct server may lose an entry that it has not acknowledged.
@@ -140,8 +140,8 @@ fn a_stale_read_names_the_old_leader_and_the_faults() {
     ];
     let run = Run { ops, marked: vec![0, 2], focus: Some(7 * SECOND), ..Run::default() };
     let explanation = explain(events, run, &Evidence::default());
-    let last = "clerk 1: Read, called at 6.0000 s, returns 0 after a reply from S0; no order of \
-                the operations explains this";
+    let last = "clerk 1: Read, called at 6.0000 s, returns 0 after a reply from S0; the checker \
+                finds no order that gets past this";
     let expected = [
         (3, "S1 becomes leader of T2; at the end, S0 still acts as leader of T1"),
         (5, "clerk 0: Add, called at 4.0000 s, returns 1"),
