@@ -7,7 +7,7 @@
 //! |---|---|
 //! | "On server 3:" | on this one |
 //! | "one after the other:" | all of them on each machine in turn |
-//! | "each command everywhere before the next one:" | line by line |
+//! | "on all machines before the next one:" | line by line |
 //! | anything else | all of them on each machine |
 //!
 //! Meanwhile clients write. In the second run, servers also crash at random moments. At the end of
@@ -174,7 +174,7 @@ impl Machines {
                 self.run(id.trim_end_matches(':').parse().unwrap(), &commands);
             } else if text.ends_with("folder `certs`:") {
                 self.run(0, &commands);
-            } else if text.ends_with("each command everywhere before the next one:") {
+            } else if text.ends_with("on all machines before the next one:") {
                 for command in commands {
                     ids.iter().for_each(|id| self.run(*id, std::slice::from_ref(&command)));
                 }
