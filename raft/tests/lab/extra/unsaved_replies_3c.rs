@@ -89,7 +89,10 @@ fn elect(f: &Fixture) -> Option<()> {
     labrt::sleep_until(arrival - HANG / 2);
 
     let (disk, hung_at) = (f.disk(voter), run_time());
-    let saved = || (disk.header(), disk.read_raft_state());
+    // A disk with files hands out its records only once.
+    let is_in_memory = disk.is_instant();
+    let records = || is_in_memory.then(|| disk.read_raft_state());
+    let saved = || (disk.header(), disk.raft_state_size(), records());
     let before = saved();
     (f.group().rpc_count(voter) == requests).then_some(())?;
     disk.set_hanging(true);
