@@ -36,6 +36,8 @@ pub use schedule::{Fault, FaultKind, Messages, Placed, Schedule, ScheduleError, 
 
 use runner::{TestOptions, current, fatal};
 
+use crate::extensions::history::Histories;
+
 /// Time after the last fault within which the cluster must agree and serve. A call may take 7 s to
 /// fail, and some elections may split the vote.
 pub const LIVENESS: Duration = Duration::from_secs(15);
@@ -90,7 +92,8 @@ pub fn replay(text: &str) -> TestOptions {
     }
 }
 
-/// The liveness phase: waits until `done` returns true, and fails the test after `limit`.
+/// The liveness phase: waits until `done` returns true, and fails the test after `limit`. The
+/// message contains `what`, and the call of a [`History`](crate::History) that has waited longest.
 #[track_caller]
 pub fn within(limit: Duration, what: &str, mut done: impl FnMut() -> bool) {
     let deadline = labrt::now() + limit;
@@ -98,7 +101,9 @@ pub fn within(limit: Duration, what: &str, mut done: impl FnMut() -> bool) {
         if labrt::now() >= deadline {
             let limit = limit.as_secs_f64();
             current().fails_by_waiting();
-            fatal!("liveness: {limit} s after the last fault, {what}");
+            let waiting = current().local::<Histories>().longest_wait();
+            let waiting = waiting.map(|it| format!("; {it}")).unwrap_or_default();
+            fatal!("liveness: {limit} s after the last fault, {what}{waiting}");
         }
         labrt::sleep(Duration::from_millis(10));
     }

@@ -130,3 +130,33 @@ fn one_answer_in_any_history_is_enough() {
         cluster.end();
     });
 }
+
+#[test]
+fn a_failure_of_liveness_names_the_call_that_has_waited_longest() {
+    let first_line = |limit: Duration| {
+        let run = tester::run(Backend::Sim, 1, &TestOptions::default(), move || {
+            let cluster = Cluster::new(ClusterOptions::new(1), |_| Vec::new());
+            let history = History::new(&cluster, Echo);
+            record(&history, None);
+            record(&history, Some(1));
+            for input in [7, 8] {
+                let (history, client) = (history.clone(), history.new_client());
+                labrt::sleep(SHORT);
+                tester::spawn(move || {
+                    history.record(client, input, |_| {
+                        labrt::sleep(LONG);
+                        Err(())
+                    })
+                });
+            }
+            tester::nemesis::within(limit, "it hangs", || false);
+        });
+        run.verdict.report().lines().next().unwrap_or_default().to_owned()
+    };
+    let line = first_line(Duration::from_secs(2));
+    assert!(
+        line.contains("it hangs; clerk 2 has waited since 0.3") && line.contains(" s for 7"),
+        "{line}"
+    );
+    assert!(first_line(SHORT).contains("it hangs at "), "{}", first_line(SHORT));
+}

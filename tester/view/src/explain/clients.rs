@@ -9,7 +9,7 @@ use super::messages::{INSTANT, Note, is_same_request};
 use super::{Draft, SECOND, STEPS_OF_MOVES, Step, Topic, Weight};
 use crate::timeline::{Call, End};
 
-/// The number of requests of controllers that are proposed as steps.
+/// The number of recent requests that are proposed as steps.
 const RECENT_REQUESTS: usize = 3;
 
 impl<'a> Draft<'a> {
@@ -157,6 +157,15 @@ impl<'a> Draft<'a> {
         let Some(checked) = self.calls().iter().rfind(is_checked) else { return Vec::new() };
         let calls = self.calls().iter().filter(|it| it.from == checked.from);
         self.last_requests(Essential, &calls.collect::<Vec<_>>(), 2)
+    }
+
+    /// Adds the last requests of clients that a server has answered within a second of the end, and
+    /// returns their receivers. A shortened trace has lost the operations that have waited longest.
+    pub(super) fn last_answered_requests(&mut self) -> Vec<usize> {
+        let is_recent = |it: &&Call| it.sent + SECOND >= self.end && it.end == End::Answered;
+        let mut calls = Vec::from_iter(self.calls().iter().filter(is_recent));
+        calls.retain(|it| !self.is_server(it.from) && !it.is_futile);
+        self.last_requests(Helpful, &calls, RECENT_REQUESTS)
     }
 
     /// Adds the last request of a client and the number of its attempts, unless a step already

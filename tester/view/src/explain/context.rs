@@ -17,6 +17,7 @@ impl Draft<'_> {
         let mut lanes = named.to_vec();
         match self.last_operation(has_waited) {
             Some(servers) => lanes.extend(servers),
+            None if has_waited => lanes.extend(self.last_answered_requests()),
             None => lanes.extend(self.requests_before_the_check()),
         }
         if named.is_empty() {

@@ -86,9 +86,15 @@ impl<'a> Draft<'a> {
                 let outcome = |it: &Call| (it.end, it.reply_text);
                 let is_alike = same.iter().all(|it| outcome(it) == outcome(call));
                 let alike = if is_alike { ", with the same outcome" } else { "" };
+                let elsewhere = count(same.iter().filter(|it| it.to != call.to).count());
+                let to =
+                    elsewhere.map(|it| format!(" ({it} to another server)")).unwrap_or_default();
                 match same.len() {
+                    1 if elsewhere.is_some() => {
+                        format!("it sends this to another server at {last}{alike}")
+                    }
                     1 => format!("it sends this again at {last}{alike}"),
-                    count => format!("it sends this {count} more times until {last}{alike}"),
+                    count => format!("it sends this {count} more times{to} until {last}{alike}"),
                 }
             }
             Note::Silence if self.calls_after(call).any(|it| it.to == call.to) => return None,

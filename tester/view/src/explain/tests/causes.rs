@@ -107,7 +107,8 @@ fn a_client_without_recorded_operations_shows_its_attempts() {
         }
         events
     };
-    assert!(mentions(&story(events(3), "too many"), "it sends this 2 more times until 4.0000 s"));
+    let repeats = "it sends this 2 more times (2 to another server) until 4.0000 s";
+    assert!(mentions(&story(events(3), "too many"), repeats));
     assert!(!mentions(&story_about(events(1), &[3]), "it sends this"));
 }
 

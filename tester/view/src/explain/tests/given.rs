@@ -151,7 +151,7 @@ fn a_step_at_the_call_of_a_write_brings_its_first_attempt() {
     add_rpc(&mut events, 3 * SECOND, (3, 1), ("Put", "{k}"), Some("Version"));
     let put = Op { op: "put".into(), call: SECOND, returned: Some(4 * SECOND), ..Op::default() };
     let story = story_of_client(events, Run { ops: vec![put], ..Run::default() });
-    assert!(story.contains("the reply is WrongGroup; it sends this again"), "{story}");
+    assert!(story.contains("the reply is WrongGroup; it sends this to another server"), "{story}");
 }
 
 #[test]

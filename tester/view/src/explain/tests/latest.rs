@@ -380,3 +380,48 @@ fn a_stuck_follower_shows_a_snapshot_that_was_outdated_before_its_reply() {
     assert!(story(2001 * MS).contains(step), "{}", story(2001 * MS));
     assert!(!story(3 * SECOND).contains("by then"));
 }
+
+#[test]
+fn a_wait_without_operations_shows_the_last_answers_to_clients() {
+    let mut events = with_client();
+    events.log(SECOND, 0, (Leader, 1), 0, &[], 0);
+    add_rpc(&mut events, 2 * SECOND, (3, 0), ("Read", "{old}"), Some("fine"));
+    add_rpc(&mut events, 9500 * MS, (3, 0), ("Read", "{k}"), Some("not here"));
+    add_rpc(&mut events, 9600 * MS, (3, 1), ("Write", "{k}"), None);
+    let evidence = Evidence { topics: vec![Topic::LongestWait], ..Evidence::default() };
+    let story = explain(events, Run::default(), &evidence).lines.join("\n");
+    assert!(story.contains("C0 sends S0 (leader) Read {k}; the reply is not here"), "{story}");
+    assert!(!story.contains("{old}"), "{story}");
+}
+
+#[test]
+fn moves_without_the_key_are_shown_only_if_the_key_has_changed_its_group() {
+    let story = |second_reader: u32| {
+        let names = ["server-0-0", "server-1-0", "server-2-0", "client-0", "client-1"];
+        let mut events = synthetic::Run::of(names.map(String::from).to_vec());
+        for group in 0..3 {
+            let member = Member::Server { group: group.into(), server: 0 };
+            events.add(0, "test", 0, Cluster::Member { node: events.node(group), member });
+            events.log(0, group, (Leader, 1), 0, &[], 0);
+        }
+        let member = Member::Client { number: 1 };
+        events.add(0, "test", 0, Cluster::Member { node: events.node(4), member });
+        events.add(0, "test", 0, Operation::Clerk { clerk: 0, node: events.node(3) });
+        add_rpc(&mut events, 2 * SECOND, (3, 0), ("Get", "{}"), Some("1"));
+        for group in 0..3 {
+            let t = u64::from(3 + group) * SECOND;
+            add_rpc(&mut events, t, (4, group), ("Move", &format!("{{to: {group}}}")), Some("ok"));
+        }
+        add_rpc(&mut events, 7 * SECOND, (3, second_reader), ("Get", "{}"), Some("0"));
+        let get = |call: u64| {
+            let (op, key) = ("get".to_owned(), "k".to_owned());
+            Op { op, key, call, returned: Some(call + 2 * MS), ..Op::default() }
+        };
+        let (ops, focus) = (vec![get(2 * SECOND), get(7 * SECOND)], Some(7002 * MS));
+        let run = Run { ops, marked: vec![0, 1], focus, ..Run::default() };
+        let story = explain(events, run, &Evidence::default()).lines.join("\n");
+        [0, 1, 2].map(|group| story.contains(&format!("Move {{to: {group}}}")))
+    };
+    assert_eq!(story(0), [false; 3]);
+    assert_eq!(story(1), [true, true, false]);
+}
