@@ -94,7 +94,7 @@ fn a_retry_arrives_after_a_restart_kv3a() {
         stage.plain_retry(&a);
         let hint = "a running server recognises a retry: does replaying the log teach it the same?";
         stage.retry(&a, Write::Append, "key2", hint, |stage, leader| {
-            stage.tell(run_time(), &[&leader], "all servers restart, and replay their logs");
+            stage.tell(run_time(), &[&leader], "all servers restart");
             stage.group.shutdown();
             stage.group.start_servers();
         });
@@ -129,7 +129,7 @@ fn a_retry_follows_its_first_copy_into_the_log_kv3a() {
         stage.group.shutdown_server(leader.index);
 
         let (what, name) = (write.on("key2"), short(leader));
-        let text = format!("clerk A sends {what}, and the leader {name} replicates it");
+        let text = format!("clerk A calls {what}, while {name} is the leader");
         stage.tell(began, &[&a.node(), &leader], text);
         let text = format!("{name} is shut down before any follower's acknowledgement reaches it");
         stage.tell(run_time(), &[&leader], text);
@@ -214,7 +214,7 @@ fn a_late_copy_is_ignored_kv3a() {
         stage.next_scenario();
         stage.tell(began, &[&a.node()], "clerk A has appended \"a\" and \"b\" to key2");
         let leader = stage.leader();
-        stage.tell(run_time(), &[&leader], "all servers restart, and replay their logs");
+        stage.tell(run_time(), &[&leader], "all servers restart");
         stage.group.shutdown();
         stage.group.start_servers();
         deliver_all(

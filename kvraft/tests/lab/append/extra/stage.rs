@@ -345,9 +345,12 @@ impl Stage {
             labrt::sleep(Duration::from_millis(1));
         }
         a.cut_off();
-        let (what, at) = (write("a").on(key), first_copy.map_or(pending.began, |copy| copy.at));
-        let text = format!("clerk A sends {what} to the leader {}", short(leader));
-        self.tell(at, &[&a.node(), &leader], text + ", but the reply is lost");
+        let what = write("a").on(key);
+        let (at, text) = match first_copy {
+            Some(copy) => (copy.at, format!("sends {what} to the leader {}", short(leader))),
+            None => (pending.began, format!("calls {what}")),
+        };
+        self.tell(at, &[&a.node(), &leader], format!("clerk A {text}, but any reply is lost"));
         self.expect(key, "a", &format!("one {what} whose reply was lost"), Hints::default());
         let text = format!("clerk B sees the first execution: Get({key}) returns \"a\"");
         self.tell(run_time(), &[&self.reader.node()], text);
