@@ -9,16 +9,22 @@ use tester::{ClusterOptions, assert_eq, lab_test};
 use crate::harness::{Fixture, ms, random_command};
 use crate::servers::Cmd;
 
+/// The default rules. They are spelt out, because the gallery also tries other defaults.
+const RULES: Rules = Rules { pre_vote: true, check_quorum: true, recovery: true };
+
+fn options(n: usize, rules: Rules) -> ClusterOptions {
+    ClusterOptions::new(n).tuning(Tuning { rules, ..Tuning::default() })
+}
+
 /// Three servers with the default rules, under which an empty disk counts as lost.
 fn fixture(title: &str, snapshots: bool) -> Fixture {
-    Fixture::with_options(title, ClusterOptions::new(3).tuning(Tuning::default()), 3, snapshots)
+    Fixture::with_options(title, options(3, RULES), 3, snapshots)
 }
 
 /// The same without pre-vote and check-quorum, so a deposed leader keeps acting as the leader.
 fn fixture_of_the_paper(title: &str, n: usize) -> Fixture {
-    let rules = Rules { pre_vote: false, check_quorum: false, recovery: true };
-    let options = ClusterOptions::new(n).tuning(Tuning { rules, ..Tuning::default() });
-    Fixture::with_options(title, options, n, false)
+    let rules = Rules { pre_vote: false, check_quorum: false, ..RULES };
+    Fixture::with_options(title, options(n, rules), n, false)
 }
 
 /// Shuts a peer down, empties its disk, and starts it again.
@@ -26,6 +32,16 @@ fn empty(f: &Fixture, i: usize) {
     f.down(i);
     f.cluster.group(0).persister(i).save(Vec::new(), None).expect("a disk without faults");
     f.restart(i);
+}
+
+/// Checks that the group waits for `leader`, which alone has the committed `command` at `index`.
+fn nobody_leads_until_it_is_back(f: &Fixture, leader: usize, index: u64, command: Cmd) {
+    labrt::sleep(ms(3000));
+    f.no_leader();
+    f.restart(leader);
+    f.one(&random_command(), 3, true);
+    assert_eq!(f.wait(index, 3, None), Some(command));
+    f.finish();
 }
 
 /// Two of three servers have an entry. One of them is down, and the other has lost its disk; the
@@ -43,12 +59,7 @@ fn an_emptied_disk_loses_no_committed_entry() {
         let index = f.one(&command, 2, true);
         f.down(leader);
         empty(&f, emptied);
-        labrt::sleep(ms(3000));
-        f.no_leader();
-        f.restart(leader);
-        f.one(&random_command(), 3, true);
-        assert_eq!(f.wait(index, 3, None), Some(command));
-        f.finish();
+        nobody_leads_until_it_is_back(&f, leader, index, command);
     });
 }
 
@@ -56,8 +67,7 @@ fn an_emptied_disk_loses_no_committed_entry() {
 /// history. With its own vote, it would take itself for new, and later elect the server that lacks
 /// the entry. `provoke` wipes the second server that it is given, and stops the first, which leads.
 fn own_vote_loses_no_entry(title: &str, rules: Rules, provoke: fn(&Fixture, usize, usize)) {
-    let options = ClusterOptions::new(3).tuning(Tuning { rules, ..Tuning::default() });
-    let f = Fixture::with_options(title, options, 3, false);
+    let f = Fixture::with_options(title, options(3, rules), 3, false);
     f.one(&random_command(), 3, true);
     let leader = f.leader();
     let (emptied, behind) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -66,19 +76,14 @@ fn own_vote_loses_no_entry(title: &str, rules: Rules, provoke: fn(&Fixture, usiz
     let index = f.one(&command, 2, true);
     provoke(&f, leader, emptied);
     f.split(&[&[0, 1, 2]]);
-    labrt::sleep(ms(3000));
-    f.no_leader();
-    f.restart(leader);
-    f.one(&random_command(), 3, true);
-    assert_eq!(f.wait(index, 3, None), Some(command));
-    f.finish();
+    nobody_leads_until_it_is_back(&f, leader, index, command);
 }
 
 #[test]
 fn a_transfer_to_an_emptied_server_loses_no_entry() {
     lab_test!(|| {
         let title = "Test: a transfer to an emptied server";
-        own_vote_loses_no_entry(title, Rules::default(), |f, leader, emptied| {
+        own_vote_loses_no_entry(title, RULES, |f, leader, emptied| {
             empty(f, emptied);
             let (raft, target) = (f.peers.raft(leader).expect("it runs"), emptied as u32);
             f.cluster.group(0).node(leader).spawn_detached("operator", move || {
@@ -93,7 +98,7 @@ fn a_transfer_to_an_emptied_server_loses_no_entry() {
 #[test]
 fn an_emptied_server_without_pre_vote_loses_no_entry() {
     lab_test!(|| {
-        let rules = Rules { pre_vote: false, ..Rules::default() };
+        let rules = Rules { pre_vote: false, ..RULES };
         own_vote_loses_no_entry(
             "Test: an emptied server without pre-vote",
             rules,
@@ -207,7 +212,7 @@ fn a_member_does_not_vote_for_an_emptied_server() {
 fn a_half_refilled_server_elects_nobody() {
     lab_test!(|| {
         // One request of 1,024 entries for each round trip, so that the recovery takes a while.
-        let mut tuning = Tuning::default();
+        let mut tuning = Tuning { rules: RULES, ..Tuning::default() };
         tuning.timing.pipeline_above = u64::MAX;
         let options = ClusterOptions::new(3).tuning(tuning);
         let f = Fixture::with_options("Test: a server that is half refilled", options, 3, false);
