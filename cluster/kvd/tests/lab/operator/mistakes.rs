@@ -283,7 +283,8 @@ impl World {
         }
         let (first, second) = if are_first { (&late, &early) } else { (&early, &late) };
         first.iter().for_each(|at| self.start(*at));
-        self.pass(HANDSHAKE_TIME);
+        // Empty servers wait longer if one of the listed servers is missing.
+        self.pass(2 * HANDSHAKE_TIME);
         second.iter().for_each(|at| self.start(*at));
         if will_recover {
             self.settle();
