@@ -39,6 +39,9 @@ pub(crate) fn evidence(outcome: &Outcome) -> Option<Evidence> {
     evidence.tasks = failure.map(|it| blocked_tasks(it, listed)).unwrap_or_default();
     (evidence.steps, evidence.topics) = (steps, topics);
     evidence.is_over_time = outcome.kind == Some(FailureKind::TimeLimit);
+    // A test may call the servers of a service directly.
+    evidence.has_service =
+        failure.is_some_and(|it| it.tasks.iter().any(|task| task.name.starts_with("rsm-")));
     Some(evidence)
 }
 

@@ -20,7 +20,7 @@ use crate::recording::{self, CHECKER_STEP, Contradiction};
 pub enum Legality {
     /// The history is linearizable.
     Legal,
-    /// The history is not linearizable. The text says where the checker got stuck.
+    /// The history is not linearizable. The text says what is wrong, or for which key.
     Illegal(String),
     /// The check was inconclusive, for the given reason. This does not count as a pass.
     Undecided(String),
@@ -149,15 +149,7 @@ fn judge<M: Model>(model: &M, history: &[Operation<M::Input, M::Output>]) -> Leg
         }),
         Verdict::Illegal => Legality::Illegal(match report.first_illegal() {
             None => "no order explains it".to_owned(),
-            Some(part) => {
-                let at = part.stuck.and_then(|stuck| history.get(stuck.operation));
-                let what = at.map_or_else(String::new, |op| {
-                    let text = model.describe_operation(&op.input, op.output());
-                    let text = porcupine::one_line(&text);
-                    format!("; the checker stops at this operation of clerk {}: {text}", op.client)
-                });
-                format!("no order of the operations on key {:?} explains it{what}", part.name)
-            }
+            Some(part) => format!("no order of the operations on key {:?} explains it", part.name),
         }),
     }
 }

@@ -16,7 +16,7 @@ impl<'a> Draft<'a> {
     /// Adds the calls that the check has singled out with [`Topic::NextCall`] or
     /// [`Topic::LastCall`].
     pub(super) fn decisive_calls(&mut self) {
-        for topic in self.topics {
+        for topic in &self.evidence.topics {
             if let Some(call) = self.call_of_topic(topic) {
                 self.exchange(Essential, call, &[]);
             }
@@ -69,7 +69,7 @@ impl<'a> Draft<'a> {
     pub(super) fn missing_calls(&mut self, argument: &str) {
         let timeline = self.timeline;
         let group_of = |lane: i64| timeline.group_of(usize::try_from(lane).ok()?);
-        for topic in self.topics {
+        for topic in &self.evidence.topics {
             let Topic::ExpectedCall { since, server } = topic else { continue };
             let Some(group) = timeline.find_lane(server).and_then(|it| timeline.group_of(it))
             else {

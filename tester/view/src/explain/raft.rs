@@ -274,7 +274,7 @@ impl<'a> Draft<'a> {
         let states = timeline.states_until(self.end).iter();
         let own: Vec<_> = states.filter(|it| it.lane == lane && it.t > start).collect();
         let last = |it: &State| it.state.last.index;
-        let is_about_disk = self.topics.contains(&Topic::SavedLog);
+        let is_about_disk = self.evidence.topics.contains(&Topic::SavedLog);
         let cut = own.windows(2).rfind(|it| last(it[1]) < last(it[0]));
         // The check of the saved log compares sizes only within one term, so for that check a
         // truncation in an earlier term does not count.

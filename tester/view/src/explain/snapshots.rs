@@ -13,7 +13,7 @@ impl<'a> Draft<'a> {
         let saves = timeline.marks.iter().filter(|it| it.0 == lane as i64 && it.1 <= self.end);
         let mut saves = saves.filter(|it| it.2 == Mark::Snapshot);
         let (Some(first), Some(last)) = (saves.next(), saves.next_back()) else { return };
-        if self.topics.contains(&Topic::SnapshotSizes) {
+        if self.evidence.topics.contains(&Topic::SnapshotSizes) {
             let first = timeline.covers(0).map(|()| (first, "first"));
             for (&(_, t, _, text), which) in first.into_iter().chain([(last, "latest")]) {
                 let text = format!("{}, its {which}", timeline.texts.texts[text]);

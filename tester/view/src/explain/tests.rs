@@ -140,8 +140,8 @@ fn a_stale_read_names_the_old_leader_and_the_faults() {
     ];
     let run = Run { ops, marked: vec![0, 2], focus: Some(7 * SECOND), ..Run::default() };
     let explanation = explain(events, run, &Evidence::default());
-    let last = "clerk 1: Read, called at 6.0000 s, returns 0 after a reply from S0; the checker \
-                finds no order that gets past this";
+    let last = "clerk 1: Read, called at 6.0000 s, returns 0 after a reply from S0; this is one \
+                of 2 operations that contradict each other";
     let expected = [
         (3, "S1 becomes leader of T2; at the end, S0 still acts as leader of T1"),
         (5, "clerk 0: Add, called at 4.0000 s, returns 1"),
@@ -190,6 +190,20 @@ fn without_evidence_the_latest_events_are_not_called_a_cause() {
     let stuck = (1, "S1 has a log up to 1@T1 with commit index 1, and gets no further");
     assert!(steps(&explanation).contains(&stuck), "{explanation:?}");
     assert!(explain(synthetic::Run::new(2), Run::default(), &Evidence::default()).story.is_none());
+}
+
+#[test]
+fn raft_is_no_suspect_below_a_service_without_clients() {
+    let suspects = |has_service| {
+        let mut events = synthetic::Run::new(2);
+        events.log(SECOND, 1, (Follower, 1), 0, &[1], 1);
+        events.log(2 * SECOND, 0, (Leader, 2), 0, &[1, 2, 2], 1);
+        events.call(3, 9 * SECOND, 0, 1, false);
+        let evidence = Evidence { has_service, ..Evidence::default() };
+        explain(events, Run::default(), &evidence).story.expect("a story").suspects.len()
+    };
+    assert!(suspects(false) > 0);
+    assert_eq!(suspects(true), 0);
 }
 
 /// Adds a request about `shard` from node `from` to node 1, at second `call`.
