@@ -57,7 +57,8 @@ fn follower_failure_3b() {
         let second = f.leader();
         f.cut(second + 1);
         f.cut(second + 2);
-        let (index, _) = f.start(second, &Cmd::Int(104)).expect("the leader rejected `propose`");
+        let (index, _) =
+            f.start(second, &Cmd::Int(104)).expect("the last leader rejects `propose`");
         assert_eq!(index, 4, "expected index 4, got {index}");
         labrt::sleep(2 * ELECTION_TIMEOUT);
         f.no_agreement(index);
@@ -118,14 +119,14 @@ fn fail_no_agree_3b() {
         f.one(&Cmd::Int(10), f.n, false);
         let leader = f.leader();
         (1..=3).for_each(|i| f.cut(leader + i));
-        let (index, _) = f.start(leader, &Cmd::Int(20)).expect("the leader rejected `propose`");
+        let (index, _) = f.start(leader, &Cmd::Int(20)).expect("the last leader rejects `propose`");
         assert_eq!(index, 2, "expected index 2, got {index}");
         labrt::sleep(2 * ELECTION_TIMEOUT);
         f.no_agreement(index);
         (1..=3).for_each(|i| f.join(leader + i));
         // The disconnected majority may have elected its own leader, whose log lacks index 2.
         let second = f.leader();
-        let (index, _) = f.start(second, &Cmd::Int(30)).expect("the leader rejected `propose`");
+        let (index, _) = f.start(second, &Cmd::Int(30)).expect("the last leader rejects `propose`");
         assert!((2..=3).contains(&index), "unexpected index {index}");
         f.one(&Cmd::Int(1000), f.n, true);
         f.finish();
@@ -143,7 +144,11 @@ fn concurrent_starts_3b() {
             }
             concurrent_starts(&f)
         });
-        assert!(done, "term changed too often\nhint: does the leader send heartbeats?");
+        assert!(
+            done,
+            "term changed too often, or `propose` rejects commands\n\
+             hint: does the leader send heartbeats?"
+        );
         f.finish();
     });
 }
@@ -270,7 +275,7 @@ fn count_3b() {
             }
             count_agreements(&f)
         });
-        let after = after.expect("term changed too often");
+        let after = after.expect("term changed too often, or `propose` rejects commands");
         labrt::sleep(ELECTION_TIMEOUT);
         let idle = f.rpcs() - after;
         assert!(idle <= 3 * 20, "too many RPCs ({idle}) for 1 second of idleness");

@@ -39,7 +39,7 @@ fn a_quiet_minute_costs_heartbeats_only() {
         let (rpcs, most) = (after.1 - before.1, seconds * IDLE_RPCS * 4);
         assert!(rpcs <= most, "too many RPCs ({rpcs}) in {seconds} quiet seconds, at most {most}");
         let (bytes, most) = (after.2 - before.2, rpcs * IDLE_BYTES);
-        assert!(bytes <= most, "too many bytes ({bytes}) for {rpcs} heartbeats, at most {most}");
+        assert!(bytes <= most, "too many bytes ({bytes}) for {rpcs} idle RPCs, at most {most}");
         f.finish();
     });
 }

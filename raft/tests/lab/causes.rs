@@ -99,7 +99,9 @@ impl Fixture {
         let Some(leader) = self.leader_now() else { return situation };
         let (Some(&(first, first_term)), Some(&(last, last_term))) = (tried.first(), tried.last())
         else {
-            return format!("S{leader} leads, but `propose` rejects the command");
+            return format!(
+                "S{leader} leads now, but `propose` has rejected the command each time"
+            );
         };
         let before = first.saturating_sub(1);
         let term = self.peers.state(leader).map_or(0, |(term, _)| term);
@@ -204,14 +206,15 @@ impl Fixture {
         } else if !snapshot.is_empty() && self.disk(behind).read_snapshot() == snapshot {
             (
                 format!(
-                    "and S{behind} does not catch up, though it has saved the leader's snapshot"
+                    "and S{behind} does not catch up, though it has the same snapshot as the \
+                     leader"
                 ),
-                "does it deliver the snapshot to its service, and go on after its last index and \
-                 term (Figure 13)?",
+                "has its service got that snapshot, and do both servers go on after its last \
+                 index and term (Figure 13)?",
             )
         } else if snapshot_index(&snapshot) > self.peers.last_applied(behind) {
             (
-                format!("and S{behind} does not catch up, and lacks the leader's snapshot"),
+                format!("and S{behind} does not catch up with the leader's snapshot"),
                 "does the leader send its snapshot, and do both go on after its last index and \
                  term (§7, Figure 13)?",
             )

@@ -44,8 +44,10 @@ fn round(f: &Fixture) -> Option<()> {
     let (next, _) = f.start(a, &random_command())?;
     assert!(
         next <= index + 1,
-        "S{a}'s next entry gets index {next}, but its log should end at {index}\n\
-         hint: is a conflicting entry removed with all entries after it (AppendEntries, 3)?"
+        "S{a}'s next entry gets index {next}, though the test let S{b} reach it for 1 s to \
+         replace its entries from index {index} on with a single one\n\
+         hint: does the leader repair its log, and is a conflicting entry removed with all \
+         entries after it (AppendEntries, 3)?"
     );
     Some(())
 }
@@ -73,8 +75,10 @@ fn a_long_wrong_log_is_repaired_soon_3b() {
         });
         assert!(
             repaired,
-            "S{wrong} has {ENTRIES} wrong entries, and its log is not repaired after 3 s, in which \
-             75 requests can be answered (end of §5.3)"
+            "not all servers have applied entry {last} 3 s after the return of S{wrong}, which \
+             the test gave {ENTRIES} wrong entries; that is time for 75 round trips (end of \
+             §5.3); {}",
+            f.peers.applied_up_to()
         );
         f.finish();
     });
@@ -139,7 +143,7 @@ fn rejected_entries_restart_the_timer_3b() {
 
 /// Lets the leader of three servers reach `away` again, but drops all replies of `away`. Then sets
 /// the slow clock of `away` back to normal, and checks that it starts no election. `gets` describes
-/// the leader's requests, for the failure message.
+/// the requests that the leader should send, for the hint.
 pub fn stays_a_follower(f: &Fixture, leader: usize, away: usize, gets: &str) {
     f.split(&[&[leader, 3 - leader - away], &[away]]);
     f.lose_answers(leader, away);
@@ -153,13 +157,14 @@ pub fn stays_a_follower(f: &Fixture, leader: usize, away: usize, gets: &str) {
     if term(leader) == before && term(away) > before {
         assert!(
             requests > 0,
-            "S{away} is behind, and has had no request from its leader S{leader} for 3 s\n\
+            "S{away} has had no request for 3 s, though the test lets S{leader} reach it\n\
              hint: does a leader that gets no reply keep sending {gets}?"
         );
         panic!(
-            "S{away} has started an election, though S{leader} sends {gets}, {requests} times in \
-             3 s\n\
-             hint: does each of these requests restart the election timer (Figure 2, Followers)?"
+            "S{away} has started an election, though it has had {requests} requests from \
+             S{leader} in 3 s\n\
+             hint: does the leader keep sending {gets}, and does each such request restart the \
+             election timer (Figure 2, Followers)?"
         );
     }
     f.split(&[&[0, 1, 2]]);

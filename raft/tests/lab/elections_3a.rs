@@ -23,8 +23,10 @@ fn split_votes_end_3a() {
                 let is_candidate = f.peers.is_candidate(i);
                 if is_candidate && f.peers.state(i).map(|it| it.0) == term.map(|it| it.0) {
                     panic!(
-                        "S{i} is still a candidate, or is one again, though it hears S{leader}, \
-                         which leads its term"
+                        "S{i} is still a candidate, or is one again, in the term that S{leader} \
+                         led 300 ms ago\n\
+                         hint: does a leader send heartbeats to all servers, and does a candidate \
+                         follow the leader of its term (Figure 2)?"
                     );
                 }
             }
@@ -56,7 +58,10 @@ fn a_candidate_follows_the_leader_of_its_term_3a() {
                 labrt::sleep(ms(500));
                 assert!(
                     !has_lost(),
-                    "S{late} is still a candidate, though it hears S{leader}, which leads its term"
+                    "S{late} is still a candidate, or is one again, 500 ms after the test let the \
+                     requests of S{leader}, then the leader of its term, reach it\n\
+                     hint: does a leader send heartbeats to all servers, and does a candidate \
+                     follow the leader of its term (Figure 2)?"
                 );
             }
             f.split(&[&[0, 1, 2, 3, 4]]);
@@ -89,8 +94,13 @@ fn heartbeats_of_an_earlier_term_hold_up_nobody_3a() {
         });
         assert!(
             elected,
-            "no leader within 5 s, while S{old} sends heartbeats of an earlier term\n\
-             hint: do these heartbeats restart the election timer of their receivers?"
+            "no leader within 5 s after the test cut off the leader S{new}, and let the requests \
+             of the earlier leader S{old} through{}",
+            if (0..5).any(|i| i != old && i != new && f.peers.is_candidate(i)) {
+                ", though there is a candidate"
+            } else {
+                "\nhint: do heartbeats of an earlier term restart the election timer?"
+            }
         );
         f.split(&[&[0, 1, 2, 3, 4]]);
         f.join(new);
@@ -158,9 +168,10 @@ fn a_vote_restarts_the_timer_3a() {
                 labrt::sleep(ms(10));
                 assert!(
                     !asks || f.peers.state(voter).is_none_or(|(_, leads)| !leads),
-                    "S{voter} has run for election and won, although S{candidate} asks for its \
-                     vote in a new term several times a second\n\
-                     hint: does its timer run on? A vote must restart it (Figure 2, Followers)"
+                    "S{voter} has run for election and won, although S{candidate} has entered a \
+                     new term, and the test lets it ask for votes on a fast clock\n\
+                     hint: does S{voter} grant them, and does its timer run on? A vote must \
+                     restart it (Figure 2, Followers)"
                 );
             }
             f.set_clock_rate(candidate, 100);
@@ -208,8 +219,8 @@ fn ask_in_earlier_terms(f: &Fixture) -> Option<()> {
     labrt::sleep(ms(2000));
     assert!(
         term(voter) > before || term(candidate) >= before,
-        "S{voter} hears no leader, and has started no election for 2 s, while S{candidate} asks \
-         for its vote in earlier terms\n\
+        "S{voter} has started no election for 2 s, in which only S{candidate}, which is in an \
+         earlier term, could reach it\n\
          hint: do requests of earlier terms restart its election timer (Figure 2, Followers)?"
     );
     f.set_clock_rate(candidate, 100);
@@ -238,8 +249,8 @@ fn an_answer_of_a_later_term_ends_a_candidacy_3a() {
         let now = term(candidate);
         assert!(
             now <= before + 1 || now >= later,
-            "S{ahead} has reached T{later}, but after its replies S{candidate} still asks for \
-             votes in T{now}\n\
+            "S{ahead} has reached T{later}, but S{candidate} is only in T{now}, 2 s after the \
+             test let it call S{ahead}\n\
              hint: does a reply carry its sender's term? A later term counts in any message \
              (Figure 2)"
         );

@@ -24,8 +24,9 @@ fn a_copy_on_a_failed_disk_does_not_count() {
             labrt::sleep(ms(1000));
             assert!(
                 f.peers.committed(last + 1).0 == 0,
-                "committed before it is saved: a write has failed at S{}, and another server is \
-                 cut off",
+                "committed before it is saved: the test makes the writes of S{} fail, and another \
+                 server is cut off\n\
+                 hint: does a copy count although its write has failed?",
                 (leader + offset) % 3
             );
             f.finish();
@@ -48,7 +49,9 @@ fn a_vote_on_a_failed_disk_does_not_count() {
         labrt::sleep(2 * ELECTION_TIMEOUT);
         assert!(
             f.peers.state(candidate).is_some_and(|(_, leads)| !leads),
-            "S{candidate} is elected with the vote of S{voter}, whose write has failed (Figure 2)"
+            "S{candidate} is elected, although S{leader} is cut off and S{voter} cannot save a \
+             vote\n\
+             hint: is a vote granted although its write has failed (Figure 2)?"
         );
         f.finish();
     });

@@ -264,7 +264,11 @@ impl Fixture {
     pub fn no_agreement(&self, index: u64) {
         let (count, _) = self.peers.committed(index);
         if count > 0 {
-            tester::violation!("{count} servers committed index {index}, which has no majority");
+            tester::violation!(
+                "{count} servers committed index {index}, though the test has let only {} \
+                 commands reach a majority",
+                index - 1
+            );
         }
     }
 

@@ -117,7 +117,7 @@ impl History {
         let (has, hint) = if now == 0 {
             ("none", "does every `save` pass the current snapshot? `None` deletes it")
         } else {
-            ("an older one", "is a snapshot ignored if the current one covers its index?")
+            ("a smaller one", "is a snapshot ignored if the current one covers its index?")
         };
         let observed = format!("S{server} had a snapshot on its disk, and now has {has}");
         let step = format!("the saved snapshot of S{server} has {now} bytes, down from {before}");

@@ -39,12 +39,13 @@ fn killed_servers_make_no_majority_3b() {
             f.peers.raft(other).expect("it runs").kill();
         }
         let (index, term) =
-            f.start(leader, &random_command()).expect("the leader rejects a command");
+            f.start(leader, &random_command()).expect("the last leader rejects a command");
         labrt::sleep(ms(3000));
         let (count, _) = f.peers.committed(index);
         assert!(
             count == 0,
-            "index {index} is committed without a majority: two of three servers are killed\n\
+            "index {index} is committed without a majority of live servers: two of three are \
+             killed\n\
              hint: do killed servers answer?"
         );
         let (now, leads) = f.peers.state(leader).expect("it runs");

@@ -21,7 +21,7 @@ fn half_of_a_group_elects_nobody_3a() {
             for i in without {
                 if let Some((term, true)) = f.peers.state(i) {
                     tester::violation!(
-                        "two of four servers have elected a leader: S{i} leads term {term}"
+                        "S{i} leads term {term} in a partition of only two of four servers"
                     );
                 }
             }
@@ -47,7 +47,7 @@ fn half_of_a_group_commits_nothing_3b() {
             let (count, _) = f.peers.committed(index);
             if count > 0 {
                 tester::violation!(
-                    "entry {index} is committed, and only two of four servers have it"
+                    "entry {index} is committed, and only two of four servers can have it"
                 );
             }
         }

@@ -23,7 +23,7 @@ fn a_copy_in_memory_does_not_count() {
         };
         labrt::sleep(ms(250));
         let (copies, _) = f.peers.committed(last + 1);
-        assert!(copies == 0, "committed before it is saved: an entry is on one disk of three");
+        assert!(copies == 0, "committed before it is saved: it can be on one disk of three only");
         disk.set_hanging(false);
         proposing.join().expect("the proposal has ended");
         f.join(leader + 1);

@@ -107,8 +107,8 @@ fn send_snapshots_of_an_earlier_term(f: &Fixture) -> Option<()> {
     let earlier = term(leader);
     assert!(
         runs_again.is_some() || earlier >= before,
-        "S{away} has started no election for 3 s, although it is in T{before} and hears only \
-         S{leader}, which is in T{earlier}\n\
+        "S{away} has started no election for 3 s, although it is in T{before} and only S{leader}, \
+         which is in T{earlier}, can reach it\n\
          hint: does an InstallSnapshot of an earlier term restart the election timer?"
     );
     Some(())
@@ -144,8 +144,8 @@ fn an_installed_snapshot_survives_a_restart_3d() {
             f.set_clock_rate(away, 100);
             assert!(
                 elected.is_none(),
-                "S{away} was elected without the {last} entries that the snapshots of the others have \
-                 (§5.4.1, §7)"
+                "S{away} was elected without entry {last}, which the others have applied and \
+                 passed to `snapshot` (§5.4.1, §7)"
             );
             f.split(&[&[away], &others]);
             f.leader();
@@ -160,8 +160,9 @@ fn an_installed_snapshot_survives_a_restart_3d() {
             let is_saved = f.disk(away).snapshot_size() > 0;
             assert!(
                 is_saved || f.soon(has_it).is_some() || f.soon(has_it).is_some(),
-                "S{away} has installed a snapshot up to {last}, and has lost it in a restart\n\
-                 hint: is it saved before the reply (Figure 13)?"
+                "S{away} had applied entry {last}, and its service has lost it in a restart: the \
+                 disk has no snapshot, and the entry is not delivered again within 2 s\n\
+                 hint: is an installed snapshot saved before the reply (Figure 13)?"
             );
             f.wait(last, 3, None);
         }
@@ -190,8 +191,7 @@ fn entries_behind_a_snapshot_stay_3d() {
             labrt::sleep(ms(500));
             assert!(
                 !had_it || has_it() || f.peers.state(follower) != state,
-                "S{follower} has acknowledged entry {last}, and drops it for a snapshot that ends \
-                 earlier\n\
+                "S{follower} had entry {last} on its disk, and has dropped it in the same term\n\
                  hint: do the entries after a snapshot stay if it fits the log (Figure 13, 6)?"
             );
             Some(())

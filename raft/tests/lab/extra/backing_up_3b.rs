@@ -32,9 +32,10 @@ fn a_new_leader_backs_up_quickly_3b() {
         let leads = || status(&f, next).is_leader();
         if within(5, &leads) && !within(3, &|| f.peers.last_applied(wrong) >= last) {
             fatal!(
-                "S{wrong} has {ENTRIES} wrong entries, and has not applied the right ones 3 s after \
-                 the election of S{next}; that is time for 75 round trips\n\
-                 hint: does the leader back up by more than one entry per rejection (end of §5.3)?"
+                "S{wrong}, which the test gave {ENTRIES} wrong entries, has not applied the right \
+                 ones 3 s after the election of S{next}; that is time for 75 round trips\n\
+                 hint: does the leader back up by more than one entry per rejection (end of \
+                 §5.3)?"
             );
         }
         f.join(right);

@@ -30,7 +30,8 @@ fn deliver_late(f: &Fixture) -> Option<()> {
     f.one(&random_command(), 2, true);
     let (delivered, now) = (f.peers.first_term(late), status(f, late).term.get());
     if delivered != term {
-        let observed = format!("S{late} delivers entry 1 with T{delivered}, but it is of T{term}");
+        let observed =
+            format!("S{late} delivers entry 1 with T{delivered}, but `propose` gave T{term}");
         let finding = Finding::new("an `ApplyMsg` has the term of its entry", observed)
             .not_safety()
             .nodes([late, leader].map(name))

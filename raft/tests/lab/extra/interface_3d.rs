@@ -81,8 +81,8 @@ fn a_saved_snapshot_is_not_delivered_3d() {
                 .not_safety()
                 .nodes([name(0)])
                 .step(taken_at, [name(0)], format!("S0 takes a snapshot up to {last}"))
-                .step(restarted_at, [name(0)], "its service loads the snapshot from the disk")
-                .step(run_time(), [name(0)], "its service has received it again from Raft");
+                .step(restarted_at, [name(0)], "S0 restarts")
+                .step(run_time(), [name(0)], "its service has received a snapshot from Raft");
             Findings::of_run().fail(finding);
         }
         f.split(&[&[0, 1, 2]]);

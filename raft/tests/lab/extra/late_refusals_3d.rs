@@ -85,14 +85,14 @@ fn refuse_late(f: &Fixture, a: usize, rpc: Rpc) -> Option<()> {
             "S{b} has not delivered entry {missed}, although the leader S{a} has been able to \
              reach it for 4 s"
         );
-        let (nodes, sent) = ([a, b].map(name), format!("S{a} leads T{old}, and sends {rpc:?}"));
+        let nodes = [a, b].map(name);
         let finding = Finding::new("a follower catches up", observed)
             .not_safety()
             .nodes(nodes)
-            .step(sent_at, nodes, format!("{sent} to S{b}; the network holds it back"))
+            .step(sent_at, nodes, format!("the test delays requests of S{a} to S{b} in T{old}"))
             .step(elected_at, [name(a)], format!("S{a} has been deposed, and now leads T{new}"))
-            .step(sent_at + DELAY, nodes, format!("S{b} gets the request of T{old}, and replies"))
-            .step(connected_at, nodes, format!("S{a}'s requests reach S{b} again"))
+            .step(sent_at + DELAY, nodes, "the delay of these requests ends")
+            .step(connected_at, nodes, format!("S{a} can reach S{b} again"))
             .hint(format!("does a reply to {rpc:?} count only in the term of its request?"));
         Findings::of_run().fail(finding);
     }

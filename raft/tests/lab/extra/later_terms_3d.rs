@@ -26,10 +26,10 @@ fn a_new_term_is_saved_with_the_snapshot_3d() {
             let term = status(f, new).term;
             f.set_requests(new, old, true);
             f.soon(|| status(f, old).term >= term)?;
-            for (i, did) in [(old, "adopted"), (new, "ran for"), (3 - old - new, "voted in")] {
+            for i in [old, new, 3 - old - new] {
                 assert!(
                     has_snapshot(i) || !had_snapshot[i],
-                    "S{i} had a snapshot on its disk, and has none since it {did} T{}\n\
+                    "S{i} had a snapshot on its disk, and has none after the election of T{}\n\
                      hint: does every `save` pass the current snapshot? `None` deletes it",
                     term.get()
                 );

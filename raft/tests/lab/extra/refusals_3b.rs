@@ -1,8 +1,8 @@
 //! Part 3B: a vote is refused because of the candidate's log, although its term is adopted.
 
-use tester::{Finding, Findings, lab_test, run_time};
+use tester::{Findings, fatal, lab_test};
 
-use super::{name, status, three_servers};
+use super::{status, three_servers};
 use crate::harness::{ms, random_command};
 
 /// A server that lacks an entry has a fast clock, so it asks for a vote in a new term more often
@@ -17,33 +17,26 @@ fn a_later_term_alone_restarts_no_timer_3b() {
         let (behind, voter) = ((leader + 1) % 3, (leader + 2) % 3);
         f.cut(behind);
         f.set_clock_rate(behind, 500);
-        let (missed, committed_at) = (f.one(&random_command(), 2, true), run_time());
+        let missed = f.one(&random_command(), 2, true);
         labrt::sleep(ms(1000)); // until sleeps that began at the normal rate have ended
         let is_planned = f.leader_now() == Some(leader);
 
         f.cut(leader);
         f.join(behind);
-        let (joined_at, requests) = (run_time(), f.group().rpc_count(behind));
+        let requests = f.group().rpc_count(behind);
         let first = status(&f, behind).term.get();
         let has_asked = || f.group().rpc_count(behind) > requests;
         if is_planned && (0..3).find_map(|_| f.soon(has_asked)).is_none() {
             let last = status(&f, behind).term.get();
-            let observed = format!(
-                "S{voter} has heard no leader and started no election for 3 s, while S{behind}, \
-                 which lacks entry {missed}, has run for T{first} to T{last}"
+            Findings::of_run().hint_unless_explained(
+                "does a refused vote of a later term reset the election timer? Only a granted one \
+                 may (Figure 2, Followers)",
             );
-            let finding =
-                Finding::new("a refused vote does not reset the election timer", observed)
-                    .not_safety()
-                    .nodes([voter, behind].map(name))
-                    .step(committed_at, [name(behind)], format!("S{behind} misses entry {missed}"))
-                    .step(
-                        joined_at,
-                        [name(leader)],
-                        format!("S{leader} is cut off; S{behind} returns"),
-                    )
-                    .step(run_time(), [name(voter)], format!("S{voter} has not asked for a vote"));
-            Findings::of_run().fail(finding);
+            fatal!(
+                "S{voter} has not asked S{behind} for a vote in the 3 s since the test cut off the \
+                 leader S{leader}; S{behind}, which missed entry {missed}, has gone from T{first} \
+                 to T{last}"
+            );
         }
         f.finish();
     });

@@ -105,8 +105,8 @@ fn tell_a_candidate(f: &Fixture, is_reply: bool) -> Option<()> {
     if f.peers.is_candidate(candidate) && adopted <= term(ahead) {
         let message = if is_reply { "reply" } else { "request" };
         let observed = format!(
-            "S{candidate} has learnt of T{adopted} from a {message} of S{ahead}, and is still a \
-             candidate (Figure 2, All Servers)"
+            "S{candidate} has gone from T{own} to T{adopted} since the test let a {message} of \
+             S{ahead} reach it, and is still a candidate (Figure 2, All Servers)"
         );
         let finding = Finding::new("a later term makes a server a follower", observed)
             .nodes([candidate, ahead].map(name))
@@ -114,7 +114,7 @@ fn tell_a_candidate(f: &Fixture, is_reply: bool) -> Option<()> {
             .step(
                 connected_at,
                 [name(ahead)],
-                format!("S{ahead} is in T{later}; S{from} reaches S{to}"),
+                format!("S{ahead} is in T{later}; S{from} can reach S{to}"),
             )
             .step(
                 run_time(),
@@ -176,8 +176,8 @@ fn depose_by_a_reply(f: &Fixture) -> Option<Finding> {
         .nodes([leader, ahead].map(name))
         .caused_at(deposed_at)
         .step(led_at, of_leader, format!("S{leader} leads T{led}"))
-        .step(connected_at, of_ahead, format!("S{ahead}, in T{later}, gets its heartbeats again"))
-        .step(deposed_at, of_leader, format!("S{leader} has stepped down after a reply"))
+        .step(connected_at, of_ahead, format!("S{leader} can reach S{ahead}, in T{later}"))
+        .step(deposed_at, of_leader, format!("S{leader} has stepped down"))
         .step(run_time(), of_leader, format!("S{leader} has started the election of T{next}"))
         .hint("does the election deadline pass while the server leads?");
     Some(finding)

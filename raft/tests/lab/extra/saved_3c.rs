@@ -77,8 +77,8 @@ fn restart_in_a_later_term(f: &Fixture, source: Source) -> Option<()> {
         let finding = Finding::new("a term is saved before a message reveals it", observed)
             .nodes([server, leader].map(name))
             .caused_at(adopted_at)
-            .step(adopted_at, nodes, format!("S{server} learns of T{term} from {message}"))
-            .step(answered_at, nodes, format!("S{server} has answered heartbeats of S{leader}"))
+            .step(adopted_at, nodes, format!("S{server} has entered T{term}"))
+            .step(answered_at, nodes, format!("S{server} has had requests of S{leader}"))
             .step(run_time(), nodes, format!("S{server} is in T{restored} after its restart"))
             .hint(format!("is the term also saved when {message} changes it?"));
         Findings::of_run().fail(finding);
@@ -183,14 +183,15 @@ fn vote_after_a_reply(f: &Fixture) -> Option<()> {
     f.soon(|| f.peers.state(candidate) == Some((next, true)))?;
     if saved() == before {
         let observed = format!(
-            "S{candidate} is elected in T{next} with the vote of S{voter}, whose saved state has \
-             not changed since before it was asked"
+            "S{candidate} is elected in T{next}, although it reaches only S{voter}, whose saved \
+             state has not changed since before it was asked"
         );
-        let finding = Finding::new("a vote is saved before a message reveals it", observed)
+        let rule = "a leader needs a majority, and a vote is saved before a message reveals it";
+        let finding = Finding::new(rule, observed)
             .nodes([voter, candidate].map(name))
-            .step(asked_at, [name(candidate)], format!("S{candidate} asks for votes in T{next}"))
-            .step(deposed_at, [name(voter)], format!("S{voter} learns of T{next} from a reply"))
-            .step(run_time(), [name(candidate)], format!("S{candidate} has the vote of S{voter}"))
+            .step(asked_at, [name(candidate)], format!("S{candidate} enters T{next}"))
+            .step(deposed_at, [name(voter)], format!("S{voter} enters T{next}"))
+            .step(run_time(), [name(candidate)], format!("S{candidate} leads T{next}"))
             .hint("is a vote also saved when the request does not change the term?");
         Findings::of_run().fail(finding);
     }

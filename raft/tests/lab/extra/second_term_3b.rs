@@ -59,13 +59,13 @@ fn round(f: &Fixture) -> Option<()> {
     let ((index, term), proposed_at) = (f.start(a, &random_command())?, run_time());
     labrt::sleep(ms(600));
     if f.peers.committed(index).0 > 0 {
-        let observed = format!("entry {index} is committed, and only two of five servers have it");
+        let observed = format!("entry {index} is committed; only two of five servers can have it");
         let appends =
             format!("S{a} leads T{term}, and appends entry {index}; it reaches only S{d}");
         let finding = Finding::new("nothing is committed without a majority", observed)
             .nodes([a, b, d].map(name))
-            .step(sent_at, [name(a)], format!("S{a} sends entries up to {stale} to S{b} alone"))
-            .step(replaced_at, [name(c)], format!("S{c} leads, and has replaced them"))
+            .step(sent_at, [name(a)], format!("S{a} appends up to {stale}; it reaches only S{b}"))
+            .step(replaced_at, [name(c)], format!("S{c} has led, and all have applied more"))
             .step(proposed_at, [name(a)], appends)
             .step(run_time(), [name(a)], format!("entry {index} has been delivered"))
             .hint("is matchIndex reset after each election, and does each follower count once?");

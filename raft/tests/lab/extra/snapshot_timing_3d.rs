@@ -123,15 +123,16 @@ fn send_to_a_candidate(f: &Fixture, old: usize) -> Option<()> {
     if f.soon(|| status(f, candidate) != before).is_none() {
         let term = before.term.get();
         let observed = format!(
-            "S{candidate} has installed a snapshot from S{new}, which leads T{term}, and is still \
-             a candidate in that term"
+            "S{candidate} has applied entry {last} from S{new}, which has won T{term}, and is \
+             still a candidate in that term"
         );
         let finding = Finding::new("a candidate follows the leader of its term", observed)
             .not_safety()
             .nodes([candidate, new].map(name))
             .step(ran_at, [name(candidate)], format!("S{candidate} is a candidate in T{term}"))
-            .step(connected_at, [name(new)], format!("S{new} has won, and sends its snapshot"))
-            .step(run_time(), [name(candidate)], format!("S{candidate} is still a candidate"));
+            .step(connected_at, [name(new)], format!("S{new} has won, and can reach S{candidate}"))
+            .step(run_time(), [name(candidate)], format!("S{candidate} is still a candidate"))
+            .hint("does an InstallSnapshot of its own term end a candidacy too?");
         Findings::of_run().fail(finding);
     }
     Some(())
@@ -251,7 +252,8 @@ fn hold_back_requests(f: &Fixture, leader: usize, follower: usize) -> Option<()>
     // A new heartbeat between the old requests would raise the commit index again.
     f.set_requests(leader, follower, false);
     Findings::of_run().hint(
-        "an old heartbeat has arrived just before an old snapshot. Can it lower the commit index?",
+        "the test has delayed requests, so that an old heartbeat may arrive just before an old \
+         snapshot. Can it lower the commit index?",
     );
     labrt::sleep(all_arrived_at.saturating_sub(run_time()));
     Some(())

@@ -50,7 +50,8 @@ fn round(f: &Fixture) -> Option<()> {
     let adopted = (0..3).find_map(|_| f.soon(|| term(deposed) >= new_term));
     assert!(
         adopted.is_some() || f.group().rpc_count(deposed) == requests,
-        "S{deposed} stays in T{}, although it gets requests from the leader of T{new_term}\n\
+        "S{deposed} stays in T{}, although it gets requests, and another server has reached \
+         T{new_term}\n\
          hint: does InstallSnapshot adopt it? A later term counts in any message (Figure 2, All \
          Servers)",
         term(deposed)
@@ -69,8 +70,9 @@ fn round(f: &Fixture) -> Option<()> {
                 the same term (Figure 13, steps 6 and 7)?";
     if elected.is_none() && stale_end > last && has_saved(&f.disk(deposed), &stale.encode()) {
         panic!(
-            "S{deposed} has installed a snapshot up to {last} and kept its conflicting entries up \
-             to {stale_end}, and is not elected within 10 s\n{hint}"
+            "S{deposed} has applied entry {last}, still has conflicting entries on its disk, and \
+             is not elected within 10 s\n\
+             {hint}"
         );
     }
     assert!(
@@ -82,8 +84,9 @@ fn round(f: &Fixture) -> Option<()> {
     let (next, _) = f.start(deposed, &random_command())?;
     assert!(
         next <= last + 1 || next != stale_end + 1,
-        "S{deposed} has installed a snapshot up to {last} and kept its conflicting entries, so its \
-         next entry gets index {next}\n{hint}"
+        "S{deposed} has applied entry {last}, and its next entry gets index {next}, as if it had \
+         kept its conflicting entries\n\
+         {hint}"
     );
     Some(())
 }

@@ -31,13 +31,14 @@ fn a_heartbeat_of_an_earlier_term_deposes_nobody_3a() {
         {
             let (earlier, term) = (status(&f, old).term.get(), after.term.get());
             let observed = format!(
-                "S{new} has stepped down as leader of T{term} after heartbeats of T{earlier}, and \
-                 is still in T{term}"
+                "S{new} has stepped down as leader of T{term}, and is still in that term, after \
+                 the test let S{old}, which is in T{earlier}, reach it"
             );
-            let finding = Finding::new("a request from a lower term is rejected", observed)
+            let rule = "only a later term deposes a leader, not a request from a lower term";
+            let finding = Finding::new(rule, observed)
                 .nodes([new, old].map(name))
                 .step(elected_at, [name(new)], format!("S{new} leads T{term}"))
-                .step(connected_at, [name(old)], format!("S{old}, in T{earlier}, reaches S{new}"))
+                .step(connected_at, [name(old)], format!("S{old} can reach S{new} again"))
                 .step(run_time(), [name(new)], format!("S{new} is a follower in T{term}"));
             Findings::of_run().fail(finding);
         }
@@ -58,12 +59,13 @@ fn a_heartbeat_of_a_later_term_is_followed_3a() {
         {
             let term = status(&f, old).term.get();
             let observed = format!(
-                "S{old} gets heartbeats of T{later}, and stays in T{term} (Figure 2, All Servers)"
+                "S{old} gets requests from S{new}, which has won T{later}, and stays in T{term} \
+                 (Figure 2, All Servers)"
             );
             let finding = Finding::new("a higher term in any request is adopted", observed)
                 .nodes([old, new].map(name))
                 .step(elected_at, [name(new)], format!("S{new} leads T{later}; S{old} is cut off"))
-                .step(connected_at, [name(new)], format!("its heartbeats reach S{old} again"))
+                .step(connected_at, [name(new)], format!("its requests reach S{old} again"))
                 .step(run_time(), [name(old)], format!("S{old} is still in T{term}"));
             Findings::of_run().fail(finding);
         }

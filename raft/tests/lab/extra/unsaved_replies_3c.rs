@@ -45,7 +45,8 @@ fn replicate(f: &Fixture) -> Option<()> {
             "S{leader} applies entry {index}, although S{absent} is cut off and S{follower} cannot \
              have saved it"
         );
-        let finding = Finding::new("an entry is saved before it is acknowledged", observed)
+        let rule = "a commit needs a majority, and an entry is saved before it is acknowledged";
+        let finding = Finding::new(rule, observed)
             .nodes([follower, leader].map(name))
             .step(hung_at, [name(follower)], format!("a save of S{follower} now takes {HANG:?}"))
             .step(proposed_at, [name(leader)], format!("S{leader} accepts entry {index}"))
@@ -107,7 +108,8 @@ fn elect(f: &Fixture) -> Option<()> {
             "S{candidate} leads T{term}, although S{absent} is cut off and S{voter} cannot have \
              saved a vote"
         );
-        let finding = Finding::new("a vote is saved before a message reveals it", observed)
+        let rule = "a leader needs a majority, and a vote is saved before a message reveals it";
+        let finding = Finding::new(rule, observed)
             .nodes([voter, candidate].map(name))
             .step(hung_at, [name(voter)], format!("a save of S{voter} now takes {HANG:?}"))
             .step(run_time(), [name(candidate)], format!("S{candidate} leads T{term}"))

@@ -65,8 +65,8 @@ fn ask_after_a_reply(f: &Fixture, role: Role) -> Option<()> {
     let stepped_down = status(voter).term == asked.term && status(voter).role == Role::Follower;
     assert!(
         !stepped_down || asked.role != Role::Candidate || status(candidate) != asked,
-        "S{candidate} is not elected in T{}, although it has asked S{voter}, which has not voted \
-         in that term\n\
+        "S{candidate} is not elected in T{}, although S{voter} has had a request from it, is a \
+         follower in that term, and can have no other candidate\n\
          hint: does a server that learns of a later term from a reply clear its vote (Figure 2, \
          All Servers)?",
         asked.term.get()
@@ -140,7 +140,8 @@ fn ask_a_rival(f: &Fixture) -> Option<()> {
             "S{second} is elected in T{next}, although it reaches only S{first}, which was itself \
              a candidate in that term (§5.2)"
         );
-        let finding = Finding::new("a server votes at most once per term", observed)
+        let rule = "a leader needs a majority, and a server votes at most once per term";
+        let finding = Finding::new(rule, observed)
             .nodes([first, second].map(name))
             .caused_at(ran_at)
             .step(split_at, [0, 1, 2].map(name), "all links are cut")
@@ -200,8 +201,12 @@ fn delay_a_rival(f: &Fixture) -> Option<()> {
         let finding = Finding::new("while nothing fails, the leader stays in office", observed)
             .not_safety()
             .nodes([new, rival].map(name))
-            .step(asked_at, [name(rival)], format!("S{rival} asks for votes in T{term}"))
-            .step(asked_at + ms(2000), [name(new)], format!("S{new} gets the RequestVote"))
+            .step(asked_at, [name(rival)], format!("S{rival} is a candidate in T{term}"))
+            .step(
+                asked_at + ms(2000),
+                [name(new)],
+                format!("the delay of S{rival}'s requests ends"),
+            )
             .step(run_time(), [name(new)], format!("S{new} is a {:?} in T{term}", now.role));
         Findings::of_run().fail(finding);
     }
