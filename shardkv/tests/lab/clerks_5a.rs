@@ -31,7 +31,7 @@ fn concurrent_clerks(title: &str, clients: usize, reliable: bool) {
         }
     }
     writers.hurry(false);
-    assert!(writers.finish() > 0, "no Put has succeeded in {} s", TIME.as_secs());
+    assert!(writers.finish() > 0, "no Put has returned ok in {} s", TIME.as_secs());
     s.finish();
 }
 

@@ -101,12 +101,14 @@ pub fn partition_controller(s: &Sharded, ck: &TestClerk, spread: &Spread, comes_
     if config.num() <= num {
         fatal!(
             "after init_controller, query returns configuration {}, although an earlier controller \
-             began changes after configuration {num} and was cut off; this breaks the rule \
-             \"{FINISHES}\"",
+             was set to make changes after configuration {num} and was cut off; this breaks the \
+             rule \"{FINISHES}\"",
             config.num()
         );
     }
-    let Some(Aim { gid, joins, from }) = *aim.lock() else { fatal!("no change was begun") };
+    let Some(Aim { gid, joins, from }) = *aim.lock() else {
+        fatal!("the controller has not got as far as change_config_to")
+    };
     // If the controller was cut off before its change was stored, there is nothing to finish (seed
     // 274 of partition_recovery_unreliable_no_clerk_5c, in which a group was about to leave; the
     // course's test fails in this case).
@@ -114,11 +116,11 @@ pub fn partition_controller(s: &Sharded, ck: &TestClerk, spread: &Spread, comes_
     let present = config.is_member(Gid::new(gid));
     if expected != present {
         fatal!(
-            "after init_controller, G{gid} owns {} in configuration {}, although it was {} when an \
-             earlier controller was cut off; this breaks the rule \"{FINISHES}\"",
+            "after init_controller, G{gid} owns {} in configuration {}, although the last change \
+             that an earlier controller began was its {}; this breaks the rule \"{FINISHES}\"",
             if present { "shards" } else { "no shard" },
             config.num(),
-            if joins { "joining" } else { "leaving" }
+            if joins { "join" } else { "leave" }
         );
     }
     if present {
@@ -165,7 +167,10 @@ fn concurrent_controllers(reliable: bool) {
     for controller in running {
         controller.recv().expect("a controller has failed");
     }
-    assert!(s.sck.query().unwrap().num() > before, "no controller has completed a change");
+    assert!(
+        s.sck.query().unwrap().num() > before,
+        "query returns no later configuration than at first"
+    );
     s.check_all(&ck, &spread);
     s.finish();
 }
@@ -207,8 +212,8 @@ fn partition_controller_join_5c() {
         assert_eq!(sck0.init_controller(), Ok(()));
         assert!(
             s.is_member(&sck0, gid),
-            "after init_controller, G{gid} owns no shard, although its join was waiting for it \
-             when an earlier controller was cut off; this breaks the rule \"{FINISHES}\""
+            "after init_controller, G{gid} owns no shard, although an earlier controller was \
+             given a second for its join and then cut off; this breaks the rule \"{FINISHES}\""
         );
         client.connect_all();
         // Another controller has finished the change, so `Done` and `Superseded` are both right.
@@ -242,7 +247,8 @@ fn a_change_that_was_not_stored_5c() {
         assert_eq!(
             other.query().unwrap(),
             before,
-            "`init_controller` has changed the configuration, although no change was recorded"
+            "`init_controller` has changed the configuration, although the only earlier change \
+             could not reach the store"
         );
         assert!(s.join_groups(&other, &gids[1..]), "a group is no member after its join");
         client.connect_all();

@@ -109,7 +109,8 @@ fn a_group_returns_with_other_servers_5a() {
                 s.witness.check_waits(Duration::from_secs(10), Duration::ZERO, Line::is_free);
                 fatal!(
                     "the Gets have not finished 20 s after group {gid} has joined\n\
-                     hint: the group has new servers: does the clerk still call the old ones?"
+                     hint: if the group has returned with new servers, does the clerk still call \
+                     the old ones?"
                 );
             }
             assert_eq!(s.leave(&s.sck, gid), Change::Done);

@@ -32,7 +32,7 @@ fn progress_shutdown_5a() {
         let checks = s.clone();
         let done = background(move || checks.check_all(&ck, &served));
         let in_time = within(Duration::from_secs(2), &done);
-        assert!(in_time.is_some(), "Gets of groups that are up took more than 2 s");
+        assert!(in_time.is_some(), "the Gets for groups that are up took more than 2 s in all");
         s.finish();
     });
 }
@@ -78,7 +78,7 @@ fn progress_join_5a() {
             count
         });
         let done = within(2 * TIME, &getting);
-        let count = done.expect("Gets of shards that do not move took more than 8 s");
+        let count = done.expect("a loop of Gets of shards that do not move has not ended in 8 s");
         assert!(count >= 100, "only {count} Gets of shards that do not move in 4 s, not 100");
         stop.store(true, Ordering::SeqCst);
         changing.recv().expect("the changes end");

@@ -41,8 +41,8 @@ fn any_workload_5a() {
             members.iter().chain(&joins).for_each(|&gid| _ = stage.leader(gid));
             let new = stage.next_config(&moves, &joins, &leaves);
             stage.situation(format!(
-                "a change has moved {} shards, while groups {joins:?} joined and {leaves:?} left, \
-                 and requests could be delayed for seconds",
+                "the latest change is to move {} shards, add groups {joins:?} and remove \
+                 {leaves:?}; requests may be delayed for seconds",
                 moves.len()
             ));
             stage.done(with_any_faults(&stage, || stage.start_change(&stage.sck, &new)));

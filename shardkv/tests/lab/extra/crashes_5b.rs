@@ -16,14 +16,15 @@ fn check_finished(stage: &Stage, new: &ShardConfig, calls: &[Call]) {
     if now != *new && calls.iter().any(|call| !call.is_to_store()) {
         if calls.iter().all(|call| !call.is_to_store() || call.request.method != "Put") {
             let observed = format!(
-                "a controller called a group without a Put to the store, and crashed, so its \
-                 successor did not find configuration {}",
+                "a controller began a call to a group without a Put to the store, and crashed; \
+                 after init_controller, query does not return its configuration {}",
                 new.num()
             );
             stage.s.witness.fail("a change is recorded before it begins", observed);
         }
         let observed = format!(
-            "init_controller has returned, and query returns configuration {}, not {}",
+            "init_controller has returned, and query returns configuration {}, not the \
+             requested configuration {}",
             now.num(),
             new.num()
         );
@@ -68,8 +69,7 @@ fn a_controller_crashes_at_each_step_5b() {
         for stop in idle_stops {
             let place = stage.stop_change(&sck, &without_moves(), stop).place();
             stage.situation(format!(
-                "a controller crashed {place} of a change that moves no shard, and another took \
-                 over"
+                "in a change that moves no shard, a controller crashed {place}"
             ));
             sck = stage.take_over();
             stage.change(&sck, &stage.swapped());
@@ -77,7 +77,7 @@ fn a_controller_crashes_at_each_step_5b() {
         }
         for stop in empty_stops {
             let place = stage.stop_change(&sck, &move_empty(), stop).place();
-            stage.situation(format!("a controller crashed {place} of the move of an empty shard"));
+            stage.situation(format!("in the move of an empty shard, a controller crashed {place}"));
             sck = stage.take_over();
             stage.wait(stage.start_read(&stage.s.kv.make_clerk(), &key(EMPTY, 0)));
         }
@@ -101,8 +101,9 @@ fn a_group_fails_at_each_step_5b() {
                 let called = change.line.calls().pop().filter(|call| !call.is_to_store());
                 let gid = called.map_or(1, |call| call.server.group);
                 stage.situation(format!(
-                    "G{gid} was down for {down:?} while the controller was {}",
-                    change.place()
+                    "the controller was stopped {}; the test {}shuts G{gid} down for {down:?}",
+                    change.place(),
+                    if is_executed { "lets that call pass, drops any reply, and " } else { "" }
                 ));
                 if is_executed {
                     change.line.lose_replies();
@@ -122,7 +123,8 @@ fn a_group_fails_at_each_step_5b() {
             let new = stage.back_or_forth();
             let crashed = stage.stop_change(&stage.take_over(), &new, first_stop);
             stage.situation(format!(
-                "a controller crashed {}, and G{gid} was down for {long:?} when another took over",
+                "a controller crashed {}, and the test shuts G{gid} down for {long:?} as another \
+                 takes over",
                 crashed.place()
             ));
             stage.s.shutdown(gid);

@@ -67,9 +67,9 @@ fn send_to_old_leader<T>(
     let held = line.calls().pop();
     let fault = match &held {
         Some(call) => {
-            format!("{call} reached a deposed leader twice, which then learned of a later term")
+            format!("the test sends {call} twice to a deposed leader, and then reconnects it")
         }
-        None => "G1 and G2 have replaced their leaders".to_owned(),
+        None => "the test cut off the leaders of G1 and G2, and reconnects them".to_owned(),
     };
     stage.situation(fault.clone());
     for leader in old {

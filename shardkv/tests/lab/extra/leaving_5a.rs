@@ -43,15 +43,15 @@ fn a_group_that_leaves_deletes_its_shards_5a() {
                      later the state of G1 still has the value of {key}"
                 );
                 let change =
-                    if leaves { "G1 has left".to_owned() } else { format!("G{gid} has joined") };
+                    if leaves { "G1's leave".to_owned() } else { format!("G{gid}'s join") };
                 let [old, new] = [1, gid].map(|gid| [ServerName::new(gid, 0)]);
                 let finding = Finding::new(DELETES, observed)
                     .not_safety()
                     .nodes(old)
                     .caused_at(changed_at)
                     .step(written_at, old, format!("G1 has stored {key} in shard {shard}"))
-                    .step(changed_at, new, format!("`change_config_to` returns: {change}"))
-                    .step(run_time(), old, format!("a snapshot of G1 would still contain {key}"));
+                    .step(changed_at, new, format!("`change_config_to` returns from {change}"))
+                    .step(run_time(), old, "a snapshot of G1 would still contain the value");
                 Findings::of_run().fail(finding);
             }
         }
@@ -120,7 +120,8 @@ fn a_lost_request_leaves_no_copy_behind_5a() {
             let marker = Marker::write(&stage, &clerk);
             let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
             let (name, lost_at) = (node_of(change.line.number()), run_time());
-            let fault = format!("the test drops a request of {name}, {}", change.place());
+            let fault =
+                format!("the test stopped {name} {}, and drops the held call", change.place());
             change.line.open_and_lose();
             stage.done(change);
             marker.check_deleted(&stage, &fault, lost_at, run_time());

@@ -61,7 +61,8 @@ fn writes_at_each_step_of_a_move_5a() {
                 (stage.owner(MOVING), [(); 2].map(|()| stage.informed_clerk()));
             let [ahead, behind, late] = [1, 2, 3].map(|nth| stage.held_put(nth));
             let change = stage.stop_change(&stage.sck, &stage.swapped(), stop);
-            let what = format!("clerks wrote while the controller was {}", change.place());
+            let what =
+                format!("the test starts writes with the controller stopped {}", change.place());
             stage.situation(what.clone());
             stage.write_staying(&[1, 2]);
             let used = use_shard(&stage, &stage.s.kv.make_clerk(), &reader);
@@ -98,8 +99,10 @@ fn a_leader_changes_at_each_step_of_a_move_5a() {
             let gid = if is_old_owner { stage.owner(MOVING) } else { 3 - stage.owner(MOVING) };
             let [writer, reader] = [(); 2].map(|()| stage.informed_clerk());
             let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
-            let what =
-                format!("G{gid} changed leaders while the controller was {}", change.place());
+            let what = format!(
+                "G{gid}'s leader was cut off with the controller stopped {}",
+                change.place()
+            );
             let (group, leader) = (stage.s.kv.cluster().group(gid), stage.leader(gid).index);
             group.disconnect_all(leader);
             labrt::sleep(ELECTION_TIME);
@@ -129,7 +132,7 @@ fn a_put_loses_its_reply_before_a_move_5a() {
             put.line.lose_replies();
             labrt::sleep(A_WHILE);
             stage.change(&stage.sck, &stage.back_or_forth());
-            stage.situation("the reply to a Put was lost before the move".to_owned());
+            stage.situation("the test dropped any reply to a Put before the move".to_owned());
             put.line.open();
             stage.wait(put);
             stage.check();
@@ -151,8 +154,11 @@ fn a_controller_loses_each_reply_5a() {
         {
             let [reader, next_writer] = [(); 2].map(|()| stage.informed_clerk());
             let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
-            let lost = if losses == 1 { "a reply" } else { "two replies" };
-            let what = format!("the controller lost {lost} {}", change.place());
+            let what = format!(
+                "the controller was stopped {}; the test lets that call pass and drops any reply{}",
+                change.place(),
+                if losses == 1 { "" } else { ", and does the same with a retry" }
+            );
             stage.situation(what.clone());
             // Send each retry to the leader. The controller would usually try another server, which
             // would not execute the call.
@@ -255,7 +261,7 @@ impl Requests {
     pub fn repeat(&self, stage: &Stage, (ago, at): (usize, usize), when: &str) {
         let (num, calls) = &self.0[self.0.len() - 1 - ago];
         if let Some(call) = calls.get(at) {
-            stage.situation(format!("{call} of configuration {num} was delivered again{when}"));
+            stage.situation(format!("{call} of configuration {num} was sent again{when}"));
             stage.repeat(call);
         }
     }
@@ -293,7 +299,8 @@ fn requests_arrive_during_a_later_move_5a() {
             stage.check();
             let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
             let what = format!(
-                "the requests of two earlier moves were repeated while the controller was {}",
+                "the controller was stopped {}; the test let that call pass, dropped any reply, \
+                 and repeated requests of two earlier moves",
                 change.place()
             );
             change.line.lose_replies();
@@ -325,8 +332,8 @@ fn a_follower_stays_in_an_old_move_5a() {
             let behind = (stage.leader(gid).index + 1) % SERVERS;
             group.disconnect_all(behind);
             stage.situation(format!(
-                "G{gid}.S{behind} was cut off while the controller was {}, and was the only server \
-                 of its group that the controller could reach when the shard next left G{gid}",
+                "G{gid}.S{behind} was cut off with the controller stopped {}; two moves later, the \
+                 test lets the controller reach only this server and the store for up to 3 s",
                 change.place()
             ));
             change.line.open();

@@ -40,19 +40,22 @@ fn a_new_group_serves_no_other_shards_5a() {
             match answered {
                 Some((other, Err(Error::NoKey))) => {
                     let observed = format!(
-                        "G3 has never owned shard {MOVING}, but a {method}({key}) that reaches it \
-                         returns ErrNoKey; the key exists in G1"
+                        "G3 has never owned shard {MOVING}, but a clerk's {method}({key}) returns \
+                         ErrNoKey after a reply from G3; the key was written while G1 owned it"
                     );
                     let finding = Finding::new("a group serves only its own shards", observed)
-                        .step(written_at, [stage.leader(1)], format!("G1 has stored {key}"))
+                        .step(written_at, [stage.leader(1)], format!("a Put has written {key}"))
                         .step(called_at, [other], format!("the test diverts a {method} to G3"))
                         .step(run_time(), [other], format!("the {method} returns ErrNoKey"))
-                        .hint("does any group other than group 1 start out serving shards?");
+                        .hint(
+                            "does any group other than group 1 start out serving shards, or does \
+                             the clerk turn ErrWrongGroup into ErrNoKey?",
+                        );
                     Findings::of_run().fail(finding);
                 }
                 Some(_) => {}
                 None => tester::skip_check(&format!(
-                    "G3 gives no reply to a {method} for a shard that it has never owned"
+                    "the clerk gets no reply from G3 to a {method} for a shard that G3 never owned"
                 )),
             }
         }

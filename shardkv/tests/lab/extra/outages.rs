@@ -103,7 +103,7 @@ fn a_change_outlasts_a_long_outage_5b() {
                 (back_at - down_at).as_secs()
             );
             let [silent, new] = [down, gid].map(|gid| [ServerName::new(gid, 0)]);
-            let begins = format!("a controller begins to move six shards from G1 to G{gid}");
+            let begins = format!("the test starts a change that moves shards from G1 to G{gid}");
             let finding =
                 Finding::new("a change waits for its groups, and then finishes", observed)
                     .not_safety()

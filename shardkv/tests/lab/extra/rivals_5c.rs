@@ -38,9 +38,9 @@ fn a_controller_is_overtaken_at_each_step_5c() {
             if loses_reply {
                 first.line.lose_replies();
                 labrt::sleep(A_WHILE);
-                place += ", whose reply was lost";
+                place += " (the test let that call pass, and dropped any reply)";
             }
-            stage.situation(format!("a controller is stopped {place}, and another took over"));
+            stage.situation(format!("a controller was stopped {place}; another takes over"));
             let other = stage.take_over();
             for _ in 0..changes {
                 stage.change(&other, &rotated(&stage, 2));
@@ -48,7 +48,8 @@ fn a_controller_is_overtaken_at_each_step_5c() {
             stage.check();
             let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
             stage.situation(format!(
-                "a controller continued {place}, after another had taken over and made {}",
+                "a controller that was stopped {place} continued after another had taken over and \
+                 made {}",
                 ["no change", "a change", "two changes"][changes]
             ));
             first.line.open();
@@ -84,7 +85,7 @@ fn a_takeover_is_overtaken_at_each_step_5c() {
         for stop in some_of((0..line.calls().len()).collect()) {
             for is_complete in [false, true] {
                 let second = start_takeover(Some(stop)).run_to_stop();
-                let what = format!("init_controller continued {}", second.place());
+                let what = format!("init_controller was stopped {}", second.place());
                 let third = stage.take_over();
                 let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
                 let change = begin_change(&stage, &third);
@@ -93,7 +94,7 @@ fn a_takeover_is_overtaken_at_each_step_5c() {
                     change.run_for(Duration::from_secs(1));
                 }
                 stage.situation(format!(
-                    "{what}, after another controller had begun the next change"
+                    "{what}, and continued after another controller had begun the next change"
                 ));
                 // The second controller may finish the new change, or wait for it.
                 second.line.open();
@@ -177,11 +178,11 @@ fn two_controllers_want_one_number_5c() {
             });
             let (outdated, late) = (stage.informed_clerk(), stage.held_put(1));
             let first = stage.stop_change(&one, &wanted[0], stop);
-            let fate = if is_lost { ", which was lost," } else { "" };
+            let fate = if is_lost { "; the test drops the held call" } else { "" };
             let num = wanted[0].num();
             stage.situation(format!(
-                "a change {own} was {}{fate} when another controller began one {rival} under \
-                 the same number",
+                "a change {own} was stopped {}, and another controller began one {rival} under \
+                 the same number{fate}",
                 first.place()
             ));
             // Either controller may wait for the other one.
@@ -200,7 +201,7 @@ fn two_controllers_want_one_number_5c() {
             if !wanted.contains(&now) {
                 let observed = format!(
                     "both changes to configuration {num} have returned, and query returns \
-                     configuration {}",
+                     configuration {}, which is neither of them",
                     now.num()
                 );
                 stage.s.witness.fail_not_safety("one of two competing changes is made", observed);
@@ -240,13 +241,13 @@ fn overtake_and_remove(stage: &Stage, gives: bool, recovers: bool, stop: usize) 
         stage.change(&other, &leave());
     }
     stage.s.kv.cluster().exit_group(gid);
-    stage.situation(format!("G{gid} was shut down for good while this controller was cut off"));
+    stage.situation(format!("G{gid} was shut down for good while a controller was stopped"));
     line.open_and_lose();
     match recovery {
         Some(recovery) => stage.wait(recovery),
         None => _ = stage.wait(change),
     }
-    stage.situation(format!("an overtaken controller has returned, and G{gid} has left"));
+    stage.situation(format!("the stopped controller has returned, and G{gid} has left"));
     stage.check();
     stopped_at.is_some()
 }

@@ -30,11 +30,11 @@ fn other_shards_are_served_during_a_move_5a() {
         let stop = to_new_group.last().copied().unwrap_or_default();
         let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
         stage.situation(format!(
-            "this shard does not move, and the controller is stopped {}",
+            "the test uses shards that do not move, with the controller stopped {}",
             change.place()
         ));
         stage.write_staying(&[1, 2]);
-        stage.situation(format!("the controller continued {}", change.place()));
+        stage.situation(format!("the controller was stopped {}, and continued", change.place()));
         change.line.open();
         stage.done(change);
         stage.s.finish();
@@ -50,7 +50,7 @@ fn an_empty_shard_moves_too_5a() {
         let stage = Stage::new("Test (5A): a shard without keys moves ...");
         let (outdated, key) = (stage.s.kv.make_clerk(), key(EMPTY, 0));
         let move_to = |gid| {
-            stage.situation(format!("shard {EMPTY} had no keys when it moved to G{gid}"));
+            stage.situation(format!("shard {EMPTY} had no keys when its move to G{gid} began"));
             stage.change(&stage.sck, &stage.next_config(&[(EMPTY, gid)], &[], &[]));
         };
         [2, 1].into_iter().for_each(move_to);
@@ -58,7 +58,7 @@ fn an_empty_shard_moves_too_5a() {
         [3, 2].into_iter().for_each(move_to);
         stage.wait(stage.start_read(&stage.s.kv.make_clerk(), &key));
         restart_from_snapshots(&stage);
-        stage.situation(format!("shard {EMPTY} had no keys when G1 and G2 took their snapshots"));
+        stage.situation(format!("shard {EMPTY} had no keys when G1 and G2 restarted"));
         stage.write(&stage.s.kv.make_clerk(), &key);
         stage.wait(stage.start_read(&outdated, &key));
         stage.s.finish();

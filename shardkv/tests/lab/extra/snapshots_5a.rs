@@ -35,7 +35,8 @@ fn groups_restart_from_snapshots_5a() {
             let late = stage.held_put(1);
             let change = stage.stop_change(&stage.sck, &stage.back_or_forth(), stop);
             stage.situation(format!(
-                "both groups restarted while the controller was {}",
+                "the controller was stopped {}; the test lets that call pass, drops any reply, and \
+                 restarts G1 and G2",
                 change.place()
             ));
             change.line.lose_replies();
@@ -55,7 +56,7 @@ fn groups_restart_from_snapshots_5a() {
         stage.check();
         restart_from_snapshots(&stage);
         for request in requests.recent(3) {
-            requests.repeat(&stage, request, " after a restart from snapshots");
+            requests.repeat(&stage, request, " after G1 and G2 had restarted");
             stage.check();
         }
         stage.check_with(&outdated, late);
@@ -99,13 +100,14 @@ fn servers_catch_up_from_snapshots_5a() {
             stage.check();
             take_snapshots(&stage);
             stage.situation(
-                "the leaders of G1 and G2 missed the last move, and caught up from snapshots"
+                "one server each of G1 and G2 was cut off during a move and enough writes for a \
+                 snapshot; the test reconnects them and tries to make them the leaders"
                     .into(),
             );
             let down = behind.map(|(gid, server)| (gid, make_leader(&stage, gid, server)));
             stage.check_with(&outdated, late);
             for request in requests.recent(2) {
-                requests.repeat(&stage, request, " to a leader that caught up from a snapshot");
+                requests.repeat(&stage, request, " after a server had missed a move");
             }
             stage.check();
             for (gid, server) in down {

@@ -98,12 +98,12 @@ impl<T> Running<T> {
         self
     }
 
-    /// Where the call was stopped, such as `at its call 3 (FreezeShard to G1)`.
+    /// Where the call was stopped, such as `before its call 3 (FreezeShard to G1)`.
     pub fn place(&self) -> String {
         let calls = self.line.calls();
         match calls.last() {
-            Some(call) => format!("at its call {} ({call})", calls.len()),
-            None => "after its last call".to_owned(),
+            Some(call) => format!("before its call {} ({call})", calls.len()),
+            None => format!("after it had returned or run for {CALL_LIMIT:?}"),
         }
     }
 }
@@ -148,7 +148,7 @@ impl Stage {
         sck.line.count(vec![STORE_SERVER], loses_reply.then_some(0));
         let init = stage.call(sck, "init_config", move |sck| sck.init_config(&first));
         if loses_reply {
-            stage.situation("the store's first reply to init_config was lost".to_owned());
+            stage.situation("the test drops the store's first reply to init_config".to_owned());
             init.run_for(CALL_LIMIT);
             init.line.lose_replies();
             labrt::sleep(A_WHILE);
@@ -232,7 +232,10 @@ impl Stage {
                 return ServerName::new(gid, leader);
             }
             if begin.elapsed() > CALL_LIMIT {
-                tester::fatal!("G{gid} has not had one leader for 10 s: {}", group.situation());
+                tester::fatal!(
+                    "in 10 s, the test never found exactly one leader in G{gid}: {}",
+                    group.situation()
+                );
             }
             labrt::sleep(4 * POLL_INTERVAL);
         }

@@ -30,16 +30,20 @@ fn a_leader_that_is_cut_off_keeps_nobody_5a() {
         let (key, value) = (spread.keys[0].clone(), spread.values[0].clone());
         let (kv, getter, wanted) = (s.kv.clone(), ck.clone(), key.clone());
         let got = background(move || kv.check_get(&getter, &wanted, &value, Version::new(1)));
-        assert!(within(LIMIT, &got).is_some(), "a Get waits for the leader that is cut off");
+        assert!(within(LIMIT, &got).is_some(), "a Get still waits after the leader was cut off");
 
         // Another clerk begins with the same server, and its Put may be sent twice.
         let other = s.kv.make_clerk();
         let put = background(move || other.put(&key, "new", Version::new(1)));
-        assert!(within(LIMIT, &put).is_some(), "a Put waits for the leader that is cut off");
+        assert!(within(LIMIT, &put).is_some(), "a Put still waits after the leader was cut off");
 
         let joins = s.clone();
         let joined = background(move || joins.join(&joins.sck, gid));
-        assert_eq!(within(LIMIT, &joined), Some(Change::Done), "a change waits for it");
+        assert_eq!(
+            within(LIMIT, &joined),
+            Some(Change::Done),
+            "a change after the leader was cut off"
+        );
         group.connect_all();
         s.finish();
     });

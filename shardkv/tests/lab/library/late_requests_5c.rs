@@ -84,7 +84,7 @@ fn an_install_that_comes_again_5c() {
         let _ = new_group.install_shard(CALL_LIMIT, &install);
         read(&away);
         let late = new_group.install_shard(CALL_LIMIT, &install);
-        assert_eq!(late, REFUSED, "an Install of an old configuration is accepted");
+        assert_eq!(late, REFUSED, "an Install of an old configuration is not refused");
         s.finish();
     });
 }
@@ -122,7 +122,7 @@ fn a_frozen_shard_keeps_its_data_5c() {
             assert!(copied.is_err(), "a copy of a shard that was not frozen there: {copied:?}");
         }
         let late = old_group.delete_shard(CALL_LIMIT, shard, earlier);
-        assert_eq!(late, REFUSED, "a Delete of an old configuration is accepted");
+        assert_eq!(late, REFUSED, "a Delete of an old configuration is not refused");
         first.connect_one(behind);
 
         let (reader, wanted) = (s.kv.make_clerk(), key.clone());

@@ -99,12 +99,12 @@ fn a_withdrawn_change_gives_shards_back_5b() {
         assert_eq!((now.num(), now.shards()), (ConfigNum::new(3), before.shards()));
         let refused = Ok(Err(kvapi::Error::WrongGroup));
         let late = clerk.freeze_shard(second, moved, change.num());
-        assert_eq!(late, refused, "a Freeze of an old configuration is accepted");
+        assert_eq!(late, refused, "a Freeze of an old configuration is not refused");
         // The next change begins. Then the Thaw request of the withdrawal arrives again. If it were
         // executed, two groups would serve the shard.
         assert_eq!(clerk.freeze_shard(second, moved, now.num().next()), Ok(Ok(())));
         let late = clerk.thaw_shard(second, moved, now.num());
-        assert_eq!(late, refused, "a Thaw of an old configuration is accepted");
+        assert_eq!(late, refused, "a Thaw of an old configuration is not refused");
         assert_eq!(s.join(&s.sck, gid), Change::Done);
         assert_eq!(s.sck.withdraw(), Ok(()), "there is nothing to take back");
         s.check_all(&ck, &spread);
@@ -279,7 +279,7 @@ fn a_large_shard_moves_once_5b() {
         for key in &keys {
             let got = ck.get(key);
             let is_there = got == Ok((value.clone(), Version::new(1)));
-            assert!(is_there, "{key} was lost or changed when its shard moved");
+            assert!(is_there, "after its shard has moved, Get({key}) does not return what was put");
         }
         s.finish();
     });

@@ -212,6 +212,7 @@ fn a_story_follows_a_shard_through_every_move_and_blames_only_a_former_owner() {
                 content: Content::new(version, &version.to_string()),
                 is_write,
                 server: Some(tester::ServerName::new(group, 0)),
+                overruled: None,
                 client: 0,
                 called: run_time(),
                 returned: run_time(),

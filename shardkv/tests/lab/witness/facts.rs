@@ -255,17 +255,25 @@ impl Facts {
     /// The move by which a shard had left the group that gave an answer, if that move was complete
     /// before the call, and no move back had begun by its end.
     fn departure(&self, shard: ShardId, seen: Seen) -> Option<Move> {
-        let gid = self.gid_of(seen.server?);
+        let gid = self.author(seen)?;
         let moves = self.moves_during(shard, Duration::ZERO, seen.returned);
         let last = moves.into_iter().rfind(|&(_, from, to)| from == gid || to == gid)?;
         let has_ended = self.configs.get(&last.0).is_some_and(|it| it.since <= seen.called);
         (last.1 == gid && has_ended).then_some(last)
     }
 
-    /// The name of the group that has given an answer.
+    /// The group that has given an answer, unless the clerk has made the answer up.
+    pub fn author(&self, seen: Seen) -> Option<u64> {
+        seen.server.filter(|_| seen.overruled.is_none()).map(|it| self.gid_of(it))
+    }
+
+    /// The name of the group, or else of the clerk, that has given an answer.
     pub fn group_of(&self, seen: Seen) -> String {
-        let alone = || "a clerk that has got no reply".to_owned();
-        seen.server.map_or_else(alone, |it| format!("G{}", self.gid_of(it)))
+        match (seen.server.map(|it| self.gid_of(it)), seen.overruled) {
+            (Some(gid), None) => format!("G{gid}"),
+            (Some(gid), Some(error)) => format!("a clerk that has got {error} from G{gid}"),
+            (None, _) => "a clerk that has got no reply, or only ErrWrongLeader,".to_owned(),
+        }
     }
 
     /// Adds the step in which a clerk gets an answer.
@@ -335,13 +343,27 @@ impl Facts {
         let restored = suspect.server.and_then(|it| self.restored.get(&it.group).copied());
         let restored = restored.filter(|(_, at)| (after..=suspect.returned).contains(at));
         let (restart, about_restart) = self.restart(restored.map(|(server, _)| server), after);
-        let rule = match (former, moved, restored) {
-            (Some(_), ..) => "a former owner accepts nothing",
-            (None, Some(_), None) => "a shard arrives whole",
-            (None, None, _) if first == second => "a group keeps its writes",
-            _ => "an acknowledged write is not lost",
+        // Which rule is broken depends on the roles of the two groups in the moves.
+        let [earlier, later] = [before, now].map(|seen| self.author(seen));
+        let has_given = |gid: Option<u64>| moves.iter().any(|it| Some(it.1) == gid);
+        let is_owner = |gid: Option<u64>| moves.last().is_some_and(|it| Some(it.2) == gid);
+        let has_arrived = has_given(earlier) && is_owner(later);
+        let has_stayed = earlier.is_some() && !has_given(earlier) && new.version <= old.version;
+        // The old owner has answered after the new one, although the move may not be complete.
+        let is_late =
+            has_stayed && is_owner(earlier) && has_given(later) && before.returned <= now.called;
+        let is_former = former.is_some() || is_late;
+        let rule = if is_former {
+            "a former owner accepts nothing"
+        } else if has_arrived && restored.is_none() {
+            "a shard arrives whole"
+        } else if has_stayed && earlier == later {
+            "a group keeps its writes"
+        } else {
+            "every history is linearizable"
         };
         let has_overlapped = before.is_write
+            && has_arrived
             && moves
                 .first()
                 .and_then(|it| self.began(it.0))
@@ -350,18 +372,18 @@ impl Facts {
         let is_all_lost = new.version == 0 && old.version > 1;
         let hint = if about_restart.is_some() && (former.is_some() || moved.is_none()) {
             about_restart
-        } else if former.is_some() {
+        } else if is_former {
             Some(
-                "the group has served a shard that it had given up: was the shard frozen there, in \
-                 which states of a shard does `do_op` accept a request, and what can bring such a \
-                 state back?",
+                "an old owner has served the shard: was the shard frozen there, in which states of \
+                 a shard does `do_op` accept a request, and what can bring such a state back?",
             )
         } else if has_overlapped && !is_all_lost {
             Some(
                 "the Put overlapped the move: does one operation in the log both freeze the shard \
                  and copy its data, and does `do_op` reject every later Put?",
             )
-        } else if old.value == new.value && new.version > 0 && moved.is_some() {
+        } else if old.value == new.value && ![0, old.version].contains(&new.version) && has_arrived
+        {
             Some("the value is there with another version: do versions move with the values?")
         } else {
             about_restart.map(|_| "did the move bring all keys, and does a snapshot keep them?")

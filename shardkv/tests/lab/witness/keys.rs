@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
+use kvapi::Error;
 use tester::ServerName;
 
 /// A version of a key, and the hash of its value. An absent key has the version 0.
@@ -30,6 +31,8 @@ pub struct Seen {
     pub is_write: bool,
     /// The server that answered last during the operation.
     pub server: Option<ServerName>,
+    /// The error in that server's reply, if the clerk has returned something else.
+    pub overruled: Option<Error>,
     /// The number of the clerk's client.
     pub client: u64,
     pub called: Duration,

@@ -22,13 +22,13 @@ impl Facts {
         let trail = Trail { reply, ..trail };
         let (rule, state, hint) = match work {
             Work::Operation(_, key) => self.stuck_clerk(key, trail),
-            Work::InitConfig | Work::InitController => self.stuck_controller(None, trail),
+            Work::InitConfig | Work::InitController => self.stuck_controller(None, line, trail),
             Work::Change(num) => match self.configs.get(num).filter(|known| known.since < since) {
                 Some(known) => {
                     let state = format!("the number was used at {}", seconds(known.since));
-                    ("a change with a used number returns Superseded", state, None)
+                    ("a change with a used number returns", state, None)
                 }
-                None => self.stuck_controller(Some(*num), trail),
+                None => self.stuck_controller(Some(*num), line, trail),
             },
         };
         let (waited, last_call) = (waited.as_secs(), last_call(trail));
@@ -58,7 +58,7 @@ impl Facts {
         let (served, owner) = (*self.served.get(&shard)?, self.current()?.gid_of(shard).get());
         let moved = self.moves(shard).first().map(|(num, ..)| self.configs.get(num));
         let has_arrived = moved.is_none_or(|it| it.is_some_and(|it| it.since <= served.called));
-        (has_arrived && served.server.map(|it| self.gid_of(it)) == Some(owner)).then_some(served)
+        (has_arrived && self.author(served) == Some(owner)).then_some(served)
     }
 
     /// Adds the steps that explain the state in which the clerk `caller` finds a shard.
@@ -76,7 +76,7 @@ impl Facts {
         match (self.served_since_move(shard), moves.first()) {
             (Some(served), _) => {
                 let group = self.group_of(served);
-                let text = format!("{group} serves shard {shard} for the last time");
+                let text = format!("{group} returns ok for shard {shard} for the last time");
                 finding.step(served.returned, served.server, text)
             }
             (None, Some(&moved)) => self.with_move(finding, shard, moved),
@@ -126,11 +126,17 @@ impl Facts {
         let (restart, about_restart) = self.restart(asked, arrived.unwrap_or_default());
         let has_arrived = last_move.is_none() || self.served_since_move(shard).is_some();
         let hint = about_restart.filter(|_| is_rejected && has_arrived).or(about_rejection);
-        ("a reachable owner serves its shard", state + &restart, hint)
+        // Without a rejection, the fault may as well be the clerk's.
+        let rule = if is_rejected {
+            "a reachable owner serves its shard"
+        } else {
+            "a call for a reachable owner returns"
+        };
+        (rule, state + &restart, hint)
     }
 
     /// `own` is the number of the controller's change, if it is known.
-    fn stuck_controller(&self, own: Option<u64>, trail: Trail) -> Diagnosis<'_> {
+    fn stuck_controller(&self, own: Option<u64>, line: &Line, trail: Trail) -> Diagnosis<'_> {
         const GROUPS_ARE_UP: &str = "a controller returns when its groups are up";
         let Some(config) = self.current() else { return (GROUPS_ARE_UP, last_read(trail), None) };
         let num = config.num().get();
@@ -138,8 +144,14 @@ impl Facts {
         let left = trail.asked.map(|(server, _)| self.gid_of(server)).filter(|&gid| {
             !has(config, gid) && self.configs.values().any(|earlier| has(&earlier.config, gid))
         });
-        let is_overtaken = own.map_or(left.is_some(), |own| own <= num);
-        let rule = if is_overtaken { "an overtaken controller returns" } else { GROUPS_ARE_UP };
+        let is_over = own.map_or(left.is_some(), |own| own <= num);
+        // The controller may have made the configuration current itself.
+        let by_other = self.publishers.get(&num).is_some_and(|it| it.client != line.number());
+        let rule = match (is_over, by_other) {
+            (true, true) => "an overtaken controller returns",
+            (true, false) if left.is_some() => "a controller returns although a group has left",
+            _ => GROUPS_ARE_UP,
+        };
         let left = left.map_or(String::new(), |gid| format!(", and G{gid} has left"));
         (rule, format!("configuration {num} is current{left}; {}", last_read(trail)), None)
     }
