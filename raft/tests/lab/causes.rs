@@ -68,7 +68,8 @@ pub fn conflict(index: u64, first: &Applied, second: &Applied, n: usize) -> Stri
         ),
     };
     let hint = if hint.is_empty() { String::new() } else { format!("\nhint: {hint}") };
-    let copies = first.copies.map(|copies| format!(", when {copies} of {n} servers had saved it"));
+    // A disk may have the same command at another index.
+    let copies = first.copies.map(|it| format!(", when its command was on {it} of {n} disks"));
     format!(
         "S{} applies another command at {index}, an entry of T{new}; S{} has applied an entry of \
          T{old} there in T{}{}{hint}",
