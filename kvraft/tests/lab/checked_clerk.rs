@@ -115,7 +115,7 @@ impl Call {
     fn ignores(&self, node: &str, method: &str, error: Error) -> Finding {
         let (what, times) = (format!("{method}({:?})", self.key), self.rejections.len());
         let observed = format!(
-            "the leader has answered {what} with {error} at least {times} times, but the clerk \
+            "servers have answered {what} with {error} at least {times} times, but the clerk \
              keeps sending it"
         );
         Finding::new("a clerk returns the answer of the state machine", observed)

@@ -177,8 +177,8 @@ fn compare_answers(h: &tester::kv::KvHarness, server: usize, keys: &[String]) {
         _ => "",
     };
     tester::fatal!(
-        "Get({}) returns {} at S{server}, and {} at S{other}; this breaks the rule \"the same log \
-         gives the same state\"{hint}",
+        "Get({}) returns {} at S{server}, and {} at S{other}; this breaks the rule \"all servers \
+         reach the same state\"{hint}",
         keys[at],
         in_words(&own[at]),
         in_words(&others[at])

@@ -27,9 +27,14 @@ fn one_client(clerk: &TestClerk, journal: &LockJournal, done: &Receiver<()>) -> 
         watched.record(Event::Acquired);
         let version = match clerk.get(GUARDED) {
             Ok((value, version)) if value.is_empty() => version,
-            Ok((other, _)) => watched
+            Ok((other, _)) if watched.has_rival() => watched
                 .story()
                 .fatal(format!("two clients acquired the lock, clerk {other} and clerk {me}")),
+            Ok((other, _)) => watched.story().fatal(format!(
+                "Get({GUARDED}) gave {other:?}, but each holder of the lock puts \"\" there before \
+                 its release\n\
+                 hint: has that Put returned without taking effect?"
+            )),
             Err(error) => fatal!("Get({GUARDED}) gave {error}"),
         };
         guarded_put(clerk, &watched, &me.to_string(), version);

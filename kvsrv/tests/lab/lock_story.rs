@@ -52,6 +52,13 @@ impl WatchedClerk {
         self.journal.record((self.node(), event));
     }
 
+    /// Whether another client has held the lock since this one last acquired it.
+    pub fn has_rival(&self) -> bool {
+        let ((tenures, _), me) = (replay(self.journal.entries()), self.node());
+        let own = tenures.iter().rfind(|it| it.node == me);
+        own.is_some_and(|own| tenures.iter().any(|it| it.node != me && it.overlaps(own)))
+    }
+
     /// The story of a failure that this client notices after it has acquired the lock: how it got
     /// the lock, who else held it at the same time, and the releases in between.
     pub fn story(&self) -> Facts {

@@ -27,9 +27,10 @@ const IN_TIME: Duration = Duration::from_millis(300);
 
 // Rules about progress. Unlike those of the witness, they are not safety rules for the grader.
 const EXECUTES: &str = "every server executes every committed request";
+pub const COUNTS: &str = "every counter reaches the number of increments";
 pub const LEADER_REPLIES: &str = "a server that stays leader returns the reply";
 pub const REFUSES: &str = "a server that does not lead returns `WrongLeader` without waiting";
-pub const TIMEOUT_ERROR: &str = "a timeout returns `TimedOut` or `WrongLeader`";
+pub const TIMEOUT_ERROR: &str = "a running server's error is `TimedOut` or `WrongLeader`";
 
 /// The conditions of a test.
 #[derive(Clone, Copy, Default)]
@@ -247,8 +248,8 @@ impl Fixture {
     ) -> ! {
         let observed = format!(
             "`submit` at S{i} returns {error:?} for #{number}, but S{i} has led all the time, and \
-             has executed the request after {} ms",
-            took.as_millis()
+             has executed the request after {:.1} ms",
+            took.as_secs_f64() * 1e3
         );
         let hint = "can the reply come before the caller is registered? Can another entry, or the \
                     change to this term, end a caller of this term?";
@@ -256,7 +257,6 @@ impl Fixture {
             .not_safety()
             .hint(hint)
             .nodes([self.group().server_name(i)]);
-        let finding = self.witness.with_predecessor(finding, number);
         Findings::of_run().fail(self.witness.with_request(finding, number))
     }
 
@@ -345,9 +345,10 @@ impl Fixture {
             counters[i],
             others.join(" and ")
         );
+        let lags = counters[i] < value && counters.iter().any(|&it| it > counters[i]);
         let finding = match self.witness.has_seen_violation() {
             true => Finding::new(if has_snapshot { SNAPSHOT } else { ONCE }, observed),
-            false => Finding::new(EXECUTES, observed).not_safety(),
+            false => Finding::new(if lags { EXECUTES } else { COUNTS }, observed).not_safety(),
         };
         let mut finding = finding.nodes([self.group().server_name(i)]).with_tasks();
         let leads = |i: usize| self.state(i).is_leader();

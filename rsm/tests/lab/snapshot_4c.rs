@@ -20,9 +20,9 @@ fn snapshot_4c() {
         }
         assert!(
             longest >= MAX_RAFT_STATE / 5,
-            "snapshots come too early: the limit is {MAX_RAFT_STATE} bytes, but the log never had \
+            "the limit is {MAX_RAFT_STATE} bytes, but after an increment the saved log never had \
              more than {longest}\n\
-             hint: is there a snapshot after each command?"
+             hint: do snapshots come too early, such as after each command?"
         );
         f.check_counter(f.expected(100), 3);
         if f.group().log_size() > 2 * MAX_RAFT_STATE {

@@ -114,7 +114,7 @@ fn value(clerk: usize, turn: usize) -> String {
 
 fn gives_up(call: &str, error: Error, called: Duration) -> ! {
     fatal!(
-        "{call} returns {error} after {:.1} s, long before its deadline\n\
+        "{call} returns {error} after {:.1} s, before its deadline\n\
          hint: does the clerk limit its attempts, have a timeout of its own, or pass on that of \
          a server?",
         (run_time() - called).as_secs_f64()

@@ -323,12 +323,10 @@ impl Harness<Versioned> {
             match self.put(clerk, key, value, version) {
                 Ok(()) => return version.next(),
                 Err(Error::Version) if version.get() >= limit => {
-                    let (now, _) = self.get(clerk, key).unwrap_or_default();
+                    let now = self.get(clerk, key);
                     // An earlier answer has misled this loop, so check the history first.
                     self.check_porcupine();
-                    fatal!(
-                        "Put({key}, version {version}) gave ErrVersion, but the key holds {now:?}"
-                    )
+                    fatal!("Put({key}, version {version}) gave ErrVersion, and a Get gave {now:?}")
                 }
                 Err(Error::Maybe | Error::Version) => version = version.next(),
                 Err(error) if version != Version::ZERO => {

@@ -27,10 +27,9 @@ fn a_large_state_causes_no_extra_snapshots_4c() {
         }
         if longest < MAX_RAFT_STATE / 5 {
             fatal!(
-                "snapshots come too early: the limit is {MAX_RAFT_STATE} bytes, but the log never \
-                 had more than {longest} during 100 Puts, while the snapshot has {} bytes\n\
-                 hint: is there a snapshot after each command? The limit applies to \
-                 `persist_bytes` alone",
+                "the limit is {MAX_RAFT_STATE} bytes, but the saved log never had more than \
+                 {longest} after any of 100 Puts, while the snapshot has {} bytes\n\
+                 hint: do snapshots come too early? The limit applies to `persist_bytes` alone",
                 group.persister(0).snapshot_size()
             );
         }

@@ -88,7 +88,7 @@ fn a_snapshot_replaces_a_used_state_4c() {
             let others = [(away + 1) % 3, (away + 2) % 3];
             h.cluster().group(0).partition(&others, &[away]);
             write(&h, &others, away + 1, &mut written);
-            check(&h, away, &written, "has missed 70 Puts and caught up");
+            check(&h, away, &written, "was cut off during 70 Puts");
         }
         h.cleanup();
     });

@@ -51,14 +51,14 @@ fn a_clerk_stays_with_the_leader_4b() {
                 if has_answered && asked != leader && states() == before && labrt::is_simulated() {
                     let (old, new) = (leader.index, asked.index);
                     let observed = format!(
-                        "S{old} has answered a clerk's {method} and still leads, but the clerk \
-                         sends its next {method} to S{new} first"
+                        "a clerk has sent a {method} to S{old}, which still leads, but it sends \
+                         its next {method} to S{new} first"
                     );
                     let rule = "a clerk starts with the server that last answered it";
                     let finding = Finding::new(rule, observed)
                         .not_safety()
                         .nodes([leader, asked])
-                        .step(answered_at, [leader], format!("S{old} answers {method} {}", nth - 1))
+                        .step(answered_at, [leader], format!("{method} {} returns", nth - 1))
                         .step(asked_at, [asked], format!("{method} {nth} goes to S{new}"))
                         .step(run_time(), [leader], format!("it took {} requests", sent.len()))
                         .scenario(format!("the clerk's list of servers begins with S{first}"));
@@ -103,7 +103,7 @@ fn a_clerk_waits_for_a_slow_reply_4b() {
                     "the clerk sends a {method} to the leader S{old}, and {} ms later to S{new}",
                     (second_at - first_at).as_millis()
                 );
-                let asks = format!("the {method} goes to S{old}, whose reply takes 400 ms");
+                let asks = format!("the {method} goes to S{old}, whose reply takes 400 ms or more");
                 let finding = Finding::new("a clerk waits at least 500 ms for a reply", observed)
                     .not_safety()
                     .nodes([first, second])

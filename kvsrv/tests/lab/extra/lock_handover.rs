@@ -66,7 +66,7 @@ pub fn release_with_a_lost_reply(h: &KvHarness) {
     let facts = Facts::default()
         .nodes([&first, &second])
         .step(acquired_at, [&first], format!("{first} has acquired the lock {NAME}"))
-        .step(called_at, [&first], format!("{first} calls release, while {second} is waiting"));
+        .step(called_at, [&first], format!("{first} calls release"));
     if let Err(error) = released {
         facts.fatal(format!(
             "the holder of the lock {NAME} calls release, and gets {error:?}\n\

@@ -15,8 +15,8 @@ use crate::harness::set_up;
 fn acquire(lock: &Lock<TestClerk>, name: &str, held: &str) {
     if lock.acquire_until(labrt::now() + Duration::from_secs(10)).is_err() {
         fatal!(
-            "by the results of acquire and release, the lock {name} is free, but it is not \
-             acquired in 10 s while {held} is held\n\
+            "by the results of acquire and release, the lock {name} is free, but \
+             `acquire_until` fails with a deadline in 10 s, while {held} is held\n\
              hint: who wrote the holder into its key? A Put that returns ErrMaybe may have taken \
              effect"
         );

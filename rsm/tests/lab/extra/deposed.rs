@@ -24,7 +24,7 @@ fn depose(title: &str, max_raft_state: Option<usize>, increments: usize) {
     f.group().connect_one(old);
     if !within(PROGRESS_TIME, || callers.iter().all(labrt::JoinHandle::is_finished)) {
         let waited = PROGRESS_TIME.as_secs();
-        fatal!("`submit` still waits at S{old}, {waited} s after it has rejoined the majority");
+        fatal!("`submit` still waits at S{old}, {waited} s after it was reconnected");
     }
     catch_up(&f);
     f.finish();

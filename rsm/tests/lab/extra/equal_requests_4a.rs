@@ -63,7 +63,7 @@ fn round(f: &Fixture) {
     mute(f, old, true);
     f.group().connect_one(old);
     if !within(PROGRESS_TIME, || callers.iter().all(|caller| caller.is_finished())) {
-        fatal!("`submit` at S{old} still waits long after another leader has replaced its entry");
+        fatal!("`submit` at S{old} still waits long after its server was reconnected");
     }
     mute(f, old, false);
     let mut answers = callers.into_iter().filter_map(|caller| caller.join().ok()?.ok());
@@ -73,14 +73,14 @@ fn round(f: &Fixture) {
         return;
     };
     let observed = format!(
-        "`submit` at the deposed leader S{old} returns {reply:?}, which is the reply to an equal \
-         request of another caller at the new leader"
+        "`submit` at the deposed leader S{old} returns {reply:?}, the same reply as an equal \
+         request of another caller has got at S{other}"
     );
     let [old_name, new_name] = [old, other].map(|server| f.group().server_name(server));
     let finding = Finding::new(OWN_REPLY, observed)
         .nodes([old_name])
         .step(called, [old_name], format!("callers submit Inc to S{old}, which is cut off"))
-        .step(at, [new_name], format!("another caller submits Inc to S{other}, and gets {reply:?}"))
+        .step(at, [new_name], format!("another caller gets {reply:?} for its Inc at S{other}"))
         .hint(
             "two requests can be equal, and so can the counters and clocks of two servers. What \
              tells the reader that an entry is its caller's?",

@@ -53,10 +53,10 @@ fn snapshots_go_on_after_a_restore_4c() {
         fill_and_check(&f, "a change of the leader");
         f.group().connect_one(away);
         catch_up(&f);
-        fill_and_check(&f, &format!("S{away} has caught up from a snapshot"));
+        fill_and_check(&f, &format!("S{away} has caught up"));
         f.group().shutdown();
         f.group().start_servers();
-        fill_and_check(&f, "all servers have restarted from their snapshots");
+        fill_and_check(&f, "all servers have restarted");
         f.finish();
     });
 }
@@ -72,7 +72,7 @@ fn the_log_shrinks_after_a_burst_4c() {
         let begun_at = run_time();
         let callers = f.spawn(CALLERS, |f| (0..3).for_each(|_| _ = f.inc()));
         if !within(PROGRESS_TIME, || callers.iter().all(|caller| caller.is_finished())) {
-            fatal!("`submit` at a healthy leader still waits after {} s", PROGRESS_TIME.as_secs());
+            fatal!("callers still wait after {} s, without a fault", PROGRESS_TIME.as_secs());
         }
         check(&f, begun_at, &format!("a burst of requests from {CALLERS} callers"));
         f.finish();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rsm::SubmitError;
-use tester::{Finding, Findings, TestOptions, lab_test, run_time};
+use tester::{Finding, Findings, TestOptions, fatal, lab_test, run_time};
 
 use super::{PROGRESS_TIME, catch_up, deafen, strict, within};
 use crate::counter::Request;
@@ -44,8 +44,8 @@ fn must_refuse(f: &Fixture, server: usize) {
     let took = run_time() - called_at;
     let is_right = result == Err(SubmitError::WrongLeader) && took <= limit(40);
     if !is_right && f.state(server) == before {
-        let (nodes, took) = ([f.group().server_name(server)], took.as_millis());
-        let observed = format!("`submit` at S{server} returns {result:?} after {took} ms");
+        let (nodes, took) = ([f.group().server_name(server)], took.as_secs_f64() * 1e3);
+        let observed = format!("`submit` at S{server} returns {result:?} after {took:.1} ms");
         let finding = Finding::new(REFUSES, observed)
             .not_safety()
             .nodes(nodes)
@@ -56,21 +56,28 @@ fn must_refuse(f: &Fixture, server: usize) {
     }
 }
 
-/// Starts callers at a leader that cannot commit, and then calls `end`. `event` describes what
-/// `end` does.
-fn callers_return(f: &Fixture, leader: usize, event: &str, end: impl FnOnce()) {
+/// Starts callers at a leader that cannot commit, and then calls `end`. `end` returns whether
+/// `event` has happened.
+fn callers_return(f: &Fixture, leader: usize, event: &str, end: impl FnOnce() -> bool) {
     /// There are more callers than the next leader has entries, so the reader cannot wake all of
     /// them just by executing the entries at their indexes.
     const CALLERS: usize = 8;
     let called_at = run_time();
     let callers = f.spawn(CALLERS, move |f| drop(f.submit(leader, Request::Inc)));
     labrt::sleep(Duration::from_millis(20));
-    end();
+    let has_happened = end();
     let ended_at = run_time();
     let waiting = || callers.iter().filter(|caller| !caller.is_finished()).count();
     // The margin is for a caller that polls exactly every 500 ms.
     if !within(limit(550), || waiting() == 0) {
         let (nodes, waiting) = ([f.group().server_name(leader)], waiting());
+        if !has_happened {
+            fatal!(
+                "{waiting} callers still wait at S{leader}, but the test has not seen that \
+                 {event}: {}",
+                f.group().situation()
+            );
+        }
         let observed = format!(
             "{waiting} of {CALLERS} callers still wait at S{leader} {} ms after {event}",
             (run_time() - ended_at).as_millis()
@@ -137,7 +144,7 @@ fn depose(f: &Fixture, successor: Successor) {
         }
         within(PROGRESS_TIME, || (0..SERVERS).any(|i| i != leader && f.state(i).is_leader()));
         group.connect_one(leader);
-        within(PROGRESS_TIME, || f.state(leader).term > before);
+        within(PROGRESS_TIME, || f.state(leader).term > before)
     });
 }
 
@@ -149,9 +156,10 @@ fn callers_of_a_killed_leader_return_soon_4a() {
         catch_up(&f);
         let leader = f.disconnect_leader();
         callers_return(&f, leader, "its Raft has been killed", || {
-            f.group().shutdown_server(leader)
+            f.group().shutdown_server(leader);
+            true
         });
-        callers_return(&f, leader, "they have called a server that was already killed", || {});
+        callers_return(&f, leader, "they have called a server that was already killed", || true);
         f.finish();
     });
 }
@@ -181,7 +189,7 @@ fn a_timeout_is_no_shutdown_4a() {
                 .nodes(nodes)
                 .step(cut_at, nodes, format!("the leader S{leader} gets no replies"))
                 .step(cut_at, nodes, "`submit` is called, and cannot be answered")
-                .step(run_time(), nodes, format!("`submit` returns {error:?}"));
+                .step(run_time(), nodes, format!("`submit` has returned {error:?}"));
             Findings::of_run().fail(finding);
         }
         deafen(&f, leader, false);

@@ -7,9 +7,8 @@ use tester::{Finding, Findings, fatal, lab_test, run_time};
 
 use super::stalls_4a::{depose_with_callers, stall_all_tasks};
 use super::{Load, PROGRESS_TIME, catch_up, elected, strict, within};
-use crate::counter::witness::SNAPSHOT;
 use crate::counter::{Padding, Reply, Request};
-use crate::harness::{Conditions, Fixture, SERVERS};
+use crate::harness::{COUNTS, Conditions, Fixture, SERVERS};
 use crate::snapshot_4c::MAX_RAFT_STATE;
 
 /// Enough entries to fill the log more than once.
@@ -113,14 +112,14 @@ fn miss_one_entry(f: &Fixture, away: usize) {
         f.fail_to_reach(value, SERVERS);
     }
     let (nodes, now) = ([f.group().server_name(away)], f.counters()[away]);
-    let observed = format!(
-        "S{away} has received a snapshot with the counter {value}, but its own counter is {now}"
-    );
-    let finding = Finding::new(SNAPSHOT, observed)
+    let has = if f.group().node(away).has_received_snapshot() { "received" } else { "saved" };
+    let observed =
+        format!("S{away} has {has} a snapshot, but its counter is {now} instead of {value}");
+    let finding = Finding::new(COUNTS, observed)
         .nodes(nodes)
         .step(cut_at, nodes, format!("S{away} has the counter {before}, and is cut off"))
-        .step(joined_at, nodes, "the others have taken a snapshot after one more request")
-        .step(run_time(), nodes, format!("S{away} is back, and has the counter {now}"))
+        .step(joined_at, nodes, format!("S{away} is back; a large request has returned {value}"))
+        .step(run_time(), nodes, format!("S{away} has the counter {now}"))
         .hint("is a snapshot restored even if it ends just one entry after the machine's state?");
     Findings::of_run().fail(finding);
 }

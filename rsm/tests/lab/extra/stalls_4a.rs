@@ -19,6 +19,9 @@ pub const LONG_STALL: Duration = Duration::from_secs(4);
 
 /// How long a caller may wait after its stall, once its server knows that it no longer leads.
 const SOON: Duration = Duration::from_secs(2);
+/// What [`lead_again`] does, for a report.
+pub const LEADS_AGAIN: &str =
+    "its server was replaced as leader, and then alone could ask for votes";
 
 /// Concurrent callers of one server. Caller `n` stalls at the `n`th point of `submit` at which it
 /// holds no lock, and caller 0 does not stall.
@@ -53,7 +56,7 @@ impl Callers {
         };
         let stalled = match nth {
             0 => String::new(),
-            _ => format!("; the test had stalled it for {:?} inside `submit`", self.stall),
+            _ => format!("; the test stalls it for at most {:?} inside `submit`", self.stall),
         };
         let observed =
             format!("`submit` at S{server} still waits after {event}{executed}{stalled}");
@@ -61,9 +64,9 @@ impl Callers {
             .not_safety()
             .nodes([f.group().server_name(server)]);
         let hint = (nth > 0).then_some(if is_executed {
-            "can the caller miss its reply during that stall?"
+            "can the caller miss its reply during a stall?"
         } else {
-            "does a waiting caller notice a change of the term, even one during that stall?"
+            "does a waiting caller notice a change of the term, even one during a stall?"
         });
         let finding = hint.into_iter().fold(finding, Finding::hint);
         Findings::of_run().fail(f.witness.with_request(finding, self.tasks[nth].0));
@@ -78,7 +81,7 @@ fn a_reply_comes_before_its_caller_waits_4a() {
         for _ in 0..3 {
             f.inc();
             let callers = Callers::start(&f, f.raft_leader(), Duration::from_millis(150));
-            callers.must_return(&f, "its call at a healthy leader");
+            callers.must_return(&f, "a call without a fault");
         }
         catch_up(&f);
         f.finish();
@@ -97,7 +100,7 @@ pub fn depose_with_callers(f: &Fixture, commits: usize) {
     }
     mute(f, leader, true);
     f.group().connect_one(leader);
-    callers.must_return(f, "its server has heard from the leader of a later term");
+    callers.must_return(f, "its server was cut off, replaced as leader, and reconnected");
     mute(f, leader, false);
 }
 
@@ -135,7 +138,7 @@ fn a_leader_is_re_elected_while_its_callers_stall_4a() {
         let leader = f.disconnect_leader();
         let callers = Callers::start(&f, leader, 2 * LONG_STALL);
         lead_again(&f, leader);
-        callers.must_return(&f, "its server has lost the leadership and won it back");
+        callers.must_return(&f, LEADS_AGAIN);
         (0..SERVERS).for_each(|server| mute(&f, server, false));
         catch_up(&f);
         f.finish();

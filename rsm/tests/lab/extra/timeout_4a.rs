@@ -28,15 +28,15 @@ fn a_leader_answers_a_hundred_slow_requests_4a() {
             let waited = begun.elapsed();
             if waited < LEAST_LIMIT && before.is_leader() && state() == before {
                 fatal!(
-                    "`submit` at S{leader} returns {error:?} after {} ms, although S{leader} has \
-                     led all that time; this breaks the rule \"{LEADER_REPLIES}\"\n\
+                    "`submit` at S{leader} returns {error:?} after {:.1} ms, although S{leader} \
+                     has led all that time; this breaks the rule \"{LEADER_REPLIES}\"\n\
                      hint: does `submit` have a timeout of less than 500 ms?",
-                    waited.as_millis()
+                    waited.as_secs_f64() * 1e3
                 );
             }
         });
         if !within(PROGRESS_TIME, || callers.iter().all(|caller| caller.is_finished())) {
-            fatal!("`submit` at a healthy leader still waits after {} s", PROGRESS_TIME.as_secs());
+            fatal!("`submit` at S{leader} still waits after {} s", PROGRESS_TIME.as_secs());
         }
         f.finish();
     });

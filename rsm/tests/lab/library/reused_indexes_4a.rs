@@ -9,7 +9,7 @@ use labrpc::LinkFaults;
 use tester::{Finding, Findings, TestOptions, lab_test, run_time};
 
 use crate::counter::Request;
-use crate::extra::stalls_4a::{Callers, LONG_STALL, POINTS, lead_again};
+use crate::extra::stalls_4a::{Callers, LEADS_AGAIN, LONG_STALL, POINTS, lead_again};
 use crate::extra::timeout_4a::LEAST_LIMIT;
 use crate::extra::{catch_up, mute, strict};
 use crate::harness::{Fixture, SERVERS};
@@ -54,9 +54,8 @@ fn reuse_indexes(f: &Fixture) {
             let finding = Finding::new("a server that stays leader returns the reply", observed)
                 .not_safety()
                 .nodes(nodes)
-                .step(stalled_at, nodes, "callers stall in `submit`; their entries are later lost")
-                .step(called_at, nodes, format!("in T{term}, new callers get the same indexes"))
-                .step(woken_at, nodes, "the stalled callers begin to continue")
+                .step(stalled_at, nodes, format!("callers begin, and may stall for {stall:?}"))
+                .step(called_at, nodes, format!("in T{term}, new callers begin"))
                 .step(run_time(), nodes, format!("a new caller gets {error:?}"))
                 .hint("can a caller from an earlier term remove or wake one from this term?");
             Findings::of_run().fail(finding);
@@ -64,5 +63,5 @@ fn reuse_indexes(f: &Fixture) {
     });
     labrt::sleep(LEAST_LIMIT);
     (0..SERVERS).for_each(|server| mute(f, server, false));
-    old.must_return(f, "its server has lost the leadership and won it back");
+    old.must_return(f, LEADS_AGAIN);
 }

@@ -24,8 +24,10 @@ pub fn check_appends(client: usize, value: &str, count: usize) {
             );
         }
         if number > next {
+            let comes_later = elements_of(client, value).any(|it| it == next);
             violation!(
-                "not linearizable: missing element {:?} in Append result",
+                "not linearizable: {} element {:?} in Append result",
+                if comes_later { "misplaced" } else { "missing" },
                 element(client, next)
             );
         }

@@ -91,7 +91,7 @@ fn a_write_follows_one_that_timed_out_kv3a() {
             stage.tell(run_time(), &[&a.node()], text);
             a.reconnect();
             stage.write(&a, Write::Append("b"), key);
-            let hint = "the call before it had timed out: which number does the next write get, \
+            let hint = "the call before it got no reply: which number does the next write get, \
                         and which numbers does the state machine accept?";
             stage.expect(key, "ab", &Write::Append("b").on(key), Hints::if_lost(hint));
         }
@@ -116,7 +116,7 @@ fn check_retries(stage: &mut Stage, by: &Tapped, time: Range<Duration>, hint: &'
         let (to, seconds) = (short(request.to), (next - request.at).as_secs_f64());
         let text = format!("{} sends a request to {to}", by.name);
         stage.tell(request.at, &[&by.node(), &request.to], text);
-        stage.tell(next, &[&by.node()], "it has no answer, and has sent nothing since");
+        stage.tell(next, &[&by.node()], "it has sent nothing since");
         let observed =
             format!("after a request to {to}, the clerk sends nothing for {seconds:.1} s");
         stage.fail(
@@ -284,7 +284,7 @@ fn a_deposed_leader_answers_nothing_kv3a() {
         for (key, wait) in [("key", LONG), ("absent", SHORT)] {
             if let Ok(found) = a.clerk.get_until(labrt::now() + wait, key) {
                 let observed =
-                    format!("the old leader {} answers Get({key}) with {found:?}", short(old));
+                    format!("Get({key}) returns {found:?} at the old leader {}", short(old));
                 stage.tell(run_time(), &[&old, &a.node()], &observed);
                 stage.fail(Finding::new(NO_STALE_GET, observed).hint(THROUGH_THE_LOG));
             }

@@ -77,9 +77,8 @@ fn a_retry_reaches_the_next_leader_kv3a() {
         stage.retry(&a, Write::Append, "key2", hint, |stage, old| {
             let stopped_at = run_time();
             stage.group.shutdown_server(old.index);
-            let new = stage.leader();
-            let text = format!("{} is shut down, and {} takes over", short(old), short(new));
-            stage.tell(stopped_at, &[&old, &new], text);
+            stage.tell(stopped_at, &[&old], format!("{} is shut down", short(old)));
+            stage.leader();
         });
         stage.finish();
     });
@@ -102,7 +101,7 @@ fn a_retry_arrives_after_a_restart_kv3a() {
     });
 }
 
-const UNEXECUTED: &str = "the first copy had not been executed when the second arrived: are \
+const UNEXECUTED: &str = "a second copy can arrive before the first is executed: are \
                           duplicates detected before `submit`, or in `do_op`?";
 
 /// Sets the faults of the leader's calls to its followers.
@@ -134,7 +133,7 @@ fn a_retry_follows_its_first_copy_into_the_log_kv3a() {
         let text = format!("{name} is shut down before any follower's acknowledgement reaches it");
         stage.tell(run_time(), &[&leader], text);
         let hints = Hints::of_retry(stage.join_retry(pending), UNEXECUTED);
-        stage.expect("key2", "a", &format!("a retried {what}"), hints);
+        stage.expect("key2", "a", &what, hints);
         stage.finish();
     });
 }
@@ -158,7 +157,7 @@ fn two_copies_arrive_together_kv3a() {
             a.deliver_again(&first, leader);
         }
         pending.join(&mut stage);
-        stage.expect("key2", "a", &format!("a duplicated {what}"), Hints::if_twice(UNEXECUTED));
+        stage.expect("key2", "a", &what, Hints::if_twice(UNEXECUTED));
         stage.finish();
     });
 }

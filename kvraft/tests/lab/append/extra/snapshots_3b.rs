@@ -38,7 +38,7 @@ fn a_retry_arrives_after_a_restart_from_a_snapshot_kv3b() {
         let mut stage = with_snapshots("Test: a retry after a restart from a snapshot (3B)");
         let a = stage.clerk("clerk A");
         stage.plain_retry(&a);
-        let hint = "the first copy is no longer in the log: what does the snapshot know about it?";
+        let hint = "if the first copy has left the log, what does the snapshot know about it?";
         stage.retry(&a, Write::Append, "key2", hint, |stage, _| restart_from_snapshots(stage));
         stage.retry_get(&a, "key3", DUPLICATE_GET, |_| {});
         let hint = "a running server answers a duplicate Get: does the snapshot have its reply?";

@@ -217,8 +217,9 @@ impl Stage {
         let began = run_time();
         self.write_quietly(by, write, key);
         let last = copies(by, key, began).pop();
-        let from = last.as_ref().map_or(String::new(), |it| format!(" from {}", short(it.to)));
-        let text = format!("{}: {} returns OK{from}", by.name, write.on(key));
+        let to =
+            last.as_ref().map_or(String::new(), |it| format!(", last sent to {}", short(it.to)));
+        let text = format!("{}: {} returns OK{to}", by.name, write.on(key));
         self.tell(run_time(), &[&by.node()], text);
         last
     }
@@ -305,15 +306,19 @@ impl Stage {
             self.tell(run_time(), &[&self.reader.node(), &old], format!("clerk B: {observed}"));
             self.fail(Finding::new(NO_STALE_GET, observed).hint(THROUGH_THE_LOG));
         }
-        let (rule, meaning, hint) = if is_twice {
-            ("a write is executed only once", "a second execution", hints.if_twice)
-        } else {
-            ("an acknowledged write is not lost", "a lost write", hints.if_lost)
-        };
-        self.tell(run_time(), &[&self.reader.node()], format!("clerk B sees {meaning}: {get}"));
         // The write that is missing may be another one than the write in question.
         let is_missing = |letter: &char| count(&found, *letter) < count(expected, *letter);
         let missing = expected.chars().find(is_missing).map(|letter| format!("\"{letter}\""));
+        let (rule, hint) = if is_twice {
+            ("a write is executed only once", hints.if_twice)
+        } else if missing.is_none() {
+            ("writes take effect in their order", "")
+        } else if hints.is_unacknowledged {
+            ("a write takes effect even if its reply is lost", "")
+        } else {
+            ("an acknowledged write is not lost", hints.if_lost)
+        };
+        self.tell(run_time(), &[&self.reader.node()], format!("clerk B: {get}"));
         let other = missing.filter(|letter| !is_twice && !what.contains(letter.as_str()));
         let what = other.map_or(what.to_owned(), |it| format!("an acknowledged write of {it}"));
         let finding = Finding::new(rule, format!("after {what}, {get}"));
@@ -351,7 +356,8 @@ impl Stage {
             None => (pending.began, format!("calls {what}")),
         };
         self.tell(at, &[&a.node(), &leader], format!("clerk A {text}, but any reply is lost"));
-        self.expect(key, "a", &format!("one {what} whose reply was lost"), Hints::default());
+        let hints = Hints { is_unacknowledged: true, ..Hints::default() };
+        self.expect(key, "a", &format!("one {what} that got no reply"), hints);
         let text = format!("clerk B sees the first execution: Get({key}) returns \"a\"");
         self.tell(run_time(), &[&self.reader.node()], text);
 
@@ -394,15 +400,17 @@ impl Stage {
         let (what, began, theirs) = (Call::Get.on(key), run_time(), a.clone());
         let deadline = labrt::now() + 2 * ANSWER_TIME;
         let get = tester::spawn(move || theirs.clerk.get_until(deadline, key));
-        self.tell(began, &[&a.node()], format!("clerk A sends {what}, but the replies are lost"));
+        self.tell(began, &[&a.node()], format!("clerk A calls {what}, but the replies are lost"));
         labrt::sleep(Duration::from_millis(500));
         meanwhile(self);
         a.reconnect();
         let found = self.answer(a, &what, began, AppendHarness::join(get));
         if found != "a" {
-            self.tell(run_time(), &[&a.node()], format!("a retry gets the answer {found:?}"));
+            self.tell(run_time(), &[&a.node()], format!("the call has returned {found:?}"));
             let observed = format!("{what} returns {found:?} instead of \"a\"");
-            self.fail(Finding::new("a retried Get returns the value", observed).hint(hint));
+            self.fail(
+                Finding::new("a Get returns the value despite lost replies", observed).hint(hint),
+            );
         }
     }
 }
@@ -412,15 +420,17 @@ impl Stage {
 pub struct Hints {
     pub if_twice: &'static str,
     pub if_lost: &'static str,
+    /// Whether the write in question has had no reply, so that it cannot be called lost.
+    pub is_unacknowledged: bool,
 }
 
 impl Hints {
     pub fn if_twice(if_twice: &'static str) -> Hints {
-        Hints { if_twice, if_lost: "" }
+        Hints { if_twice, ..Hints::default() }
     }
 
     pub fn if_lost(if_lost: &'static str) -> Hints {
-        Hints { if_twice: "", if_lost }
+        Hints { if_lost, ..Hints::default() }
     }
 
     /// For a retry that is executed: `hint`, unless the clerk has changed its request.
