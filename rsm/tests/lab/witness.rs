@@ -352,19 +352,6 @@ impl Witness {
         took.into_iter().fold(finding, |finding, took| finding.step(at + took, [&node], &text))
     }
 
-    /// Adds the step in which the preceding request is executed, if that happens at the server of
-    /// request `number` while that request is waiting.
-    pub fn with_predecessor(&self, finding: Finding, number: usize) -> Finding {
-        let table = self.table.lock();
-        let Submitted { server, at, place, .. } = table.requests[number];
-        let before = place.and_then(|place| table.order.get(place.checked_sub(1)?));
-        let Some(before) = before.filter(|it| it.by.server == server && it.at >= at) else {
-            return finding;
-        };
-        let text = format!("S{server} executes #{}, while #{number} is waiting", before.number);
-        finding.step(before.at, [before.by.node.name()], text)
-    }
-
     /// Whether the server of a request has executed it.
     pub fn is_executed(&self, number: usize) -> bool {
         self.table.lock().requests[number].took.is_some()
