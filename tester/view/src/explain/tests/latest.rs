@@ -395,33 +395,29 @@ fn a_wait_without_operations_shows_the_last_answers_to_clients() {
 }
 
 #[test]
-fn moves_without_the_key_are_shown_only_if_the_key_has_changed_its_group() {
-    let story = |second_reader: u32| {
-        let names = ["server-0-0", "server-1-0", "server-2-0", "client-0", "client-1"];
+fn moves_of_other_keys_are_left_out() {
+    let shown = |moves: [&str; 2]| {
+        let names = ["server-0-0", "server-1-0", "client-0"];
         let mut events = synthetic::Run::of(names.map(String::from).to_vec());
-        for group in 0..3 {
-            let member = Member::Server { group: group.into(), server: 0 };
+        let member = Member::Client { number: 0 };
+        events.add(0, "test", 0, Cluster::Member { node: events.node(2), member });
+        for (group, request) in (0..).zip(moves) {
+            let member = Member::Server { group: u64::from(group), server: 0 };
             events.add(0, "test", 0, Cluster::Member { node: events.node(group), member });
             events.log(0, group, (Leader, 1), 0, &[], 0);
-        }
-        let member = Member::Client { number: 1 };
-        events.add(0, "test", 0, Cluster::Member { node: events.node(4), member });
-        events.add(0, "test", 0, Operation::Clerk { clerk: 0, node: events.node(3) });
-        add_rpc(&mut events, 2 * SECOND, (3, 0), ("Get", "{}"), Some("1"));
-        for group in 0..3 {
             let t = u64::from(3 + group) * SECOND;
-            add_rpc(&mut events, t, (4, group), ("Move", &format!("{{to: {group}}}")), Some("ok"));
+            add_rpc(&mut events, t, (2, group), ("Move", request), Some("ok"));
         }
-        add_rpc(&mut events, 7 * SECOND, (3, second_reader), ("Get", "{}"), Some("0"));
-        let get = |call: u64| {
-            let (op, key) = ("get".to_owned(), "k".to_owned());
-            Op { op, key, call, returned: Some(call + 2 * MS), ..Op::default() }
+        let get = |(key, second): (&str, u64)| {
+            let (op, key, call) = ("get".to_owned(), key.to_owned(), second * SECOND);
+            Op { op, key, call, returned: Some(call + MS), ..Op::default() }
         };
-        let (ops, focus) = (vec![get(2 * SECOND), get(7 * SECOND)], Some(7002 * MS));
-        let run = Run { ops, marked: vec![0, 1], focus, ..Run::default() };
+        let ops = [("j", 1), ("k", 2), ("k", 7)].map(get).to_vec();
+        let run = Run { ops, marked: vec![1, 2], focus: Some(7001 * MS), ..Run::default() };
         let story = explain(events, run, &Evidence::default()).lines.join("\n");
-        [0, 1, 2].map(|group| story.contains(&format!("Move {{to: {group}}}")))
+        moves.map(|request| story.contains(request))
     };
-    assert_eq!(story(0), [false; 3]);
-    assert_eq!(story(1), [true, true, false]);
+    assert_eq!(shown(["{\"j\"}", "{\"k\"}"]), [false, true]);
+    assert_eq!(shown(["{\"j\"}", "{empty}"]), [false, false]);
+    assert_eq!(shown(["{first}", "{second}"]), [true, true]);
 }
