@@ -208,7 +208,7 @@ fn a_killed_server_grants_no_vote_3a() {
             )),
             None if now.is_leader() && now.term > before => Some((
                 survivor,
-                format!("S{survivor} is elected in T{term}"),
+                format!("S{survivor} has been elected in T{term}"),
                 "only live servers elect a leader",
                 "does a killed server still grant a vote, or does a refusal count as one?",
             )),

@@ -189,8 +189,8 @@ fn vote_after_a_reply(f: &Fixture) -> Option<()> {
         let rule = "a leader needs a majority, and a vote is saved before a message reveals it";
         let finding = Finding::new(rule, observed)
             .nodes([voter, candidate].map(name))
-            .step(asked_at, [name(candidate)], format!("S{candidate} enters T{next}"))
-            .step(deposed_at, [name(voter)], format!("S{voter} enters T{next}"))
+            .step(asked_at, [name(candidate)], format!("S{candidate} is in T{next}"))
+            .step(deposed_at, [name(voter)], format!("S{voter} is in T{next}"))
             .step(run_time(), [name(candidate)], format!("S{candidate} leads T{next}"))
             .hint("is a vote also saved when the request does not change the term?");
         Findings::of_run().fail(finding);

@@ -67,7 +67,7 @@ fn send_to_old_leader<T>(
     let held = line.calls().pop();
     let fault = match &held {
         Some(call) => {
-            format!("the test sends {call} twice to a deposed leader, and then reconnects it")
+            format!("a deposed leader gets a call twice ({call}), and is then reconnected")
         }
         None => "the test cut off the leaders of G1 and G2, and reconnects them".to_owned(),
     };

@@ -64,7 +64,7 @@ fn stop_a_join(s: &Sharded) -> String {
 fn a_clerk_that_waits_for_a_frozen_shard_tells_of_the_move() {
     let body = |s: &Sharded| drop(s.kv.get(&s.kv.make_clerk(), &stop_a_join(s)));
     let report = failure("frozen_shard", body);
-    let steps = ["out of budget: ", "controller 2 begins to move shard", "clerk 0 calls Get("];
+    let steps = ["out of budget: ", "controller 2 begins a change in which", "clerk 0 calls Get("];
     assert_in_order(&report, &steps);
     assert!(!report.contains("becomes leader"), "the election was long before:\n{report}");
 
@@ -72,7 +72,7 @@ fn a_clerk_that_waits_for_a_frozen_shard_tells_of_the_move() {
     let steps = [
         "a reachable owner serves its shard",
         "hint: the move has begun but never ended",
-        "controller 2 begins to move shard",
+        "controller 2 begins a change in which",
         "controller 2 sends G1.S",
         "FreezeShard",
         "clerk 0 calls Get(",
@@ -97,7 +97,7 @@ fn an_owner_that_has_served_a_shard_is_not_blamed_for_its_move() {
     assert_in_order(&failure("forgotten_shard", body), &[hint, "out of budget: "]);
     let report = judge("forgotten_shard", runner::Mode::Replay { expect: None }, body).text;
     assert_in_order(&report, &[hint, "for the last time"]);
-    assert!(!report.contains("begins to move"), "{report}");
+    assert!(!report.contains("a change in which"), "{report}");
 }
 
 #[test]
@@ -126,7 +126,8 @@ fn a_change_that_another_controller_has_ended_names_that_one() {
         s.start_group(2);
         drop(s.kv.get(&s.kv.make_clerk(), &key));
     });
-    let steps = ["controller 2 begins to move", "only controller 1 is at work, in init_controller"];
+    let steps =
+        ["controller 2 begins a change", "only controller 1 is at work, in init_controller"];
     assert_in_order(&report, &steps);
 }
 

@@ -198,7 +198,7 @@ impl Facts {
         shard: ShardId,
         (num, from, to): Move,
     ) -> Finding {
-        let what = format!("to move shard {shard} from G{from} to G{to}");
+        let what = format!("a change in which shard {shard} goes from G{from} to G{to}");
         let mut text = format!("configuration {num} becomes current: G{to} owns shard {shard}");
         // A group that returns with other servers keeps its number, but the names of those servers
         // contain a different number.
