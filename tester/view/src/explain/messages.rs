@@ -53,8 +53,9 @@ impl<'a> Draft<'a> {
         let role = self.role_of_receiver(call).filter(|_| is_client);
         let role = role.map_or(String::new(), |role| format!(" ({})", role.word()));
         let reply = self.reply(call);
+        let may_have_clerks = !timeline.ops.is_empty() || timeline.covers(0).is_err();
         let is_operator = self.has_role(call.from) && timeline.is_change(call)
-            || !timeline.ops.is_empty() && !timeline.is_of_clerk(from);
+            || may_have_clerks && !timeline.is_of_clerk(from);
         let outcome = match (call.end, call.reply_text >= 0) {
             (End::Answered, false) => "it is answered".to_owned(),
             (End::Answered, true) => match call.ended.filter(|ended| *ended >= call.sent + SLOW) {
