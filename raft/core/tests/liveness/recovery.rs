@@ -136,6 +136,31 @@ fn a_refilled_server_votes_again() {
     assert!(actor.ask_vote(vote(2, 2, at(2, 1))));
 }
 
+/// The server has lost its disk twice, and a permission to end the first recovery arrives late. The
+/// leader may have been deposed in between, with a vote that this server has forgotten.
+#[test]
+fn a_permission_for_another_nonce_ends_no_recovery() {
+    let mut actor = empty();
+    actor.wait(Timing::default().election_max);
+    let nonce = nonce(&actor.ask(append(1, at(0, 0), &[1], 0))).expect("it recovers");
+    for (echoed, past) in [(nonce + 1, Past::Recovering), (nonce, Past::Member)] {
+        actor.ask(refill(append(1, at(1, 1), &[], 0), echoed, 1));
+        assert_eq!(actor.node.past(), past);
+    }
+}
+
+/// The voter may have lost its disk and recovered while the candidate was paused.
+#[test]
+fn a_vote_does_not_count_after_the_timeout_even_before_the_tick() {
+    let timeout = Timing::default().election_min;
+    for (pause, role) in [(timeout - 1, RoleKind::Leader), (timeout, RoleKind::Candidate)] {
+        let (mut actor, asked) = Actor::candidate(3, &[1]);
+        actor.wait(pause);
+        actor.reply(to(&asked, 1), vote_reply(2, true));
+        assert_eq!(actor.role(), role);
+    }
+}
+
 /// Delivers the answer of a follower that has lost its disk.
 fn lost(actor: &mut Actor, effects: &Effects, peer: u32, outcome: AppendOutcome) -> Effects {
     let call = to(effects, peer).clone();
@@ -176,6 +201,18 @@ fn a_leader_refills_a_follower_and_does_not_count_it() {
     let next = actor.propose("y");
     actor.matched(to(&next, 1));
     assert_eq!(actor.node.commit(), ix(4));
+}
+
+/// A follower acknowledges an entry and loses its disk. An earlier heartbeat reaches it only then,
+/// and that answer overtakes the acknowledgement, which so seems to be the latest news.
+#[test]
+fn an_answer_from_before_the_loss_does_not_count_although_its_request_is_later() {
+    let mut actor = leader(3, &[1]);
+    let beat = actor.tick_after(HEARTBEAT);
+    let entry = actor.propose("x");
+    lost(&mut actor, &beat, 1, AppendOutcome::TooShort { last: ix(0) });
+    actor.matched(to(&entry, 1));
+    assert_eq!((actor.matched_of(1), actor.node.commit()), (0, ix(0)));
 }
 
 /// In a group of five, S2 and S3 confirm the leader for the recovery of S1. That confirmation can
