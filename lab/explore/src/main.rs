@@ -33,7 +33,7 @@ fn not_explored(searches: &[Search]) -> String {
             list.push((*name).to_owned());
         }
     }
-    list.extend(["reads", "liveness"].map(str::to_owned));
+    list.extend(["delayed saves", "reads", "liveness"].map(str::to_owned));
     let mut text = format!("Not explored: {}.", list.join(", "));
     if searches.iter().any(|it| it.plan.loses_disks()) {
         let names: Vec<String> = Limitation::ALL.iter().map(Limitation::to_string).collect();

@@ -16,6 +16,10 @@ pub type Connect = Arc<dyn Fn(&[Member]) -> Vec<ClientEnd> + Send + Sync>;
 pub struct Directory {
     /// The initial membership, which applies until the first change. Leave it empty on a server
     /// that joins an existing group.
+    ///
+    /// **Also leave it empty on a founder whose disk was replaced**, once the membership has
+    /// changed. An empty disk knows only this list, so a server that is alone in it, or a majority
+    /// together with other empty ones, can elect itself beside the real group and lose entries.
     pub first: Vec<Member>,
     /// Called at startup and after each change, with all current and former members. It runs under
     /// Raft's lock, so it must not block.
