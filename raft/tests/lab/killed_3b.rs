@@ -65,22 +65,29 @@ fn killed_servers_make_no_majority_3b() {
 fn a_killed_server_changes_nothing() {
     lab_test!(|| {
         let f = Fixture::with_snapshots("Test: a killed server is used", 3, true, true);
-        let last = f.one(&random_command(), 3, true);
-        let killed = f.leader();
-        let (raft, disk) = (f.peers.raft(killed).expect("it runs"), f.disk(killed));
-        raft.kill();
-        labrt::sleep(ms(100));
-        let saved = || (disk.raft_state_size(), disk.header(), disk.snapshot_size());
-        let before = saved();
-        assert_eq!(raft.state().role, Role::Stopped, "the role of a killed server");
-        assert_eq!(raft.propose("late"), Err(ProposeError::ShutDown), "a killed server's answer");
-        raft.snapshot(Index::new(last), b"late".to_vec());
-        // The next leader sends it entries at first, and its snapshot once those are discarded.
-        for commands in [1, 2 * SNAPSHOT_INTERVAL] {
-            (0..commands).for_each(|_| _ = f.one(&random_command(), 2, true));
-            labrt::sleep(ms(200)); // two heartbeats
-            assert!(saved() == before, "S{killed} writes to its disk after it was killed");
-        }
+        use_a_killed_server(&f, 0);
         f.finish();
     });
+}
+
+/// Kills the server that comes `offset` places after the leader, calls its methods, and lets the
+/// others commit entries. Its disk must stay as it was. Returns the server and the last index.
+pub fn use_a_killed_server(f: &Fixture, offset: usize) -> (usize, u64) {
+    let mut last = f.one(&random_command(), 3, true);
+    let killed = (f.leader() + offset) % 3;
+    let (raft, disk) = (f.peers.raft(killed).expect("it runs"), f.disk(killed));
+    raft.kill();
+    labrt::sleep(ms(100));
+    let saved = || (disk.raft_state_size(), disk.header(), disk.snapshot_size());
+    let before = saved();
+    assert_eq!(raft.state().role, Role::Stopped, "the role of a killed server");
+    assert_eq!(raft.propose("late"), Err(ProposeError::ShutDown), "a killed server's answer");
+    raft.snapshot(Index::new(last), b"late".to_vec());
+    // The leader sends it entries at first, and its snapshot once those are discarded.
+    for commands in [1, 2 * SNAPSHOT_INTERVAL] {
+        (0..commands).for_each(|_| last = f.one(&random_command(), 2, true));
+        labrt::sleep(ms(200)); // two heartbeats
+        assert!(saved() == before, "S{killed} writes to its disk after it was killed");
+    }
+    (killed, last)
 }

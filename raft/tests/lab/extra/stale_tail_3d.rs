@@ -90,3 +90,33 @@ fn round(f: &Fixture) -> Option<()> {
     );
     Some(())
 }
+
+/// The conflicting entry may also be of a *later* term than the snapshot, as in Figure 8. Catches:
+/// a follower that keeps its log unless that entry is of an earlier term, and never catches up.
+///
+/// ```text
+///   index    1   2   …     9  10  11  12
+///   first    [ snapshot, T1 ] T1  T1  T3
+///   second   T1  T2  …    T2  T2  T2
+/// ```
+#[test]
+fn a_snapshot_replaces_entries_of_a_later_term_3d() {
+    lab_test!(|| {
+        let f = Fixture::with_snapshots("Test (3D): a snapshot over a later term", 3, true, true);
+        f.attempts(2, |f| {
+            let first = f.leader();
+            let (second, voter) = ((first + 1) % 3, (first + 2) % 3);
+            let propose_alone = |at| {
+                f.split(&[&[0], &[1], &[2]]);
+                (0..SNAPSHOT_INTERVAL).try_for_each(|_| f.start(at, &random_command()).map(drop))
+            };
+            propose_alone(first)?;
+            f.elect(second, &[second, voter])?;
+            propose_alone(second)?;
+            f.elect(first, &[first, voter])?;
+            let (last, _) = f.start(first, &random_command())?;
+            f.soon(|| f.peers.committed(last).0 >= 2)
+        });
+        f.finish();
+    });
+}
