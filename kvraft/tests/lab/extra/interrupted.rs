@@ -37,6 +37,13 @@ fn a_put_outlives_its_leader_4b() {
 }
 
 #[test]
+fn a_put_is_retried_at_the_next_leader_4b() {
+    lab_test!(|| run("Test: a retry at the next leader (4B)", Servers::new(3), |it| {
+        (0..4).for_each(|_| it.retry_at_the_next_leader());
+    }));
+}
+
+#[test]
 fn a_put_loses_its_version_to_another_clerk_4b() {
     lab_test!(|| run("Test: rejected Puts (4B)", Servers::new(3), Scenarios::reject_puts));
 }

@@ -32,6 +32,13 @@ fn a_put_is_retried_in_its_group_5a() {
 }
 
 #[test]
+fn a_put_is_retried_at_the_next_leader_5a() {
+    lab_test!(|| run("Test (5A): a Put is retried at the next leader ...", |it| {
+        (0..6).for_each(|_| it.retry_at_the_next_leader());
+    }));
+}
+
+#[test]
 fn calls_wait_at_a_deposed_leader_5a() {
     lab_test!(|| run("Test (5A): stranded calls ...", Scenarios::strand_calls));
 }
