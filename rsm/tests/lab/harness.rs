@@ -41,6 +41,7 @@ pub struct Conditions {
     /// See [`Counter`].
     pub takes_millis: u64,
     pub stall: Duration,
+    pub restore_stall: Duration,
     /// Whether tasks stall for so long that any `submit` may time out.
     pub has_long_stalls: bool,
     /// Whether Raft follows the paper's rules alone, so that a leader in a minority keeps its role.
@@ -69,9 +70,10 @@ fn start(
     witness: &Witness,
 ) -> Vec<Box<dyn Hosted>> {
     let ServerSetup { peers, me, persister, tuning, checks, .. } = setup;
-    let Conditions { max_raft_state, takes_millis, stall, .. } = conditions;
+    let Conditions { max_raft_state, takes_millis, stall, restore_stall, .. } = conditions;
     let watched = Some((witness.clone(), Life::new(me, persister.snapshot_size() > 0)));
-    let counter = Counter { value: 0, takes_millis: takes_millis.into(), stall, watched };
+    let takes_millis = takes_millis.into();
+    let counter = Counter { value: 0, takes_millis, stall, restore_stall, watched };
     let options = Options { peers, me, persister, max_raft_state, tuning };
     let rsm = Rsm::start(options, counter).unwrap_or_else(|error| panic!("server {me}: {error}"));
     // `Counter::restore` may have planned a stall for the calling task. Cancel it, because that
@@ -164,7 +166,7 @@ impl Fixture {
     }
 
     /// Reads the state machine of a server.
-    fn read<R>(&self, i: usize, read: impl FnOnce(&Counter) -> R) -> R {
+    pub fn read<R>(&self, i: usize, read: impl FnOnce(&Counter) -> R) -> R {
         self.rsm(i).call(|rsm| rsm.with_machine(|counter| read(counter)))
     }
 
@@ -352,7 +354,7 @@ impl Fixture {
         };
         let mut finding = finding.nodes([self.group().server_name(i)]).with_tasks();
         let leads = |i: usize| self.state(i).is_leader();
-        if has_snapshot && !self.read(i, Counter::has_restored) {
+        if has_snapshot && self.read(i, Counter::restored_at).is_none() {
             finding = finding.hint("is the machine restored from each `ApplyMsg::Snapshot`?");
         } else if (0..SERVERS).all(|i| (counters[i] >= value) == leads(i)) && counters[i] == 0 {
             finding = finding.hint("does a server execute commands whether it leads or not?");

@@ -2,4 +2,3 @@
 
 mod callers_4a;
 mod direct;
-mod reused_indexes_4a;
