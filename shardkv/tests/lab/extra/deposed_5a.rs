@@ -124,3 +124,20 @@ fn a_leader_is_deposed_at_each_step_5a() {
         stage.s.finish();
     });
 }
+
+/// The leader that a clerk remembers is cut off from its group, but not from the clerk. The test
+/// belongs to no part, because the lab does not require a timeout for one server's reply. Catches:
+/// a clerk without one.
+#[test]
+fn a_clerk_leaves_a_deposed_leader() {
+    lab_test!(options(), || {
+        let stage = Stage::new("Test: a clerk leaves a deposed leader ...");
+        let (reader, leader) = (stage.informed_clerk(), stage.leader(stage.owner(MOVING)));
+        let group = stage.s.kv.cluster().group(leader.group);
+        group.disconnect_all(leader.index);
+        stage.situation(format!("the leader {leader} was cut off from its group, not from clerks"));
+        stage.wait(stage.start_read(&reader, &key(MOVING, 0)));
+        group.connect_one(leader.index);
+        stage.s.finish();
+    });
+}
