@@ -64,16 +64,21 @@ fn start_foreign(harness: &Harness<Server<Counts>>) {
     );
 }
 
+/// Without snapshots, its long log is no fault either.
 #[test]
 fn an_added_group_gets_faults_and_has_clerks_of_its_type() {
     assert_passes(|| {
-        let harness = start(1);
-        let controller = harness.add_plain(3, |_| Controller::default());
+        let (harness, setup) = (start(1), Setup::from(3).max_raft_state(None));
+        let controller = harness.add_plain(setup, |_| Controller::default());
+        let clerk = controller.clerk();
+        while harness.cluster().group(1).log_size() < 20_000 {
+            clerk.call(false).unwrap();
+        }
         assert_eq!((harness.groups(), controller.groups()), (0..1, 1..2));
         let nemesis = harness.nemesis(&crash_of_the_second_leader());
         labrt::sleep(2500 * SECOND / 1000);
         assert_eq!([running(&harness, 0), running(&harness, 1)], [3, 2]);
-        assert_eq!(controller.clerk().call(false), Ok(()));
+        assert_eq!(clerk.call(false), Ok(()));
         nemesis.finish();
         assert!(harness.leader(1).is_some());
         harness.end();
@@ -106,19 +111,14 @@ fn mistakes_with_added_groups_are_named() {
     });
 }
 
-/// Its long log is no fault either.
 #[test]
-fn a_group_that_the_test_starts_gets_faults_but_is_no_full_pass() {
-    assert_skipped("the replicas of group 9 cannot be compared", || {
+fn a_group_that_the_test_starts_gets_no_faults_and_is_no_full_pass() {
+    assert_skipped("group 9 gets no faults from the harness", || {
         let harness = start(1);
         start_foreign(&harness);
-        let clerk = service_tester::TestClerk::<Counts>::new(harness.cluster(), 9);
-        while harness.cluster().group(9).log_size() < 20_000 {
-            clerk.request(Increment(u64::MAX)).unwrap();
-        }
         let nemesis = harness.nemesis(&crash_of_the_second_leader());
         labrt::sleep(2500 * SECOND / 1000);
-        assert_eq!(running(&harness, 9), 2);
+        assert_eq!([running(&harness, 0), running(&harness, 9)], [2, 3]);
         nemesis.finish();
         harness.end();
     });
@@ -128,11 +128,11 @@ fn a_group_that_the_test_starts_gets_faults_but_is_no_full_pass() {
 fn a_group_that_is_removed_during_its_crash_stays_down() {
     assert_passes(|| {
         let harness = start(1);
-        start_foreign(&harness);
+        harness.add_plain(3, |_| Controller::default());
         let nemesis = harness.nemesis(&crash_of_the_second_leader());
         labrt::sleep(2500 * SECOND / 1000);
-        let group = harness.cluster().group(9);
-        harness.cluster().exit_group(9);
+        let group = harness.cluster().group(1);
+        harness.cluster().exit_group(1);
         nemesis.finish();
         assert!((0..3).all(|i| !group.is_running(i)));
         harness.end();
