@@ -28,6 +28,8 @@ pub(super) struct ActiveFault {
 pub(super) struct Conditions {
     /// The faults of each link, keyed by caller and callee. Links without an entry have none.
     pub(super) links: BTreeMap<(usize, usize), LinkFaults>,
+    /// The faults of each server's calls to other groups. Servers without an entry have none.
+    pub(super) uplinks: BTreeMap<usize, LinkFaults>,
     /// The latency between two servers on healthy links.
     pub(super) distance: Duration,
     pub(super) clients: LinkFaults,
@@ -57,9 +59,11 @@ impl Conditions {
             links.filter(|(i, j)| i != j).for_each(|link| {
                 conditions.link(link).latency = distance;
             });
+            (0..servers).for_each(|i| conditions.uplinks.entry(i).or_default().latency = distance);
         }
         for fault in faults.iter().filter(|fault| !fault.paused) {
             conditions.add(servers, fault);
+            (0..servers).for_each(|i| conditions.add_to_uplink(i, servers, fault));
         }
         conditions
     }
@@ -134,6 +138,25 @@ impl Conditions {
             // and sets the clocks itself.
             _ => {}
         }
+    }
+
+    /// Adds the effect of a fault on the calls of server `i` to other groups.
+    fn add_to_uplink(&mut self, i: usize, servers: usize, fault: &ActiveFault) {
+        let (is_target, link) = (fault.targets.contains(&i), self.uplinks.entry(i).or_default());
+        let (is_mute, is_deaf) = match &fault.kind {
+            FaultKind::Isolate { .. } | FaultKind::Flap { .. } => (is_target, is_target),
+            FaultKind::Mute { .. } => (is_target, false),
+            FaultKind::Deaf { .. } => (false, is_target),
+            FaultKind::Partition { one } => {
+                let side = (0..servers).filter(|j| one.contains(j) == one.contains(&i));
+                let lacks_majority = side.count() <= servers / 2;
+                (lacks_majority, lacks_majority)
+            }
+            FaultKind::Links { messages } => return worsen(link, *messages),
+            _ => return,
+        };
+        link.cut_requests |= is_mute;
+        link.cut_replies |= is_deaf;
     }
 
     /// Whether a server can serve: its clock is about right, and its disk and its messages are not

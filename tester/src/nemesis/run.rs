@@ -466,6 +466,9 @@ impl Run {
                 self.group.change_link(link.0, link.1, after.cloned().unwrap_or_default());
             }
         }
+        for i in 0..self.group.n() {
+            self.group.uplinks().set_faults(i, wanted.uplinks.get(&i).cloned().unwrap_or_default());
+        }
         for i in before.server_delays.keys().chain(wanted.server_delays.keys()) {
             let delay = wanted.server_delays.get(i).copied().unwrap_or_default();
             network.set_server_delay(self.group.server_name(*i), delay);

@@ -1,5 +1,8 @@
 //! Groups of several types, second clusters, and servers that behave like real ones.
 
+use labrpc::ClientEnd;
+use rsm::exactly_once::{Answer, Open};
+use rsm::timed::{LogTime, Timed};
 use tester::nemesis::Limits;
 use tester::{Outcome, ServerSetup, hosted};
 
@@ -82,6 +85,80 @@ fn an_added_group_gets_faults_and_has_clerks_of_its_type() {
         nemesis.finish();
         assert!(harness.leader(1).is_some());
         harness.end();
+    });
+}
+
+impl Queries for Controller {
+    type Query = ();
+    type Answer = u64;
+
+    fn query(&self, (): &()) -> Option<u64> {
+        Some(self.0)
+    }
+}
+
+impl Timed for Controller {
+    fn advance(&mut self, _: LogTime) {
+        self.0 = 2;
+    }
+
+    fn next_deadline(&self) -> Option<LogTime> {
+        (self.0 == 1).then(LogTime::default)
+    }
+}
+
+#[test]
+fn the_deadlines_of_an_added_timed_group_expire() {
+    assert_passes(|| {
+        let harness = start(1);
+        let clerk = harness.add_timed(3, |_| Controller::default()).clerk();
+        clerk.call(false).unwrap();
+        labrt::sleep(SECOND);
+        assert_eq!(clerk.query(()), Ok(Some(2)));
+        harness.end();
+    });
+}
+
+/// Each server of group 0 hands its ends to the test, which looks which of them reach group 1.
+#[test]
+fn the_calls_of_a_server_share_its_faults_and_end_with_it() {
+    assert_passes(|| {
+        let (harness, (started, hosts)) = (start(1), labrt::channel::unbounded());
+        let (group, network) = (harness.cluster().group(0), harness.cluster().network());
+        harness.cluster().make_group_start(1, 1, |_| {
+            let service = labrpc::Service::new("Controller");
+            vec![hosted([service.method::<Open<Controller>>(|()| Answer::NotLeader)], || ())]
+        });
+        harness.spawn_on_servers(move |_, host| {
+            started.send((labrt::Node::current().name().to_owned(), host.ends(1))).unwrap();
+        });
+        let first = BTreeMap::from_iter((0..3).map(|_| hosts.recv().unwrap()));
+        let reaches = |ends: &Vec<ClientEnd>| ends[0].call::<Open<Controller>>(&()).is_ok();
+        let reach = || Vec::from_iter(first.values().map(reaches));
+        assert_eq!(reach(), [true; 3]);
+        assert_eq!(network.calls_of("server-0-2", "Open"), 1);
+        let who = Target::Server(1);
+        let partition = FaultKind::Partition { one: vec![0, 2] };
+        for kind in [
+            FaultKind::Isolate { who },
+            FaultKind::Mute { who },
+            FaultKind::Deaf { who },
+            partition,
+        ] {
+            let faults = vec![Fault { at_ms: 0, lasts_ms: 1000, kind }];
+            let nemesis = harness.nemesis(&Schedule { duration_ms: 1000, ..schedule(faults) });
+            labrt::sleep(SECOND / 10);
+            assert_eq!(reach(), [true, false, true]);
+            nemesis.finish();
+        }
+        group.partition(&[0], &[1, 2]);
+        group.disconnect_all(2);
+        assert_eq!(reach(), [false, true, false]);
+        group.crash_server(1).unwrap();
+        group.start_server(1);
+        group.connect_all();
+        assert_eq!(reach(), [true, false, true]);
+        assert!(reaches(&hosts.recv().unwrap().1));
     });
 }
 
