@@ -11,6 +11,7 @@ use rsm::Snapshot as _;
 use rsm::typed::Request as _;
 use shardbank::client::{balance_async, deposit_async, move_shard};
 use shardbank::machine::{Bank, Deposit, Discard, Freeze, Install, Reply, Request};
+use shardbank::store;
 
 /// The value of `--cluster` for each group.
 fn groups(servers: &Servers) -> [String; 2] {
@@ -92,6 +93,49 @@ fn a_second_mover_completes_the_move_of_one_that_has_crashed() {
     call(0, r#"{"Delete":{"shard":1,"epoch":2}}"#);
     call(1, r#"{"Install":{"shard":1,"epoch":2,"balances":{"5":100}}}"#);
     assert_eq!([call(0, read), call(1, read)], ["{\"Deposit\":123}\n", &*absent]);
+}
+
+/// Server 1 is the controller, server 2 is group 0, and the servers 3 to 5 are group 1.
+#[test]
+fn a_group_pulls_a_shard_after_a_crash_of_all_its_servers() {
+    let members = |it: &Servers| [1..=1, 2..=2, 3..=5].map(|ids| it.members(ids));
+    let (program, names) = (env!("CARGO_BIN_EXE_store"), ["controller", "store-0", "store-1"]);
+    let serve = |servers: &Servers, id: usize| {
+        let (lists, certs, at) = (members(servers), servers.folder.join("certs"), id.min(3) - 1);
+        let mut serve = Command::new(program);
+        serve.args([
+            "serve",
+            "--id",
+            &id.to_string(),
+            "--name",
+            names[at],
+            "--cluster",
+            &lists[at],
+        ]);
+        serve.arg("--tls").arg(&certs).arg("--data").arg(servers.data(id)).env("CERTS", certs);
+        serve.env("CONTROLLER", &lists[0]).env("STORES", lists[1..].join(" ")).env_remove("GROUP");
+        servers.spawn(id, serve.envs(at.checked_sub(1).map(|it| ("GROUP", it.to_string()))));
+    };
+    let servers = Servers::start("store", Duration::from_secs(60), |servers| {
+        let (mut certs, all) = (Command::new(program), servers.members(1..=5));
+        succeeds(certs.arg("certs").arg(servers.folder.join("certs")).args(["--cluster", &all]));
+        (1..=5).for_each(|id| serve(servers, id));
+    });
+    let (lists, certs) = (members(&servers), servers.folder.join("certs"));
+    let group = |at: usize| daemon::Client::connect_to(names[at], &lists[at], Some(&certs));
+    let controller = daemon::Client::connect_to(names[0], &lists[0], Some(&certs)).unwrap();
+    let mut client =
+        store::client::Client::new(controller, [1, 2].map(group).map(Result::unwrap).into());
+    client.append("a", "before").unwrap();
+    group(2).unwrap().query("a".to_owned()).unwrap(); // the group has formed
+    (3..=5).for_each(|id| servers.kill(id));
+    client.begin_move(store::shard_of("a"), 1).unwrap();
+    (3..=4).for_each(|id| serve(&servers, id));
+    let arrived = group(2).unwrap().wait_within(Duration::from_secs(60), "a".to_owned());
+    assert_eq!(arrived.unwrap(), "before");
+    client.append("a", ", after").unwrap();
+    servers.kill(2);
+    assert_eq!(client.get("a").unwrap(), "before, after");
 }
 
 /// The shard has left in epoch 2, has come back in epoch 3, and is leaving again.

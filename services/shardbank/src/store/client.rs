@@ -69,9 +69,14 @@ impl<C: Deref<Target = Clerk<Controller>>, G: Deref<Target = Clerk<Store>>> Clie
 
     /// Moves a shard to the group `to`, or else completes the move that is in progress.
     pub fn move_shard(&self, shard: usize, to: usize) -> Result<(), CallError> {
-        self.group(to)?;
-        self.controller.request_within(TRY_TIME, Begin { shard, to })?;
+        self.begin_move(shard, to)?;
         self.complete_move(shard)
+    }
+
+    /// Asks the controller for a move, unless one is in progress. Returns where the shard is.
+    pub fn begin_move(&self, shard: usize, to: usize) -> Result<Option<Place>, CallError> {
+        self.group(to)?;
+        self.controller.request_within(TRY_TIME, Begin { shard, to })
     }
 
     /// Completes the shard's move, if one is in progress. Any number of movers may do so at once.

@@ -4,10 +4,12 @@
 //! The [`controller`] is a Raft group of its own type, which decides where each shard is. Clients
 //! therefore ask only the [`group`] that owns a shard. Because a shard takes its sessions along, a
 //! [`client`] can repeat a request at another group, so no group has to outlive its last shard.
+//! Either that client carries the shards, or each group's [`puller`] fetches them.
 
 pub mod client;
 pub mod controller;
 pub mod group;
+pub mod puller;
 #[cfg(test)]
 mod tests;
 
