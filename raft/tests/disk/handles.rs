@@ -2,6 +2,7 @@
 
 use labrt::sleep;
 use raft::TransferError;
+use raft::consensus::{Member, MemberKind};
 use raft::timing::Timing;
 
 use super::*;
@@ -97,5 +98,39 @@ fn a_transfer_that_a_kill_interrupts_has_not_timed_out() {
         sleep(Duration::from_millis(1));
         leader.kill();
         assert_eq!(caller.join().unwrap(), Err(TransferError::ShutDown));
+    });
+}
+
+#[test]
+fn a_late_reply_does_not_revive_a_killed_leader() {
+    simulate(|| {
+        let network = labrpc::Network::new();
+        let group = group(&network, &[10; 3]);
+        let leader = await_commit(&group);
+        leader.propose("x").unwrap(); // the followers reply once they have saved it
+        leader.kill();
+        sleep(Duration::from_millis(100));
+        assert!(leader.state().is_stopped());
+    });
+}
+
+/// Such a server would pass a membership entry to its service as a command.
+#[test]
+fn the_members_do_not_change_while_one_takes_them_for_fixed() {
+    simulate(|| {
+        let group = labrpc::Group::new(2);
+        let options = |me: usize| {
+            let host = &group.hosts()[me];
+            Options { peers: host.peers(), me, persister: host.disk(), tuning: Tuning::default() }
+        };
+        let (fixed, _applied) = Raft::start(options(1)).unwrap();
+        group.hosts()[1].serve([fixed.service()]);
+        let (ids, ends) = ([0, 1].map(ServerId::new), options(0).peers);
+        let first = ids.map(|id| Member { id, kind: MemberKind::Voter, address: String::new() });
+        let connect = Arc::new(move |_: &[Member]| ends.clone());
+        let directory = raft::Directory { first: first.into(), connect };
+        let (raft, _applied) = Raft::start_changing(options(0), directory, |_| Ok(())).unwrap();
+        let changed = raft.change_members(&raft::Change::Remove(ids[1]), Duration::from_secs(1));
+        assert_eq!(changed, Err(raft::ChangeError::OlderBuild(ids[1])));
     });
 }

@@ -158,6 +158,19 @@ fn a_disk_without_an_owner_belongs_to_the_next_server_that_writes_to_it() {
     });
 }
 
+/// Such a write changes neither term nor vote, so only the owner calls for a new header.
+#[test]
+fn a_follower_claims_a_disk_with_its_first_entry() {
+    simulate(1, || {
+        let disk = used_disk();
+        offline::begin_era(&disk).unwrap();
+        let follower = crate::Follower::start(&disk);
+        let (term, last) = follower.raft.inspect(|node| (node.term().get(), node.last()));
+        follower.append(term, (last.index.get(), last.term.get()), &[term]);
+        assert!(matches!(try_start(3, 1, &disk), Err(Error::OtherServer { .. })));
+    });
+}
+
 #[test]
 fn wrong_options_are_not_blamed_on_the_disk() {
     simulate(1, || {
