@@ -289,6 +289,23 @@ fn queued_requests_keep_their_order_and_the_rest_is_refused() {
     });
 }
 
+/// Raft refuses the second request while the first is uncommitted, so they end out of order.
+#[test]
+fn a_refusal_reaches_its_own_caller() {
+    lab_test!(load::options(), || {
+        let f = Fixture::new(raft::Tuning { max_uncommitted_bytes: 1, ..Default::default() });
+        (0..3).for_each(|i| f.cluster.group(0).persister(i).set_write_time(SECOND / 50));
+        let outcomes = [0, 1].map(|_| {
+            let (to, outcome) = labrt::oneshot::channel();
+            let request = Request::Work(Work { millis: 0 });
+            f.servers[f.leader].submit_for_client(request, move |it| _ = to.send(it.is_ok()));
+            outcome
+        });
+        assert_eq!(outcomes.map(|it| it.recv().unwrap()), [true, false]);
+        f.finish();
+    });
+}
+
 #[test]
 fn wrong_leader_says_whether_the_request_was_proposed() {
     lab_test!(load::options(), || {
