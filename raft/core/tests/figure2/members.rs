@@ -66,6 +66,19 @@ fn a_group_with_fixed_members_rejects_changes() {
 }
 
 #[test]
+fn a_follower_rejects_even_a_change_that_keeps_the_voters() {
+    assert_eq!(server(3, saved(&[1])).change(&[0, 1, 2], &[3]).1, Err(ChangeRejected::NotLeader));
+}
+
+#[test]
+fn ids_out_of_range_are_rejected() {
+    for number in [Servers::MOST, Servers::MOST + 1] {
+        assert_eq!(leader(1).change(&[0], &[number]).1, Err(ChangeRejected::Id(id(number))));
+        assert!(!set(&[0, 1]).contains(id(number)));
+    }
+}
+
+#[test]
 fn voters_change_only_after_a_commit_in_the_own_term() {
     let mut actor = leader(4);
     let (effects, outcome) = actor.change(&[0, 1, 2], &[]);

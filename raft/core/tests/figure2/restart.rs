@@ -74,6 +74,7 @@ fn a_crash_between_own_snapshot_and_trimmed_log_loses_nothing() {
     assert_eq!((node.base(), node.last()), (at(2, 1), at(3, 2)));
     assert_eq!((node.commit(), node.applied()), (ix(2), ix(2)));
     let effects = node.step(Time::ZERO, Event::Tick, &mut lowest_rng());
+    assert_eq!(effects.save.log.map(|write| write.keep), Some(3), "no entry is written again");
     disk.write_state(&node, &effects.save);
     disk.check_holds(&node);
 }
@@ -86,6 +87,7 @@ fn a_crash_between_a_leaders_snapshot_and_trimmed_log_loses_nothing() {
     let cases = [
         (vec![1, 2, 2, 2], (3, 2), vec![2]), // fits: the rest is kept
         (vec![1, 2, 2, 2], (3, 3), vec![]),  // contradicts: the rest goes
+        (vec![1, 3, 3, 3], (3, 2), vec![]),  // even if its term is later
         (vec![1, 2], (5, 3), vec![]),        // beyond
         (vec![1, 2], (2, 2), vec![]),        // equal
         (vec![], (5, 3), vec![]),
@@ -106,6 +108,14 @@ fn a_crash_between_a_leaders_snapshot_and_trimmed_log_loses_nothing() {
         disk.write_state(&node, &effects.save);
         disk.check_holds(&node);
     }
+}
+
+/// The crash has lost the term of the snapshot. The saved vote belongs to an earlier term.
+#[test]
+fn a_vote_is_not_carried_into_the_term_of_a_snapshot() {
+    let disk = Saved { voted_for: Some(id(2)), snapshot: Some(snapshot(5, 3)), ..saved(&[1]) };
+    let node = restore(disk).unwrap();
+    assert_eq!((node.term(), node.voted_for()), (term(3), None));
 }
 
 /// After a crash before the first of the two writes, the old state is unchanged.
@@ -164,6 +174,8 @@ fn corrupt_states_are_errors() {
     let error = restore(mismatch).unwrap_err();
     assert_eq!(error, RestoreError::BaseMismatch { snapshot: at(3, 2), base: at(3, 1) });
     assert!(error.to_string().starts_with("saved state is corrupt"), "{error}");
+    let mismatch = Saved { base: at(3, 2), snapshot: Some(snapshot(3, 1)), ..saved(&[2]) };
+    assert!(matches!(restore(mismatch), Err(RestoreError::BaseMismatch { .. })));
 
     let unknown = Saved { voted_for: Some(id(3)), ..good };
     let error = restore(unknown).unwrap_err();

@@ -10,6 +10,7 @@
 mod check_quorum;
 #[path = "../figure2/disk.rs"]
 mod disk;
+mod library;
 mod pre_vote;
 mod recovery;
 mod replication;

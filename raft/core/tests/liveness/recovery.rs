@@ -143,26 +143,36 @@ fn a_permission_for_another_nonce_ends_no_recovery() {
     let mut actor = empty();
     actor.wait(Timing::default().election_max);
     let nonce = nonce(&actor.ask(append(1, at(0, 0), &[1], 0))).expect("it recovers");
-    for (echoed, past) in [(nonce + 1, Past::Recovering), (nonce, Past::Member)] {
+    for echoed in [nonce - 1, nonce + 1, nonce] {
         actor.ask(refill(append(1, at(1, 1), &[], 0), echoed, 1));
-        assert_eq!(actor.node.past(), past);
+        assert_eq!(actor.node.past() == Past::Member, echoed == nonce);
     }
+}
+
+/// The log is long enough, but its second entry comes from an earlier leader.
+#[test]
+fn entries_that_the_leader_has_not_checked_end_no_recovery() {
+    let mut actor = empty();
+    actor.wait(Timing::default().election_max);
+    let nonce = nonce(&actor.ask(append(1, at(0, 0), &[1, 1], 0))).expect("it recovers");
+    actor.ask(refill(append(2, at(1, 1), &[], 0), nonce, 2));
+    assert_eq!(actor.node.past(), Past::Recovering);
 }
 
 /// The voter may have lost its disk and recovered while the candidate was paused.
 #[test]
 fn a_vote_does_not_count_after_the_timeout_even_before_the_tick() {
     let timeout = Timing::default().election_min;
-    for (pause, role) in [(timeout - 1, RoleKind::Leader), (timeout, RoleKind::Candidate)] {
+    for pause in [timeout - 1, timeout, timeout + 1] {
         let (mut actor, asked) = Actor::candidate(3, &[1]);
         actor.wait(pause);
         actor.reply(to(&asked, 1), vote_reply(2, true));
-        assert_eq!(actor.role(), role);
+        assert_eq!(actor.node.is_leader(), pause < timeout, "after {pause} ticks");
     }
 }
 
 /// Delivers the answer of a follower that has lost its disk.
-fn lost(actor: &mut Actor, effects: &Effects, peer: u32, outcome: AppendOutcome) -> Effects {
+pub fn lost(actor: &mut Actor, effects: &Effects, peer: u32, outcome: AppendOutcome) -> Effects {
     let call = to(effects, peer).clone();
     let term = actor.node.term();
     let reply = AppendEntriesReply { term, outcome, recovering: Some(7) };
@@ -293,6 +303,33 @@ fn a_crash_after_the_first_snapshot_does_not_skip_the_recovery() {
     let mut actor = Actor::start_with(Config::new(id(0), 3), disk);
     assert!(!actor.ask_vote(vote(2, 2, at(5, 1))));
     assert_eq!(actor.disk.read().past, Past::Recovering);
+}
+
+/// As a candidate, a non-member would get the vote of a server that has lost its disk.
+#[test]
+fn a_snapshot_shows_that_a_server_which_has_voted_is_a_member() {
+    let disk = Saved { past: Past::Voted, snapshot: Some(snapshot(5, 1)), ..Saved::default() };
+    assert_eq!(Actor::start_with(Config::new(id(0), 3), disk).node.past(), Past::Member);
+}
+
+/// Otherwise a member or a recovering server could help to found its group a second time.
+#[test]
+fn a_declaration_and_its_withdrawal_affect_only_a_server_without_a_past() {
+    use Past::{Empty, Member, Recovering, Voted};
+    // (past and term on the disk, past after the declaration, past after its withdrawal)
+    for (past, of_term, declared, withdrawn) in [
+        (Empty, 0, Voted, Empty),
+        (Voted, 1, Voted, Voted),
+        (Member, 1, Member, Member),
+        (Recovering, 0, Recovering, Recovering),
+    ] {
+        let disk = Saved { past, term: term(of_term), ..Saved::default() };
+        let mut node = Actor::start_with(Config::new(id(0), 3), disk).node;
+        node.declare_new();
+        assert_eq!(node.past(), declared);
+        node.withdraw_declaration();
+        assert_eq!(node.past(), withdrawn);
+    }
 }
 
 /// A torn write can keep the header and lose the entries. Under load, each request brings an entry

@@ -31,6 +31,8 @@ fn an_up_to_date_target_is_told_at_once() {
     let effects = hand_over(&mut actor, 2);
     assert_eq!((effects.transfer, told(&effects)), (Some(Ok(id(2))), vec![id(2)]));
     assert!(actor.node.is_leader(), "it leads until the target has a later term");
+    assert_eq!(hand_over(&mut actor, 2).transfer, Some(Ok(id(2))));
+    assert_eq!(hand_over(&mut actor, 1).transfer, Some(Err(TransferRejected::InProgress(id(2)))));
 }
 
 #[test]
