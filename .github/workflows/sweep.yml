@@ -23,9 +23,9 @@ jobs:
       SEEDS: ${{ inputs.seeds }}
       PART: ${{ matrix.part }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - run: cargo lab sweep --lab "$LAB" --seeds "$SEEDS" --folder runs --part "$PART/16"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: part-${{ matrix.part }}
           path: runs
@@ -35,8 +35,8 @@ jobs:
     if: always()
     runs-on: ubuntu-latest
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v7
         with:
           path: runs
           pattern: part-*
