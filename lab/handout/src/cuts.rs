@@ -58,6 +58,11 @@ struct Region {
 impl Cuts {
     /// Reads the lists, and finds their lines in the sources.
     pub fn read(root: &Path) -> Result<Cuts> {
+        Cuts::read_for(root, |_| true)
+    }
+
+    /// Like [`read`](Cuts::read), but only for the files that are `wanted`. Others stay whole.
+    pub fn read_for(root: &Path, wanted: impl Fn(&str) -> bool) -> Result<Cuts> {
         let mut cuts: BTreeMap<String, Vec<Region>> = BTreeMap::new();
         let mut problems = Vec::new();
         let names = fs::read_dir(root.join("lab/handout/data"))?
@@ -67,7 +72,7 @@ impl Cuts {
             let text = fs::read_to_string(root.join(name)).with_context(|| name.clone())?;
             let entries = edits::parse(&text, &["task", "cut"]).with_context(|| name.clone())?;
             let edits = entries.iter().flat_map(|it| it.edits.iter().map(move |edit| (it, edit)));
-            for (entry, edit) in edits {
+            for (entry, edit) in edits.filter(|(_, edit)| wanted(&edit.file)) {
                 let (file, conditions) = (&edit.file, entry.text.clone());
                 let is_task = entry.word == "task";
                 let source = crate::read_source(root, file).context("cannot be read");

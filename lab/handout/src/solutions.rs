@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::plan::{Asked, File, Plan, Track, names, tracked};
+use crate::cuts::Cuts;
+use crate::plan::{Asked, File, Plan, Track, lies_in, names, tracked};
 use crate::tree::write_tree_except;
 
 /// Relative to the repository.
@@ -29,7 +30,11 @@ pub fn files(root: &Path) -> Result<BTreeMap<PathBuf, File>> {
 /// of labs 3 to 5.
 pub fn in_handout(root: &Path) -> Result<BTreeMap<PathBuf, File>> {
     let (labs, solved) = (names(root, "3-5,kv3")?, names(root, "2")?);
-    let mut plan = Plan::new(root, Asked { track: Track::Course, labs, solved })?;
+    // The model solutions are taken whole, so the rules that quote them need not fit an edit.
+    let cuts = Cuts::read_for(root, |file| !lies_in(file, FOLDER))?;
+    let asked = Asked { track: Track::Course, labs, solved };
+    let omitted = asked.unwanted_labs();
+    let mut plan = Plan::without(root, asked, &omitted, &cuts)?;
     for (path, file) in files(root)? {
         ensure!(
             plan.is_editable(&path),

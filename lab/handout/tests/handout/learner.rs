@@ -26,6 +26,19 @@ fn the_lists_fit_the_sources() {
     }
 }
 
+/// solutions/README.md invites such edits. Only a real handout needs the rules that they break.
+#[test]
+fn an_edited_model_solution_can_be_tested() {
+    let (root, copy) = (handout::root().unwrap(), tempfile::tempdir().unwrap());
+    let read = |name: String| (name.clone(), handout::read_source(&root, &name).unwrap());
+    handout::write(handout::tracked(&root).unwrap().into_iter().map(read), copy.path()).unwrap();
+    std::fs::write(copy.path().join("solutions/raft/src/raft.rs"), "// mine\n").unwrap();
+    let files = handout::solutions::in_handout(copy.path()).unwrap();
+    assert_eq!(files[Path::new("raft/src/raft.rs")].text(), "// mine\n");
+    let asked = Asked { track: Track::Course, labs: vec!["3a".into()], solved: Vec::new() };
+    assert!(Plan::new(copy.path(), asked).unwrap_err().to_string().contains("no longer matches"));
+}
+
 /// A correction in the middle of a term changes nothing that the learner has written.
 #[test]
 fn a_handout_takes_corrections() {
