@@ -22,6 +22,8 @@ pub fn translate(program: &clap::Command, mut arguments: Vec<OsString>) -> Resul
     // Cargo needs this separator before the options of the test runner.
     if arguments.get(1).is_some_and(|command| command == "test") {
         arguments.retain(|argument| argument != "--");
+        // This is how `go test` selects tests.
+        arguments.iter_mut().filter(|it| *it == "-run").for_each(|it| *it = "--run".into());
     }
     let Ok(matches) = program.clone().try_get_matches_from(&arguments) else {
         return Ok(arguments);

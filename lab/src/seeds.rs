@@ -16,7 +16,8 @@ const KEY_BYTES: usize = 16;
 pub struct Key(Vec<u8>);
 
 impl Key {
-    /// Reads the key that `--secret @FILE` names. Surrounding white space is ignored.
+    /// Reads the key that `--secret @FILE` names. Surrounding white space is ignored. A byte order
+    /// mark only gets a warning, because a class may have been graded with it.
     pub fn read(text: &str) -> Result<Key> {
         let Some(path) = text.strip_prefix('@') else {
             bail!(
@@ -29,6 +30,13 @@ impl Key {
         if key.len() < KEY_BYTES {
             bail!(
                 "{path}: a key needs at least {KEY_BYTES} bytes; create one with openssl rand -hex 32"
+            );
+        }
+        if [&b"\xEF\xBB\xBF"[..], b"\xFF\xFE", b"\xFE\xFF"].iter().any(|it| key.starts_with(it)) {
+            eprintln!(
+                "warning: {path} begins with a byte order mark, which counts as part of the key \
+                 and changes all seeds. If a class was graded with this file, keep and publish it \
+                 as it is; otherwise save it as plain ASCII"
             );
         }
         Ok(Key(key))
@@ -45,7 +53,7 @@ impl Key {
 #[derive(clap::Args)]
 pub struct SeedsArgs {
     /// The key, in a file: @FILE
-    #[arg(long)]
+    #[arg(long, value_name = "@FILE")]
     secret: String,
     /// The package of the test, such as raft
     #[arg(long)]

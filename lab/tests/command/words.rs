@@ -76,6 +76,7 @@ fn words_that_select_nothing() {
         (false, &["test", "4c", "speed", "size"], "only one name of a test can be given"),
         (false, &["test", "--endurance", "--exclude", "nothing"], "there is no such crate"),
         (false, &["test", "4c", "--unknown"], "unexpected argument '--unknown'"),
+        (false, &["test", "-run", "3A", "--seeds", "0"], "--seeds 0: must be a whole number"),
         (false, &["watch", "4c", "SEEDS=0"], "--seeds 0: must be a whole number"),
     ] {
         let output = command(make, arguments).output().unwrap();
@@ -83,6 +84,20 @@ fn words_that_select_nothing() {
         assert!(output.status.code() == Some(2) && said.contains(expected), "{said}");
         assert!(!said.contains("-- --"), "{said}");
     }
+}
+
+/// The mark stays in the key, so that the seeds of an earlier grading do not change.
+#[test]
+fn a_key_with_a_byte_order_mark_gets_a_warning() {
+    let folder = tempfile::tempdir().unwrap();
+    let seeds = |key: &str| {
+        std::fs::write(folder.path().join("key"), key).unwrap();
+        let arguments = ["seeds", "--secret=@key", "--package=raft", "--test=a", "--runs=1"];
+        text(&command(false, &arguments).current_dir(&folder).output().unwrap())
+    };
+    let marked = seeds("\u{feff}0123456789abcdef");
+    assert!(marked.starts_with("1 17822824601254290036\nwarning: key begins with a"), "{marked}");
+    assert_eq!(seeds("0123456789abcdef").lines().count(), 1);
 }
 
 #[test]
