@@ -17,11 +17,14 @@ pub struct LastRun {
     /// The schedule that the run has followed, if it came from a file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<PathBuf>,
+    /// Such a run has no log.
+    #[serde(default)]
+    pub is_on_threads: bool,
 }
 
 impl LastRun {
     pub fn new(lab: String, test: &str, seed: Option<u64>) -> LastRun {
-        LastRun { lab, test: test.to_owned(), seed, schedule: None }
+        LastRun { lab, test: test.to_owned(), seed, ..LastRun::default() }
     }
 }
 

@@ -23,17 +23,17 @@ pub struct Replay {
     #[arg(long, value_parser = number(0))]
     seed: Option<u64>,
     /// The trace hash that the run must have
-    #[arg(long)]
+    #[arg(long, value_name = "HASH")]
     expect: Option<String>,
     /// Follow this schedule of faults; add --test if the file names no test
-    #[arg(long, conflicts_with = "seed")]
+    #[arg(long, value_name = "FILE", conflicts_with = "seed")]
     schedule: Option<PathBuf>,
 }
 
 impl Replay {
     /// The replay of `run`, with the build options of `which`.
     pub(crate) fn of(run: LastRun, which: &Which) -> Replay {
-        let LastRun { lab, test, seed, schedule } = run;
+        let LastRun { lab, test, seed, schedule, .. } = run;
         let (profile, binary) = (which.profile.clone(), which.binary.clone());
         let which = Which { what: What::named(&lab), test: Some(test), profile, binary };
         Replay { which, seed, expect: None, schedule }
@@ -59,8 +59,8 @@ pub(crate) struct Prepared {
 /// and pass.
 pub fn replay(asked: &Replay) -> Result<bool> {
     let run = prepare(asked)?;
-    let (lab, test) = (asked.which.what.text(), run.test.name().to_owned());
-    let last = LastRun { lab, test, seed: run.seed, schedule: run.schedule.clone() };
+    let (lab, test) = (asked.which.what.text(), run.test.name());
+    let last = LastRun { schedule: run.schedule.clone(), ..LastRun::new(lab, test, run.seed) };
     CommandStart::now().remember(&last);
     run.repeat(&mut io::stdout())
 }

@@ -65,10 +65,10 @@ pub struct LogArgs {
     #[arg(long, value_delimiter = ',')]
     nodes: Vec<String>,
     /// Start at this time, in seconds
-    #[arg(long)]
+    #[arg(long, value_name = "SECONDS")]
     from: Option<f64>,
     /// End at this time, in seconds
-    #[arg(long)]
+    #[arg(long, value_name = "SECONDS")]
     to: Option<f64>,
     /// The length of a line in characters; default: the width of the terminal
     #[arg(long)]
@@ -157,6 +157,9 @@ fn width_of_terminal() -> Option<usize> {
 fn trace_of(asked: &LogArgs) -> Result<PathBuf> {
     let (last, begun) = last_run::read();
     let run = requested(asked, last)?;
+    if run.is_on_threads {
+        eprintln!("warning: a run on threads has no log, so this is another run, in the simulator");
+    }
     let (folder, seed) = (runner::runs_folder(), run.seed);
     let current = |test: &str| {
         let mut found = traces(&folder, test, seed);

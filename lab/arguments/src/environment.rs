@@ -63,7 +63,16 @@ pub(crate) fn is_option(name: &str) -> bool {
 
 /// The variables that the environment has for a rule.
 pub(crate) fn read(rule: &str) -> impl Iterator<Item = Variable> {
-    of_rule(rule).split(' ').filter_map(|name| {
+    read_listed(of_rule(rule))
+}
+
+/// The variables in the environment that would select other runs.
+pub(crate) fn read_selection() -> impl Iterator<Item = Variable> {
+    read_listed("TEST SEED SEEDS BACKEND")
+}
+
+fn read_listed(names: &str) -> impl Iterator<Item = Variable> {
+    names.split(' ').filter_map(|name| {
         let value = std::env::var(name).ok().filter(|it| !it.is_empty() && is_ours(name, it))?;
         Some(Variable { name: name.to_owned(), value })
     })

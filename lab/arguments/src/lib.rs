@@ -52,7 +52,7 @@ pub fn translate(program: &Command, mut arguments: Vec<OsString>) -> Result<Vec<
     let of_make = arguments.iter().position(|it| it == "--make").map(|at| arguments.split_off(at));
     let own = arguments.split_off(arguments.len().min(1 + usize::from(subcommand.is_some())));
     let (words, mut variables) = separate(command, own);
-    if let Some(of_make) = of_make {
+    if let Some(of_make) = &of_make {
         variables = make::variables(command, &words, variables, &of_make[1..])?;
     }
     // Options go first, because the words may contain `--`.
@@ -69,7 +69,25 @@ pub fn translate(program: &Command, mut arguments: Vec<OsString>) -> Result<Vec<
         arguments.extend(variable.as_argument(option));
     }
     arguments.extend(words);
+    if of_make.is_none() {
+        warn_of_environment(command, &arguments);
+    }
     Ok(arguments)
+}
+
+/// Only make takes options from the environment. Whoever is used to `SEED=17 make test-4c` could
+/// otherwise see a pass under another seed, and take it for a fix.
+fn warn_of_environment(command: &Command, arguments: &[OsString]) {
+    let longs =
+        arguments.iter().filter_map(|it| it.to_str()?.strip_prefix("--")?.split('=').next());
+    let given: Vec<&Arg> = longs.filter_map(|long| find(command, long)).collect();
+    for variable in environment::read_selection() {
+        if variable.option(command).is_some_and(|option| !given.contains(&option)) {
+            eprintln!(
+                "warning: {variable} in the environment is ignored: put it after the command"
+            );
+        }
+    }
 }
 
 /// Splits arguments into those for clap and the variables. The value of an option is no variable,

@@ -135,9 +135,10 @@ impl Rule<'_> {
         }
         let takes = names(self.command, |option| self.is_free(option));
         let takes = format!("`make {}` takes {takes}", self.name);
+        let names_it = |part: &str| part == value || part.split(',').any(|it| it == value);
         let is_harmless = HARMLESS.contains(&name.as_str())
             || name == "BACKEND" && value == "sim"
-            || name == "LAB" && Some(value.as_str()) == self.part;
+            || name == "LAB" && self.part.is_some_and(names_it);
         let option = variable.option(self.command);
         let (is_mistake, message) = if option.is_some_and(|option| self.is_free(option)) {
             (false, format!("{variable} has no effect, because it may belong to the caller"))

@@ -10,6 +10,8 @@ pub(super) enum Match {
     InPath,
     /// `TestSnapshotRPC4C` for `snapshot_rpc_4c`.
     CourseName,
+    /// A capital begins a word, so `Reliable` is not meant for `unreliable_net_2`.
+    WordsOfCourseName,
     InCourseName,
 }
 
@@ -35,14 +37,19 @@ impl Match {
         let (name, wanted) = (last(path), letters(text));
         let in_course = |(ours, theirs)| Some(letters(name.strip_suffix(ours)?) + theirs);
         let in_course: Vec<String> = ENDINGS.into_iter().filter_map(in_course).collect();
+        let mut words = name.match_indices('_').map(|(at, _)| &name[at..]).chain([name]);
         if name == text || path == text {
             Some(Match::Name)
         } else if path.contains(text) {
             Some(Match::InPath)
         } else if in_course.contains(&wanted) {
             Some(Match::CourseName)
+        } else if wanted.is_empty() {
+            None
+        } else if text != text.to_lowercase() && words.any(|it| letters(it).starts_with(&wanted)) {
+            Some(Match::WordsOfCourseName)
         } else {
-            (!wanted.is_empty() && letters(name).contains(&wanted)).then_some(Match::InCourseName)
+            letters(name).contains(&wanted).then_some(Match::InCourseName)
         }
     }
 }
@@ -93,10 +100,13 @@ mod tests {
         ] {
             assert_eq!(Match::of(&format!("module::{ours}"), theirs), Some(Match::CourseName));
         }
-        assert_eq!(
-            Match::of("persist_concurrent_4b", "TestConcurrent4B"),
-            Some(Match::InCourseName)
-        );
+        for (ours, theirs, expected) in [
+            ("persist_concurrent_4b", "TestConcurrent4B", Match::WordsOfCourseName),
+            ("reliable_put_2", "Reliable", Match::WordsOfCourseName),
+            ("unreliable_net_2", "Reliable", Match::InCourseName),
+        ] {
+            assert_eq!(Match::of(ours, theirs), Some(expected));
+        }
         assert_eq!(Match::of("basic_4a", "TestBasic4B").or(Match::of("basic_4a", "Test")), None);
     }
 

@@ -1,4 +1,4 @@
-//! Arranges the results of lab tests like the output of the course.
+//! Selects lab tests like the course's Makefile, and arranges their results like its output.
 //!
 //! Tests run concurrently, and finish in any order. The course's own tests are printed first, in
 //! the course's order and with its lines. Ours follow under a heading, with one line each. A
@@ -6,6 +6,46 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
+
+use crate::binaries::Test;
+
+/// A target of the course's Makefile that runs only some of the tests of its parts.
+#[derive(Clone, Copy, clap::ValueEnum)]
+pub(super) enum Suite {
+    Kvsrv1,
+    Lock1,
+    Rsm1,
+    Kvraft1,
+}
+
+impl Suite {
+    /// Removes the tests of other targets, unless the user has asked only for such tests.
+    pub(super) fn narrow(self, tests: &mut Vec<Test>) {
+        let is_of_lock = |test: &Test| test.path.split("::").any(|it| it.starts_with("lock"));
+        let is_own = |test: &Test| match self {
+            Suite::Kvsrv1 => !is_of_lock(test),
+            Suite::Lock1 => is_of_lock(test),
+            Suite::Rsm1 => test.package == "rsm",
+            Suite::Kvraft1 => test.package == "kvraft",
+        };
+        if tests.iter().any(is_own) {
+            tests.retain(is_own);
+        }
+    }
+}
+
+/// Splits the options of `go test` into the name that they select, and the other words. Without
+/// `-run`, the name is the last word that is neither an option nor the value of one.
+pub(super) fn parse_run(options: &str) -> (Option<&str>, Vec<&str>) {
+    let split = |word| str::strip_prefix(word, "-run=").map_or(vec![word], |it| vec!["-run", it]);
+    let mut words: Vec<&str> = options.split_whitespace().flat_map(split).collect();
+    let follows = |at: usize, options: &[&str]| at > 0 && options.contains(&words[at - 1]);
+    let is_value = |at| follows(at, &["-count", "-cpu", "-parallel", "-timeout"]);
+    let names = (0..words.len()).filter(|at| !words[*at].starts_with('-') && !is_value(*at));
+    let name = names.max_by_key(|at| follows(*at, &["-run"])).map(|at| words.remove(at));
+    words.retain(|word| *word != "-run");
+    (name, words)
+}
 
 /// The names of the course's tests, in the course's order.
 fn course() -> impl Iterator<Item = &'static str> {
@@ -90,6 +130,33 @@ mod tests {
 
     fn printed(lines: &[&str]) -> Printed {
         Printed { lines: lines.iter().map(|line| (*line).to_owned()).collect(), has_skipped: false }
+    }
+
+    #[test]
+    fn the_values_of_gos_other_options_select_nothing() {
+        assert_eq!(parse_run("-run 3A -count 1"), (Some("3A"), vec!["-count", "1"]));
+        assert_eq!(parse_run("-run=3A -shuffle on"), (Some("3A"), vec!["-shuffle", "on"]));
+        assert_eq!(parse_run("-race 3A -cpu 2"), (Some("3A"), vec!["-race", "-cpu", "2"]));
+        assert_eq!(parse_run("-count 1").0, None);
+    }
+
+    #[test]
+    fn a_target_of_the_course_keeps_its_own_tests_if_there_are_any() {
+        let narrowed = |suite: Suite, tests: [(&str, &str); 2]| {
+            let test = |(package, path): (&str, &str)| {
+                let (part, binary, folder) = Default::default();
+                Test { package: package.into(), path: path.into(), part, binary, folder }
+            };
+            let mut tests = tests.map(test).to_vec();
+            suite.narrow(&mut tests);
+            tests.into_iter().map(|test| test.path).collect::<Vec<_>>().join(" ")
+        };
+        let lab2 = [("kvsrv", "a::clock_2"), ("kvsrv", "extra::lock_names::b_2")];
+        assert_eq!(narrowed(Suite::Kvsrv1, lab2), lab2[0].1);
+        assert_eq!(narrowed(Suite::Lock1, lab2), lab2[1].1);
+        assert_eq!(narrowed(Suite::Rsm1, [("rsm", "a_4c"), ("kvraft", "b_4c")]), "a_4c");
+        assert_eq!(narrowed(Suite::Kvraft1, [("rsm", "a_4c"), ("kvraft", "b_4c")]), "b_4c");
+        assert_eq!(narrowed(Suite::Kvraft1, [("rsm", "a_4a"), ("rsm", "b_4a")]), "a_4a b_4a");
     }
 
     #[test]

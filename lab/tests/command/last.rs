@@ -6,6 +6,12 @@ use std::process::Command;
 
 use super::misbehaving;
 
+#[test]
+fn fails_on_threads() {
+    let is_asked = std::env::var_os(misbehaving::VARIABLE).is_some();
+    runner::lab_test!(move || assert!(labrt::is_simulated() || !is_asked));
+}
+
 /// A failed run has a log already. A run that passed is repeated for it, even if an older run of
 /// the same test has left one.
 #[test]
@@ -37,7 +43,9 @@ fn the_last_run_is_shown_whether_it_passed_or_not() {
     let bad = super::bad_seeds();
     let good = (1..).find(|seed| !bad.contains(seed)).unwrap();
     for seed in [bad[0], good] {
-        run(&["test", "--test", "misbehaving::panics", "--seed", &seed.to_string()]);
+        let (report, _) =
+            run(&["test", "--test", "misbehaving::panics", "--seed", &seed.to_string()]);
+        assert_eq!(report.contains("see the messages of this run"), seed != good, "{report}");
         let (log, notes) = run(&["log"]);
         assert!(log.starts_with("   seconds"), "{log}{notes}");
         assert!(notes.contains(&format!("panics-{seed}\n")), "{notes}");
@@ -62,5 +70,9 @@ fn the_last_run_is_shown_whether_it_passed_or_not() {
     shows(bad[0]);
     let (_, notes) = run(&["log", "4c"]);
     assert!(notes.starts_with("warning: ") && notes.contains(" has no effect"), "{notes}");
+    let (report, _) = run(&["test", "--test", "fails_on_threads", "--backend", "threads"]);
+    assert!(report.contains("repeat with") && !report.contains("see the messages"), "{report}");
+    let (_, notes) = run(&["log"]);
+    assert!(notes.starts_with("warning: a run on threads has no log"), "{notes}");
     fs::remove_dir_all(&folder).unwrap();
 }

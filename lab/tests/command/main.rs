@@ -31,6 +31,8 @@ fn command(make: bool, arguments: &[&str]) -> Command {
     command.env_remove("RUST_LOG").env("CARGO_TERM_COLOR", "never");
     // `LAB_RUNS` stays, because it keeps deliberate failures out of `target/lab`.
     let changes_runs = |name: &str| name.starts_with("LAB_") && name != "LAB_RUNS";
+    // `make test SEEDS=20` exports its variables, of which `lab` would warn.
+    command.env_remove("TEST").env_remove("SEED").env_remove("SEEDS").env_remove("BACKEND");
     for (name, _) in std::env::vars().filter(|(name, _)| changes_runs(name)) {
         command.env_remove(name);
     }

@@ -50,6 +50,7 @@ fn variables_become_options() {
         ),
         ("test-KV3A VERBOSE=1 SEED=", "test --verbose KV3A"),
         ("test-3a-3c,5", "test 3a-3c,5"),
+        ("test-raft", "test raft,raft-core"),
         ("test-labrt", "test labrt,labrt-tests"),
         ("test-4c RUST_LOG=debug LAB_DISK=files", "test 4c"),
         ("test-3a TEST=it's;+exit", "test --test=it's; exit 3a"),
@@ -58,6 +59,8 @@ fn variables_become_options() {
         ("merge REPORTS=a+b JSON=c", "merge --json=c a b"),
         ("new-service NAME=votes TIMED=False", "new-service votes"),
         ("raft1 RUN=-run+3A", "test --run=-run 3A 3"),
+        ("rsm1", "test 4a,4c --suite=rsm1"),
+        ("lock1", "test 2 --suite=lock1"),
     ] {
         let Some(done) = make(arguments, &[]) else { return };
         assert_eq!(done, runs(expected), "{arguments}");
@@ -70,8 +73,12 @@ fn lab_itself_takes_variables_but_none_from_the_environment() {
         let mut lab = command(true, &arguments.split(' ').collect::<Vec<_>>());
         done(&lab.env("LAB_DRY_RUN", "1").env("SEED", "5").output().unwrap())
     };
-    assert_eq!(lab("test 4c SEEDS=20 --verbose"), runs("test --seeds=20 4c --verbose"));
-    assert_eq!(lab("log --file SEED=1"), runs("log --file SEED=1"));
+    let warning = "warning: SEED=5 in the environment is ignored: put it after the command\n";
+    let warns = |arguments: &str| (true, arguments.to_owned(), warning.to_owned());
+    assert_eq!(lab("test 4c SEEDS=20 --verbose"), warns("test --seeds=20 4c --verbose"));
+    assert_eq!(lab("log --file SEED=1"), warns("log --file SEED=1"));
+    assert_eq!(lab("test 4c SEED=5"), runs("test --seed=5 4c"));
+    assert_eq!(lab("sweep 4c --first 5"), runs("sweep 4c --first 5"));
     assert_eq!(lab("explore SERVERS=5"), runs("explore SERVERS=5"));
     for (arguments, expected) in [
         ("test 4c seeds=20", "there is no option seeds: use SEEDS=20"),
@@ -86,7 +93,10 @@ fn lab_itself_takes_variables_but_none_from_the_environment() {
 #[test]
 fn mistakes_are_refused() {
     for (arguments, expected) in [
-        ("test_4c", "there is no command \"test_4c\": write a part and its options as in"),
+        ("test_4c", "there is no command \"test_4c\""),
+        ("a-new-rule", "own-rules"),
+        ("experiment stale-read", "`make experiment NAME=stale-read`"),
+        ("new-service name=votes", "there is no option name: use NAME=votes"),
         ("raft", "there is no command \"raft\""),
         ("test-4c docs", "there is no command \"docs\""),
         ("test 4c LAB=3a", "4c and LAB=3a both name a part"),
@@ -109,6 +119,7 @@ fn an_argument_without_effect_gets_a_warning() {
     for (command, more, variables) in [
         ("test-4c", "JOBS=4", &[][..]),
         ("test-4c", "LAB=4c", &[]),
+        ("rsm1", "LAB=4a", &[]),
         ("test-4c", "MY_DEBUG=1", &[]),
         ("test-4b test-4c", "OUT=dist", &[]),
         ("example", "SEEDS=20", &[]),
@@ -162,8 +173,13 @@ fn the_help_is_true_and_runs_nothing() {
     let makefile = include_str!("../../../Makefile").replace("\r\n", "\n");
     let rules = makefile.lines().filter_map(|line| Some(line.split_once(':')?.0));
     let is_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    for rule in rules.filter(|rule| rule.chars().all(is_name)) {
-        let (succeeds, plan, said) = make(&format!("--dry-run {rule}"), &[]).unwrap();
+    // A file with the name of a rule, as `make test-4c | tee test-4c` leaves it, changes nothing.
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("Makefile"), &makefile).unwrap();
+    let place = folder.path().display().to_string().replace(' ', "+");
+    for rule in rules.filter(|rule| rule.chars().all(is_name)).chain(["test-4c", "test-rsm"]) {
+        std::fs::write(folder.path().join(rule), "").unwrap();
+        let (succeeds, plan, said) = make(&format!("-C {place} --dry-run {rule}"), &[]).unwrap();
         assert!(succeeds && !plan.contains("up to date"), "{rule}: {plan}{said}");
         assert!(rule.starts_with("test-") || all.contains(&format!(" {rule} ")), "{rule}");
     }
