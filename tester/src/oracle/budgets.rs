@@ -9,37 +9,42 @@ use crate::nemesis::schedule::{FaultKind, Schedule};
 /// The limits for one group. Rate limits apply to any one-minute window. A shorter window is
 /// allowed its proportional share, plus ten seconds' worth for bursts.
 ///
-/// Most limits are the sum of an allowance for an idle group and one for the load from clients.
+/// Most limits are the sum of an allowance for an idle group and one for the load from clients. The
+/// figures below are those of [`Budgets::of`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Budgets {
     /// The longest waiting time of a client while the same majority is healthy, connected and
-    /// reachable. The limit increases for each server outside of that majority, and for each fault
-    /// that begins or ends meanwhile.
+    /// reachable: 4 s, plus 20 times the latency between distant servers. The oracle adds 2 s for
+    /// each server outside of that majority, and 1.5 s for each fault that begins or ends
+    /// meanwhile.
     pub serve_within: Duration,
-    /// Elections per minute, while no fault begins or ends and no message is lost at random.
+    /// Elections per minute, while no fault begins or ends and no message is lost at random: 5.
     pub elections: usize,
-    /// RPCs per minute that a server may send to each peer when the group is idle.
+    /// RPCs per minute that a server may send to each peer when the group is idle: 1,500, and more
+    /// with a fast clock.
     pub calls: u64,
-    /// Additional RPCs allowed for each RPC from a client.
+    /// Additional RPCs allowed for each RPC from a client: 6.
     pub calls_per_call: u64,
     /// Bytes per minute that a server may exchange with each peer when the group is idle, excluding
-    /// snapshots.
+    /// snapshots: 200 kB, and more with a fast clock.
     pub bytes: u64,
-    /// Additional bytes allowed for each byte of client traffic.
+    /// Additional bytes allowed for each byte of client traffic: 6.
     pub bytes_per_byte: u64,
-    /// Snapshots that a server may send to each peer in a minute.
+    /// Snapshots that a server may send to each peer in a minute: 60, plus one each time that a
+    /// flapping server returns.
     pub snapshots: u64,
-    /// Unanswered RPCs that a server may have in flight to each peer.
+    /// Unanswered RPCs that a server may have in flight to each peer: 70.
     pub open_calls: u64,
-    /// The total size of those unanswered RPCs, not counting two snapshots for each peer. It is
-    /// limited because the server keeps them in memory.
+    /// The total size of those unanswered RPCs, not counting two snapshots for each peer: 1 MiB.
+    /// It is limited because the server keeps them in memory.
     pub open_bytes: u64,
-    /// The number of tasks that a server may have, in addition to `open_calls` for each peer. The
-    /// addition is needed because a server that is paused or waits for its disk cannot answer the
-    /// calls of its peers, and each call occupies a task. Outside of the simulation, a task is a
-    /// thread.
+    /// The number of tasks that a server may have: 50, plus 10 for each client. The oracle adds
+    /// `open_calls` for each peer, because a server that is paused or waits for its disk cannot
+    /// answer the calls of its peers, and each call occupies a task. Outside of the simulation, a
+    /// task is a thread.
     pub tasks: u64,
+    /// The size of the saved log: 16 KiB, plus four times what all clients write at once.
     pub log_bytes: u64,
 }
 
