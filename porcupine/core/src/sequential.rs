@@ -10,6 +10,11 @@
 //! A linearizable history satisfies all of these conditions. Other histories may satisfy some: a
 //! cache that lags behind is often sequentially consistent.
 //!
+//! The last two checks let the writes of other clients come in any order. A violation is therefore
+//! certain, but `Ok` says little: a client that reads 2 and then the older 1 passes both. For them,
+//! a dequeue or a transaction is both a read and a write, but a successful compare-and-set or
+//! conditional put is only a write.
+//!
 //! Sequential consistency is not local: two objects may each have an order, but no common one. So a
 //! history is checked as a whole. Each partition is checked alone first, because this is cheaper
 //! and often enough to find a violation.

@@ -1,6 +1,6 @@
 //! Reads histories in JSON: one object for each operation, in any order, usually one per line.
 //!
-//! The documentation of the crate lists the fields.
+//! `porcupine/README.md` lists the fields.
 //!
 //! The reader also accepts an array of objects, and objects that span several lines. Objects with
 //! the fields `type` and `f` are Jepsen events, in the form that `elle` and `knossos` read.

@@ -73,7 +73,8 @@ pub(crate) struct How {
     /// The file format [default: detected from the start of the file]
     #[arg(long)]
     pub(crate) format: Option<FormatName>,
-    /// The object's initial value, in EDN (Clojure's data notation), such as 0 or '{:x 0 :y 0}'
+    /// The object's initial value, in EDN (Clojure's data notation), such as 0 for a register or a
+    /// counter, or '{:x 0 :y 0}' for a multi-register or a bank
     #[arg(long, value_name = "VALUE", value_parser = Value::from_edn, allow_hyphen_values = true)]
     pub(crate) init: Option<Value>,
     /// Treat the operation named OLD as NEW, such as debit=transfer; may be repeated
@@ -109,11 +110,11 @@ pub(crate) enum ModelName {
     VersionedKv,
     /// Key/value store of strings: get, put, append
     AppendKv,
-    /// Key/value store: get, put, delete, cas
+    /// Key/value store: get, put, delete, cas with [old new]; any values, and nil for none
     Kv,
-    /// Single value: read, write, cas
+    /// Single value: read, write, cas with [old new]
     Register,
-    /// Transactions (txn) that read and write several registers
+    /// Transactions on several registers: txn of [r key value] and [w key value]
     MultiRegister,
     /// Counter: add, add-and-get, read; a read of nil counts as 0
     Counter,
@@ -123,15 +124,16 @@ pub(crate) enum ModelName {
     Queue,
     /// Priority queue: insert, remove-min, min
     PriorityQueue,
-    /// Transactions (txn) that read and append to several lists
+    /// Transactions on several lists: txn of [r key value] and [append key value]
     ListAppend,
-    /// Bank accounts: transfer, read
+    /// Bank accounts: transfer with from, to and amount, and read; needs --init
     Bank,
     /// Lock that any client may release: acquire, release
     Mutex,
-    /// Lock that only its owner may release: acquire, release
+    /// Lock that only its owner may release: acquire, release; the owner is the value, or else the
+    /// client
     Lock,
-    /// Lock that its owner may acquire repeatedly: acquire, release
+    /// The same, but its owner may acquire it repeatedly
     ReentrantLock,
     /// Lease with the fencing tokens 1, 2, 3 and so on: acquire, renew, release
     Lease,
