@@ -27,7 +27,7 @@ pub enum Command {
         /// Lower-case letters, digits and _
         name: String,
         /// Git URL or directory of the labs' crates; default: where this program was installed from
-        #[arg(long)]
+        #[arg(long, value_name = "URL")]
         from: Option<String>,
         /// Give the service deadlines and queries; a running service cannot get deadlines later
         #[arg(long)]
@@ -89,6 +89,7 @@ pub fn play_with_bug(bug: &str, which: &Which, port: u16) -> Result<ExitCode> {
 pub struct Canary {
     /// no: skip the first step, which plants a bug and checks that the tests find it
     #[arg(long, action = ArgAction::Set, default_value = "yes", value_parser = yes_or_no)]
+    #[arg(value_name = "yes/no")]
     canary: bool,
 }
 

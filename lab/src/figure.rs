@@ -18,7 +18,7 @@ pub struct Figure {
     #[arg(long, conflicts_with_all = ["test", "seed", "schedule"])]
     file: Option<PathBuf>,
     /// The moment, in seconds; default: the end of the run
-    #[arg(long)]
+    #[arg(long, value_name = "SECONDS")]
     at: Option<f64>,
     /// The group of servers; default: the first one that runs Raft
     #[arg(long)]
@@ -31,7 +31,7 @@ pub struct Figure {
     #[arg(long, default_value = "14", value_parser = number(1))]
     columns: u64,
     /// Write an SVG figure to this file, instead of printing text
-    #[arg(long)]
+    #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }
 

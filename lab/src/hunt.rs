@@ -34,7 +34,7 @@ pub struct Hunt {
     #[arg(long, default_value = "60", allow_negative_numbers = true, value_parser = minutes)]
     minutes: Duration,
     /// The first new seed; default: a random one
-    #[arg(long, value_parser = number(0))]
+    #[arg(long, value_name = "SEED", value_parser = number(0))]
     first: Option<u64>,
     /// Worker processes at a time; default: one for each core
     #[arg(long, value_parser = number(1))]
