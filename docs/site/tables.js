@@ -7,7 +7,8 @@ for (const table of document.querySelectorAll(".table-wrapper > table")) {
   const headings = [...table.querySelectorAll("th")].map((cell) => cell.textContent.trim());
   const cells = [...table.querySelectorAll("td")];
   for (const cell of cells) cell.dataset.heading = headings[cell.cellIndex];
-  const isCramped = headings.length > 2 && cells.some((cell) => cell.textContent.length > 40);
+  const isSentence = (cell) => cell.cellIndex > 0 && cell.textContent.length > 30;
+  const isCramped = headings.length > 2 && cells.some(isSentence);
 
   let measuredAt = null; // the width of the page; a phone also reports changes of its height
   const measure = () => {
