@@ -6,10 +6,14 @@ use std::process::Command;
 
 use super::misbehaving;
 
+/// Like a test of a cluster, it leaves a file, but on threads no log.
 #[test]
 fn fails_on_threads() {
     let is_asked = std::env::var_os(misbehaving::VARIABLE).is_some();
-    runner::lab_test!(move || assert!(labrt::is_simulated() || !is_asked));
+    runner::lab_test!(move || {
+        runner::current().artifact("notes", "notes", |_, _| Ok(Some(runner::Highlight::default())));
+        assert!(labrt::is_simulated() || !is_asked);
+    });
 }
 
 /// A failed run has a log already. A run that passed is repeated for it, even if an older run of
