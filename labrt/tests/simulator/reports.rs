@@ -255,7 +255,7 @@ fn time_that_never_moves_is_a_livelock_that_names_the_hottest_task() {
         let quiet = labrt::spawn_named("quiet", || labrt::sleep(ms(1)));
         labrt::spawn_named("hot", || {
             loop {
-                labrt::yield_now();
+                labrt::yield_now(); // the loop
             }
         });
         let _ = quiet.join();
@@ -263,6 +263,9 @@ fn time_that_never_moves_is_a_livelock_that_names_the_hottest_task() {
     assert_eq!((failure.kind, failure.at), (FailureKind::Livelock, ms(3)));
     assert_eq!(failure.tasks[0].name, "hot");
     assert!(failure.tasks[0].recent_switches > 9_900, "{failure}");
+    let line = include_str!("reports.rs").lines().position(|line| line.ends_with("// the loop"));
+    let place = format!("simulator/reports.rs:{}:", line.expect("it is in this file") + 1);
+    assert!(failure.message.contains(&place), "{failure}");
 }
 
 /// The same happens with callbacks, which are not tasks.
@@ -337,6 +340,7 @@ fn an_index_out_of_range_after_a_snapshot_is_explained() {
     assert!(message_of(Some(vec![5]), 0).contains(&format!("{hint}is the snapshot's index")));
     assert!(message_of(Some(vec![5]), 2).contains(&format!("{hint}does the index lie before")));
     assert!(!message_of(None, 0).contains(hint));
+    assert!(!message_of(Some(Vec::new()), 0).contains(hint), "no bytes are no snapshot");
 }
 
 #[test]
