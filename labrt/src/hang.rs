@@ -109,6 +109,7 @@ pub fn watched<T: Send + 'static>(
     if sim::context() != Context::Threads {
         return Ok(body());
     }
+    sim::install_hook();
     let done = Arc::new((Mutex::new(None), Condvar::new()));
     let done_in_task = Arc::clone(&done);
     static RUNS: AtomicU64 = AtomicU64::new(0);

@@ -12,6 +12,15 @@ use super::world::{self, World};
 thread_local! {
     /// The last panic on this OS thread. The hook stores it for the report.
     static PANIC: Cell<Option<Panic>> = const { Cell::new(None) };
+    /// The source line of the last panic on this OS thread, outside of a simulation.
+    static PLACE: Cell<Option<String>> = const { Cell::new(None) };
+}
+
+/// Takes the source line of this OS thread's last panic, which the payload does not have. It is
+/// recorded on threads, once [`watched`](crate::hang::watched) has been called.
+#[doc(hidden)] // for the runner, which groups failures by this line
+pub fn take_panic_place() -> Option<String> {
+    PLACE.try_with(Cell::take).ok()?
 }
 
 /// A panic, for the report.
@@ -79,12 +88,13 @@ pub(super) fn drop_payload(payload: Box<dyn Any + Send>) {
 
 /// Installs a hook that stores panics of simulated tasks for the report. Otherwise they would be
 /// printed with the name of the wrong thread. Only the first call in a process has an effect.
-pub(super) fn install_hook() {
+pub(crate) fn install_hook() {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
         let previous = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
             if context() == Context::Threads {
+                let _ = PLACE.try_with(|it| it.set(info.location().map(ToString::to_string)));
                 previous(info);
             } else {
                 on_panic(info);

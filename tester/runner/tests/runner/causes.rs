@@ -22,10 +22,13 @@ fn the_cause_does_not_depend_on_the_message() {
         let other = cause(backend, 2, || fails(true)).expect("it fails");
         assert_eq!(one, other);
         assert!(one.to_string().contains("tester/runner/tests/runner/causes.rs:"), "{one}");
+        let panics = |seed| cause(backend, seed, || fails(false)).expect("it fails");
+        assert_eq!(panics(1), panics(2));
+        assert_ne!(panics(1), one);
+        assert_ne!(Some(panics(1)), cause(backend, 1, || panic!("another line")));
+        let in_task = |body: fn()| cause(backend, 1, move || _ = runner::spawn(body).join());
+        assert_ne!(in_task(|| fails(false)), in_task(|| panic!("another line")));
     }
-    let panics = |seed| cause(Backend::Sim, seed, || fails(false)).expect("it fails");
-    assert_eq!(panics(1), panics(2));
-    assert_ne!(panics(1), cause(Backend::Sim, 1, || fails(true)).expect("it fails"));
 }
 
 #[test]
