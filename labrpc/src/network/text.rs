@@ -127,8 +127,15 @@ impl<'a> ser::Serializer for &'a mut Text {
         self.0.write_str("None")
     }
 
+    /// Leaves out `Some`, except where the value would then read as `None`.
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> fmt::Result {
-        value.serialize(self)
+        let start = self.0.len();
+        value.serialize(&mut *self)?;
+        if self.0[start..].trim_start_matches("Some(").trim_end_matches(')') == "None" {
+            self.0.insert_str(start, "Some(");
+            self.0.push(')');
+        }
+        Ok(())
     }
 
     fn serialize_unit(self) -> fmt::Result {
@@ -241,5 +248,16 @@ impl ser::SerializeMap for Parts<'_> {
 
     fn end(self) -> fmt::Result {
         self.close()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn nested_options_are_told_apart() {
+        type Nested = Option<Option<Option<u8>>>;
+        let values: [Nested; 4] = [None, Some(None), Some(Some(None)), Some(Some(Some(7)))];
+        let texts = values.map(|it| super::describe::<Nested>(&labgob::encode(&it).unwrap()));
+        assert_eq!(texts.map(Option::unwrap), ["None", "Some(None)", "Some(Some(None))", "7"]);
     }
 }
