@@ -270,10 +270,17 @@ impl<R: io::BufRead> Records<R> {
 
     fn read(&mut self) -> Option<io::Result<Record>> {
         self.line.clear();
-        match self.lines.read_line(&mut self.line) {
-            Ok(0) => return None,
-            Ok(_) => self.number += 1,
-            Err(error) => return Some(Err(error)),
+        // An editor may have added blank lines, or a byte-order mark.
+        while self.line.trim().is_empty() {
+            self.line.clear();
+            match self.lines.read_line(&mut self.line) {
+                Ok(0) => return None,
+                Ok(_) => self.number += 1,
+                Err(error) => return Some(Err(error)),
+            }
+            if self.number == 1 && self.line.starts_with('\u{feff}') {
+                self.line.remove(0);
+            }
         }
         match parse(&self.line) {
             Ok(record) => Some(Ok(record)),
@@ -369,6 +376,14 @@ mod tests {
             "    0.001500 test/root#0 INFO user two\\nlines \"quoted\"\n    \
              2.000000 test/root#0 INFO tester start server-0-1\n"
         );
+    }
+
+    #[test]
+    fn blank_lines_and_a_byte_order_mark_are_skipped() {
+        let event = serde_json::to_string(&record(1, log("a line"))).unwrap();
+        let text = format!("\u{feff}\n{event}\n \r\nno event\n\n");
+        let read = Vec::from_iter(Records::new(text.as_bytes()));
+        assert!(matches!(&read[..], [Ok(_), Err(it)] if it.to_string().starts_with("line 4 ")));
     }
 
     #[test]
