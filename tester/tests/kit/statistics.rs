@@ -73,6 +73,7 @@ fn totals_of_a_failed_run_count_its_calls() {
     let outcome = tester::run(Backend::Sim, 3, &TestOptions::default(), || {
         let (cluster, _) = counter_cluster(1);
         cluster.make_client().call::<Count>(ServerName::new(0, 0), &()).unwrap();
+        std::mem::forget(cluster); // as if the starter of its servers held a handle
         fatal!("the end");
     });
     assert!(!outcome.verdict.is_pass());
