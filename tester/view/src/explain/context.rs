@@ -141,16 +141,16 @@ impl Draft<'_> {
         self.timeline.last_mark(lane, self.end, &[Mark::Start]).map_or(0, |(t, ..)| t)
     }
 
-    /// The crash or the shutdown of a server that is down at the end.
+    /// The crash, the shutdown or the kill of a server that is down at the end.
     pub(super) fn outage(&mut self, lane: usize) {
-        let kinds = [Mark::Start, Mark::Crash, Mark::ShutDown];
-        match self.timeline.last_mark(lane, self.end, &kinds) {
-            Some((t, Mark::Crash, _)) => self.add(Essential, t, lane, "crashes, and stays down"),
-            Some((t, Mark::ShutDown, _)) => {
-                self.add(Essential, t, lane, "is shut down, and stays down")
-            }
-            _ => {}
-        }
+        let Some((t, how)) = self.timeline.outage(lane, self.end) else { return };
+        let text = match how {
+            Mark::Crash => "crashes, and stays down",
+            Mark::Killed => "is killed",
+            Mark::ShutDown => "is shut down, and stays down",
+            _ => return,
+        };
+        self.add(Essential, t, lane, text);
     }
 
     /// The last restart of a server, if it is not earlier than `since`.

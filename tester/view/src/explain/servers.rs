@@ -9,7 +9,7 @@ use events::raft::Role;
 use super::Weight::{Background, Essential, Helpful, Suspect};
 use super::messages::Note;
 use super::{Draft, SECOND};
-use crate::timeline::{Call, End, Recorded, State};
+use crate::timeline::{Call, End, Mark, Recorded, State};
 
 /// More heartbeats and retries per second than this, to one follower, count as a flood.
 const FLOOD: usize = 50;
@@ -20,6 +20,10 @@ impl<'a> Draft<'a> {
         let (timeline, end) = (self.timeline, self.end);
         let servers = timeline.servers_of(group);
         self.elections(&servers, &[Helpful, Background]);
+        // Crashes and shutdowns are listed with the faults in force, but a kill is not.
+        let is_killed =
+            |lane: &&usize| matches!(timeline.outage(**lane, end), Some((_, Mark::Killed)));
+        servers.iter().filter(is_killed).for_each(|&lane| self.outage(lane));
         let running = servers.iter().filter(|&&lane| !timeline.is_down(lane, end));
         let mut now: Vec<&State> = running.filter_map(|&it| timeline.state_at(it, end)).collect();
         now.sort_by_key(|it| !named.contains(&it.lane));

@@ -87,6 +87,27 @@ fn a_lost_entry_is_followed_from_its_creation() {
 }
 
 #[test]
+fn a_snapshot_is_not_counted_as_a_copy_of_an_entry() {
+    let mut events = synthetic::Run::new(3);
+    events.log(SECOND, 0, (Leader, 1), 0, &[1], 0);
+    events.log(2 * SECOND, 2, (Follower, 2), 0, &[2], 0);
+    events.log(3 * SECOND, 1, (Leader, 2), 1, &[], 1);
+    events.log(10 * SECOND, 0, (Follower, 2), 0, &[1], 1);
+    let explanation = violation(events, 0, "state machine safety", Some(1));
+    let commit = (10, "S0 commits entry 1 of T1 as follower in T2");
+    assert!(steps(&explanation).contains(&commit), "{explanation:?}");
+}
+
+#[test]
+fn a_server_that_fails_to_restart_has_no_role() {
+    let mut events = synthetic::Run::new(2);
+    events.log(SECOND, 0, (Leader, 1), 0, &[1], 0);
+    restart(&mut events, 2 * SECOND, 0);
+    let lines = violation(events, 0, "log matching", Some(1)).lines;
+    assert!(lines.iter().any(|line| line.starts_with("  S0 down ")), "{lines:?}");
+}
+
+#[test]
 fn a_second_leader_is_explained_by_votes_and_needs_no_logs() {
     let mut events = synthetic::Run::new(3);
     let state = |role, vote| State { term: 3, role, vote: Some(vote), ..State::default() };

@@ -20,7 +20,7 @@ use events::raft::{Entry, State};
 
 pub(crate) use self::changes::{Changes, Log};
 pub(crate) use self::inferred::with_entries;
-use crate::timeline::Timeline;
+use crate::timeline::{Mark, Timeline};
 
 /// A sequence of similar entries gets one box for each entry if it is at most this long, and a
 /// single box otherwise. The limits are tried in order until the picture fits.
@@ -47,7 +47,7 @@ pub struct Picture {
 
 struct Row {
     name: String,
-    /// `leader T3`, or `down`.
+    /// `leader T3`, `down` or `killed`.
     status: String,
     is_down: bool,
     /// Whether the trace has at least the term and the role of the server.
@@ -196,10 +196,11 @@ impl Timeline {
     /// The row of a server, still without its cells.
     fn row(&self, lane: usize, t: u64) -> Row {
         let (shown, is_down) = (self.state_at(lane, t), self.is_down(lane, t));
-        let status = match shown {
-            _ if is_down => "down".to_owned(),
-            Some(shown) => format!("{} T{}", shown.state.role.word(), shown.state.term),
-            None => String::new(),
+        let status = match (self.outage(lane, t), shown) {
+            (Some((_, Mark::Killed)), _) => "killed".to_owned(),
+            (Some(_), _) => "down".to_owned(),
+            (None, Some(shown)) => format!("{} T{}", shown.state.role.word(), shown.state.term),
+            (None, None) => String::new(),
         };
         let state = shown.filter(|it| it.has_indexes).map(|it| it.state);
         let applied = self.applied_at(lane, t).filter(|_| !is_down);

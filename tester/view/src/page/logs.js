@@ -23,7 +23,7 @@ function entriesAt(lane, t) {
 }
 
 function logRow(lane, t) {
-  const state = sampleAt(lane.states, t), down = !!sampleAt(lane.spans, t)?.down;
+  const state = sampleAt(lane.states, t), down = sampleAt(lane.spans, t)?.down;
   const log = entriesAt(lane, t), known = !!state && state.last !== null;
   const has = (index) => known && index > state.base && index <= state.last;
   const entry = (index) => (has(index) ? log.entries[index - log.first] : undefined);
@@ -121,7 +121,7 @@ function logTable(servers, t, limit) {
     ...columns.map(heading), element("th", "", after ? "…" : ""));
   for (const row of rows) {
     const tr = table.insertRow(), { state } = row;
-    const status = row.down ? "down" : state ? `${ROLES[state.role]} T${state.term}` : "";
+    const status = row.down || (state ? `${ROLES[state.role]} T${state.term}` : "");
     tr.className = row.down ? "down" : "";
     tr.append(element("td", "name", `${row.lane.short} ${status}`), element("td", ""));
     if (!row.known) {

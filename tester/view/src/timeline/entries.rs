@@ -72,13 +72,15 @@ impl Slot<'_> {
         Ok(first.t)
     }
 
-    /// The servers that have an entry at time `t`, in their logs or in snapshots.
+    /// The servers that have an entry in their logs at time `t`. That is unknown once a snapshot
+    /// covers the index, because the snapshot may have been made from another entry.
     pub(crate) fn copies(&self, entry: usize, t: u64) -> Recorded<Vec<usize>> {
         let (timeline, mut copies) = (self.timeline, Vec::new());
         self.creation(entry)?;
         for &lane in self.servers {
-            let seen = timeline.state_at(lane, t).ok_or(NotRecorded)?;
-            if self.held(lane, t) == Some(entry) || seen.state.base.index >= self.index {
+            let seen = timeline.state_at(lane, t).filter(|it| it.state.base.index < self.index);
+            let seen = seen.ok_or(NotRecorded)?;
+            if self.held(lane, t) == Some(entry) {
                 copies.push(lane);
                 continue;
             }

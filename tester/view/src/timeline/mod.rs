@@ -555,7 +555,14 @@ impl Timeline {
             raft::What::Saved { .. } => Mark::Save,
             raft::What::SavedSnapshot { .. } => Mark::Snapshot,
             raft::What::InstalledSnapshot { .. } => Mark::Install,
-            raft::What::Killed => Mark::Killed,
+            // A shutdown or a crash kills Raft too, perhaps at the instant of the next start.
+            raft::What::Killed
+                if !self.is_down(lane, record.t)
+                    && self.last_mark(lane, record.t, &[Mark::Start]).map(|it| it.0)
+                        != Some(record.t) =>
+            {
+                Mark::Killed
+            }
             raft::What::Members { .. } => Mark::Members,
             _ => return self.line(record),
         };

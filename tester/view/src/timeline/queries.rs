@@ -78,9 +78,17 @@ impl Timeline {
         Some((mark.1, mark.2, &self.texts.texts[mark.3]))
     }
 
+    /// When and how a server has stopped, if it does not run at time `t`. [`Mark::Start`] means
+    /// that it has been started again, but has yet to show a new state.
+    pub(crate) fn outage(&self, lane: usize, t: u64) -> Option<(u64, Mark)> {
+        let kinds = [Mark::Start, Mark::ShutDown, Mark::Crash, Mark::Killed];
+        let (since, mark, _) = self.last_mark(lane, t, &kinds)?;
+        let is_stale = || self.state_at(lane, t).is_some_and(|state| state.t < since);
+        (mark != Mark::Start || is_stale()).then_some((since, mark))
+    }
+
     pub(crate) fn is_down(&self, lane: usize, t: u64) -> bool {
-        let last = self.last_mark(lane, t, &[Mark::Start, Mark::ShutDown, Mark::Crash]);
-        last.is_some_and(|(_, mark, _)| mark != Mark::Start)
+        self.outage(lane, t).is_some()
     }
 
     /// The last index that a server has handed to its service since it last started.
