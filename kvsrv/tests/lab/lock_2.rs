@@ -57,7 +57,8 @@ fn guarded_put(clerk: &TestClerk, watched: &WatchedClerk, value: &str, version: 
         Ok(()) | Err(Error::Maybe) => {}
         Err(Error::Version) => watched.story().fatal(format!(
             "the holder of the lock got ErrVersion for Put({GUARDED}, version {version})\n\
-             hint: two clients hold it, or this Put was sent twice, and the result must be ErrMaybe"
+             hint: two clients hold it, by a mistake of the lock or of the server's Put; or this \
+             Put was sent twice, and the result must be ErrMaybe"
         )),
         Err(error) => fatal!("Put({GUARDED}, version {version}) gave {error}"),
     }

@@ -119,9 +119,11 @@ impl Life {
                      and {effect}"
                 );
                 let hint = if skips {
-                    "was its index too high, or is a command after a snapshot skipped?"
+                    "was its index too high, is a command after a snapshot skipped, or was an \
+                     older snapshot restored than the one that Raft has delivered?"
                 } else {
-                    "was its index too low? It must be that of the last command in the state"
+                    "was its index too low? It must be that of the last command in the state. Or \
+                     was a newer snapshot restored than the one that Raft has delivered?"
                 };
                 let finding = Finding::new(SNAPSHOT, observed).caused_at(made_at).hint(hint);
                 let taken = format!("S{maker} takes a snapshot of its state after request {count}");
