@@ -92,11 +92,15 @@ impl Group {
     }
 
     pub fn with_tuning(title: &str, tuning: Tuning) -> Group {
-        crate::rules::check_run();
         let servers: Servers = Arc::new(Mutex::new((0..SERVERS).map(|_| None).collect()));
         let started = Arc::clone(&servers);
         let options = ClusterOptions::new(SERVERS).tuning(tuning);
-        let cluster = Cluster::new(options, move |setup| launch(setup, &started));
+        // The cluster's observers must come first, or the trace lacks the step that breaks a rule.
+        let rules = std::sync::Once::new();
+        let cluster = Cluster::new(options, move |setup| {
+            rules.call_once(crate::rules::check_run);
+            launch(setup, &started)
+        });
         cluster.begin(title);
         Group { cluster, servers, committed: Arc::default() }
     }

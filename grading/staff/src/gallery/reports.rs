@@ -1,8 +1,8 @@
-//! `lab gallery --reports`: measures what a student waits for after a run has failed.
+//! The failure reports of the planted bugs, in the build that `cargo lab test` makes. `--audit`
+//! [checks](super::accusations) what they say, and `--reports` measures what a student waits for.
 //!
-//! Each test runs alone under GNU `time`, in the build that `cargo lab test` makes. The cost of its
-//! report is the CPU time of the process minus that of the failing run. The memory is the peak of
-//! the whole process.
+//! For that, each test runs alone under GNU `time`. The cost of its report is the CPU time of the
+//! process minus that of the failing run. The memory is the peak of the whole process.
 
 use std::path::Path;
 
@@ -12,13 +12,15 @@ use lab::parts::PARTS;
 use lab::worker::report_key;
 use runner::protocol::RunRecord;
 
-use super::{Bug, Planted, VARIABLE, table};
+use super::accusations::Report;
+use super::mutants::in_parallel;
+use super::{Bug, PAPER_RULES, Planted, VARIABLE, table};
 
 /// No report should take more CPU seconds or megabytes than this.
 const MOST_CPU_S: f64 = 5.0;
 const MOST_MB: u64 = 300;
 
-/// The tests whose reports are measured for each bug.
+/// The tests whose reports are examined for each bug.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Which {
     /// The test and the seed that score.tsv lists
@@ -50,6 +52,28 @@ pub fn measure(planted: &Planted, which: Which, scores: &str) -> Result<Vec<Cost
         }
     }
     Ok(costs)
+}
+
+/// Examines the reports of the chosen bugs, with `jobs` runs at a time.
+pub fn audit(planted: &Planted, which: Which, scores: &str, jobs: usize) -> Result<Vec<Report>> {
+    let mut runs = Vec::new();
+    for &number in &planted.chosen {
+        let bug = &planted.bugs[number];
+        let own = runs_of(bug, &planted.tests, which, scores).into_iter();
+        runs.extend(own.map(|(test, seed)| (number, bug.clone(), test.clone(), seed)));
+    }
+    let reports = in_parallel(runs, jobs, move |(number, bug, test, seed)| {
+        let files: Vec<&str> = bug.edits.iter().map(|edit| edit.file.as_str()).collect();
+        let mut variables = vec![(VARIABLE, number.to_string()), ("LAB_SEED", seed.to_string())];
+        let report = Report::of(&bug.id, test, &variables, &files)?;
+        if report.is_some() || which == Which::All {
+            return Ok(report);
+        }
+        // score.tsv does not say whether the test has needed the rules of the paper.
+        variables.push((PAPER_RULES.0, PAPER_RULES.1.to_owned()));
+        Report::of(&bug.id, test, &variables, &files)
+    })?;
+    Ok(reports.into_iter().flatten().collect())
 }
 
 fn runs_of<'a>(bug: &Bug, tests: &'a [Test], which: Which, scores: &str) -> Vec<(&'a Test, u64)> {

@@ -293,7 +293,7 @@ fn passes(test: &Test, variable: (&'static str, String), interrupts: &Interrupts
 }
 
 /// Calls `work` for all items on `jobs` threads, and returns the results in the items' order.
-fn in_parallel<T: Send + Sync + 'static, R: Send + 'static>(
+pub(super) fn in_parallel<T: Send + Sync + 'static, R: Send + 'static>(
     items: Vec<T>,
     jobs: usize,
     work: impl Fn(&T) -> Result<R> + Send + Sync + 'static,
