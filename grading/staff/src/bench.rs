@@ -28,6 +28,7 @@ pub struct BenchArgs {
     profile: String,
     /// yes: also count instructions and allocations, with valgrind
     #[arg(long, action = ArgAction::Set, default_value = "yes", value_parser = yes_or_no)]
+    #[arg(value_name = "yes/no")]
     instructions: bool,
     /// The file with earlier measurements. The command fails if a part needs over 5 % more
     /// instructions than in the last one
@@ -35,6 +36,7 @@ pub struct BenchArgs {
     history: Option<PathBuf>,
     /// yes: add this measurement to the history
     #[arg(long, action = ArgAction::Set, default_value = "no", value_parser = yes_or_no)]
+    #[arg(value_name = "yes/no")]
     record: bool,
 }
 

@@ -29,7 +29,7 @@ const RULES: [(&str, &str); 18] = [
     ("handout", "OUT TRACK LABS SOLVED"),
     ("handout-check", "TRACK LABS SEEDS"),
     ("grade", "POINTS SECRET OUT JOBS CSV"),
-    ("gallery", "BUG SEEDS CPU INSIDE WRITE REPORTS AUDIT JOBS"),
+    ("gallery", "BUG SEEDS CPU INSIDE WRITE REPORTS AUDIT MUTANTS JOBS"),
     ("check-marks", "SEEDS JOBS"),
     ("bench-labs", "LAB PROFILE INSTRUCTIONS RECORD"),
 ];

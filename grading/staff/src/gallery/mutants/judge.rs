@@ -1,0 +1,119 @@
+//! Runs the tests on the mutants.
+//!
+//! The first run of a test notes the mutants that would have changed something in it. The simulator
+//! is deterministic, so all other mutants would pass that test, and skip it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use lab::binaries::Test;
+use lab::drive::{End, Interrupts, Plan, drive};
+
+use super::generate::Mutant;
+use super::{Asked, Code, in_parallel, switch};
+use crate::gallery::Runs;
+
+/// A test that is silent for this long has failed, because it is in an endless loop.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+pub type Judged = (Mutant, Verdict);
+
+/// The run of a test without any mutant.
+struct Probe {
+    test: Test,
+    passed: bool,
+    took: Duration,
+    /// The mutants that would have changed something in this run.
+    differing: BTreeSet<usize>,
+    /// The mutants that would not compile without their switch.
+    invalid: BTreeSet<usize>,
+}
+
+impl Probe {
+    fn of(test: &Test, interrupts: &Interrupts) -> Result<Probe> {
+        let (notes, began) = (tempfile::NamedTempFile::new()?, labrt::now());
+        let passed = passes(test, (switch::NOTES, notes.path().display().to_string()), interrupts)?;
+        let (took, notes) = (began.elapsed(), std::fs::read_to_string(&notes)?);
+        let [differing, invalid] = ["", switch::INVALID].map(|prefix| {
+            notes.lines().filter_map(|line| line.strip_prefix(prefix)?.parse().ok()).collect()
+        });
+        Ok(Probe { test: test.clone(), passed, took, differing, invalid })
+    }
+}
+
+pub enum Verdict {
+    Caught(Test),
+    /// The mutant has passed `passed` of the `differing` tests in which it changes something.
+    Survived {
+        passed: usize,
+        differing: usize,
+    },
+}
+
+impl std::fmt::Display for Verdict {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Verdict::Caught(test) => write!(f, "is caught by {} {}", test.package, test.path),
+            Verdict::Survived { differing: 0, .. } => write!(f, "changes nothing in any test"),
+            Verdict::Survived { passed, differing } => {
+                write!(f, "passes {passed} of the {differing} tests that it changes")
+            }
+        }
+    }
+}
+
+/// Runs each test without a mutant, and then each mutant on the tests in which it differs, the
+/// quickest first. Leaves out the mutants that turn out to be invalid.
+pub fn judge_all(
+    mut mutants: Vec<Mutant>,
+    tests: Vec<Test>,
+    listed: &BTreeSet<&str>,
+    asked: &Asked<'_>,
+    interrupts: &Interrupts,
+) -> Result<Vec<Judged>> {
+    let stop = interrupts.clone();
+    let mut probes = in_parallel(tests, asked.jobs, move |test| Probe::of(test, &stop))?;
+    for Probe { test, .. } in probes.extract_if(.., |probe| !probe.passed) {
+        // Some tests of the libraries compare the documents with the sources, which now differ.
+        ensure!(asked.code == Code::Libraries, "{} fails without any mutant", test.path);
+        println!("{} fails without any mutant, and is left out", test.path);
+    }
+    probes.sort_by_key(|probe| probe.took);
+    mutants.retain(|mutant| !probes.iter().any(|probe| probe.invalid.contains(&mutant.number)));
+    let with_limit = |mutant: Mutant| match asked.code {
+        Code::Libraries => (mutant, asked.limit),
+        // A survivor runs all its tests, so the known ones would take most of the time.
+        _ if asked.names.is_empty() && listed.contains(&*mutant.name) => (mutant, Duration::ZERO),
+        Code::Solutions => (mutant, Duration::MAX),
+    };
+    let (mutants, stop) = (mutants.into_iter().map(with_limit).collect(), interrupts.clone());
+    in_parallel(mutants, asked.jobs, move |(mutant, limit)| {
+        Ok((mutant.clone(), judge(mutant.number, &probes, *limit, &stop)?))
+    })
+}
+
+/// Runs the tests in which a mutant differs, until one fails or the time is up.
+fn judge(mutant: usize, probes: &[Probe], limit: Duration, stop: &Interrupts) -> Result<Verdict> {
+    let tests: Vec<&Probe> = probes.iter().filter(|it| it.differing.contains(&mutant)).collect();
+    let (began, mut passed) = (labrt::now(), 0);
+    for Probe { test, .. } in tests.iter().take_while(|_| began.elapsed() < limit) {
+        if !passes(test, (switch::ACTIVE, mutant.to_string()), stop)? {
+            return Ok(Verdict::Caught(test.clone()));
+        }
+        passed += 1;
+    }
+    Ok(Verdict::Survived { passed, differing: tests.len() })
+}
+
+/// Runs a test once, without a report.
+fn passes(test: &Test, variable: (&'static str, String), interrupts: &Interrupts) -> Result<bool> {
+    // Without a seed, the test takes its own, as it does for users.
+    let variables = vec![variable, ("LAB_SEED", String::new())];
+    let tests = std::slice::from_ref(test);
+    let plan =
+        Plan { tests, seeds: (1, 2), jobs: 1, patience: PATIENCE, variables, ..Plan::default() };
+    let mut runs = Runs::default();
+    ensure!(drive(&plan, interrupts, &mut runs)? == End::Complete, "interrupted");
+    Ok(runs.0.iter().all(|(_, (_, failure))| failure.is_none()))
+}
