@@ -18,6 +18,8 @@ use rsm::timed::{LogTime, Timed};
 use rsm::{Snapshot as _, StateMachine};
 use serde::{Deserialize, Serialize};
 
+mod initial_state;
+
 /// A sum. Its state has a `LogTime` whether it is timed or not.
 #[derive(Default, Serialize, Deserialize)]
 struct Sum<const IS_TIMED: bool>(u64, LogTime);
@@ -343,7 +345,7 @@ fn deleted_files_are_replaced_by_a_snapshot() {
         cluster.run("snapshot", &[1], "");
         (0..30).for_each(|_| _ = cluster.add(&[1, 2, 3], 1));
         labrt::sleep(Duration::from_secs(2));
-        let deleted = ["log-0000000000000001", "snapshot-0000000000000001", "identity.json"];
+        let deleted = ["log-0000000000000001", "snapshot-0000000000000002", "identity.json"];
         for (id, directory) in &cluster.directories {
             deleted[..usize::from(*id)].iter().for_each(|name| directory.remove(name).unwrap());
         }
@@ -370,7 +372,7 @@ fn damaged_files_are_replaced_by_a_snapshot() {
         let file = |id, name| cluster.directories[&id].open(name).unwrap();
         file(1, "log-0000000000000001").truncate(0).unwrap();
         file(2, "log-0000000000000002").write_at(40, b"damage").unwrap();
-        file(3, "snapshot-0000000000000001").write_at(40, b"damage").unwrap();
+        file(3, "snapshot-0000000000000002").write_at(40, b"damage").unwrap();
         labrt::sleep(Duration::from_secs(10));
         (1..=3).for_each(|id| assert!(get(id, "/readyz").contains("200 OK"), "server {id}"));
         (1..=3).for_each(|id| cluster.kill(id));

@@ -1,0 +1,202 @@
+//! A new build passes another initial state. The cluster must keep the one with which it began.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+use labrt::files::CallFault;
+
+use super::*;
+
+/// A sum that begins at `START`.
+fn plain<const START: u64>(line: &str, process: &Process) -> Exit {
+    App::plain(Sum::<false>(START, LogTime::ZERO)).run(words(line), process)
+}
+
+fn timed<const START: u64>(line: &str, process: &Process) -> Exit {
+    App::timed(Sum::<true>(START, LogTime::ZERO)).run(words(line), process)
+}
+
+const ALL: &[u8] = &[1, 2, 3];
+
+/// Restarts a server with the cluster's present program.
+fn restart(cluster: &mut Cluster, id: u8, members: &[u8]) {
+    cluster.kill(id);
+    cluster.serve(id, &format!("--cluster {}", list(members)));
+    wait_for_page(id, "/readyz", "200 OK");
+}
+
+/// The sum of each server, as a new cluster finds it in a backup of that server.
+fn assert_sums(cluster: &mut Cluster, ids: &[u8], expected: u64) {
+    labrt::sleep(Duration::from_secs(2));
+    ids.iter().for_each(|id| cluster.kill(*id));
+    for id in ids {
+        cluster.backup = cluster.directories[id].after_power_cut();
+        assert_eq!(cluster.restore(9, &[9]).code, 0);
+        cluster.start(&[9], "");
+        assert_eq!(cluster.add(&[9], 0), expected, "server {id}");
+        cluster.kill(9);
+    }
+}
+
+#[test]
+fn a_rolling_restart_keeps_the_initial_state() {
+    fn roll(cluster: &mut Cluster, ids: &[u8], new: Program) {
+        cluster.start(ids, "");
+        assert_eq!(cluster.add(ids, 1), 301);
+        labrt::sleep(Duration::from_secs(1));
+        cluster.program = new;
+        ids.iter().for_each(|id| restart(cluster, *id, ids));
+        assert_eq!(cluster.add(ids, 1), 302);
+        assert_sums(cluster, ids, 302);
+    }
+    simulate(plain::<300>, |cluster| roll(cluster, &[1], plain::<100>));
+    simulate(plain::<300>, |cluster| roll(cluster, ALL, plain::<100>));
+    simulate(timed::<300>, |cluster| roll(cluster, ALL, timed::<100>));
+}
+
+/// Server 3 starts late, 2 loses its disk, and 4 replaces 1. None has ever run the first build.
+#[test]
+fn empty_servers_get_the_initial_state_from_the_leader() {
+    simulate(plain::<300>, |cluster| {
+        let options = format!("--cluster {}", list(ALL));
+        (1..=2).for_each(|id| cluster.serve(id, &options));
+        assert_eq!(cluster.add(&[1, 2], 1), 301);
+        labrt::sleep(Duration::from_secs(1));
+        cluster.program = plain::<100>;
+        cluster.serve(3, &options);
+        wait_for_page(3, "/readyz", "200 OK");
+        cluster.kill(2);
+        cluster.directories.remove(&2);
+        cluster.serve(2, &options);
+        wait_for_page(2, "/readyz", "200 OK");
+        cluster.replace(1, 4, &[2, 3]);
+        assert_sums(cluster, &[2, 3, 4], 301);
+    });
+}
+
+/// The power fails at one call of the disk after the first request. Before the snapshot, that
+/// leaves only a log, as earlier releases did. A wrong build must then do no lasting harm.
+#[test]
+fn a_log_without_a_snapshot_survives_a_wrong_build() {
+    static RUNS: AtomicU64 = AtomicU64::new(0);
+    static WAS_EARLY: AtomicBool = AtomicBool::new(false);
+    while RUNS.load(Relaxed) < 24 {
+        simulate(plain::<300>, |cluster| {
+            cluster.start(&[1], "");
+            sim::set_stalls(Some(Stalls::new("own_snapshots", 1, Duration::from_millis(40))));
+            cluster.directories[&1].plan(RUNS.fetch_add(1, Relaxed) + 1, CallFault::CrashBefore);
+            let is_acknowledged = cluster.try_run("call", &[1], r#"--seconds 1 [1,""]"#).code == 0;
+            labrt::sleep(Duration::from_secs(1));
+            cluster.kill(1);
+            cluster.directories.insert(1, cluster.directories[&1].after_power_cut());
+            if is_acknowledged {
+                cluster.program = plain::<100>;
+                cluster.start(&[1], "");
+                WAS_EARLY.fetch_or(cluster.add(&[1], 0) == 101, Relaxed);
+                labrt::sleep(Duration::from_secs(1));
+                cluster.kill(1);
+            }
+            cluster.program = plain::<300>;
+            cluster.start(&[1], "");
+            cluster.run("snapshot", &[1], "");
+            let sum = cluster.add(&[1], 0);
+            assert!(sum == 301 || sum == 300 && !is_acknowledged, "the sum is {sum}");
+            cluster.program = plain::<100>;
+            assert_sums(cluster, &[1], sum);
+        });
+    }
+    assert!(WAS_EARLY.load(Relaxed), "no crash came between the reply and the snapshot");
+}
+
+/// Adds a step that is not stored. An amount other than 0 also makes the state that large, and
+/// unreadable in a way that the check of its type misses.
+#[derive(Serialize, Deserialize)]
+struct Stepper(u64, #[serde(skip)] u64, String, Shape);
+
+#[derive(Serialize, Deserialize)]
+enum Shape {
+    Readable,
+    #[serde(skip_deserializing)]
+    Unreadable,
+}
+
+const STEPPER: Stepper = Stepper(0, 5, String::new(), Shape::Readable);
+
+/// The same without serde. It has never needed a snapshot.
+struct Unfinished(Stepper);
+
+impl rsm::Snapshot for Unfinished {
+    fn snapshot(&self) -> Vec<u8> {
+        unimplemented!()
+    }
+
+    fn restore(&mut self, _: &[u8]) -> Result<(), rsm::RestoreError> {
+        unimplemented!()
+    }
+}
+
+impl StateMachine for Stepper {
+    type Request = (u64, String);
+    type Reply = u64;
+
+    fn do_op(&mut self, (bytes, _): (u64, String)) -> u64 {
+        if bytes > 0 {
+            (self.2, self.3) = ("x".repeat(bytes as usize), Shape::Unreadable);
+        }
+        self.0 += self.1;
+        self.0
+    }
+
+    fn discard(&mut self) {
+        self.1 = 0;
+    }
+}
+
+impl StateMachine for Unfinished {
+    type Request = (u64, String);
+    type Reply = u64;
+
+    fn do_op(&mut self, request: (u64, String)) -> u64 {
+        self.0.do_op(request)
+    }
+}
+
+impl Service for Stepper {
+    const NAME: &'static str = "Sum";
+}
+
+impl Service for Unfinished {
+    const NAME: &'static str = "Sum";
+}
+
+/// Such programs work until their log is full, which that of a small service never is.
+#[test]
+fn a_state_that_no_snapshot_restores_is_still_rebuilt_from_the_log() {
+    let programs: [Program; 2] = [
+        |line, process| App::plain(STEPPER).run(words(line), process),
+        |line, process| App::plain(Unfinished(STEPPER)).run(words(line), process),
+    ];
+    for program in programs {
+        simulate(program, |cluster| {
+            cluster.start(ALL, "");
+            assert_eq!(cluster.add(ALL, 0), 5);
+            cluster.replace(3, 4, &[1, 2]);
+            restart(cluster, 1, ALL);
+            restart(cluster, 2, ALL);
+            assert_eq!(cluster.add(&[1, 2, 4], 0), 10);
+            assert_sums(cluster, &[1, 2, 4], 15);
+        });
+    }
+}
+
+/// Only the first snapshot is read back at this size, and that of the initial state must not count.
+#[test]
+fn a_large_unreadable_state_does_not_replace_the_log() {
+    let program: Program = |line, process| App::plain(STEPPER).run(words(line), process);
+    simulate(program, |cluster| {
+        exactly_once::allow_skipped_snapshots();
+        cluster.start(&[1], "--log-bytes 10000");
+        cluster.add(&[1], 17 << 20);
+        (0..5).for_each(|_| _ = cluster.add(&[1], 0));
+        assert_sums(cluster, &[1], 35);
+    });
+}
