@@ -1,4 +1,4 @@
-//! What the tests with real processes share: ports, temporary folders, servers and a browser.
+//! What the tests with real processes share: ports, temporary folders, servers, links and a browser.
 //!
 //! Start with `Servers`, which combines the other parts. Every process is killed when its value is
 //! dropped, and every wait has a timeout. A function that cannot do its job panics, and the failing
@@ -15,6 +15,7 @@ pub mod browser;
 mod folder;
 mod ports;
 mod process;
+mod proxy;
 mod servers;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,7 @@ use std::time::{Duration, Instant};
 pub use folder::Folder;
 pub use ports::Ports;
 pub use process::{Process, is_installed, succeeds, text, this_test};
+pub use proxy::{Conditions, Proxy};
 pub use servers::Servers;
 
 /// Repeats `attempt` every 20 ms until it succeeds. Panics with its last error after `timeout`.

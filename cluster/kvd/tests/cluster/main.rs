@@ -36,7 +36,6 @@ mod planted;
 mod power;
 mod processes;
 mod protocols;
-mod proxy;
 mod schedule;
 mod secure;
 

@@ -12,10 +12,10 @@ use std::time::Duration;
 use daemon::certs;
 use kvd::client::{Client, Credentials, number};
 use labrt::Mutex;
+use rig::Proxy;
 use serde_json::json;
 
 use crate::disturbed::{self, Bug, Disturbance, Setup};
-use crate::proxy::Proxy;
 
 /// The token of clusters with TLS.
 pub const TOKEN: &str = "a-token-for-the-tests";

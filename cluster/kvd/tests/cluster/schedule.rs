@@ -7,11 +7,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use rig::Conditions;
 use tester::nemesis::{Fault, FaultKind, Messages, Schedule, Target};
 
 use crate::disturbed::Disturbance;
 use crate::processes::Cluster;
-use crate::proxy::Conditions;
 
 /// The kinds of faults from which a seed chooses. Each run has two of them.
 pub const KINDS: [&str; 16] = [
@@ -261,6 +261,7 @@ fn set_links(active: &[Active], cluster: &Cluster) {
                 cut_to_caller: cut(to, from),
                 delay: active.iter().map(|fault| delay(fault, from, to)).sum(),
                 per_kib: active.iter().map(|fault| per_kib(fault, from, to)).sum(),
+                ..Conditions::default()
             });
         }
     }
