@@ -1,7 +1,8 @@
 //! A small HTTP server for `/livez`, `/readyz` and `/metrics`. It starts before the server itself,
 //! because a server may wait a long time to be added to its cluster, and is alive meanwhile.
 
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
+use std::io::{self, Read as _, Write as _};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -56,7 +57,12 @@ impl Probes {
             let (streams, pages) = (streams.clone(), Arc::clone(&probes.pages));
             labrt::spawn_named("probe", move || {
                 while let Ok(stream) = streams.recv() {
-                    let _ = answer(stream, &pages); // the client may be gone
+                    // Some health checks only connect, and leave again.
+                    if let Err(problem) = answer(stream, &pages)
+                        && !matches!(problem.kind(), UnexpectedEof | ConnectionReset)
+                    {
+                        log::info!(target: "server", "closed a monitoring connection: {problem}");
+                    }
                 }
             });
         }
@@ -91,8 +97,10 @@ fn answer(mut stream: Stream, pages: &OnceLock<Box<dyn Pages>>) -> io::Result<()
             break (request.method == Some("HEAD"), request.path.unwrap_or_default().to_owned());
         }
         let bytes = stream.read(&mut buffer)?;
-        if bytes == 0 || input.len() > MAX_REQUEST || began.elapsed() > REQUEST_TIMEOUT {
-            return Err(ErrorKind::InvalidData.into());
+        if bytes == 0 {
+            return Err(UnexpectedEof.into());
+        } else if input.len() > MAX_REQUEST || began.elapsed() > REQUEST_TIMEOUT {
+            return Err(io::Error::other("the request is too long, or arrives too slowly"));
         }
         input.extend_from_slice(&buffer[..bytes]);
     };

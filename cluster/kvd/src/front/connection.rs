@@ -60,8 +60,8 @@ pub(super) struct Connection {
     served_at: Instant,
     /// The deadline of the first request, once it has had to wait for memory or for the leader.
     deadline: Option<Deadline>,
-    /// When the server began to wait for the rest of a request, or for the client to read its
-    /// answer.
+    /// When the server began to wait for the rest of a handshake or a request, or for the client to
+    /// read more of its answer.
     pub(super) waits_since: Option<Instant>,
 }
 
@@ -177,7 +177,7 @@ impl Connection {
                         return NextStep::Continue; // the next turn's context has the new flag
                     }
                     Ok(next_step) => return next_step,
-                    Err(_) => return NextStep::Close,
+                    Err(problem) => return self.fail(&problem),
                 }
             }
             if let Some(next_step) = self.wait_for_memory(context).or_else(|| self.next(context)) {
@@ -248,11 +248,21 @@ impl Connection {
 
     /// Closes a connection that has failed. After a TLS error, the client is first told the reason.
     fn fail(&mut self, problem: &io::Error) -> NextStep {
-        if !self.stream.is_secure() || problem.kind() != ErrorKind::InvalidData {
-            return NextStep::Close;
+        if self.stream.is_secure() && problem.kind() == ErrorKind::InvalidData {
+            info!(target: "kvd", "refused a client: {problem}");
+            return self.begin_draining();
         }
-        info!(target: "kvd", "refused a client: {problem}");
-        self.begin_draining()
+        // It is no error if a client leaves between two requests.
+        let has_left = [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset];
+        if self.is_busy() || !self.input.is_empty() || !has_left.contains(&problem.kind()) {
+            let (input, output) = (self.input.len(), self.output.len() - self.sent);
+            info!(
+                target: "kvd",
+                "closed a client's connection with {input} bytes of requests and {output} bytes \
+                 of answers left: {problem}"
+            );
+        }
+        NextStep::Close
     }
 
     /// Shuts down the sending side, and waits until the client closes the connection.
@@ -321,6 +331,7 @@ impl Connection {
             // TLS may still hold bytes that it has accepted.
             let is_taken = self.sent == self.output.len();
             let step = match &self.output[self.sent..] {
+                [] if self.close => self.stream.flush_last().map(|()| 0),
                 [] => self.stream.flush().map(|()| 0),
                 rest => self.stream.write(rest),
             };
@@ -350,6 +361,8 @@ impl Connection {
             if self.input.is_empty() {
                 self.input = Vec::new(); // an idle connection holds no buffer
             }
+            let is_waiting = !self.input.is_empty() || self.stream.is_handshaking();
+            self.waits_since = is_waiting.then(|| self.waits_since.unwrap_or_else(labrt::now));
             return Ok(false);
         }
         // Grow the buffer by half each time, so that each byte is copied only a few times.
