@@ -63,7 +63,9 @@ fn a_refused_transaction_with_a_watch_invites_no_retry() {
     reads.write_all(b"MULTI\r\nGET n\r\nEXEC\r\nQUIT\r\n").unwrap();
     later.write_all(b"GET n\r\nMULTI\r\nINCR n\r\nEXEC\r\nQUIT\r\n").unwrap();
     let refused_watch = servers.send(0, "WATCH n\r\nMULTI\r\nINCR n\r\nEXEC\r\nQUIT\r\n");
-    for stream in [writes, reads, later, refused_watch] {
+    let answers = until_closed(refused_watch);
+    assert!(answers.contains("+QUEUED\r\n-EXECABORT nothing took effect"), "{answers}");
+    for stream in [writes, reads, later] {
         let answers = until_closed(stream);
         assert!(answers.ends_with("+QUEUED\r\n*-1\r\n+OK\r\n"), "{answers}");
     }
