@@ -40,6 +40,19 @@ pub(crate) enum CloseReason {
     Closed,
 }
 
+impl CloseReason {
+    /// Whether one side has simply closed the connection.
+    pub(crate) fn is_ordinary(&self) -> bool {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+        match self {
+            CloseReason::Frame(FrameError::Io(error)) => {
+                matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof)
+            }
+            other => matches!(other, CloseReason::Closed),
+        }
+    }
+}
+
 impl From<io::Error> for CloseReason {
     fn from(error: io::Error) -> CloseReason {
         CloseReason::Frame(error.into())
@@ -104,11 +117,13 @@ pub(crate) fn write_all(
     }
 }
 
-/// Reads messages until the connection ends, and passes each to `take`.
+/// Reads messages until the connection ends, and passes each to `take`. Before that, `arriving`
+/// gets the call id of each chunk but the last.
 pub(crate) fn read_all(
     reader: &mut FrameReader<Stream>,
     outbox: &Outbox,
     message_limit: usize,
+    arriving: impl Fn(u64),
     mut take: impl FnMut(Message) -> Result<(), CloseReason>,
 ) -> Result<(), CloseReason> {
     let mut incomplete = Incomplete { messages: BTreeMap::new(), bytes: 0, limit: message_limit };
@@ -121,8 +136,10 @@ pub(crate) fn read_all(
                 outbox.acknowledged(u32::from_le_bytes(*bytes) as usize);
             }
             _ => {
-                if let Some(message) = incomplete.add(frame, outbox)? {
-                    take(message)?;
+                let call = frame.call;
+                match incomplete.add(frame, outbox)? {
+                    Some(message) => take(message)?,
+                    None => arriving(call),
                 }
             }
         }

@@ -30,12 +30,13 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    /// The link over which to forward this call, or `None` to handle it here.
+    /// The link over which to forward a call of this size, or `None` to handle it here.
     pub(crate) fn link(
         &mut self,
         shared: &Shared,
         service: &str,
         method: &str,
+        bytes: usize,
     ) -> Option<Arc<LinkHandle>> {
         let forwarding = shared.forwarding.lock().clone()?;
         let matches = |name: &String| match name.split_once('.') {
@@ -47,6 +48,6 @@ impl Route {
         }
         let previous = std::mem::replace(&mut self.leader, (forwarding.leader)());
         let leader = self.leader.filter(|_| self.leader == previous)?;
-        shared.link(leader).filter(|link| link.can_forward())
+        shared.link(leader).filter(|link| link.can_forward(bytes))
     }
 }

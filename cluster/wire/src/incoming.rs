@@ -82,9 +82,11 @@ fn serve(shared: &Arc<Shared>, id: u64, tcp: net::Stream) {
         return;
     }
     reader.set_timeout(connection::IDLE_TIMEOUT);
-    let ended = run_connection(shared, id, from, flags, &stream, reader);
-    if let (true, Some(ended)) = (from != CLIENT, ended) {
+    let Some(ended) = run_connection(shared, id, from, flags, &stream, reader) else { return };
+    if from != CLIENT {
         info!(target: "wire", "the connection from server {from} was closed: {ended}");
+    } else if !ended.is_ordinary() {
+        info!(target: "wire", "the connection from a client was closed: {ended}");
     }
 }
 
@@ -218,7 +220,7 @@ fn run_connection(
     if shared.introduction.is_none() {
         reconnect_now();
     }
-    let read = connection::read_all(&mut reader, &outbox, limits.message_bytes, |message| {
+    let read = connection::read_all(&mut reader, &outbox, limits.message_bytes, drop, |message| {
         if message.kind != Kind::Request {
             return Err(CloseReason::Unexpected(message.kind));
         }
@@ -257,7 +259,7 @@ fn run_connection(
         let is_allowed = from == CLIENT || is_served == Some(true) && shared.has_asked_all();
         let server = shared.server.lock().clone();
         if let (true, true, Some(server)) = (is_within_limits, is_allowed, server) {
-            match route.as_mut().and_then(|route| route.link(shared, &service, &method)) {
+            match route.as_mut().and_then(|route| route.link(shared, &service, &method, bytes)) {
                 Some(leader) => leader.call(service.into(), method.into(), args, caller.relay()),
                 None if from == CLIENT => server.serve(&service, &method, args, caller),
                 // If two of Raft's pipelined requests swapped places, it would resend all of them.

@@ -16,7 +16,8 @@ pub struct Options {
     /// The addresses (`host:port`) of all servers by id. The id [`CLIENT`](crate::CLIENT) is
     /// reserved.
     pub members: BTreeMap<u32, String>,
-    /// The timeout of a call, counted from when its request has been sent.
+    /// The timeout of a call, counted from when its request has been sent. It starts again while a
+    /// connection is being opened, and while a long reply to this or an earlier call is arriving.
     pub deadline: Duration,
     /// Timeouts that override `deadline`, by `Service.Method`.
     pub deadlines: BTreeMap<String, Duration>,

@@ -143,6 +143,15 @@ impl Txn {
     pub fn is_read(&self) -> bool {
         self.then.iter().chain(&self.otherwise).all(|op| matches!(op, Op::Range(_)))
     }
+
+    /// The size of the values that it may write.
+    pub(crate) fn value_bytes(&self) -> usize {
+        let bytes = |op: &Op| match op {
+            Op::Put { value, .. } | Op::Append { value, .. } => value.len(),
+            _ => 0,
+        };
+        self.then.iter().chain(&self.otherwise).map(bytes).sum()
+    }
 }
 
 /// A comparison with the current state of a key. An absent key has no value, and all its numbers
