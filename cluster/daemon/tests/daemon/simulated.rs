@@ -563,6 +563,36 @@ fn a_server_of_another_cluster_is_not_added() {
     });
 }
 
+/// A mistyped address leads to a server that refuses the call, because it has another id.
+#[test]
+fn a_server_with_another_id_is_not_added() {
+    simulate(PLAIN, |cluster| {
+        cluster.start(&[1, 2, 3], "");
+        cluster.start(&[9], "");
+        for (command, at, reason) in [
+            ("add 4", 9, "is not server 4 of this cluster"),
+            ("move 3", 9, "is not server 3 of this cluster"),
+            ("add 4", 2, "is the address of server 2"),
+        ] {
+            let exit = cluster.try_run("member", &[1], &format!("{command}={}:7001", ip(at)));
+            assert!(exit.code == 1 && exit.text.contains(reason), "{command}: {}", exit.text);
+        }
+    });
+}
+
+/// One attempt of 500 ms used to cover a new connection and the question.
+#[test]
+fn commands_work_over_the_longest_and_slowest_links() {
+    simulate(PLAIN, |cluster| {
+        cluster.net.set_delay(Duration::from_millis(250)..Duration::from_millis(251));
+        cluster.net.set_bandwidth(Some(1_000_000));
+        cluster.start(&[1, 2, 3], "");
+        assert_eq!(cluster.add(&[1, 2, 3], 1), 1);
+        cluster.run("snapshot", &[1], "");
+        cluster.replace(3, 4, &[1, 2]);
+    });
+}
+
 /// Adds server 4 while it is down, and then starts it with the directory of a cluster of its own,
 /// whose sum is 1000.
 fn add_foreign_server(cluster: &mut Cluster, ids: &[u8]) {

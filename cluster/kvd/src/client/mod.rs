@@ -36,8 +36,11 @@ pub enum Error {
 }
 
 /// How long a server has to pass the health check that precedes a request. This is longer than an
-/// election.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// election, and than the four round trips that the check can take on the longest supported links.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(2500);
+
+/// The time for a byte on the slowest supported link.
+const BYTE_TIME: Duration = Duration::from_micros(1);
 
 /// Calls one server after the other until one answers. It stays with the cluster that it has
 /// reached first, as a [`daemon::Client`] does.
@@ -216,6 +219,12 @@ impl Client {
             Some(connection) => connection,
             None => self.connect().map_err(unavailable)?,
         };
+        // A large request may still be in the system's buffers when the wait for its answer begins.
+        let is_large = request.len() > 64 << 10;
+        if is_large {
+            let timeout = self.timeout.saturating_add(BYTE_TIME * request.len() as u32);
+            connection.tcp.set_read_timeout(Some(timeout)).map_err(unavailable)?;
+        }
         // From here on, the server may have received the request.
         let unknown = |error: io::Error| match rustls_error(&error) {
             // The handshake has failed, or the server has rejected the certificate after it.
@@ -223,7 +232,8 @@ impl Client {
             None => Error::Unknown(describe(&server, &error)),
         };
         let Answer { status, body, closes } = connection.ask(&request).map_err(unknown)?;
-        self.connection = Some(connection).filter(|_| !closes);
+        let is_usable = !is_large || connection.tcp.set_read_timeout(Some(self.timeout)).is_ok();
+        self.connection = Some(connection).filter(|_| is_usable && !closes);
         let value = serde_json::from_slice::<Value>(&body).ok();
         // Other servers, and servers that require TLS, answer with plain text.
         let reason = value.as_ref().and_then(|value| value["error"].as_str());
@@ -259,7 +269,7 @@ impl Client {
 fn describe(server: &str, error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
-            format!("{server}: no answer in time: the server hangs, or no server leads")
+            format!("{server}: no answer in time")
         }
         _ => format!("{server}: {error}"),
     }
