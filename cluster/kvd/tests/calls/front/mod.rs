@@ -264,6 +264,23 @@ fn a_grpc_client_that_does_not_read_is_disconnected() {
     until_closed(&mut stream);
 }
 
+/// The answer takes several times the timeout, but it keeps moving.
+#[test]
+fn a_grpc_client_that_reads_slowly_gets_its_answer() {
+    let server = Server::start(Limits { patience: Duration::from_secs(1), ..Limits::default() });
+    let set = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$999999\r\n{}\r\n", "x".repeat(999_999));
+    assert_eq!(server.ask(set + "QUIT\r\n"), "+OK\r\n+OK\r\n");
+    let (mut stream, mut next) =
+        (server.connect(), http2::calls("KV/Range", &http2::field(1, b"k"), 1));
+    let copy = stream.try_clone().unwrap();
+    let sizes = labrt::spawn(move || http2::sizes(copy, 1));
+    while !sizes.is_finished() && stream.write_all(&next).is_ok() {
+        next = http2::open_windows(20_000, 1);
+        labrt::sleep(Duration::from_millis(50));
+    }
+    assert!(sizes.join().unwrap()[0] > 999_999);
+}
+
 /// Many clients request much data and do not read it. The answers in memory must stay below the
 /// limit.
 #[test]
