@@ -5,6 +5,7 @@ mod files;
 mod followers;
 mod front;
 mod http2;
+mod links;
 mod manual;
 #[cfg(target_os = "linux")]
 mod memory;

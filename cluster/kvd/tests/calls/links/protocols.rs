@@ -1,0 +1,116 @@
+//! The client protocols of kvd, with requests that are sent while large answers are arriving.
+
+use std::io::{BufRead as _, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::sync::Arc;
+
+use kvd::client::{Credentials, base64};
+use rustls::{ClientConnection, StreamOwned};
+use serde_json::{Value, json};
+
+use super::{PAUSE, Setting, Site, TIMEOUT, settled};
+use crate::http2::{self, field};
+use crate::servers::{etcdctl, printed};
+
+/// So many answers of 1 MiB are more than the buffers of a socket hold.
+const ANSWERS: usize = 7;
+
+trait Stream: Read + Write {}
+
+impl<T: Read + Write> Stream for T {}
+
+/// Connects to a server. `protocol` is what a client with TLS offers.
+fn connect(site: &Site, id: usize, protocol: &str) -> Box<dyn Stream> {
+    let mut tcp = TcpStream::connect(site.address(id)).unwrap();
+    tcp.set_read_timeout(Some(TIMEOUT)).unwrap();
+    if !site.setting.has_tls {
+        return Box::new(tcp);
+    }
+    let credentials = Credentials::load(&site.rig.folder.join("certs"), None).unwrap();
+    let mut config = Arc::unwrap_or_clone(credentials.tls);
+    config.alpn_protocols = protocol.split_whitespace().map(Into::into).collect();
+    let mut tls = ClientConnection::new(config.into(), "localhost".try_into().unwrap()).unwrap();
+    tls.complete_io(&mut tcp).unwrap();
+    Box::new(StreamOwned::new(tls, tcp))
+}
+
+/// Sends `first`, and `later` once the answers have begun to arrive.
+fn send(stream: Box<dyn Stream>, first: &[u8], later: &[u8]) -> impl Read + use<> {
+    let mut stream = BufReader::new(stream);
+    stream.get_mut().write_all(first).unwrap();
+    stream.fill_buf().unwrap();
+    labrt::sleep(PAUSE / 4);
+    stream.get_mut().write_all(later).unwrap();
+    stream
+}
+
+/// [`send`] for text. Returns all that arrives until the server closes the connection.
+fn exchange(stream: Box<dyn Stream>, first: &str, later: &str) -> String {
+    std::io::read_to_string(send(stream, first.as_bytes(), later.as_bytes())).unwrap()
+}
+
+fn set(key: char, value: &str) -> String {
+    format!("*3\r\n$3\r\nSET\r\n$1\r\n{key}\r\n${}\r\n{value}\r\n", value.len())
+}
+
+fn post(call: &str, connection: &str, body: &Value) -> String {
+    let (head, body) = (format!("POST /v3/kv/{call} HTTP/1.1\r\nHost: kvd"), body.to_string());
+    format!("{head}\r\nConnection: {connection}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+}
+
+pub fn of_kvd(setting: Setting) {
+    let site = &Site::start("kvd", setting);
+    let (idle, began) = (connect(site, 1, ""), labrt::now());
+    let (large, medium) = ("L".repeat(1 << 20), "m".repeat(100_000));
+    // A follower has 4.5 s to pass a value on, which the slowest links allow only for one at a time.
+    let (leader, follower) = (|| site.leader(), || site.leader() % 3 + 1);
+    let stored = settled(|| exchange(connect(site, leader(), ""), &set('l', &large), "QUIT\r\n"));
+    assert_eq!(stored, "+OK\r\n+OK\r\n");
+
+    let (gets, later) = ("GET l\r\n".repeat(ANSWERS), set('m', &medium) + "STRLEN m\r\nQUIT\r\n");
+    let answers = settled(|| exchange(connect(site, follower(), ""), &gets, &later));
+    let values = format!("${}\r\n{large}\r\n", large.len()).repeat(ANSWERS);
+    let expected = values + "+OK\r\n:100000\r\n+OK\r\n";
+    assert!(answers == expected, "Redis: {}", answers.replace('L', ""));
+
+    let range = |connection| post("range", connection, &json!({ "key": base64("l") }));
+    let put = post("put", "keep-alive", &json!({ "key": base64("m"), "value": base64(&medium) }));
+    let (ranges, later) = (range("keep-alive").repeat(ANSWERS - 2), put + &range("close"));
+    let answers = settled(|| exchange(connect(site, follower(), "http/1.1"), &ranges, &later));
+    let answers = answers.replace(base64(&large).as_str().unwrap(), "the value");
+    let counts = ["HTTP/1.1 200", "the value"].map(|it| answers.matches(it).count());
+    assert!(counts == [ANSWERS, ANSWERS - 1] && answers.ends_with('}'), "HTTP: {answers:.2000}");
+
+    let mut ranges = http2::calls("KV/Range", &field(1, b"l"), ANSWERS as u32);
+    ranges.extend(http2::open_windows(1 << 30, ANSWERS as u32));
+    let put = [field(1, b"m"), field(2, &medium.as_bytes()[..12_000])].concat();
+    let put = http2::call("KV/Put", &http2::with_prefix(&put), 2 * ANSWERS as u32 + 1);
+    let outcome = settled(|| {
+        let sizes = http2::sizes(send(connect(site, leader(), "h2"), &ranges, &put), ANSWERS + 1);
+        let values = sizes.iter().filter(|bytes| **bytes > large.len()).count();
+        if sizes.contains(&0) { "an error: try again".to_owned() } else { values.to_string() }
+    });
+    assert_eq!(outcome, ANSWERS.to_string(), "gRPC");
+
+    if rig::is_installed("etcdctl") {
+        let file = |name: &str| site.rig.folder.join(name).display().to_string();
+        let tls = [("cacert", "ca.pem"), ("cert", "client.pem"), ("key", "client.key")];
+        let tls = tls.map(|(option, name)| format!("--{option}={}/{name}", file("certs")));
+        let tls: Vec<&str> =
+            tls.iter().map(String::as_str).filter(|_| site.setting.has_tls).collect();
+        let run = |id, words: &[&str], input| {
+            printed(etcdctl(&site.address(id), &[&tls, words].concat(), input))
+        };
+        assert!(settled(|| run(leader(), &["put", "l2"], &large)).starts_with("OK"));
+        assert!(settled(|| run(follower(), &["get", "l2"], "")).contains(&large));
+        let saved = settled(|| run(follower(), &["snapshot", "save", &file("backup")], ""));
+        assert!(saved.contains("Snapshot saved"), "{saved}");
+    }
+
+    // With TLS, the server used to mistake a client that is silent after the handshake for a slow
+    // one. Only the settings that take long anyway wait for that.
+    if !site.setting.for_clients.delay.is_zero() {
+        labrt::sleep(began + kvd::front::Limits::default().patience + PAUSE - labrt::now());
+    }
+    assert_eq!(exchange(idle, "PING\r\n", "QUIT\r\n"), "+PONG\r\n+OK\r\n");
+}

@@ -1,0 +1,127 @@
+//! Followers and backups on simulated links that are narrow or long.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use kvd::backup::{self, Backups};
+use kvd::router::{Leader, Outcome, Router};
+use kvd::store::{Op, Store, Txn};
+use labrt::net::{Listener, SimNet};
+use labrt::{Node, Persister, sim};
+use rsm::Rsm;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The slowest supported link, in bytes per second.
+const NARROW: usize = 1_000_000;
+
+fn options(count: u8, me: u32) -> wire::Options {
+    let members = (1..=count).map(|id| (id.into(), format!("10.0.0.{id}:7001"))).collect();
+    let deadlines = [("Store.Txn".into(), 5 * SECOND), ("Raft.AppendEntries".into(), 4 * SECOND)];
+    wire::Options { deadlines: deadlines.into(), ..wire::Options::new("kvd", me, members) }
+}
+
+/// Runs `test` with the network and the routers of `count` servers, the leader's first.
+fn simulate<T: Send + 'static>(
+    count: u8,
+    sync: Duration,
+    test: impl FnOnce(&SimNet, &[Router]) -> T + Send + 'static,
+) -> T {
+    let run = sim::run(sim::Config::new(1), move || {
+        let net = SimNet::new();
+        net.attach(&Node::current(), [10, 0, 0, 200].into());
+        let start = |id: u8| {
+            let node = Node::new(format!("server-{id}").as_str());
+            net.attach(&node, [10, 0, 0, id].into());
+            node.enter(|| serve(count, id, sync))
+        };
+        let (mut routers, _endpoints): (Vec<_>, Vec<_>) = (1..=count).map(start).unzip();
+        while put(&routers[0], 0, 0).is_err() {}
+        labrt::sleep(SECOND);
+        routers.sort_by_key(|router| router.leader() != Leader::Me);
+        test(&net, &routers)
+    });
+    run.result.unwrap_or_else(|failure| panic!("{failure}"))
+}
+
+fn serve(count: u8, id: u8, sync: Duration) -> (Router, wire::Endpoint) {
+    let endpoint = wire::Endpoint::start(options(count, id.into())).unwrap();
+    let (peers, me, persister) = (endpoint.ends(), usize::from(id - 1), Persister::default());
+    persister.set_write_time(sync);
+    let tuning = raft::Tuning::default();
+    let options = rsm::Options { peers, me, persister, max_raft_state: None, tuning };
+    let rsm = Rsm::start(options, Store::default()).unwrap();
+    rsm.raft().tolerate_slow_disks();
+    let router = Router::new(rsm.clone(), me, Arc::default()).over(&endpoint);
+    let backups = Backups::new(&router, "kvd").service();
+    let services = rsm.services(router.service()).into_iter().chain([backups]);
+    endpoint.serve(services.fold(labrpc::Server::new(), labrpc::Server::add));
+    endpoint.listen_on(Listener::bind(&[([10, 0, 0, id], 7001).into()]).unwrap()).unwrap();
+    (router, endpoint)
+}
+
+fn put(router: &Router, key: usize, bytes: usize) -> Outcome {
+    let txn = Txn::of(Op::Put { key: key.to_string().into(), value: vec![0; bytes].into() });
+    let (to, outcome) = labrt::oneshot::channel();
+    router.anywhere(txn, Box::new(move |outcome| _ = to.send(outcome)));
+    outcome.recv().unwrap()
+}
+
+/// The bytes per second that are acknowledged to clients who write one value after the other.
+fn throughput(routers: &[Router], clients: usize, bytes: usize) -> usize {
+    let acknowledged = Arc::new(AtomicUsize::new(0));
+    for router in routers.iter().cycle().take(clients).cloned() {
+        let acknowledged = Arc::downgrade(&acknowledged);
+        labrt::spawn(move || {
+            while acknowledged.strong_count() > 0 {
+                let added = put(&router, 0, bytes).map_or(0, |_| bytes);
+                acknowledged.upgrade().inspect(|it| _ = it.fetch_add(added, Relaxed));
+            }
+        });
+    }
+    labrt::sleep(5 * SECOND);
+    acknowledged.store(0, Relaxed);
+    labrt::sleep(8 * SECOND);
+    acknowledged.load(Relaxed) / 8
+}
+
+/// Followers used to forward for so long that the leader worked only for callers who had left.
+///
+/// A simulated link sends in the order of the writes, so acknowledgements wait behind the data of
+/// the other direction. Two followers can therefore reach only two thirds of it here.
+#[test]
+fn overloaded_followers_forward_what_a_narrow_link_carries() {
+    for (servers, clients, bytes) in [(3, 120, 100_000), (5, 300, 40_000)] {
+        let found = simulate(servers, Duration::ZERO, move |net, routers| {
+            net.set_delay(SECOND / 50..SECOND / 50);
+            net.set_bandwidth(Some(NARROW as u64));
+            throughput(&routers[1..], clients, bytes)
+        });
+        assert!(found >= NARROW * 55 / 100, "{found} bytes a second in values of {bytes}");
+    }
+}
+
+/// Many unanswered bytes need not mean that the link is narrow.
+#[test]
+fn slow_disks_hold_back_no_more_at_a_follower_than_at_the_leader() {
+    let at = |server| {
+        simulate(3, SECOND / 2, move |_, all| throughput(&all[server..=server], 60, 40_000))
+    };
+    let (leader, follower) = (at(0), at(1));
+    assert!(follower >= leader * 9 / 10, "{follower} bytes a second instead of {leader}");
+}
+
+/// Each backup has two parts, and used to replace the one before it.
+#[test]
+fn simultaneous_backups_take_turns() {
+    simulate(1, Duration::ZERO, |net, routers| {
+        (0..5).for_each(|key| _ = put(&routers[0], key, 1 << 20).unwrap());
+        net.set_delay(SECOND / 4..SECOND / 4);
+        net.set_bandwidth(Some(NARROW as u64));
+        let fetch = || labrt::spawn(|| backup::fetch_bytes(options(1, wire::CLIENT)).unwrap());
+        for backup in [fetch(), fetch(), fetch()] {
+            assert!(backup.join().unwrap().len() > 5 << 20);
+        }
+    });
+}
