@@ -14,8 +14,8 @@ pub struct Limits {
     pub budget: Budget,
     /// The largest request, in bytes. Default: 16 MiB.
     pub request_bytes: usize,
-    /// The timeout for a request to arrive. A connection whose client reads nothing of its answers is
-    /// closed after between one and two such timeouts. Default: 30 s.
+    /// The timeout for a request to arrive. A connection whose client reads nothing of its answers
+    /// is closed after between one and two such timeouts. Default: 30 s.
     pub timeout: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! What the tests with real processes share: ports, temporary folders, servers, links and a browser.
+//! What the tests with real processes share: ports, folders, servers, links and a browser.
 //!
 //! Start with `Servers`, which combines the other parts. Every process is killed when its value is
 //! dropped, and every wait has a timeout. A function that cannot do its job panics, and the failing

@@ -62,7 +62,7 @@ pub fn of_kvd(setting: Setting) {
     let site = &Site::start("kvd", setting);
     let (idle, began) = (connect(site, 1, ""), labrt::now());
     let (large, medium) = ("L".repeat(1 << 20), "m".repeat(100_000));
-    // A follower has 4.5 s to pass a value on, which the slowest links allow only for one at a time.
+    // A follower has 4.5 s to pass a value on, so large writes and parallel reads go to the leader.
     let (leader, follower) = (|| site.leader(), || site.leader() % 3 + 1);
     let stored = settled(|| exchange(connect(site, leader(), ""), &set('l', &large), "QUIT\r\n"));
     assert_eq!(stored, "+OK\r\n+OK\r\n");
