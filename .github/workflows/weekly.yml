@@ -42,13 +42,15 @@ jobs:
   # harmless variant is blamed.
   gallery:
     runs-on: ubuntu-latest
-    timeout-minutes: 75
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
       - name: Rust
         run: rustup toolchain install stable --profile minimal && rustup default stable
       - name: Gallery
         run: make gallery
+      - name: Reports of the libraries' bugs
+        run: make gallery BUG=gallery AUDIT=first
       - name: Grades of both tracks and of typical mistakes
         run: grading/check-mistakes
 
