@@ -1,6 +1,7 @@
 //! The crate `service-tester` must find slow and diverging services, and accept correct ones.
 
 mod groups;
+mod journal;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

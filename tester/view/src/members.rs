@@ -30,6 +30,15 @@ pub(crate) struct Members {
 /// The nodes of the test itself, in the simulation and on threads. They have no lane and no column.
 const TEST_NODES: [&str; 2] = ["test", "main"];
 
+/// What the harness of services calls the client of a request that a flaky clerk has delayed. That
+/// is only a name: the request may be anybody's.
+const COPY: &str = "delayed copy";
+
+/// Whether all clients with this role bear one name, as the clerks of `operator 2` do.
+fn is_shared(role: &str) -> bool {
+    role == COPY || role.ends_with(|last: char| last.is_ascii_digit())
+}
+
 /// Whether a node may have a lane or a column.
 pub(crate) fn is_shown(name: &str) -> bool {
     !name.is_empty() && !TEST_NODES.contains(&name)
@@ -75,7 +84,7 @@ impl Members {
     }
 
     pub(crate) fn has_role(&self, name: &str) -> bool {
-        self.roles.contains_key(name)
+        self.roles.get(name).is_some_and(|(role, _)| role != COPY)
     }
 
     pub(crate) fn kind(&self, name: &str) -> Kind {
@@ -86,7 +95,7 @@ impl Members {
     /// otherwise `S1`, `G2.S1` if there are several groups, `clerk 0`, or `C3` for another client.
     pub(crate) fn short(&self, name: &str) -> String {
         match self.roles.get(name) {
-            Some((role, _)) if self.counts[role] == 1 => return role.clone(),
+            Some((role, _)) if self.counts[role] == 1 || is_shared(role) => return role.clone(),
             Some((role, number)) => return format!("{role} {number}"),
             None => {}
         }

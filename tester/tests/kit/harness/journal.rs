@@ -1,0 +1,73 @@
+//! The report of a stuck service finds the cause, however long ago it was.
+
+use super::*;
+
+/// A lock, which a request of `true` takes and one of `false` releases.
+#[derive(Default, Serialize, Deserialize)]
+struct Lock(bool);
+
+impl rsm::StateMachine for Lock {
+    type Request = bool;
+    type Reply = ();
+
+    fn do_op(&mut self, is_held: bool) {
+        self.0 = is_held;
+    }
+}
+
+impl Service for Lock {
+    const NAME: &'static str = "Lock";
+}
+
+impl Queries for Lock {
+    type Query = ();
+    type Answer = bool;
+
+    fn query(&self, (): &()) -> Option<bool> {
+        Some(self.0)
+    }
+}
+
+/// The operator gives up after its first timeout of a release, and a client waits for the lock.
+#[test]
+fn the_report_of_a_stuck_service_shows_the_injected_timeout_that_was_ignored() {
+    let (test, settings) = (runner::TestId::new("stuck_lock", "tester"), Default::default());
+    let body = || {
+        let mut limits = nemesis::Limits::default();
+        (limits.servers, limits.crowds, limits.duration_ms) = (vec![3], false, 3000..=3000);
+        (limits.clients, limits.operations, limits.faults) = (1..=1, 1..=1, 1..=1);
+        let given = nemesis::schedule(&limits);
+        let harness = Harness::with_queries(&given, |_| Lock::default());
+        let (steady, mut has_given_up) = (harness.clerk(), false);
+        harness.repeat(move |flaky| {
+            if !has_given_up {
+                steady.call(true)?;
+                has_given_up = flaky[0].call(false).is_err();
+                if has_given_up {
+                    labrt::sleep(Duration::from_secs(4)); // a delayed copy has arrived by now
+                    steady.call(true)?;
+                }
+            }
+            Ok::<(), CallError>(())
+        });
+        harness.run(&given, || || ());
+        labrt::sleep(Duration::from_secs(5));
+        let clerk = harness.clerk();
+        nemesis::within(Duration::from_secs(6), "it is held", || {
+            clerk.query(()) == Ok(Some(false))
+        });
+    };
+    let report = runner::judge(&test, &TestOptions::default(), &settings, body).text;
+    for expected in [
+        "in the last 5 s, the test has called only:",
+        "not counting the timeouts of flaky clerks",
+        "operator 1 to G0: false → TimedOut, from a flaky clerk",
+        "operator 1 to G0: true → ()\n             * G0 would now answer query () with true",
+    ] {
+        assert!(report.contains(expected), "{expected}\n{report}");
+    }
+    // The log, like the story, calls both clerks of the operator by its name.
+    let log = report.lines().find_map(|line| line.strip_prefix("  log: ")).unwrap();
+    let log = std::fs::read_to_string(log).unwrap();
+    assert!(log.contains("delayed copy") && log.matches("operator 1").count() > 1, "{report}");
+}
