@@ -113,7 +113,8 @@ impl Facts {
             }
             _ if self.served_since_move(shard).is_some() => {
                 "the group has served this shard, and no move of it has begun since: can a request \
-                 for another shard, or a late one, make the group reject it?"
+                 for another shard, or a late one, make the group reject it? Does the controller \
+                 freeze a shard that keeps its owner?"
             }
             Some(_) => {
                 "was the shard never installed, or was it frozen, deleted or forgotten in a \
