@@ -71,8 +71,8 @@ fn put(router: &Router, key: usize, bytes: usize) -> Outcome {
 /// The bytes per second that are acknowledged to clients who write one value after the other.
 fn throughput(routers: &[Router], clients: usize, bytes: usize) -> usize {
     let acknowledged = Arc::new(AtomicUsize::new(0));
-    for router in routers.iter().cycle().take(clients).cloned() {
-        let acknowledged = Arc::downgrade(&acknowledged);
+    for router in routers.iter().cycle().take(clients) {
+        let (router, acknowledged) = (router.clone(), Arc::downgrade(&acknowledged));
         labrt::spawn(move || {
             while acknowledged.strong_count() > 0 {
                 let added = put(&router, 0, bytes).map_or(0, |_| bytes);

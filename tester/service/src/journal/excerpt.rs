@@ -88,8 +88,11 @@ fn loops(calls: &[Call], end: f64, lines: &mut Vec<String>) -> Vec<(usize, usize
     let (mut questions, mut seen) = (Vec::new(), BTreeSet::new());
     let shown = loops.iter().enumerate().filter(|(rank, task)| *rank == 0 || !is_client(task));
     for (rank, task) in shown.take(LOOPS) {
-        lines
-            .push(format!("in the last {WINDOW} s, {} has called only:", calls[task[0][0]].caller));
+        lines.push(format!(
+            "in the last {WINDOW} s, {} has called only these, each shown when it first got its \
+             present answer:",
+            calls[task[0][0]].caller
+        ));
         for same in task {
             let (first, last) = (&calls[same[0]], same[same.len() - 1]);
             let times = is_steady(&same).then(|| format!(", {} times from then on", same.len()));

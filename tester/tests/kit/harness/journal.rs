@@ -59,7 +59,7 @@ fn the_report_of_a_stuck_service_shows_the_injected_timeout_that_was_ignored() {
     };
     let report = runner::judge(&test, &TestOptions::default(), &settings, body).text;
     for expected in [
-        "in the last 5 s, the test has called only:",
+        "in the last 5 s, the test has called only these",
         "not counting the timeouts of flaky clerks",
         "operator 1 to G0: false → TimedOut, from a flaky clerk",
         "operator 1 to G0: true → ()\n             * G0 would now answer query () with true",
