@@ -130,7 +130,8 @@ fn a_story_has_the_moves_and_gives_no_call_of_the_test_to_a_server() {
         moving.join().unwrap();
         history.check();
     });
-    let steps: Vec<&str> = report.lines().filter_map(|it| Some(it.split_once(" s  ")?.1)).collect();
+    let story = report.split("the last requests that changed").next().unwrap();
+    let steps: Vec<&str> = story.lines().filter_map(|it| Some(it.split_once(" s  ")?.1)).collect();
     let last = steps.last().unwrap();
     assert!(last.starts_with("clerk 0: \"deposit\"") && last.contains("from G1.S"), "{report}");
     assert!(steps.iter().any(|it| it.contains("Install")), "{report}");
