@@ -1,4 +1,4 @@
-//! An alternative to a mover: the leader of each group pulls the shards that are on their way to it.
+//! An alternative to a mover: each group's leader pulls the shards that are on their way to it.
 
 use std::ops::Deref;
 use std::time::Duration;
