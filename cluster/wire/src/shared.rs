@@ -14,8 +14,10 @@ use crate::introduction::{Introduction, Verdict};
 use crate::link_handle::LinkHandle;
 use crate::options::Options;
 
-/// How long a starting server waits for its first handshake with each peer.
-const STARTUP_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a starting server waits for its first handshake with each peer. That takes four round
+/// trips with TLS, or 2 s on the longest supported link. The attempt to reach a peer that is down
+/// ends sooner by itself.
+const STARTUP_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(crate) struct Shared {
     pub(crate) options: Arc<Options>,

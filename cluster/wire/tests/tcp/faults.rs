@@ -136,24 +136,44 @@ impl Introduction for Slow {
     }
 }
 
+/// Starts server `id` of `count`, which takes `judges_for` to admit a peer.
+fn start_slow(net: &SimNet, id: u32, count: u32, judges_for: Duration) -> (Node, Endpoint) {
+    let node = Node::new(format!("server-{id}"));
+    net.attach(&node, ip(id));
+    let members = (1..=count).map(|id| (id, format!("{}:7000", ip(id)))).collect();
+    let endpoint = node.enter(|| {
+        let options = Options::new("test", id, members);
+        let endpoint = Endpoint::introduced(options, Arc::new(Slow(judges_for))).unwrap();
+        endpoint.serve(test_server());
+        endpoint.listen_on(Listener::bind(&[(ip(id), 7000).into()]).unwrap()).unwrap();
+        endpoint
+    });
+    (node, endpoint)
+}
+
+/// Server 3 may be the only one to know that server 1 has stale data. Its handshake takes a little
+/// longer than one with TLS over the longest supported link.
+#[test]
+fn a_starting_server_calls_nobody_until_a_distant_peer_has_answered() {
+    simulate(Config::new(1), || {
+        let net = SimNet::new();
+        let servers = [(3, 2500), (2, 0), (1, 0)]
+            .map(|(id, millis)| start_slow(&net, id, 3, Duration::from_millis(millis)));
+        let one = &servers[2].1;
+        labrt::sleep(Duration::from_millis(2400));
+        assert!(!one.peers()[0].connected);
+        labrt::sleep(Duration::from_millis(300));
+        assert!(one.peers()[0].connected, "{:?}", one.peers());
+    });
+}
+
 /// An empty server bootstraps a cluster unless its peers call within 3 s. Here server 1 waits for
 /// the answer to its introduction when the machine of server 2 loses power.
 #[test]
 fn a_reboot_during_the_introduction_is_noticed_within_two_seconds() {
     simulate(Config::new(1), || {
         let net = SimNet::new();
-        let start = |id: u32, judges_for: Duration| {
-            let node = Node::new(format!("server-{id}"));
-            net.attach(&node, ip(id));
-            let members = (1..=2).map(|id| (id, format!("{}:7000", ip(id)))).collect();
-            let endpoint = node.enter(|| {
-                let options = Options::new("test", id, members);
-                let endpoint = Endpoint::introduced(options, Arc::new(Slow(judges_for))).unwrap();
-                endpoint.listen_on(Listener::bind(&[(ip(id), 7000).into()]).unwrap()).unwrap();
-                endpoint
-            });
-            (node, endpoint)
-        };
+        let start = |id, judges_for| start_slow(&net, id, 2, judges_for);
         let (two, _stuck) = start(2, Duration::from_secs(60));
         let (_, one) = start(1, Duration::ZERO);
         labrt::sleep(Duration::from_millis(100));
