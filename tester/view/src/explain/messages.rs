@@ -86,7 +86,11 @@ impl<'a> Draft<'a> {
                 let last = seconds(same.last()?.sent);
                 let outcome = |it: &Call| (it.end, it.reply_text);
                 let is_alike = same.iter().all(|it| outcome(it) == outcome(call));
-                let alike = if is_alike { ", with the same outcome" } else { "" };
+                let alike = match (is_alike, same.len()) {
+                    (true, _) => ", with the same outcome",
+                    (false, 1) => "",
+                    (false, _) => ", not always with this outcome",
+                };
                 let elsewhere = count(same.iter().filter(|it| it.to != call.to).count());
                 let to =
                     elsewhere.map(|it| format!(" ({it} to another server)")).unwrap_or_default();

@@ -108,7 +108,10 @@ fn a_client_without_recorded_operations_shows_its_attempts() {
         events
     };
     let repeats = "it sends this 2 more times (2 to another server) until 4.0000 s";
-    assert!(mentions(&story(events(3), "too many"), repeats));
+    assert!(mentions(&story(events(3), "too many"), &format!("{repeats}, with the same outcome")));
+    let mut mixed = events(2);
+    add_rpc(&mut mixed, 4 * SECOND, (3, 2), ("Get", "{k}"), Some("yes"));
+    assert!(mentions(&story(mixed, "too many"), &format!("{repeats}, not always with this")));
     assert!(!mentions(&story_about(events(1), &[3]), "it sends this"));
 }
 
