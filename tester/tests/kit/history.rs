@@ -10,7 +10,7 @@ const SHORT: Duration = Duration::from_millis(300);
 const LONG: Duration = Duration::from_secs(60);
 
 /// A counter whose every step computes for 10 ms.
-struct Slow;
+pub struct Slow;
 
 impl porcupine::Model for Slow {
     type State = u64;

@@ -44,7 +44,7 @@ pub(super) fn lines(mut pages: Pages, focus: Option<f64>, end: f64) -> Vec<Strin
             let is_wrong = |it: &Call| it.caller.is_client() && (it.ended - focus).abs() < INSTANT;
             Vec::from_iter(calls.iter().rposition(is_wrong).map(|i| (i, CHANGES)))
         }
-        None => loops(calls, end, &mut lines),
+        None => loops(&pages, end, &mut lines),
     };
     // In a simulation, because the service's code may panic or block on such a question.
     let explained = labrt::sim::run(labrt::sim::Config::new(1), move || {
@@ -62,9 +62,11 @@ pub(super) fn lines(mut pages: Pages, focus: Option<f64>, end: f64) -> Vec<Strin
     lines
 }
 
-/// Describes the client that has been in a loop for longest at the `end`, and other tasks in loops.
-/// Returns the last call of each question that they repeat, with the number of changes to show.
-fn loops(calls: &[Call], end: f64, lines: &mut Vec<String>) -> Vec<(usize, usize)> {
+/// Describes the tasks that are in loops at the `end`. Of the clients, it takes only the one with
+/// the oldest operation, as the first line of the report does. Returns the last call of each
+/// question that they repeat, with the number of changes to show.
+fn loops(pages: &Pages, end: f64, lines: &mut Vec<String>) -> Vec<(usize, usize)> {
+    let calls = &pages.calls;
     // For each task and question, the latest calls that have had the same answer.
     let mut tasks: BTreeMap<u64, BTreeMap<(u64, &Value), Vec<usize>>> = BTreeMap::new();
     for (i, call) in calls.iter().enumerate().filter(|(_, call)| call.outcome.is_some()) {
@@ -84,7 +86,10 @@ fn loops(calls: &[Call], end: f64, lines: &mut Vec<String>) -> Vec<(usize, usize
         loops.extend((task.len() <= FEW && task.iter().any(|it| is_steady(&it))).then_some(task));
     }
     let is_client = |task: &[Vec<usize>]| calls[task[0][0]].caller.is_client();
-    loops.sort_by_key(|task| (!is_client(task), task[0][0]));
+    loops.sort_by_key(|task| {
+        let operation = pages.clerks.get(&calls[task[0][0]].task);
+        (!is_client(task), operation.is_none(), operation, task[0][0])
+    });
     let (mut questions, mut seen) = (Vec::new(), BTreeSet::new());
     let shown = loops.iter().enumerate().filter(|(rank, task)| *rank == 0 || !is_client(task));
     for (rank, task) in shown.take(LOOPS) {

@@ -11,6 +11,7 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use labrt::events::{self, Event, Operation, Parts, Record, Sink};
 use parking_lot::Mutex;
@@ -36,8 +37,8 @@ struct Pages {
     machines: BTreeMap<u64, Box<dyn Any + Send>>,
     /// For each group, the time of its sessions at the latest request.
     executed: BTreeMap<u64, Stamp>,
-    /// The clerks of histories, by the task that is performing their operation.
-    clerks: BTreeMap<u64, i64>,
+    /// For each task that is performing an operation of a history, its start and its clerk.
+    clerks: BTreeMap<u64, (Duration, i64)>,
     state_bytes: usize,
 }
 
@@ -108,7 +109,7 @@ impl Witness for Journal {
         let ((at, context, server), mut pages) = (context(), self.0.lock());
         let (task, clerk) = (context.number, pages.clerks.get(&context.number));
         let caller = (context.task == COPY).then_some(Caller::Copy).or(server.map(Caller::Server));
-        let caller = caller.or(clerk.copied().map(Caller::Clerk));
+        let caller = caller.or(clerk.map(|&(_, number)| Caller::Clerk(number)));
         let caller = caller.or(operator().map(Caller::Operator)).unwrap_or(Caller::Test);
         let (ended, id, outcome, is_injected, is_executed, states) = Default::default();
         pages.calls.push(Call {
@@ -164,7 +165,8 @@ impl Sink for Journal {
         let clerks = &mut self.0.lock().clerks;
         let _ = match record.event {
             Event::Operation(Operation::Called { clerk, .. }) => {
-                clerks.insert(context().1.number, clerk)
+                let task = context().1;
+                clerks.insert(task.number, (task.time, clerk))
             }
             Event::Operation(Operation::Returned { .. }) => clerks.remove(&context().1.number),
             _ => None,

@@ -28,15 +28,19 @@ impl Queries for Lock {
     }
 }
 
+fn short_schedule() -> Schedule {
+    let mut limits = nemesis::Limits::default();
+    (limits.servers, limits.crowds, limits.duration_ms) = (vec![3], false, 3000..=3000);
+    (limits.clients, limits.operations, limits.faults) = (1..=1, 1..=1, 1..=1);
+    nemesis::schedule(&limits)
+}
+
 /// The operator gives up after its first timeout of a release, and a client waits for the lock.
 #[test]
 fn the_report_of_a_stuck_service_shows_the_injected_timeout_that_was_ignored() {
     let (test, settings) = (runner::TestId::new("stuck_lock", "tester"), Default::default());
     let body = || {
-        let mut limits = nemesis::Limits::default();
-        (limits.servers, limits.crowds, limits.duration_ms) = (vec![3], false, 3000..=3000);
-        (limits.clients, limits.operations, limits.faults) = (1..=1, 1..=1, 1..=1);
-        let given = nemesis::schedule(&limits);
+        let given = short_schedule();
         let harness = Harness::with_queries(&given, |_| Lock::default());
         let (steady, mut has_given_up) = (harness.clerk(), false);
         harness.repeat(move |flaky| {
@@ -70,4 +74,31 @@ fn the_report_of_a_stuck_service_shows_the_injected_timeout_that_was_ignored() {
     let log = report.lines().find_map(|line| line.strip_prefix("  log: ")).unwrap();
     let log = std::fs::read_to_string(log).unwrap();
     assert!(log.contains("delayed copy") && log.matches("operator 1").count() > 1, "{report}");
+}
+
+/// Two clerks wait for the lock to be taken. The first to begin its operation is the last to call.
+#[test]
+fn the_calls_in_a_report_are_those_of_the_clerk_in_its_first_line() {
+    let (test, settings) = (runner::TestId::new("two_waiters", "tester"), Default::default());
+    let body = || {
+        let harness = Harness::with_queries(&short_schedule(), |_| Lock::default());
+        let history = tester::History::new(harness.cluster(), crate::history::Slow);
+        for pause in [2, 0].map(Duration::from_secs) {
+            let (history, client, clerk) = (history.clone(), history.new_client(), harness.clerk());
+            tester::spawn(move || {
+                history.record(client, (), |()| {
+                    labrt::sleep(pause);
+                    while clerk.query(())? != Some(true) {
+                        labrt::sleep(Duration::from_millis(200));
+                    }
+                    Ok::<(), CallError>(())
+                })
+            });
+            labrt::sleep(Duration::from_millis(100));
+        }
+        nemesis::within(Duration::from_secs(9), "it is free", || false);
+    };
+    let report = runner::judge(&test, &TestOptions::default(), &settings, body).text;
+    assert!(report.contains("it is free; clerk 0 has waited since"), "{report}");
+    assert!(report.contains("in the last 5 s, clerk 0 has called only these"), "{report}");
 }
