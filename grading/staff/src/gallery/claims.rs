@@ -43,6 +43,7 @@ const PHRASES: &[(At, &str)] = &[
     (At::Step, "to the leader $server | role=leader"),
     (At::Step, "$server leads in T$term | role=leader"),
     (At::Step, "$server leads T$term | role=leader"),
+    (At::Step, "$server leads | role=leader"),
     (At::Step, "$server $role T$term"),
     (At::Step, "starts an election for T$term | role=candidate"),
     (At::Step, "no leader of its term T$term | role=follower"),
