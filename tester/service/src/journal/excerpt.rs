@@ -175,7 +175,7 @@ impl Pages {
 
 /// Adds the calls that the movers have made around their latest changes. Then adds calls with the
 /// same first argument as the last of those changes, which probably names a shard: the timeouts and
-/// delayed copies before it, and the requests that have had an effect after it.
+/// delayed copies on both sides of it, and the requests that have had an effect after it.
 fn add_context(calls: &[Call], shown: &mut Shown) {
     let is_of_mover = |i: &usize| !calls[*i].caller.is_client();
     let changes = Vec::from_iter(shown.keys().copied().filter(is_of_mover));
@@ -190,8 +190,9 @@ fn add_context(calls: &[Call], shown: &mut Shown) {
     let is_related = |i: &usize| is_of_mover(i) && subject(*i) == subject(last);
     let is_odd = |i: &usize| calls[*i].is_injected || matches!(calls[*i].caller, Caller::Copy);
     added.extend((first..last).rev().filter(is_related).filter(is_odd).take(CHANGES));
-    let effective = (last + 1..calls.len()).filter(|&i| calls[i].states.is_some());
-    added.extend(effective.filter(is_related).take(AROUND));
+    let later = (last + 1..calls.len()).filter(is_related);
+    added.extend(later.clone().filter(is_odd).take(AROUND));
+    added.extend(later.filter(|&i| calls[i].states.is_some()).take(AROUND));
     added.into_iter().for_each(|i| _ = shown.entry(i).or_default());
 }
 

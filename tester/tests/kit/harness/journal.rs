@@ -50,6 +50,9 @@ fn the_report_of_a_stuck_service_shows_the_injected_timeout_that_was_ignored() {
                 if has_given_up {
                     labrt::sleep(Duration::from_secs(4)); // a delayed copy has arrived by now
                     steady.call(true)?;
+                    // This timeout is too far from the last change to be shown as its neighbour.
+                    (0..4).try_for_each(|_| steady.query(()).map(drop))?;
+                    while flaky[0].query(()).is_ok() {}
                 }
             }
             Ok::<(), CallError>(())
@@ -66,6 +69,7 @@ fn the_report_of_a_stuck_service_shows_the_injected_timeout_that_was_ignored() {
         "in the last 5 s, the test has called only these",
         "not counting the timeouts of flaky clerks",
         "operator 1 to G0: false → TimedOut, from a flaky clerk",
+        "operator 1 to G0: query () → TimedOut, from a flaky clerk",
         "operator 1 to G0: true → ()\n             * G0 would now answer query () with true",
     ] {
         assert!(report.contains(expected), "{expected}\n{report}");
