@@ -10,9 +10,10 @@
 //! | `<paragraphs 2-3 of 5 above fn start>` | part of an item's documentation |
 //! | `<paragraph 2 of 5 at the top>` | part of the file's documentation |
 //!
-//! A cut never quotes a comment, and comments among its lines are skipped, so rewording a comment
-//! breaks nothing. Adding a paragraph changes the total, which is an error: the handout would
-//! otherwise lose the wrong paragraph, and might show a solution.
+//! A cut never quotes a comment, and comments and blank lines among its lines are skipped, so
+//! rewording a comment or dividing a function into paragraphs breaks nothing. Adding a paragraph to
+//! documentation changes the total, which is an error: the handout would otherwise lose the wrong
+//! paragraph, and might show a solution.
 //!
 //! The lines must occur exactly once in the file, or else `after` gives code from a unique line,
 //! and the first place below that line is meant. They match at any indentation, and the new lines
@@ -134,6 +135,12 @@ impl<'a> Source<'a> {
         (start..).find(|at| !self.is_comment(*at)).unwrap_or(start)
     }
 
+    /// The first line from `start` on that is neither blank nor a comment, or the end of the file.
+    fn next_code_line(&self, start: usize) -> usize {
+        let end = self.code.len();
+        (start..end).find(|line| !self.code[*line].is_empty()).unwrap_or(end)
+    }
+
     /// The items that begin with `name`, apart from their visibility.
     fn items(&self, name: &str) -> Vec<Range<usize>> {
         let declares = |line: &str| {
@@ -216,7 +223,7 @@ impl<'a> Source<'a> {
             let reach = match count.checked_sub(1).map(|before| &patterns[before]) {
                 None => at + 1,
                 Some(Pattern::Rest) => self.lines.len(),
-                Some(_) => self.comment_end(at) + 1,
+                Some(_) => self.next_code_line(at) + 1,
             };
             let mut end_from = |at: usize| {
                 let line = *self.lines.get(at)?;
@@ -309,6 +316,14 @@ fn elected() {}
         assert_eq!(lines(SOURCE, "-\n- fn b() {\n- …\n- }"), (6, 9));
         // The first `}` with the indentation of the beginning.
         assert_eq!(lines(SOURCE, "- fn a() {\n- …\n- }"), (1, 5));
+    }
+
+    #[test]
+    fn a_paragraph_break_between_the_lines_is_skipped() {
+        let cut = "- vote();\n- save();";
+
+        assert_eq!(lines("\nvote();\n\n// Why.\nsave();\n\n", cut), (2, 5));
+        assert!(replaced("vote();\n\nreply();\nsave();\n", cut).is_err());
     }
 
     #[test]
