@@ -141,7 +141,7 @@ fn old_folders_pass_the_check() {
 
 #[test]
 fn a_service_opens_old_folders() {
-    for kept in kept("tally") {
+    for kept in [kept("tally"), kept("young")].concat() {
         let mut cluster = Cluster::copy(&kept, [1, 2, 3]);
         let content = fs::read_to_string(kept.join("content.txt")).unwrap();
         for more in 1..=2 {
