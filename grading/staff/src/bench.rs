@@ -43,7 +43,7 @@ pub struct BenchArgs {
 /// The factor by which the number of instructions may grow.
 const ACCEPTED_GROWTH: f64 = 1.05;
 
-/// The cost of one part. Each of its tests runs once, under its own seed.
+/// The cost of one part. Each of its [measured tests](measured_tests) runs once, under its own seed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Cost {
     part: String,
@@ -92,8 +92,7 @@ pub fn bench(args: &BenchArgs) -> Result<bool> {
     let names: BTreeSet<&str> = tests.iter().map(|test| test.part.as_str()).collect();
     let mut costs = Vec::new();
     for part in names {
-        let of_part: Vec<&Test> = tests.iter().filter(|test| test.part == part).collect();
-        let cost = measure(part, &of_part, valgrind)?;
+        let cost = measure(part, &measured_tests(&tests, part), valgrind)?;
         println!("{}", serde_json::to_string(&cost)?);
         costs.push(cost);
     }
@@ -112,6 +111,17 @@ pub fn bench(args: &BenchArgs) -> Result<bool> {
         println!("the history as a page: {}", write_page(history, now)?.display());
     }
     Ok(accepted)
+}
+
+/// The tests by which a part is measured. These are the course's, because that set is fixed: a new
+/// test of ours would move the average although no code has become slower. A part that the course
+/// lacks, such as `nemesis`, is measured by all of its tests.
+fn measured_tests<'a>(tests: &'a [Test], part: &str) -> Vec<&'a Test> {
+    let mut measured: Vec<&Test> = tests.iter().filter(|test| test.part == part).collect();
+    if measured.iter().any(|test| test.is_of_course()) {
+        measured.retain(|test| test.is_of_course());
+    }
+    measured
 }
 
 /// Writes the history as a page, with this measurement at its end.
@@ -140,7 +150,7 @@ fn read_history(path: &Path) -> Result<Vec<Measurement>> {
         .collect()
 }
 
-/// Runs all tests of a part, one after the other.
+/// Runs these tests of a part, one after the other.
 fn measure(part: &str, tests: &[&Test], valgrind: bool) -> Result<Cost> {
     let mut sum = RunRecord::default();
     let (mut cpu_s, mut instructions, mut allocations) = (0.0, 0, 0);
@@ -284,6 +294,27 @@ mod tests {
                     fn=(2)\n12 150\ntotals: 718\n";
         let counted = read_callgrind(file.as_bytes()).unwrap();
         assert_eq!(counted, (718, 5));
+    }
+
+    #[test]
+    fn our_own_tests_count_only_in_a_part_that_the_course_lacks() {
+        let test = |part: &str, path: &str| Test {
+            package: "raft".into(),
+            part: part.into(),
+            path: path.into(),
+            binary: PathBuf::new(),
+            folder: PathBuf::new(),
+        };
+        let tests = [
+            test("3a", "election_3a::re_election_3a"),
+            test("3a", "extra::ours_3a"),
+            test("nemesis", "nemesis::ours"),
+        ];
+        let measured_names =
+            |part| measured_tests(&tests, part).into_iter().map(Test::name).collect::<Vec<_>>();
+
+        assert_eq!(measured_names("3a"), ["re_election_3a"]);
+        assert_eq!(measured_names("nemesis"), ["ours"]);
     }
 
     fn measurement(instructions: f64) -> Measurement {

@@ -53,7 +53,7 @@ fn course() -> impl Iterator<Item = &'static str> {
 }
 
 /// The position of a test among those of the course.
-pub(super) fn position(name: &str) -> Option<usize> {
+pub(crate) fn position(name: &str) -> Option<usize> {
     course().position(|known| known == name)
 }
 
