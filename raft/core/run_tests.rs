@@ -3,16 +3,27 @@
 //!
 //! It has no tests of its own to list. So `make test`, which starts only programs that list some,
 //! runs the core's tests once.
+//!
+//! Cargo does not tell a test its options. So the second cargo takes the target folder from the
+//! first one's paths, and always works offline: `raft` has all dependencies that the core's tests
+//! need, so the first cargo has downloaded them.
 
 use std::env;
+use std::path::Path;
 use std::process::{Command, ExitCode};
 
 fn main() -> ExitCode {
     if env::args_os().any(|argument| argument == "--list") {
         return ExitCode::SUCCESS;
     }
+
+    let target_folder = Path::new(env!("CARGO_TARGET_TMPDIR"))
+        .parent()
+        .expect("the folder for temporary files is in the target folder");
     let status = Command::new(env!("CARGO"))
-        .args(["test", "--package", "raft-core", "--"])
+        .args(["test", "--offline", "--package", "raft-core", "--target-dir"])
+        .arg(target_folder)
+        .arg("--")
         .args(env::args_os().skip(1))
         .status()
         .expect("cargo, which has built this program, can be started");
