@@ -51,7 +51,7 @@ fn variables_become_options() {
         ("test-KV3A VERBOSE=1 SEED=", "test --verbose KV3A"),
         ("test-3a-3c,5", "test 3a-3c,5"),
         ("test-raft", "test raft,raft-core"),
-        ("test-labrt", "test labrt,labrt-tests"),
+        ("test-labrt", "test labrt"),
         ("test-4c RUST_LOG=debug LAB_DISK=files", "test 4c"),
         ("test-3a TEST=it's;+exit", "test --test=it's; exit 3a"),
         ("determinism", "determinism --lab=3a-4c --seeds=3"),

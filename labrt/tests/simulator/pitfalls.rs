@@ -325,13 +325,16 @@ fn a_stack_overflow_names_task_and_node() {
 /// If panics abort, killing a task would end the process. labrt rejects such a build.
 #[test]
 fn a_build_that_aborts_on_panic_is_refused() {
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../src/sim/unwind_check.rs");
     let temporary = tempfile::tempdir().unwrap();
     let out = temporary.path();
+    let source = out.join("unwind_check.rs");
+    std::fs::write(&source, include_str!("../../src/sim/unwind_check.rs")).unwrap();
+
     let compile = |panic: &str| {
         let rustc = std::env::var("RUSTC").unwrap_or_else(|_| "rustc".into());
         Command::new(rustc)
-            .args(["--crate-type", "lib", "--emit=metadata", "--edition=2024", source])
+            .args(["--crate-type", "lib", "--emit=metadata", "--edition=2024"])
+            .arg(&source)
             .args(["-C", &format!("panic={panic}"), "--out-dir"])
             .arg(out)
             .output()
