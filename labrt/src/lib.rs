@@ -114,7 +114,7 @@ pub use node::{CrashError, Node};
 pub use record::Record;
 pub use rng::{Rng, random_bool, random_range, random_u64, rng};
 pub use sync::{Condvar, Mutex, MutexGuard};
-pub use task::{JoinError, JoinHandle, spawn, spawn_named, yield_now};
+pub use task::{JoinError, JoinHandle, spawn, spawn_at, spawn_named, yield_now};
 pub use time::{Instant, after, later, now, sleep, sleep_until};
 
 /// Whether the calling code runs in a simulation.

@@ -33,7 +33,18 @@ where
     F: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
 {
-    let (at, body): (_, Boxed<T>) = (Location::caller(), Box::new(body));
+    spawn_at(name, Location::caller(), body)
+}
+
+/// Like [`spawn_named`], but reports say that the task was spawned `at` this line. Use it to spawn
+/// a task on behalf of a caller that has already returned.
+#[doc(hidden)] // for the test framework
+pub fn spawn_at<F, T>(name: &'static str, at: &'static Location<'static>, body: F) -> JoinHandle<T>
+where
+    F: FnOnce() -> T + Send + 'static,
+    T: Send + 'static,
+{
+    let body: Boxed<T> = Box::new(body);
     match sim::context() {
         Context::Threads => spawn_thread(&Node::current(), name, at, threads::start, body),
         _ => spawn_simulated(sim::with(|world| world.node_of_running()), name, at, body),

@@ -163,6 +163,27 @@ fn the_calls_of_a_server_share_its_faults_and_end_with_it() {
 }
 
 #[test]
+fn a_task_that_outlives_its_server_is_reported_at_the_line_of_the_test() {
+    assert_fails(&format!("server-task, spawned at {}:", file!()), || {
+        let harness = start(1);
+        harness.spawn_on_servers(|_, _| labrt::sleep(1000 * SECOND));
+        harness.end();
+    });
+}
+
+#[test]
+fn a_group_knows_the_leader_that_the_tester_has_observed() {
+    assert_passes(|| {
+        let harness = start(1);
+        harness.clerk().request(Increment(1)).unwrap();
+
+        let leader = harness.leader(0).expect("a request has just been answered");
+        assert_eq!(harness.cluster().group(0).observed_leader(), Some(leader));
+        harness.end();
+    });
+}
+
+#[test]
 fn either_handle_compares_the_replicas_of_the_other() {
     assert_fails("the states of G1.S0 and G1.S1 differ", || {
         let harness = start(1);
