@@ -20,6 +20,7 @@ impl Partitioner {
     pub fn start(group: Group) -> Partitioner {
         let (stop, stopped) = channel::bounded::<()>(0);
         let task = crate::spawn(move || {
+            labrt::sim::exempt_from_stalls();
             while stopped.try_recv() == Err(TryRecvError::Empty) {
                 let (mut one, mut other) = (Vec::new(), Vec::new());
                 for server in 0..group.n() {

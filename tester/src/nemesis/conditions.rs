@@ -173,6 +173,14 @@ impl Conditions {
             && delay <= TOLERABLE
     }
 
+    /// Whether a direct call into a server may block, because it needs a lock or an answer from a
+    /// task that is waiting for its disk, is paused or is stalled.
+    pub(super) fn may_block_servers(&self) -> bool {
+        let delays_writes = !self.write_times.is_empty() || !self.hanging.is_empty();
+        let delays_tasks = !self.paused.is_empty() || self.pauses.is_some();
+        delays_writes || delays_tasks
+    }
+
     /// Whether messages pass between two servers in both directions, about as fast and reliably as
     /// on a healthy network.
     pub(super) fn are_linked(&self, i: usize, j: usize) -> bool {

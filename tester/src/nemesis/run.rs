@@ -22,9 +22,9 @@ use crate::oracle::{Budgets, Oracle, Situation};
 /// crash at a later switch point or write.
 const CHECK_INTERVAL: Duration = Duration::from_micros(500);
 
-/// How long the nemesis waits to learn who leads while disks are slow. Many servers hold their lock
-/// while they save, and so answer late. The nemesis cannot wait for them, because it must end other
-/// faults on time.
+/// How long the nemesis waits to learn who leads while a fault may block a server. Many servers
+/// hold their lock while they save, for example, and so answer late. The nemesis cannot wait for
+/// them, because it must end other faults on time.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// Returns the current leader, if the test knows it.
@@ -195,6 +195,8 @@ enum Step {
 
 /// Injects the faults of `schedule`, whose times count from `begun`. `runs` is not empty.
 fn execute(schedule: &Schedule, begun: Instant, mut runs: Vec<Run>) {
+    labrt::sim::exempt_from_stalls();
+
     runs.iter_mut().for_each(Run::apply_conditions);
     for (at, number, step) in steps(schedule) {
         wait_until(begun + at, &mut runs);
@@ -294,13 +296,16 @@ impl Run {
 
     /// The current leader, if it is known in time.
     fn leader(&self) -> Option<usize> {
-        if self.conditions.write_times.is_empty() {
+        if !self.conditions.may_block_servers() {
             return (self.leader)();
         }
         let (sender, receiver) = channel::bounded(1);
         let leader = Arc::clone(&self.leader);
-        // An answer that comes too late is discarded.
-        spawn_named("who-leads", move || _ = sender.send(leader()));
+        spawn_named("who-leads", move || {
+            labrt::sim::exempt_from_stalls();
+            // An answer that comes too late is discarded.
+            let _ = sender.send(leader());
+        });
         receiver.recv_timeout(LEADER_TIMEOUT).ok().flatten()
     }
 

@@ -117,8 +117,79 @@ fn a_leader_with_a_slow_disk_does_not_hold_up_the_nemesis() {
     assert!(run.verdict.is_pass(), "{}", run.verdict.report());
 }
 
-/// The simulation may hold the nemesis up while it ends a fault. A server that crashed in that
-/// moment was not started again.
+/// Runs a schedule of 5 s with these faults on three servers, and checks that it ends on time.
+/// `leader` is called for each fault that targets the leader.
+#[track_caller]
+fn assert_ends_on_time(faults: &str, leader: fn() -> Option<usize>) {
+    let options = nemesis::replay(&schedule_with(faults));
+    let run = tester::run(tester::Backend::Sim, 1, &options, move || {
+        let schedule = nemesis::schedule(&Limits::default());
+        let (cluster, _) = counter_cluster(schedule.servers);
+        Nemesis::start(&cluster, &schedule, leader).finish();
+
+        // The oracle needs up to two polls to stop.
+        let delay = tester::run_time() - schedule.duration();
+        assert!(delay <= Duration::from_millis(200), "the schedule ends {delay:?} late");
+    });
+    assert_eq!(run.verdict.report(), "", "{faults}");
+}
+
+fn schedule_with(faults: &str) -> String {
+    let size = r#""seed":1,"servers":3,"clients":1,"operations":1,"duration_ms":5000"#;
+    format!(r#"{{{size},"faults":[{faults}]}}"#)
+}
+
+/// This is the short form of seed 1110005 of `nemesis_4c`, in which the nemesis stalled at each
+/// step of a flapping link, and exceeded the time limit.
+#[test]
+fn held_tasks_delay_neither_the_nemesis_nor_the_oracle() {
+    let faults = r#"
+        {"at_ms":100,"lasts_ms":4900,"kind":"held-tasks","one_in":1,"longest_ms":60000},
+        {"at_ms":1000,"lasts_ms":3000,"kind":"flap","who":{"server":0},"period_ms":6}"#;
+    assert_ends_on_time(faults, || None);
+}
+
+#[test]
+fn a_leader_that_a_fault_blocks_does_not_hold_up_the_nemesis() {
+    for blocking_fault in [
+        r#""kind":"hanging-disk","who":"all""#,
+        r#""kind":"pause","who":"all""#,
+        r#""kind":"held-tasks","one_in":1,"longest_ms":100"#,
+    ] {
+        let faults = format!(
+            r#"{{"at_ms":10,"lasts_ms":300,{blocking_fault}}},
+            {{"at_ms":100,"lasts_ms":20,"kind":"isolate","who":"leader"}}"#
+        );
+        assert_ends_on_time(&faults, || {
+            labrt::sleep(Duration::from_secs(10));
+            Some(0)
+        });
+    }
+}
+
+/// A file omits `corrupt` and `up_to_us` if they are zero, but they are not unknown.
+#[test]
+fn only_the_unknown_fields_of_a_fault_get_a_warning() {
+    let faults = r#"
+        {"at_ms":1,"lasts_ms":1,"kind":"links","los":40,"corrupt":0,"patience_ms":null},
+        {"at_ms":1,"lasts_ms":1,"kind":"slow-disk","who":"all","write_us":1,"up_to_us":0},
+        {"at_ms":1,"lasts_ms":1,"kind":"slow-disk","who":"all","write_us":1,"up_to_ms":9},
+        {"at_ms":1,"lasts_ms":1,"kind":"chain","who":"all"}"#;
+    let run =
+        tester::run(tester::Backend::Sim, 1, &nemesis::replay(&schedule_with(faults)), || {
+            assert_eq!(nemesis::schedule(&Limits::default()).faults.len(), 4);
+        });
+
+    assert_eq!(run.verdict.report(), "");
+    assert_eq!(run.output.matches("warning: ").count(), 3, "{}", run.output);
+    for (fault, field) in [(0, "los"), (2, "up_to_ms"), (3, "who")] {
+        let warning = format!("fault {fault} of the schedule has the unknown field {field:?}");
+        assert!(run.output.contains(&warning), "{}", run.output);
+    }
+}
+
+/// Other tasks may run between the steps of the nemesis while it ends a fault. A server that
+/// crashed in that moment was not started again.
 #[test]
 fn a_server_that_crashes_while_its_fault_ends_is_started_again() {
     let run = tester::run(tester::Backend::Sim, 1, &TestOptions::default(), || {

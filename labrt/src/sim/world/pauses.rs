@@ -39,7 +39,8 @@ impl Countdown {
         self.restart();
     }
 
-    fn restart(&mut self) {
+    /// Draws the number of points until the next pause.
+    pub(super) fn restart(&mut self) {
         let one_in = self.pauses.one_in as usize;
         if one_in > 0 {
             self.left = 1 + self.rng.below(2 * one_in - 1) as u64;

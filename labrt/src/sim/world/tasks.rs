@@ -40,6 +40,8 @@ pub(in crate::sim) struct Task {
     pub(super) spawned: Line,
     /// Whether a timer callback spawned this task, as the network does for each request.
     pub(super) from_callback: bool,
+    /// Whether the task has called [`exempt_from_stalls`](crate::sim::exempt_from_stalls).
+    pub(in crate::sim) is_exempt_from_stalls: bool,
     pub(super) state: State,
     /// `None` while the task runs. Boxed, because it moves twice during a switch, and copying it
     /// would cost more than the switch.
@@ -95,6 +97,7 @@ impl Tasks {
             spawn_node: node,
             spawned,
             from_callback: self.running.is_none() && number > 0,
+            is_exempt_from_stalls: false,
             state: State::Ready,
             coroutine: Some(coroutine),
             epoch: 0,

@@ -40,7 +40,8 @@ fn short_schedule() -> Schedule {
 fn the_report_of_a_stuck_service_shows_the_injected_timeout_that_was_ignored() {
     let (test, settings) = (runner::TestId::new("stuck_lock", "tester"), Default::default());
     let body = || {
-        let given = short_schedule();
+        // The clerks must still be flaky after the operator's pause of 4 s.
+        let given = Schedule { duration_ms: 6000, ..short_schedule() };
         let harness = Harness::with_queries(&given, |_| Lock::default());
         let (steady, mut has_given_up) = (harness.clerk(), false);
         harness.repeat(move |flaky| {
