@@ -16,6 +16,8 @@ struct Inner<C: ?Sized> {
     number: i64,
     /// Whether a recorded operation is in progress.
     busy: AtomicBool,
+    /// The flag of the same name in the clerk's harness.
+    may_lack_writes: Arc<AtomicBool>,
 }
 
 impl<C: ?Sized> Clone for TestClerk<C> {
@@ -25,9 +27,14 @@ impl<C: ?Sized> Clone for TestClerk<C> {
 }
 
 impl<C: ?Sized> TestClerk<C> {
-    pub(super) fn new(clerk: Box<C>, client: Client, number: i64) -> TestClerk<C> {
+    pub(super) fn new(
+        clerk: Box<C>,
+        client: Client,
+        number: i64,
+        may_lack_writes: Arc<AtomicBool>,
+    ) -> TestClerk<C> {
         let busy = AtomicBool::new(false);
-        TestClerk { inner: Arc::new(Inner { clerk, client, number, busy }) }
+        TestClerk { inner: Arc::new(Inner { clerk, client, number, busy, may_lack_writes }) }
     }
 
     /// Begins a recorded operation. Returns the clerk's number in the history, or `None` if another
@@ -54,6 +61,13 @@ impl<C: ?Sized> TestClerk<C> {
 
     /// The clerk itself. Its calls are neither recorded nor counted.
     pub fn bare(&self) -> &C {
+        self.inner.may_lack_writes.store(true, Ordering::SeqCst);
+        &self.inner.clerk
+    }
+
+    /// The clerk itself, for a call that leaves the history complete: a read, or a call that the
+    /// harness records.
+    pub(super) fn service_clerk(&self) -> &C {
         &self.inner.clerk
     }
 }

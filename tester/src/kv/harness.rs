@@ -1,7 +1,7 @@
 //! Clerks whose operations are recorded, and the checks that all key/value tests use.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use kvapi::{Clerk, Error, Version};
 use labrpc::ClientEnd;
@@ -51,7 +51,7 @@ pub type TestClerk = clerk::TestClerk<dyn Clerk + Send + Sync>;
 
 impl Clerk for TestClerk {
     fn get_until(&self, deadline: Instant, key: &str) -> Result<(String, Version), Error> {
-        self.bare().get_until(deadline, key)
+        self.service_clerk().get_until(deadline, key)
     }
 
     fn put_until(
@@ -71,6 +71,10 @@ type Maker<A> = dyn Fn(&Client, Vec<ClientEnd>) -> Box<<A as Api>::Clerk> + Send
 /// checks them for linearizability. Clones are handles to the same harness.
 ///
 /// Functions that check a property fail the test if the property does not hold.
+///
+/// If a test returns without [`cleanup`](Harness::cleanup), its history is checked then. That is
+/// left out if the test has taken a [copy](OpLog::ops) to judge for itself, or may have written
+/// through a bare clerk, because a history that lacks writes need not be linearizable.
 pub struct Harness<A: Api> {
     cluster: Cluster,
     /// The servers that clerks wait for.
@@ -78,6 +82,8 @@ pub struct Harness<A: Api> {
     log: Arc<OpLog>,
     /// The revision of the history that was last found to be linearizable.
     pub(super) judged: Arc<AtomicUsize>,
+    /// Whether the test has used a bare clerk, whose writes are missing from the history.
+    pub(super) may_lack_writes: Arc<AtomicBool>,
     maker: Arc<Maker<A>>,
     random_keys: bool,
     budget: Option<Budget>,
@@ -90,6 +96,7 @@ impl<A: Api> Clone for Harness<A> {
             group: self.group.clone(),
             log: Arc::clone(&self.log),
             judged: Arc::clone(&self.judged),
+            may_lack_writes: Arc::clone(&self.may_lack_writes),
             maker: Arc::clone(&self.maker),
             random_keys: self.random_keys,
             budget: self.budget,
@@ -121,8 +128,22 @@ impl<A: Api> Harness<A> {
     ) -> Harness<A> {
         let (log, group) = (Arc::new(OpLog::new()), cluster.group(GROUP_0));
         write_after_run(&log);
-        let (judged, maker) = (Arc::default(), Arc::new(make_clerk));
-        Harness { cluster, group, log, judged, maker, random_keys, budget: None }
+        let harness = Harness {
+            cluster,
+            group,
+            log,
+            judged: Arc::default(),
+            may_lack_writes: Arc::default(),
+            maker: Arc::new(make_clerk),
+            random_keys,
+            budget: None,
+        };
+
+        runner::on_return({
+            let harness = harness.clone();
+            move || harness.check_on_return()
+        });
+        harness
     }
 
     /// The servers and their network.

@@ -221,6 +221,40 @@ fn stamps_keep_the_order_of_what_happened_at_one_time() {
     });
 }
 
+/// The report of a test that runs `body` on a service that forgets all writes.
+fn report_without_cleanup(body: fn(&AppendHarness)) -> String {
+    let run = tester::run(tester::Backend::Sim, 1, &tester::TestOptions::default(), move || {
+        let harness = AppendHarness::new(kv_cluster(true, Flaw::None), |_, _| Forgetful);
+        body(&harness);
+        harness.cluster().end();
+        harness.cluster().cleanup();
+    });
+    run.verdict.report().to_owned()
+}
+
+#[test]
+fn a_history_is_checked_when_its_test_returns() {
+    let report = report_without_cleanup(|harness| {
+        let clerk = harness.make_clerk();
+        harness.put(&clerk, "k", "lost");
+        harness.check_porcupine();
+        harness.get(&clerk, "k");
+    });
+    assert!(report.contains("history is not linearizable"), "{report}");
+}
+
+/// The Get is right, but only the unrecorded Put explains it.
+#[test]
+fn a_history_that_lacks_a_write_is_not_checked_unasked() {
+    let report = report_without_cleanup(|harness| {
+        let clerk = harness.make_clerk();
+        harness.put(&clerk, "k", "overwritten");
+        clerk.bare().put_until(labrpc::NEVER, "k", "").unwrap();
+        harness.get(&clerk, "k");
+    });
+    assert_eq!(report, "");
+}
+
 /// Answers at once, and remembers nothing.
 struct Forgetful;
 
