@@ -140,12 +140,14 @@ fn a_clerk_waits_two_seconds_at_most_kv3a() {
             let (began, what, theirs) = (run_time(), call.on("key"), a.clone());
             let text = format!("clerk A calls {what}, and every reply takes ten seconds");
             stage.tell(began, &[&a.node()], text);
-            let task = tester::spawn(move || call.make(&theirs, "key", labrpc::NEVER));
+            let task =
+                tester::spawn(move || (call.make(&theirs, "key", labrpc::NEVER), run_time()));
             labrt::sleep(Duration::from_secs(3));
             let hint = "how long does the clerk wait for one server?";
             check_retries(&mut stage, &a, began..run_time(), hint);
             a.reconnect();
-            stage.answer(&a, &what, began, AppendHarness::join(task));
+            let (result, ended) = AppendHarness::join(task);
+            stage.answer(&a, &what, began..ended, result);
         }
         stage.finish();
     });
@@ -199,6 +201,7 @@ fn a_call_outlasts_a_long_outage_kv3a() {
         let (began, group) = (run_time(), stage.group.clone());
         stage.tell(began, &[&a.node()], format!("all servers are shut down for {OUTAGE:?}"));
         tester::spawn(move || {
+            labrt::sim::exempt_from_stalls();
             labrt::sleep(OUTAGE);
             group.start_servers();
         });
@@ -228,7 +231,7 @@ fn a_call_outlasts_a_long_outage_kv3a() {
             }
             let hint = "do the clerk's pauses grow with each attempt?";
             check_retries(&mut stage, &by, began..ended, hint);
-            stage.answer(&by, &what, began, result);
+            stage.answer(&by, &what, began..ended, result);
         }
         stage.expect("key", "ab", &write.on("key"), Hints::default());
         stage.finish();

@@ -175,11 +175,12 @@ fn a_late_copy_is_ignored_kv3a() {
         stage.plain_retry(&a);
         let began = run_time();
         let result = a.clerk.get_until(labrt::now() + ANSWER_TIME, "key2");
-        stage.answer(&a, "Get(key2)", began, result);
+        stage.answer(&a, "Get(key2)", began..run_time(), result);
         let mut late = Vec::from_iter(a.sent_since(began).pop().map(|it| ("Get(key2)".into(), it)));
         for write in [Write::Append("a"), Write::Append("b")] {
             late.extend(stage.write(&a, write, "key2").map(|copy| (write.on("key2"), copy)));
         }
+        let appended_at = run_time();
         stage.expect("key2", "ab", "two Appends", Hints::default());
         let deliver_all = |stage: &mut Stage, hint| {
             for (what, copy) in &late {
@@ -197,7 +198,7 @@ fn a_late_copy_is_ignored_kv3a() {
         );
 
         stage.next_scenario();
-        stage.tell(began, &[&a.node()], "clerk A has appended \"a\" and \"b\" to key2");
+        stage.tell(appended_at, &[&a.node()], "clerk A has appended \"a\" and \"b\" to key2");
         (0..WRITES).for_each(|_| stage.write_quietly(&a, Write::Put("-"), "other"));
         let idle = Duration::from_secs(if labrt::is_simulated() { 65 } else { 1 });
         labrt::sleep(idle);
@@ -211,7 +212,7 @@ fn a_late_copy_is_ignored_kv3a() {
         );
 
         stage.next_scenario();
-        stage.tell(began, &[&a.node()], "clerk A has appended \"a\" and \"b\" to key2");
+        stage.tell(appended_at, &[&a.node()], "clerk A has appended \"a\" and \"b\" to key2");
         let leader = stage.leader();
         stage.tell(run_time(), &[&leader], "all servers restart");
         stage.group.shutdown();

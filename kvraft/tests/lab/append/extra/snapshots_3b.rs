@@ -66,6 +66,8 @@ fn a_retry_reaches_a_server_that_installed_a_snapshot_kv3b() {
         let emptied_at = run_time();
         let hint = "the server knew this clerk before the snapshot: does `restore` replace all \
                     that it knew, with all that the leader knew?";
+        let sole_candidate = format!("only S{away}, which was cut off, can now ask for votes");
+        let mut others_muted_at = Duration::ZERO;
         stage.retry(&a, Write::Append, "key2", hint, |stage, _| {
             fill_log(stage);
             // Nothing is committed in this majority before `away` has caught up.
@@ -77,10 +79,9 @@ fn a_retry_reaches_a_server_that_installed_a_snapshot_kv3b() {
                 (0..3).for_each(|to| stage.group.set_link(from, to, mute.clone()));
             }
             stage.group.connect_all();
+            others_muted_at = run_time();
+            stage.tell(others_muted_at, &[&stage.group.server_name(away)], &sole_candidate);
             stage.leader();
-            let away = stage.group.server_name(away);
-            let text = format!("{}, which missed all this, is back", short(away));
-            stage.tell(run_time(), &[&away], text + ", and alone can ask for votes");
         });
 
         stage.next_scenario();
@@ -89,8 +90,7 @@ fn a_retry_reaches_a_server_that_installed_a_snapshot_kv3b() {
             let (put, away) = (Write::Put("").on("emptied"), stage.group.server_name(away));
             let text = format!("clerk B: {put} returns OK, while {} is cut off", short(away));
             stage.tell(emptied_at, &[&b.node(), &away], text);
-            let text = format!("{} is back, and alone can ask for votes", short(away));
-            stage.tell(run_time(), &[&away], text);
+            stage.tell(others_muted_at, &[&away], sole_candidate);
             let observed = format!("after {put}, a Get returns the stale value {found:?}");
             stage.tell(run_time(), &[&b.node()], format!("clerk B: {observed}"));
             let finding = Finding::new("an acknowledged write is not lost", observed);

@@ -4,6 +4,7 @@
 //! shows which writes were executed, in which order, and how often.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use kvapi::Error;
@@ -83,7 +84,8 @@ pub struct Pending {
     key: String,
     what: String,
     began: Duration,
-    task: labrt::JoinHandle<Result<(), Error>>,
+    /// Yields the result, and the time at which the call returned.
+    task: labrt::JoinHandle<(Result<(), Error>, Duration)>,
 }
 
 impl Pending {
@@ -91,7 +93,7 @@ impl Pending {
         let (began, theirs, their_key) = (run_time(), by.clone(), key.to_owned());
         // The test may keep the clerk from an answer for a while.
         let deadline = labrt::now() + 2 * ANSWER_TIME;
-        let task = tester::spawn(move || write.call(&theirs, &their_key, deadline));
+        let task = tester::spawn(move || (write.call(&theirs, &their_key, deadline), run_time()));
         Pending { by: by.clone(), key: key.to_owned(), what: write.on(key), began, task }
     }
 
@@ -103,7 +105,8 @@ impl Pending {
     /// Waits until the call returns.
     #[track_caller]
     pub fn join(self, stage: &mut Stage) {
-        stage.answer(&self.by, &self.what, self.began, AppendHarness::join(self.task));
+        let (result, ended) = AppendHarness::join(self.task);
+        stage.answer(&self.by, &self.what, self.began..ended, result);
     }
 
     /// Waits until the clerk has sent a copy to `server`, and returns that copy. Returns `None` if
@@ -200,7 +203,7 @@ impl Stage {
     pub fn read(&mut self, key: &str) -> String {
         let (by, began) = (self.reader.clone(), run_time());
         let result = by.clerk.get_until(labrt::now() + ANSWER_TIME, key);
-        self.answer(&by, &format!("Get({key})"), began, result)
+        self.answer(&by, &format!("Get({key})"), began..run_time(), result)
     }
 
     /// Makes a write without adding it to the story.
@@ -208,7 +211,7 @@ impl Stage {
     pub fn write_quietly(&mut self, by: &Tapped, write: Write, key: &str) {
         let began = run_time();
         let result = write.call(by, key, labrt::now() + ANSWER_TIME);
-        self.answer(by, &write.on(key), began, result);
+        self.answer(by, &write.on(key), began..run_time(), result);
     }
 
     /// A write, and its step in the story. Returns the copy of its request that was sent last.
@@ -249,20 +252,20 @@ impl Stage {
         first.request.args == last.request.args
     }
 
-    /// Unwraps the result of a call that began at `began`, and during which a majority was running.
+    /// Unwraps the result of a call that took this `time`, and during which a majority was running.
     #[track_caller]
     pub fn answer<T>(
         &mut self,
         by: &Tapped,
         what: &str,
-        began: Duration,
+        time: Range<Duration>,
         result: Result<T, Error>,
     ) -> T {
         let error = match result {
             Ok(answer) => return answer,
             Err(error) => error,
         };
-        let sent = by.sent_since(began);
+        let sent = by.sent_since(time.start);
         let mut by_server: BTreeMap<String, (usize, usize)> = BTreeMap::new();
         for request in &sent {
             let (requests, replies) = by_server.entry(short(request.to)).or_default();
@@ -272,10 +275,10 @@ impl Stage {
             format!("{requests} to {server} ({replies} got a reply)")
         };
         let counts = by_server.iter().map(count).collect::<Vec<String>>().join(", ");
-        self.tell(began, &[&by.node()], format!("{} calls {what}", by.name));
+        self.tell(time.start, &[&by.node()], format!("{} calls {what}", by.name));
         let text = format!("it returns {error}, after {} requests: {counts}", sent.len());
-        self.tell(run_time(), &[&by.node()], text);
-        let took = (run_time() - began).as_secs_f64();
+        self.tell(time.end, &[&by.node()], text);
+        let took = (time.end - time.start).as_secs_f64();
         let observed = format!(
             "{what} returns {error} after {took:.1} s and {} requests: {counts}",
             sent.len()
@@ -399,14 +402,15 @@ impl Stage {
         a.lose_replies_from(key);
         let (what, began, theirs) = (Call::Get.on(key), run_time(), a.clone());
         let deadline = labrt::now() + 2 * ANSWER_TIME;
-        let get = tester::spawn(move || theirs.clerk.get_until(deadline, key));
+        let get = tester::spawn(move || (theirs.clerk.get_until(deadline, key), run_time()));
         self.tell(began, &[&a.node()], format!("clerk A calls {what}, but the replies are lost"));
         labrt::sleep(Duration::from_millis(500));
         meanwhile(self);
         a.reconnect();
-        let found = self.answer(a, &what, began, AppendHarness::join(get));
+        let (result, ended) = AppendHarness::join(get);
+        let found = self.answer(a, &what, began..ended, result);
         if found != "a" {
-            self.tell(run_time(), &[&a.node()], format!("the call has returned {found:?}"));
+            self.tell(ended, &[&a.node()], format!("the call has returned {found:?}"));
             let observed = format!("{what} returns {found:?} instead of \"a\"");
             self.fail(
                 Finding::new("a Get returns the value despite lost replies", observed).hint(hint),
