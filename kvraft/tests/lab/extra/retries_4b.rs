@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use kvapi::{Clerk as _, Error, Version};
 use labrpc::LinkFaults;
+use tester::kv::KvHarness;
 use tester::{Finding, Findings, TestOptions, fatal, lab_test, run_time};
 
 use super::pace_4b::{metered_clerk, time_out};
@@ -148,6 +149,38 @@ fn a_server_whose_raft_is_killed_sends_clerks_on_4b() {
         kill_leader();
         let _ = h.put(&clerk, "k", "w", version);
         let _ = h.get(&clerk, "k");
+        h.cleanup();
+    });
+}
+
+/// The leader is killed when its followers have a Put, but it has not seen their replies. The next
+/// leader commits the Put, and rejects the retry. Catches: the belief that a request has had no
+/// effect if its server was shut down, which makes the clerk return `ErrVersion`.
+#[test]
+fn a_put_outlives_a_killed_leader_4b() {
+    /// Long enough to replicate the Put, but shorter than a clerk's timeout.
+    const REPLICATION_TIME: Duration = Duration::from_millis(150);
+    lab_test!(|| {
+        let (h, running) = Servers::new(3).set_up_versioned("Test: a killed leader (4B)", false);
+        let clerk = h.make_clerk();
+        let _ = h.get(&clerk, "k"); // the clerk now knows the leader
+        labrt::sleep(Duration::from_millis(250)); // until the followers have caught up
+
+        let leader = running.leader();
+        for peer in 0..3 {
+            let faults = LinkFaults { cut_replies: true, ..LinkFaults::default() };
+            h.cluster().group(0).set_link(leader, peer, faults);
+        }
+        let put = tester::spawn({
+            let h = h.clone();
+            move || h.put(&clerk, "k", "v", Version::ZERO)
+        });
+        labrt::sleep(REPLICATION_TIME);
+        running.replica(leader).call(|server| server.kill());
+
+        // Both results are checked as part of the history.
+        let _ = KvHarness::join(put);
+        let _ = h.get(&h.make_clerk(), "k");
         h.cleanup();
     });
 }
