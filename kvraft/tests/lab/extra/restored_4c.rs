@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use kvapi::Version;
 use tester::kv::{Answer, KvHarness};
-use tester::{Finding, Findings, lab_test, run_time};
+use tester::{Finding, Findings, lab_test};
 
-use crate::harness::{MAX_RAFT_STATE, Servers, in_words, read_at};
+use crate::harness::{MAX_RAFT_STATE, Servers, in_words, legible, read_at};
 
 /// The value and the version that the last acknowledged Put has left, by key.
 type Written = BTreeMap<String, (String, Version)>;
@@ -37,12 +37,13 @@ fn check(h: &KvHarness, server: usize, written: &Written, history: &str) {
     let answers = read_at(h, server, &keys);
     let pairs = answers.iter().zip(written);
     let wrong: Vec<_> =
-        pairs.filter(|(found, (_, expected))| found.as_ref() != Ok(*expected)).collect();
-    let Some(&(found, (key, expected))) = wrong.first() else { return };
-    let (returns, left) = (in_words(found), in_words(&Ok(expected.clone())));
+        pairs.filter(|(reading, (_, expected))| reading.found.as_ref() != Ok(*expected)).collect();
+    let Some(&(reading, (key, expected))) = wrong.first() else { return };
+    let (returns, left) = (in_words(&reading.found), in_words(&Ok(expected.clone())));
+    let shown_key = legible(key);
     let observed = format!(
-        "S{server} {history}, and Get({key}) returns {returns} there; the last Put left {left} \
-         ({} of {} keys are wrong)",
+        "S{server} {history}, and Get({shown_key}) returns {returns} there; the last Put left \
+         {left} ({} of {} keys are wrong)",
         wrong.len(),
         keys.len()
     );
@@ -55,15 +56,17 @@ fn check(h: &KvHarness, server: usize, written: &Written, history: &str) {
         .rfind(|op| matches!(op.returned, Some((_, Answer::Done))))
         .and_then(|op| op.returned)
     {
-        let text = format!("a Put is acknowledged, and leaves {key} = {left}");
+        let text = format!("a Put is acknowledged, and leaves {shown_key} = {left}");
         finding = finding.step(Duration::from_nanos(at.as_nanos()), [""; 0], text);
     }
-    finding =
-        finding.step(run_time(), node, format!("S{server} has answered Get({key}) with {returns}"));
+    let text = format!("S{server} has answered Get({shown_key}) with {returns}");
+    finding = finding.step(reading.returned_at, node, text);
+
+    let has_right_values = wrong.iter().all(|(reading, (_, (expected, _)))| {
+        reading.found.as_ref().is_ok_and(|(value, _)| value == expected)
+    });
     // A few wrong keys could also be caused by commands that rsm has skipped or repeated.
-    if wrong.iter().all(|(found, (_, (value, _)))| found.as_ref().is_ok_and(|it| it.0 == *value))
-        && wrong.len() > 1
-    {
+    if has_right_values && wrong.len() > 1 {
         finding = finding.hint("the values are right: does the snapshot have the versions, too?");
     } else if wrong.len() >= 5 {
         finding =
@@ -106,6 +109,56 @@ fn a_snapshot_has_all_keys_and_versions_4c() {
             h.cluster().group(0).start_servers();
             check(&h, round, &written, "has restarted");
         }
+        h.cleanup();
+    });
+}
+
+/// Keys and values that a home-made snapshot format tends to lose or to change. A key that occurs
+/// twice is overwritten.
+fn boundary_entries() -> Vec<(String, String)> {
+    const PUNCTUATION: &str = "a=b,c:d;e|f/ \"g\" 'h' {\\}\t\r\n\0é🦀";
+    let longer_than_u8 = "k".repeat(usize::from(u8::MAX) + 1);
+    let longer_than_u16 = "v".repeat(usize::from(u16::MAX) + 1);
+
+    let entries = [
+        ("", "empty-key"),
+        ("empty", ""),
+        ("emptied", "old"),
+        ("emptied", ""),
+        ("k", "0"),
+        ("K", "007"),
+        (" k ", " "),
+        (PUNCTUATION, PUNCTUATION),
+        (&longer_than_u8, "long-key"),
+        ("long", &longer_than_u16),
+    ];
+    entries.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect()
+}
+
+/// A follower gets unusual keys and values in a snapshot, and then all servers restart from theirs.
+/// Catches: a snapshot that omits empty values, trims text, or gives some characters a meaning.
+#[test]
+fn boundary_values_survive_a_snapshot_4c() {
+    lab_test!(|| {
+        let h = set_up("Test: unusual keys and values in a snapshot (4C)");
+        let group = h.cluster().group(0);
+        group.partition(&[1, 2], &[0]);
+
+        // The filler exceeds the limit of the log, so that only snapshots have the other Puts.
+        let filler = ("filler".to_owned(), ".".repeat(MAX_RAFT_STATE / 2));
+        let clerk = h.make_clerk_to(&[1, 2]);
+        let mut written = Written::new();
+        for (key, new_value) in boundary_entries().into_iter().chain(vec![filler; 5]) {
+            let (value, version) = written.entry(key.clone()).or_default();
+            *version = h.put_at_least_once(&clerk, &key, &new_value, *version);
+            *value = new_value;
+        }
+        labrt::sleep(Duration::from_millis(200)); // snapshots may have a task of their own
+        check(&h, 0, &written, "was cut off during all Puts");
+
+        group.shutdown();
+        group.start_servers();
+        check(&h, 1, &written, "has restarted");
         h.cleanup();
     });
 }
