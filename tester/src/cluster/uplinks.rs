@@ -7,6 +7,8 @@
 //! Nothing here is a switch point unless a server has used its links, so they do not change the
 //! runs of other tests.
 
+use std::collections::BTreeMap;
+
 use labrpc::LinkFaults;
 use parking_lot::Mutex;
 
@@ -25,6 +27,8 @@ struct Uplink {
     faults: LinkFaults,
     /// Whether the server has ever been given its client.
     is_used: bool,
+    /// The latest byte count of each client end, including those of earlier incarnations.
+    bytes_by_end: BTreeMap<String, u64>,
 }
 
 impl Uplinks {
@@ -38,6 +42,7 @@ impl Uplinks {
 
     /// Makes all calls of the present incarnation fail, including those in progress.
     pub(super) fn end(&self, i: usize) {
+        self.update_byte_counts(i);
         let client = self.0.lock()[i].client.clone();
         client.iter().for_each(Client::delete);
     }
@@ -50,6 +55,19 @@ impl Uplinks {
 
     pub(crate) fn are_used(&self) -> bool {
         self.0.lock().iter().any(|uplink| uplink.is_used)
+    }
+
+    /// The bytes that server `i` has sent and received on these links, summed over its restarts.
+    pub(crate) fn bytes(&self, i: usize) -> u64 {
+        self.update_byte_counts(i);
+        self.0.lock()[i].bytes_by_end.values().sum()
+    }
+
+    fn update_byte_counts(&self, i: usize) {
+        // The network may switch tasks, so it must not be called under the lock.
+        let Some(client) = self.0.lock()[i].client.clone() else { return };
+        let bytes_by_end = client.bytes_by_end();
+        self.0.lock()[i].bytes_by_end.extend(bytes_by_end);
     }
 
     pub(super) fn set_cut(&self, i: usize, is_cut: bool) {

@@ -11,6 +11,10 @@ use crate::nemesis::schedule::{FaultKind, Schedule};
 ///
 /// Most limits are the sum of an allowance for an idle group and one for the load from clients. The
 /// figures below are those of [`Budgets::of`].
+///
+/// Servers may also act as clients, for example to pull a shard from another group and propose it
+/// in their own. The bytes of those calls count as client traffic. For a minute, they also raise
+/// the limits on the size of the log and of unanswered RPCs, where that data may still be.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Budgets {
@@ -109,8 +113,9 @@ impl Budgets {
         };
         let limit = |name, used, allowed| Excess { name, used, allowed };
         let snapshots = used.snapshots.saturating_mul(snapshot_bytes.saturating_mul(5) / 4 + 1000);
-        let bytes = rate(self.bytes) + peers * self.bytes_per_byte * load.bytes + snapshots;
-        let open_bytes = peers * (self.open_bytes + 2 * snapshot_bytes);
+        let load_bytes = load.bytes + load.uplink_bytes;
+        let bytes = rate(self.bytes) + peers * self.bytes_per_byte * load_bytes + snapshots;
+        let open_bytes = peers * (self.open_bytes + 2 * snapshot_bytes + load.uplink_bytes);
         [
             limit("RPCs", used.calls, rate(self.calls) + peers * self.calls_per_call * load.calls),
             limit("bytes", used.bytes, bytes),
@@ -118,7 +123,7 @@ impl Budgets {
             limit("RPCs without an answer", used.open_calls, peers * self.open_calls),
             limit("bytes in memory for RPCs", used.open_bytes, open_bytes),
             limit("tasks", used.tasks, self.tasks + peers * self.open_calls),
-            limit("log bytes", used.log_bytes, self.log_bytes),
+            limit("log bytes", used.log_bytes, self.log_bytes.saturating_add(load.uplink_bytes)),
         ]
     }
 }
@@ -143,6 +148,8 @@ impl Excess {
 pub(super) struct Load {
     pub(super) calls: u64,
     pub(super) bytes: u64,
+    /// The bytes of the calls that the group's own servers have made as clients.
+    pub(super) uplink_bytes: u64,
 }
 
 impl Load {
@@ -150,6 +157,7 @@ impl Load {
         Load {
             calls: self.calls.saturating_sub(before.calls),
             bytes: self.bytes.saturating_sub(before.bytes),
+            uplink_bytes: self.uplink_bytes.saturating_sub(before.uplink_bytes),
         }
     }
 }

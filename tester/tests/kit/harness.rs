@@ -2,6 +2,7 @@
 
 mod groups;
 mod journal;
+mod pulled_shards;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,0 +1,114 @@
+//! The oracle counts what a server pulls from another group as load, and still detects waste.
+
+use rsm::exactly_once::Clerk;
+use tester::nemesis::{self, Limits};
+
+use super::*;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Counts the bytes of the shards that it has installed. A query returns a shard of the given size.
+#[derive(Default, PartialEq, Debug, Serialize, Deserialize)]
+struct Shards {
+    installed_bytes: usize,
+}
+
+impl rsm::StateMachine for Shards {
+    type Request = String;
+    type Reply = ();
+
+    fn do_op(&mut self, shard: String) {
+        self.installed_bytes += shard.len();
+    }
+}
+
+impl Service for Shards {
+    const NAME: &'static str = "Shards";
+}
+
+impl Queries for Shards {
+    type Query = usize;
+    type Answer = String;
+
+    fn query(&self, bytes: &usize) -> Option<String> {
+        Some("x".repeat(*bytes))
+    }
+}
+
+/// Copies a shard of this size between two groups, and returns whether that has succeeded.
+fn copy_shard(from: &Clerk<Shards>, to: &Clerk<Shards>, bytes: usize) -> bool {
+    let Ok(Some(shard)) = from.query_within(CALL_TIMEOUT, bytes) else { return false };
+    to.call_within(CALL_TIMEOUT, shard).is_ok()
+}
+
+/// Starts two groups. Each leader of group 0 pulls a shard of this size from group 1.
+fn start_pulling(schedule: &Schedule, bytes: usize) -> Harness<Server<Shards>> {
+    let harness = Harness::with_queries(Setup::from(schedule).groups(2), |_| Shards::default());
+    harness.spawn_on_servers(move |server, host| {
+        let raft = server.rsm().raft();
+        let (source, destination) = (host.clerk(1), host.clerk(0));
+        while host.group() == 0 && !raft.state().is_stopped() {
+            labrt::sleep(Duration::from_millis(500));
+            if raft.state().is_leader() && copy_shard(&source, &destination, bytes) {
+                return;
+            }
+        }
+    });
+    harness
+}
+
+fn pull_under_random_faults(bytes: usize) {
+    let mut limits = Limits::default();
+    limits.servers = vec![3];
+    limits.crowds = false;
+    let schedule = nemesis::schedule(&limits);
+
+    let harness = start_pulling(&schedule, bytes);
+    harness.run(&schedule, || {
+        let clerk = harness.clerk();
+        move || clerk.call(String::new()).unwrap()
+    });
+    harness.end();
+}
+
+/// Without the allowance for pulled data, seed 2 exceeds the limit on bytes, and seed 33 that on
+/// the size of the log.
+#[test]
+fn a_pulled_shard_counts_as_load() {
+    for seed in [2, 33] {
+        let body = || pull_under_random_faults(100_000);
+        let run = tester::run(Backend::Sim, seed, &TestOptions::default(), body);
+        assert_eq!(run.verdict.report(), "", "seed {seed}");
+    }
+}
+
+#[test]
+fn a_server_may_pull_a_shard_of_100_kb() {
+    tester::lab_test!(|| pull_under_random_faults(100_000));
+}
+
+#[test]
+fn a_server_may_pull_a_shard_of_1_mb() {
+    tester::lab_test!(|| pull_under_random_faults(1_000_000));
+}
+
+/// The leader keeps replicating entries that neither a client nor another group has sent.
+#[test]
+fn a_server_that_has_pulled_a_shard_may_not_flood_its_peers() {
+    assert_fails("limit on bytes exceeded in G0", || {
+        let schedule = schedule(Vec::new());
+        let harness = start_pulling(&schedule, 100_000);
+        let nemesis = harness.nemesis(&schedule);
+        labrt::sleep(Duration::from_secs(3));
+
+        let leader =
+            harness.servers(0).swap_remove(harness.leader(0).expect("there are no faults"));
+        for _ in 0..50 {
+            let id = rsm::sessions::Client::new().next_request();
+            let entry = rsm::exactly_once::Numbered { id, request: "x".repeat(100_000) };
+            let _ = leader.rsm().submit_within(CALL_TIMEOUT, entry);
+            labrt::sleep(Duration::from_millis(100));
+        }
+        nemesis.finish();
+    });
+}
