@@ -33,6 +33,16 @@ impl Skips {
         true
     }
 
+    /// Removes the skips that are the expected result of the process with this name.
+    ///
+    /// Some frozen tests of an earlier release start a group by themselves. All their own checks
+    /// run, and nobody can follow the harness's advice, because these tests are never edited.
+    pub(super) fn remove_expected(&mut self, process: &str) {
+        if process.starts_with("compat (") {
+            self.reasons.retain(|reason, _| !reason.contains("gets no faults from the harness"));
+        }
+    }
+
     /// Adds the skips of another process.
     pub(super) fn add(&mut self, other: Skips) {
         for (reason, tests) in other.reasons {
@@ -66,5 +76,23 @@ impl Skips {
         let texts = || allowed.split(',').map(str::trim).filter(|text| !text.is_empty());
         let others = self.reasons.keys().filter(|reason| !texts().any(|it| reason.contains(it)));
         others.map(|reason| format!("LAB_MAY_SKIP does not allow this skip: {reason}")).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Skips;
+
+    #[test]
+    fn only_frozen_tests_get_no_advice_about_their_own_groups() {
+        let mut skips = Skips::default();
+        skips.read("SKIPPED: group 9 gets no faults from the harness, and its replicas… [test]");
+        skips.read("SKIPPED: python3 is not installed");
+
+        skips.remove_expected("bank (target/debug/deps/lab)");
+        assert_eq!(skips.count(), 2);
+
+        skips.remove_expected("compat (target/debug/deps/releases)");
+        assert_eq!(Vec::from_iter(skips.lines()), ["SKIPPED: python3 is not installed (1 test)"]);
     }
 }
