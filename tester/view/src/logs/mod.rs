@@ -26,8 +26,10 @@ use crate::timeline::{Mark, Timeline};
 /// single box otherwise. The limits are tried in order until the picture fits.
 const UNFOLDED: [u64; 4] = [40, 12, 3, 1];
 
-/// Stands in for the boxes of a server that does not show its log.
-const NOT_SHOWN: &str = "log unknown: this Raft does not implement `Raft::inside`";
+/// Stands in for the boxes of a server that does not show its log. The trace does not say whether
+/// `inside` is missing, or whether one of the two methods waits, which ends the sampling.
+const NOT_SHOWN: &str =
+    "log unknown: showing it needs a `Raft::inside` and a `Raft::state` that only lock and read";
 /// The same for a server of which a shortened trace has no state at all.
 const NOT_RECORDED: &str = "log unknown: it is not in the trace";
 

@@ -69,7 +69,8 @@ fn what_the_trace_does_not_have_stays_unknown() {
     let last = Position { index: u64::MAX, term: 2 };
     run.state(2, 0, State { term: 2, last, commit: 3, ..State::default() });
     let timeline = timeline(run);
-    let note = "log unknown: this Raft does not implement `Raft::inside`";
+    let note = "log unknown: showing it needs a `Raft::inside` and a `Raft::state` that only lock \
+                and read";
     assert_eq!(timeline.logs(0, 1, None, 10).text(), [note]);
     let rows = rows(&timeline, 2, None, 10);
     assert_eq!(

@@ -125,7 +125,8 @@ function logTable(servers, t, limit) {
     tr.className = row.down ? "down" : "";
     tr.append(element("td", "name", `${row.lane.short} ${status}`), element("td", ""));
     if (!row.known) {
-      const note = state ? "log unknown: this Raft does not implement Raft::inside" : "";
+      const needs = "a Raft::inside and a Raft::state that only lock and read";
+      const note = state ? `log unknown: showing it needs ${needs}` : "";
       tr.append(Object.assign(element("td", "note", note), { colSpan: columns.length + 1 }));
       continue;
     }
