@@ -185,12 +185,30 @@ impl<'a> Draft<'a> {
         };
         let before = timeline.before(changed).unwrap_or_default().unwrap_or(led);
         let mut text = stepping_down(before, changed);
-        let (first, last) =
-            (before.state.commit.max(changed.state.commit) + 1, before.state.last.index);
-        if before.has_indexes && first <= last {
+        if let Some(first) = self.first_uncommitted(before, changed) {
+            let last = before.state.last.index;
             text += &format!("; it has not committed its entries from {first} to {last}");
         }
         self.add(Helpful, changed.t, lane, &text);
+    }
+
+    /// The index of the first entry that a leader has not committed when it steps down. `None` if
+    /// there is none, or if the trace does not show it.
+    ///
+    /// The message that deposes a leader may also raise its commit index. That commits the leader's
+    /// own entries only as far as the same message does not replace them.
+    fn first_uncommitted(&self, leader: &State, deposed: &State) -> Option<u64> {
+        let old_log = self.timeline.logs.at(leader.lane, deposed.t.saturating_sub(1));
+        let new_log = self.timeline.logs.at(leader.lane, deposed.t);
+        for index in leader.state.commit + 1..=leader.state.last.index {
+            if index <= deposed.state.base.index {
+                return None; // a snapshot does not show which entries it was made from
+            }
+            if index > deposed.state.commit || Some(old_log.get(index)?) != new_log.get(index) {
+                return Some(index);
+            }
+        }
+        None
     }
 
     /// Adds a step if a server has missed its election timeout: a candidate that has stayed in its

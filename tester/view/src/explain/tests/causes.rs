@@ -83,6 +83,19 @@ fn a_named_leader_shows_when_it_stepped_down_and_what_it_left_uncommitted() {
     );
 }
 
+/// The request that deposes the leader also raises its commit index from 1 to 2.
+#[test]
+fn a_replaced_entry_is_uncommitted_although_its_index_is_committed() {
+    let story = |new_log: &[u64]| {
+        let mut events = synthetic::Run::new(3);
+        events.log(0, 0, (Leader, 1), 0, &[1, 1, 1, 1], 1);
+        events.log(3 * SECOND, 0, (Follower, 2), 0, new_log, 2);
+        story_about(events, &[0])
+    };
+    assert!(mentions(&story(&[1, 2]), "has not committed its entries from 2 to 4"));
+    assert!(mentions(&story(&[1, 1, 2]), "has not committed its entries from 3 to 4"));
+}
+
 #[test]
 fn two_named_servers_show_their_last_request_or_a_flood_of_them() {
     let story = |requests| {
