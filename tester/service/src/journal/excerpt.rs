@@ -67,21 +67,18 @@ pub(super) fn lines(mut pages: Pages, focus: Option<f64>, end: f64) -> Vec<Strin
 /// question that they repeat, with the number of changes to show.
 fn loops(pages: &Pages, end: f64, lines: &mut Vec<String>) -> Vec<(usize, usize)> {
     let calls = &pages.calls;
-    // For each task and question, the latest calls that have had the same answer.
+    // For each task and question, the calls that have ended.
     let mut tasks: BTreeMap<u64, BTreeMap<(u64, &Value), Vec<usize>>> = BTreeMap::new();
     for (i, call) in calls.iter().enumerate().filter(|(_, call)| call.outcome.is_some()) {
         let task = tasks.entry(call.task).or_default();
-        let same = task.entry((call.gid, &call.question.value)).or_default();
-        if same.last().is_some_and(|&last| calls[last].outcome != call.outcome) {
-            same.clear();
-        }
-        same.push(i);
+        task.entry((call.gid, &call.question.value)).or_default().push(i);
     }
     let is_recent = |i: &usize| calls[*i].at + WINDOW >= end;
-    let is_steady = |same: &&Vec<usize>| !is_recent(&same[0]);
+    let is_steady = |same: &&Vec<usize>| !is_recent(&same[0]) && same.iter().any(is_recent);
     let mut loops = Vec::new();
     for task in tasks.into_values() {
-        let mut task = Vec::from_iter(task.into_values().filter(|it| it.iter().any(is_recent)));
+        let recent = task.into_values().filter(|repeats| repeats.iter().any(is_recent));
+        let mut task = Vec::from_iter(recent.map(|repeats| with_present_answer(calls, &repeats)));
         task.sort();
         loops.extend((task.len() <= FEW && task.iter().any(|it| is_steady(&it))).then_some(task));
     }
@@ -108,6 +105,24 @@ fn loops(pages: &Pages, end: f64, lines: &mut Vec<String>) -> Vec<(usize, usize)
         }
     }
     questions
+}
+
+/// Those `repeats` of one question that have had its present answer, since it last had another one.
+/// A failed call in between is no other answer, and an injected timeout says nothing about the
+/// service, so it counts only if there is no other outcome.
+fn with_present_answer(calls: &[Call], repeats: &[usize]) -> Vec<usize> {
+    let Some(&latest) = repeats.iter().rfind(|&&index| !calls[index].is_injected) else {
+        return repeats.to_vec();
+    };
+    let mut streak = Vec::new();
+    for &index in repeats.iter().filter(|&&index| !calls[index].is_injected) {
+        if calls[index].outcome == calls[latest].outcome {
+            streak.push(index);
+        } else if matches!(calls[index].outcome, Some(Ok(_))) {
+            streak.clear();
+        }
+    }
+    streak
 }
 
 impl Pages {
@@ -239,5 +254,54 @@ impl fmt::Display for Caller {
             Caller::Copy => f.write_str(crate::background::COPY),
             Caller::Unknown => f.write_str("another caller"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rsm::exactly_once::CallError;
+    use rsm::exactly_once::witness::Question;
+
+    use super::*;
+
+    /// The line about a task that polls once a second, from second 0 on, with these outcomes.
+    fn line_of_loop(outcomes: &str) -> String {
+        let value = |text: &str| Value { bytes: Vec::new(), text: text.to_owned() };
+        let mut pages = Pages::default();
+        for (second, outcome) in outcomes.split(' ').enumerate() {
+            pages.calls.push(Call {
+                at: second as f64,
+                ended: second as f64,
+                task: 0,
+                caller: Caller::Test,
+                gid: 0,
+                question: Question { value: value("poll"), ask: |_, _, _| None },
+                id: None,
+                outcome: Some(match outcome {
+                    "injected" | "timeout" => Err(CallError::TimedOut),
+                    answer => Ok(value(answer)),
+                }),
+                is_injected: outcome == "injected",
+                is_executed: false,
+                states: None,
+            });
+        }
+        let mut lines = Vec::new();
+        loops(&pages, pages.calls.len() as f64, &mut lines);
+        lines.pop().unwrap_or_default()
+    }
+
+    #[test]
+    fn a_timeout_between_equal_answers_does_not_restart_their_count() {
+        let expected = "  1.0000 s  the test to G0: poll → b, 7 times from then on";
+        assert_eq!(line_of_loop("a b injected b b b b b b"), expected);
+        assert_eq!(line_of_loop("a b timeout b b b b b b"), expected);
+        assert_eq!(line_of_loop("a b b b b b b b injected"), expected);
+    }
+
+    #[test]
+    fn real_timeouts_that_last_are_a_loop_of_their_own() {
+        let line = line_of_loop(&format!("timeout a{}", " timeout".repeat(6)));
+        assert_eq!(line, "  2.0000 s  the test to G0: poll → TimedOut, 6 times from then on");
     }
 }
