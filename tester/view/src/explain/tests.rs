@@ -3,6 +3,7 @@ mod clues;
 mod given;
 mod injected;
 mod latest;
+mod manual;
 mod proofs;
 
 use events::raft::Role::{Candidate, Follower, Leader};
