@@ -3,6 +3,12 @@
 //! The check reads the text that the student reads, so it also covers the steps that tests write
 //! themselves. Each phrase of [`PHRASES`] that occurs in a sentence is a *claim*. It holds if the
 //! server had, at the phrase's moment, one state that agrees with all of its `$fields`.
+//!
+//! All other text is skipped, so rewording a sentence would switch off its check. The test in
+//! `claims/wording.rs` prevents that: it fails if the code no longer writes one of the phrases.
+
+#[cfg(test)]
+mod wording;
 
 use view::audit::{RealState, Sentence, Statements};
 

@@ -164,14 +164,17 @@ impl Draft<'_> {
         let Some((_, how, _)) = timeline.last_mark(lane, t, &[Mark::Crash, Mark::ShutDown]) else {
             return;
         };
-        let mut text =
-            format!("restarts after a {}", if how == Mark::Crash { "crash" } else { "shutdown" });
+        let stop = if how == Mark::Crash { "crash" } else { "shutdown" };
+        let mut text = format!("restarts after a {stop}");
         // The old instance may have emitted states at the same instant, so take the last one.
         let first = timeline.states.iter().find(|it| it.lane == lane && it.t >= t);
         let first = first.filter(|it| it.t <= self.end.min(t + SECOND / 100));
         if let Some(first) = first.and_then(|it| timeline.state_at(lane, it.t)) {
             let (state, base) = (first.state, first.state.base.index);
-            text += &format!(", in T{}", state.term);
+            text = match how {
+                Mark::Crash => format!("restarts after a crash, in T{}", state.term),
+                _ => format!("restarts after a shutdown, in T{}", state.term),
+            };
             if first.has_indexes {
                 text += &format!(" with a log up to {}", state.last.index);
             }

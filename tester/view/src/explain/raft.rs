@@ -122,8 +122,7 @@ impl<'a> Draft<'a> {
         let timeline = self.timeline;
         let (slot, end) = (timeline.slot(servers, index), self.end);
         let held = |lane, t| slot.held(lane, t);
-        let name =
-            |entry: usize| format!("entry {index} of T{}", timeline.logs.entries[entry].term);
+        let term_of = |entry: usize| timeline.logs.entries[entry].term;
 
         // The first commit of each distinct entry. Normally there is only one.
         let (mut committed, mut commits) = (Vec::new(), Vec::new());
@@ -155,19 +154,24 @@ impl<'a> Draft<'a> {
             {
                 let command = &timeline.logs.entries[entry].command;
                 let weight = if matters(entry) { Essential } else { Background };
-                let is_twin = created.iter().any(|it| *it != entry && name(*it) == name(entry));
-                let which = if is_twin { "a different " } else { "" };
-                self.add(weight, t, lane, &format!("appends {which}{}: {command}", name(entry)));
+                let term = term_of(entry);
+                let text = if created.iter().any(|it| *it != entry && term_of(*it) == term) {
+                    format!("appends a different entry {index} of T{term}: {command}")
+                } else {
+                    format!("appends entry {index} of T{term}: {command}")
+                };
+                self.add(weight, t, lane, &text);
             }
             let Some(before) = before.filter(|before| Some(*before) != entry) else { continue };
             let is_restart = timeline.is_read_from_disk(lane, t);
-            let text = match entry.map(|entry| timeline.logs.entries[entry].term) {
+            let old = term_of(before);
+            let text = match entry.map(term_of) {
                 _ if is_restart => {
                     self.shown_restarts.push((lane, t));
-                    format!("restarts without {}, which it had before", name(before))
+                    format!("restarts without entry {index} of T{old}, which it had before")
                 }
-                Some(term) => format!("replaces {} with an entry of T{term}", name(before)),
-                None => format!("removes {} from its log", name(before)),
+                Some(new) => format!("replaces entry {index} of T{old} with an entry of T{new}"),
+                None => format!("removes entry {index} of T{old} from its log"),
             };
             // Even a correct server may lose an entry that it has not acknowledged yet.
             let weight = if committed.contains(&before) {

@@ -58,15 +58,19 @@ impl<'a> Draft<'a> {
             running.iter().any(|it| (base + 1..commit).contains(&it.state.base.index));
         // The first save may be that of the snapshot itself.
         let own_save = saves.next().filter(|it| it.1 > since.t);
-        let has = if base > 0 { format!("a snapshot up to {base}") } else { "no snapshot".into() };
+        let has = if base > 0 {
+            format!("has a snapshot up to {base}")
+        } else {
+            "has no snapshot".into()
+        };
         if let Some(&(_, t, _, text)) = saves.next_back().or(own_save).filter(|_| now.has_indexes) {
-            self.add(Essential, since.t, now.lane, &format!("has {has}"));
+            self.add(Essential, since.t, now.lane, &has);
             self.last_line(now.lane, t, "snapshot");
             let saved = &timeline.texts.texts[text];
             let text = format!("{saved}, but its log still begins after index {base}");
             self.add(Essential, t, now.lane, &text);
         } else if is_overtaken && since.t + SECOND <= self.end {
-            let text = format!("has {has}, and gets no newer one while it commits up to {commit}");
+            let text = format!("{has}, and gets no newer one while it commits up to {commit}");
             self.add(Essential, since.t, now.lane, &text);
         }
     }

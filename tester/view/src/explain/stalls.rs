@@ -15,9 +15,9 @@ impl<'a> Draft<'a> {
             Some((*weight, timeline.calls.iter().find(|call| call.number == number)?))
         });
         for (weight, call) in requests.collect::<Vec<_>>() {
-            let Some((stall, change)) = self.stall_before(call) else { continue };
+            let Some((stall, role, term)) = self.stall_before(call) else { continue };
             let (node, text) = (timeline.short(stall.lane), &timeline.texts.texts[stall.text]);
-            let text = format!("{node}'s {text}; meanwhile {node} becomes {change}");
+            let text = format!("{node}'s {text}; meanwhile {node} becomes a {role} in T{term}");
             // The stall gets the weight of the request that it explains, but is no mistake. It is
             // earlier, so it is dropped first if there are too many steps.
             self.propose(
@@ -29,7 +29,7 @@ impl<'a> Draft<'a> {
 
     /// A stall of the sending task since its previous request, and the role and the term to which
     /// its server changed meanwhile.
-    fn stall_before(&self, call: &Call) -> Option<(&'a Stall, String)> {
+    fn stall_before(&self, call: &Call) -> Option<(&'a Stall, &'static str, u64)> {
         let timeline = self.timeline;
         let earlier = timeline.calls.iter().take_while(|it| it.number != call.number);
         let since = earlier.filter(|it| it.sender == call.sender).last().map_or(0, |it| it.sent);
@@ -40,8 +40,7 @@ impl<'a> Draft<'a> {
             let at = |t| timeline.state_at(stall.lane, t).map(|it| (it.state.term, it.state.role));
             let (before, (term, role)) = (at(stall.start)?, at(stall.end)?);
             let is_current = at(call.sent) == Some((term, role));
-            let change = format!("a {} in T{term}", role.word());
-            (before != (term, role) && is_current).then_some((stall, change))
+            (before != (term, role) && is_current).then_some((stall, role.word(), term))
         })
     }
 }
