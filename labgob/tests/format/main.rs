@@ -9,5 +9,6 @@ mod malformed;
 mod nesting;
 mod older;
 mod roundtrip;
+mod same_name;
 mod samples;
 mod stream;
