@@ -197,7 +197,7 @@ impl<'a> Decoder<'a> {
         match stop.into_cause() {
             Cause::OverLimit => Error::OverLimit { offset, limit: self.limit },
             Cause::TooDeep => Error::TooDeep { limit: depth::limit() },
-            Cause::Unsupported(what) => Error::Unsupported { name: known.name.clone(), what },
+            Cause::Unsupported(what) => Error::Unsupported { name: known.full_name.clone(), what },
             Cause::Corrupt(what) | Cause::Length(_, what) => Error::Corrupt { offset, what },
             Cause::NoDefault { of: name, field } => Error::NoDefault { offset, name, field },
             Cause::New { of, variant } => Error::Corrupt {

@@ -175,7 +175,9 @@ impl Frame {
         match stop.into_cause() {
             Cause::TooDeep => Error::TooDeep { limit: depth::limit() },
             Cause::OverLimit => Error::TooLarge { limit },
-            Cause::Unsupported(what) => Error::Unsupported { name: self.known.name.clone(), what },
+            Cause::Unsupported(what) => {
+                Error::Unsupported { name: self.known.full_name.clone(), what }
+            }
             Cause::Skipped { of, field } => {
                 Error::Unsupported { name: format!("{of}.{field}"), what: SKIPPED }
             }

@@ -74,7 +74,7 @@ pub enum Error {
     )]
     TooDeep { limit: usize },
     /// The format does not support this type or field, because its serde implementation needs a
-    /// self-describing format.
+    /// self-describing format. If serde has no name for the type, `name` is its name in Rust.
     #[error("`{name}` cannot be encoded: {what}")]
     Unsupported { name: String, what: &'static str },
     /// The value's own `Serialize` failed, or the value does not survive a round trip.
@@ -87,6 +87,12 @@ pub(crate) type Name = &'static str;
 
 /// The names of all fields of a struct or variant, or of all variants of an enum.
 pub(crate) type Names = &'static [&'static str];
+
+/// Shortens a Rust type name such as `alloc::vec::Vec<shop::Order>` to `Vec<Order>`.
+pub(crate) fn without_modules(type_name: &str) -> String {
+    let paths = type_name.split_inclusive(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
+    paths.filter_map(|path| path.rsplit("::").next()).collect()
+}
 
 /// The result of a step inside the codec.
 pub(crate) type Result<T> = std::result::Result<T, Stop>;

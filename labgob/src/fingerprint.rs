@@ -1,6 +1,6 @@
 //! The fingerprint of a type, and a cache of facts about types.
 
-use std::any::TypeId;
+use std::any::{TypeId, type_name};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,9 +15,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::bytes::SINGLE_BYTE_END;
 use crate::depth::StackUse;
+use crate::error::without_modules;
 use crate::evolution::Search;
 use crate::round_trip::{Coverage, Flaw};
-use crate::trace::{Walk, trace, walk};
+use crate::trace::{ANY_KIND, Walk, trace, walk};
 
 /// Four bytes that identify a type: a hash of its name, its fields and variants, and their types,
 /// as serde describes them. Every process and build with the same definition of the type computes
@@ -117,8 +118,12 @@ pub(crate) struct TypeInfo {
     /// carries a hash of its structure that must be checked. Then it is `u64::MAX`, which no
     /// fingerprint equals, so that the fast path needs only one comparison.
     plain: u64,
-    /// serde's name of the type, for messages.
+    /// The name of the type or of its kind, such as "Entry" or "sequence", for messages. It must
+    /// contain no parenthesis, because RPC clients look for the one that follows it in the text of
+    /// [`Error::WrongType`](crate::Error::WrongType).
     pub(crate) name: String,
+    /// Like `name`, but with the Rust type in place of a mere kind, such as `Vec<Entry>`.
+    pub(crate) full_name: String,
     pub(crate) special_case: Option<SpecialCase>,
     pub(crate) stack: StackUse,
     /// The expected length of the next body, in bytes. It affects only how much memory is reserved.
@@ -197,18 +202,18 @@ pub(crate) fn known<T: DeserializeOwned + 'static>() -> &'static TypeInfo {
     let id = TypeId::of::<T>();
     match RECENT.with(|recent| recent[cache_slot(id)].get()) {
         Some((of, known)) if of == id => known,
-        _ => look_up(id, walk::<T>),
+        _ => look_up(id, walk::<T>, type_name::<T>()),
     }
 }
 
 /// Looks up the type `id` in the global table, and analyses it with `walk` if it is new.
 #[cold]
-fn look_up(id: TypeId, walk: Walk) -> &'static TypeInfo {
+fn look_up(id: TypeId, walk: Walk, rust_name: &str) -> &'static TypeInfo {
     let types = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     let remembered = types().get(&id).copied();
     // The table is not locked during the analysis, because a `Deserialize` may itself use labgob.
     let known = remembered.unwrap_or_else(|| {
-        let known = analyse(walk);
+        let known = analyse(walk, rust_name);
         types().entry(id).or_insert_with(|| Box::leak(Box::new(known)))
     });
     RECENT.with(|recent| recent[cache_slot(id)].set(Some((id, known))));
@@ -222,15 +227,25 @@ pub(crate) fn forget_type<T: 'static>() {
     RECENT.with(|recent| recent.iter().for_each(|known| known.set(None)));
 }
 
-fn analyse(walk: Walk) -> TypeInfo {
+fn analyse(walk: Walk, rust_name: &str) -> TypeInfo {
     let traced = trace(walk);
+
+    let full_name = if traced.is_named { traced.name.clone() } else { without_modules(rust_name) };
+    let name = if traced.name == ANY_KIND {
+        // serde reveals neither a name nor a kind. Type parameters could contain parentheses.
+        full_name.chars().take_while(|&c| c != '<').collect()
+    } else {
+        traced.name
+    };
+
     let hidden = traced.has_hidden_parts.then_some(SpecialCase::HiddenParts);
     let special_case = traced.unsupported.map(SpecialCase::Unsupported).or(hidden);
     TypeInfo {
         fingerprint: traced.fingerprint,
         shallow: traced.shallow,
         plain: if hidden.is_some() { u64::MAX } else { traced.fingerprint.0.into() },
-        name: traced.name,
+        name,
+        full_name,
         special_case,
         stack: traced.stack,
         expected_length: AtomicUsize::new(0),

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::error::Name;
-use crate::trace::{Hash, Traced};
+use crate::error::{Name, without_modules};
+use crate::trace::{ANY_KIND, Hash, Traced};
 
 const RESULT: Name = "Result";
 
@@ -153,7 +153,7 @@ impl Flaw {
     pub(super) fn in_trace(traced: &Traced) -> Option<Flaw> {
         let mut definitions = traced.definitions.iter().filter(|(it, _)| it.name != RESULT);
         let named = definitions.find_map(|(definition, types)| {
-            let part = definition.parts[types.iter().position(|of| of.contains("anything"))?];
+            let part = definition.parts[types.iter().position(|of| of.contains(ANY_KIND))?];
             Some(if definition.is_enum {
                 Place::of(definition.name, Some(part))
             } else {
@@ -204,12 +204,6 @@ impl Flaw {
             ))
         })
     }
-}
-
-/// Shortens `alloc::vec::Vec<shop::Order>` to `Vec<Order>`.
-fn without_modules(type_name: &str) -> String {
-    let paths = type_name.split_inclusive(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
-    paths.filter_map(|path| path.rsplit("::").next()).collect()
 }
 
 /// Finds a field that is written but never read. Decoding can still succeed if another field is

@@ -60,6 +60,10 @@ use walker::Walker;
 pub(crate) const NOT_SELF_DESCRIBING: &str = "its Deserialize needs a self-describing format \
      (deserialize_any), as `untagged`, `tag` and `flatten` do; use a plain enum or struct";
 
+/// The kind that is recorded for a part that needs a self-describing format. Like all kinds, it
+/// enters fingerprints and descriptions.
+pub(crate) const ANY_KIND: &str = "anything";
+
 /// The maximum depth of a walk. Without it, a hand-written `Deserialize` that recurses without
 /// naming a container would never finish.
 const DEPTH_MAX: usize = 64;
@@ -82,6 +86,8 @@ pub(crate) struct Traced {
     pub(crate) has_hidden_parts: bool,
     /// serde's name of the type, or the name of its kind if it has none.
     pub(crate) name: String,
+    /// Whether `name` is that of a struct or an enum, rather than a kind such as "sequence".
+    pub(crate) is_named: bool,
     /// The reason why the type cannot be encoded, if the first round of walks found that it needs a
     /// self-describing format.
     pub(crate) unsupported: Option<&'static str>,
@@ -151,6 +157,7 @@ pub(crate) fn trace_older(walk: Walk, older: Older) -> Traced {
         covered,
         has_hidden_parts,
         name: notes.name.unwrap_or_else(|| "unknown".into()),
+        is_named: notes.is_named,
         unsupported,
         needs_self_description: notes.unsupported.is_some(),
         definitions,

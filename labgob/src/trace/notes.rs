@@ -85,6 +85,8 @@ pub(super) struct Notes<'de> {
     /// Whether a struct or enum in the type can contain another value of itself.
     pub(super) recursive: bool,
     pub(super) name: Option<String>,
+    /// Whether `name` is that of a struct or an enum, rather than a kind such as "sequence".
+    pub(super) is_named: bool,
     pub(super) unsupported: Option<&'static str>,
     /// How many fields, elements or variants the value at a path should have. If a walk never
     /// visits one of them, the fingerprint is incomplete. serde's count includes the aliases of

@@ -13,7 +13,7 @@ use serde::de::{
 
 use super::hash::Hash;
 use super::notes::{Container, Notes, Path, Step};
-use super::{DEPTH_MAX, NOT_SELF_DESCRIBING, REQUESTS_MAX, fillers};
+use super::{ANY_KIND, DEPTH_MAX, NOT_SELF_DESCRIBING, REQUESTS_MAX, fillers};
 use crate::bytes::Source;
 use crate::error::{Name, Names, Result, Stop};
 use crate::evolution::Definition;
@@ -236,6 +236,7 @@ impl<'n, 'de> Walker<'n, 'de> {
         let parts = &definition.parts[..self.notes.older.kept(definition)];
         if self.notes.name.is_none() {
             self.notes.name = Some(name.to_owned());
+            self.notes.is_named = true;
         }
         let description = Hash::new().text(name).names(parts).finish();
         let next = self.notes.containers.len() as u32 + 1;
@@ -561,7 +562,7 @@ impl<'de> Deserializer<'de> for Walker<'_, 'de> {
     }
 
     fn deserialize_any<V: Visitor<'de>>(mut self, _visitor: V) -> Result<V::Value> {
-        self.note("anything", 0)?;
+        self.note(ANY_KIND, 0)?;
         self.notes.unsupported = Some(NOT_SELF_DESCRIBING);
         Err(Stop::end_of_walk())
     }

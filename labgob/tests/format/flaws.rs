@@ -120,3 +120,28 @@ fn json_is_text_only_in_a_binary_format() {
     assert_eq!(serde_json::to_value(&value).unwrap(), *value);
     assert_eq!(serde_json::from_str::<Json<Value>>(r#"{"colour":"red"}"#).unwrap(), value);
 }
+
+/// serde does not reveal the name of a tagged enum, or of a struct with a flattened field.
+#[test]
+fn the_codec_names_an_unsupported_type_as_the_program_does() {
+    derived! {
+        #[serde(tag = "type")]
+        enum Event<T> { Noted { note: T } }
+        struct Flat { #[serde(flatten)] rest: BTreeMap<String, u8> }
+    }
+    fn name_in_error<T: Serialize + DeserializeOwned + 'static>(value: T) -> String {
+        match labgob::encode(&value) {
+            Err(Error::Unsupported { name, .. }) => name,
+            other => panic!("expected an unsupported type, got {other:?}"),
+        }
+    }
+
+    assert_eq!(name_in_error(Event::Noted { note: 1_u8 }), "Event<u8>");
+    assert_eq!(name_in_error(vec![Event::Noted { note: 1_u8 }]), "Vec<Event<u8>>");
+    assert_eq!(name_in_error(Flat { rest: BTreeMap::new() }), "Flat");
+
+    // RPC clients expect a fingerprint after the first parenthesis, so the tuple must not appear.
+    let number = labgob::encode(&1_u8).unwrap();
+    let error = labgob::decode::<Event<(u8, u8)>>(&number).map(drop).unwrap_err().to_string();
+    assert!(error.contains(", expected Event ("), "{error}");
+}
