@@ -93,3 +93,15 @@ fn a_worker_of_an_interrupted_job_stays_out_of_the_next_one() {
     assert_eq!(output(&folder, "out"), ["new 1"]);
     fs::remove_dir_all(&folder).unwrap();
 }
+
+/// Nobody listens on the socket of an interrupted job. A new coordinator refuses to start, and
+/// [`Process::coordinator`] must not mistake the old file for a coordinator that is ready.
+#[test]
+#[should_panic(expected = "has files of another job")]
+fn a_socket_file_is_not_a_running_coordinator() {
+    let folder = folder("stale-socket");
+    fs::write(folder.join("input"), "word").unwrap();
+    drop(Process::coordinator(&folder, "out", &["input"]));
+
+    Process::coordinator(&folder, "out", &["input"]);
+}

@@ -14,7 +14,11 @@ fn three_workers_are_three_processes_1() {
     fs::write(folder.join("b.txt"), "to be, that is \"the question\"").unwrap();
     let coordinator = Process::coordinator(&folder, "out", &["a.txt", "b.txt"]);
     for worker in [(); 3].map(|()| Process::start(&folder, &["worker", "out", "wc"])) {
-        worker.succeeds();
+        // On a busy machine, the other workers may finish the job before this one has started.
+        let (has_succeeded, messages) = worker.end();
+        let was_too_late =
+            messages.contains("no coordinator runs in") && !folder.join("out/mr-socket").exists();
+        assert!(has_succeeded || was_too_late, "{messages}");
     }
     coordinator.succeeds();
     let expected = ["be 3", "is 1", "not 1", "or 1", "question 1", "that 1", "the 1", "to 3"];

@@ -40,18 +40,30 @@ pub struct Process(Child);
 
 impl Process {
     pub fn start(folder: &Path, arguments: &[&str]) -> Process {
+        Process::start_with_stdout(folder, arguments, Stdio::null())
+    }
+
+    fn start_with_stdout(folder: &Path, arguments: &[&str], stdout: Stdio) -> Process {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mapreduce"));
-        command.args(arguments).current_dir(folder).stdout(Stdio::null()).stderr(Stdio::piped());
+        command.args(arguments).current_dir(folder).stdout(stdout).stderr(Stdio::piped());
         Process(command.spawn().unwrap())
     }
 
-    /// Starts a coordinator, and waits until workers can reach it.
+    /// Starts a coordinator, and waits until it announces that workers can reach it. The socket's
+    /// file would not prove that, because it appears before the socket accepts connections.
     #[track_caller]
     pub fn coordinator(folder: &Path, out: &str, files: &[&str]) -> Process {
-        let mut process = Process::start(folder, &[&["coordinator", out], files].concat());
-        let listens = || folder.join(out).join("mr-socket").exists();
-        wait_until("the coordinator", || listens() || process.has_ended());
-        if !listens() {
+        let stdout_path = folder.join("coordinator.stdout");
+        let stdout = fs::File::create(&stdout_path).unwrap();
+        let arguments = [&["coordinator", out], files].concat();
+        let mut process = Process::start_with_stdout(folder, &arguments, stdout.into());
+
+        let is_ready = || {
+            let printed = fs::read(&stdout_path).unwrap();
+            String::from_utf8_lossy(&printed).contains("Now start workers")
+        };
+        wait_until("the coordinator", || is_ready() || process.has_ended());
+        if !is_ready() {
             panic!("the coordinator has ended at once: {}", process.end().1);
         }
         process
