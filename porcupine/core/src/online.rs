@@ -11,13 +11,23 @@
 //! The effect of a call may depend on its response, so events are buffered until the outcomes of
 //! all earlier calls are known. A call that takes too long is treated as one that never returns
 //! ([`Online::with_window`]). The check may then miss a violation, but never reports a false one.
+//!
+//! A call that never returns is *pending*: it may take effect at any later time. It is kept until
+//! it has certainly done so, or until [`Model::outlook`] says that it no longer can, as for a put
+//! whose version has passed. Pending calls that remain possible slow the check down. If their
+//! effects add up, as those of appends do, a few of them can make the verdict unknown.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::Hash;
 
 use crate::check::Verdict;
-use crate::hash::Set;
+use crate::hash::Map;
 use crate::history::{Event, EventKind, HistoryError};
-use crate::model::{Model, Step};
+use crate::model::{Model, Outlook, Step};
+
+/// How many similar configurations are examined to see whether one covers a new configuration. The
+/// limit keeps the search from taking quadratic time, and at worst a redundant one is kept.
+const MAX_COMPARISONS: usize = 64;
 
 /// Checks a history while it is recorded.
 ///
@@ -39,15 +49,16 @@ use crate::model::{Model, Step};
 #[derive(Debug)]
 pub struct Online<M: Model> {
     model: M,
-    /// The state of each partition. It is `None` once a partition has had too many configurations,
-    /// after which nothing is known about it.
-    parts: BTreeMap<String, Option<Part<M>>>,
-    /// The partition of each open call.
-    calls: BTreeMap<u64, Called>,
-    events: usize,
-    most_configurations: usize,
+    /// The partitions by name. An entry is `None` once the check has given up on that partition.
+    partitions: BTreeMap<String, Option<Partition<M>>>,
+    /// Whether any partition is `None`.
+    has_given_up: bool,
+    /// The calls whose outcome has not been recorded yet, by id.
+    open_calls: BTreeMap<u64, OpenCall>,
+    event_count: usize,
+    max_configurations: usize,
     window: usize,
-    illegal: Option<Violation>,
+    violation: Option<Violation>,
 }
 
 /// The point at which a history stopped being linearizable.
@@ -61,50 +72,23 @@ pub struct Violation {
     pub operation: String,
 }
 
+/// The position of a call among all events. It identifies the call, whereas the user's id may be
+/// used again while the call is still buffered or pending.
+type Position = usize;
+
 #[derive(Debug)]
-struct Called {
-    part: String,
+struct OpenCall {
+    partition: String,
     client: i64,
-    /// The position of the call among all events.
-    entry: usize,
+    position: Position,
 }
 
 #[derive(Debug)]
-enum CallEnd<O> {
-    Known(O),
+enum Outcome<O> {
+    Returned(O),
     /// The call may take effect at any later time, or never.
     Pending,
     DidNotHappen,
-}
-
-/// An open operation that the configurations refer to.
-#[derive(Debug)]
-struct Open<I, O> {
-    client: i64,
-    input: I,
-    output: Option<O>,
-    read_only: bool,
-}
-
-/// The result of one order of the past operations.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Configuration<S> {
-    /// The ids of open operations that are done.
-    done: BTreeSet<u64>,
-    state: S,
-}
-
-/// A buffered event: the id of a call with its client and input, or just the id for a return.
-type Waiting<I> = (u64, Option<(i64, I)>);
-
-#[derive(Debug)]
-struct Part<M: Model> {
-    /// Events that wait to be checked.
-    waiting: VecDeque<Waiting<M::Input>>,
-    /// The outcome of each buffered call, or `None` while it is not known.
-    outcomes: BTreeMap<u64, Option<CallEnd<M::Output>>>,
-    open: BTreeMap<u64, Open<M::Input, M::Output>>,
-    configurations: Vec<Configuration<M::State>>,
 }
 
 impl<M: Model> Online<M> {
@@ -113,12 +97,13 @@ impl<M: Model> Online<M> {
     pub fn new(model: M) -> Self {
         Online {
             model,
-            parts: BTreeMap::new(),
-            calls: BTreeMap::new(),
-            events: 0,
-            most_configurations: 100_000,
+            partitions: BTreeMap::new(),
+            has_given_up: false,
+            open_calls: BTreeMap::new(),
+            event_count: 0,
+            max_configurations: 100_000,
             window: 10_000,
-            illegal: None,
+            violation: None,
         }
     }
 
@@ -126,7 +111,7 @@ impl<M: Model> Online<M> {
     /// effect) per partition. Beyond it, the verdict becomes unknown. The default is 100,000.
     #[must_use]
     pub fn with_configurations(mut self, most: usize) -> Self {
-        self.most_configurations = most.max(1);
+        self.max_configurations = most.max(1);
         self
     }
 
@@ -138,29 +123,25 @@ impl<M: Model> Online<M> {
         self
     }
 
-    /// Records a call.
+    /// Records a call. Its id may be used again once its outcome has been recorded.
     ///
     /// # Errors
     ///
     /// [`HistoryError`] if an open call has the same id, or if the client has another open call.
     pub fn call(&mut self, client: i64, id: u64, input: M::Input) -> Result<Verdict, HistoryError> {
-        let entry = self.events;
-        self.events += 1;
-        if self.calls.contains_key(&id) {
-            return Err(HistoryError::DuplicateId { entry, id });
+        let position = self.count_event();
+        if self.open_calls.contains_key(&id) {
+            return Err(HistoryError::DuplicateId { entry: position, id });
         }
-        if let Some(earlier) = self.calls.values().find(|called| called.client == client) {
-            return Err(HistoryError::Overlap { entry, earlier: earlier.entry, client });
+        if let Some(open) = self.open_calls.values().find(|open| open.client == client) {
+            return Err(HistoryError::Overlap { entry: position, earlier: open.position, client });
         }
+
         let name = self.model.partition(&input).into_owned();
-        let model = &self.model;
-        let part = self.parts.entry(name.clone()).or_insert_with(|| Some(Part::new(model)));
-        if let Some(part) = part {
-            part.waiting.push_back((id, Some((client, input))));
-            part.outcomes.insert(id, None);
-        }
-        self.calls.insert(id, Called { part: name.clone(), client, entry });
-        self.settle(&name);
+        self.open_calls.insert(id, OpenCall { partition: name.clone(), client, position });
+        self.update_partition(name, |partition| {
+            partition.buffer_call(position, Call { id, client, input });
+        });
         Ok(self.verdict())
     }
 
@@ -176,18 +157,18 @@ impl<M: Model> Online<M> {
         id: u64,
         output: M::Output,
     ) -> Result<Verdict, HistoryError> {
-        self.outcome(client, id, CallEnd::Known(output))
+        self.end_call(client, id, Outcome::Returned(output))
     }
 
     /// Records that a call certainly did not happen and never will.
     pub fn did_not_happen(&mut self, client: i64, id: u64) -> Result<Verdict, HistoryError> {
-        self.outcome(client, id, CallEnd::DidNotHappen)
+        self.end_call(client, id, Outcome::DidNotHappen)
     }
 
     /// Records that the outcome of a call will never be known, for example after a timeout. Its
     /// client may continue, but counts as a new client from then on.
     pub fn unknown(&mut self, client: i64, id: u64) -> Result<Verdict, HistoryError> {
-        self.outcome(client, id, CallEnd::Pending)
+        self.end_call(client, id, Outcome::Pending)
     }
 
     /// Records a call or a return.
@@ -201,9 +182,9 @@ impl<M: Model> Online<M> {
     /// [`Verdict::Illegal`] as soon as a violation is certain; [`Verdict::Unknown`] if a partition
     /// exceeded its limit; otherwise [`Verdict::Ok`], meaning no violation so far.
     pub fn verdict(&self) -> Verdict {
-        if self.illegal.is_some() {
+        if self.violation.is_some() {
             Verdict::Illegal
-        } else if self.parts.values().any(Option::is_none) {
+        } else if self.has_given_up {
             Verdict::Unknown
         } else {
             Verdict::Ok
@@ -212,174 +193,377 @@ impl<M: Model> Online<M> {
 
     /// The first violation.
     pub fn violation(&self) -> Option<&Violation> {
-        self.illegal.as_ref()
+        self.violation.as_ref()
     }
 
     /// The verdict if no more events follow. Open calls then count as calls that never returned.
     pub fn finish(mut self) -> Verdict {
-        let open: Vec<(u64, i64)> =
-            self.calls.iter().map(|(id, called)| (*id, called.client)).collect();
-        for (id, client) in open {
-            // All of these calls are open, so this cannot fail.
-            let _ = self.unknown(client, id);
+        for call in std::mem::take(&mut self.open_calls).into_values() {
+            self.update_partition(call.partition, |partition| {
+                partition.buffer_outcome(call.position, Outcome::Pending);
+            });
         }
         self.verdict()
     }
 
     /// The number of stored configurations and waiting events in all partitions.
     pub fn size(&self) -> usize {
-        self.parts
-            .values()
-            .flatten()
-            .map(|part| part.configurations.len() + part.waiting.len())
-            .sum()
+        let partitions = self.partitions.values().flatten();
+        partitions.map(|partition| partition.configurations.len() + partition.buffer.len()).sum()
     }
 
-    fn outcome(
+    /// Returns the position of a new event.
+    fn count_event(&mut self) -> Position {
+        self.event_count += 1;
+        self.event_count - 1
+    }
+
+    fn end_call(
         &mut self,
         client: i64,
         id: u64,
-        outcome: CallEnd<M::Output>,
+        outcome: Outcome<M::Output>,
     ) -> Result<Verdict, HistoryError> {
-        let entry = self.events;
-        self.events += 1;
-        let caller = self.calls.get(&id).map(|called| called.client);
-        if let Some(caller) = caller.filter(|caller| *caller != client) {
-            return Err(HistoryError::OtherClient { entry, client, caller });
+        let entry = self.count_event();
+        if let Some(call) = self.open_calls.get(&id)
+            && call.client != client
+        {
+            return Err(HistoryError::OtherClient { entry, client, caller: call.client });
         }
-        let Some(called) = self.calls.remove(&id) else {
+        let Some(call) = self.open_calls.remove(&id) else {
             return Err(HistoryError::UnmatchedReturn { entry, id });
         };
-        // A call that is no longer buffered is already being treated as one that never returns.
-        if let Some(Some(part)) = self.parts.get_mut(&called.part)
-            && let Some(waiting) = part.outcomes.get_mut(&id)
-        {
-            if let CallEnd::Known(_) = outcome {
-                part.waiting.push_back((id, None));
-            }
-            *waiting = Some(outcome);
-        }
-        self.settle(&called.part);
+
+        self.update_partition(call.partition, |partition| {
+            partition.buffer_outcome(call.position, outcome);
+        });
         Ok(self.verdict())
     }
 
-    /// Processes the events that need not wait any longer.
-    fn settle(&mut self, name: &str) {
-        let Some(entry) = self.parts.get_mut(name) else { return };
-        let Some(part) = entry.as_mut().filter(|_| self.illegal.is_none()) else { return };
-        while let Some((id, _)) = part.waiting.front() {
-            let is_unknown = matches!(part.outcomes.get(id), Some(None));
-            if is_unknown && part.waiting.len() <= self.window {
-                return;
-            }
-            match part.waiting.pop_front() {
-                Some((id, Some((client, input)))) => part.open(&self.model, id, client, input),
-                Some((id, None)) => match part.close(&self.model, id, self.most_configurations) {
-                    Verdict::Ok => {}
-                    Verdict::Illegal => {
-                        self.illegal = part.open.get(&id).map(|open| Violation {
-                            partition: name.to_owned(),
-                            id,
-                            client: open.client,
-                            operation: self
-                                .model
-                                .describe_operation(&open.input, open.output.as_ref()),
-                        });
-                        return;
-                    }
-                    Verdict::Unknown => {
-                        *entry = None;
-                        return;
-                    }
-                },
-                None => return,
+    /// Lets `add_event` add to a partition's buffer, and checks the events that are then ready.
+    /// Does nothing if the event can no longer change the verdict.
+    fn update_partition(&mut self, name: String, add_event: impl FnOnce(&mut Partition<M>)) {
+        if self.violation.is_some() {
+            return;
+        }
+        let entry =
+            self.partitions.entry(name).or_insert_with(|| Some(Partition::new(&self.model)));
+        let Some(partition) = entry else { return };
+
+        add_event(partition);
+        match partition.check_buffer(&self.model, self.window, self.max_configurations) {
+            Ok(()) => {}
+            Err(Stop::Illegal(violation)) => self.violation = Some(violation),
+            Err(Stop::GaveUp) => {
+                *entry = None;
+                self.has_given_up = true;
             }
         }
     }
 }
 
-impl<M: Model> Part<M> {
+/// The reason why the check of a partition ends.
+enum Stop {
+    Illegal(Violation),
+    /// There are too many configurations, or the model was interrupted or contradicts its hint.
+    GaveUp,
+}
+
+/// The check of one partition. A call first waits in `buffer`, and then moves to `answered` or to
+/// `pending`, depending on its outcome.
+#[derive(Debug)]
+struct Partition<M: Model> {
+    /// The events that have not been checked yet, oldest first.
+    buffer: VecDeque<Buffered<M::Input>>,
+    /// The outcome of each call in `buffer`, or `None` while it is not known.
+    outcomes: BTreeMap<Position, Option<Outcome<M::Output>>>,
+    /// The operations whose call has left `buffer`, and whose return is still in it.
+    answered: BTreeMap<Position, Answered<M::Input, M::Output>>,
+    /// The calls that never return, and may still take effect.
+    pending: BTreeMap<Position, Pending<M::Input>>,
+    /// The results of the legal orders of the events that have left `buffer`.
+    configurations: Vec<Configuration<M::State>>,
+}
+
+#[derive(Debug)]
+enum Buffered<I> {
+    Call(Position, Call<I>),
+    /// The return of the call at this position.
+    Return(Position),
+}
+
+#[derive(Debug)]
+struct Call<I> {
+    id: u64,
+    client: i64,
+    input: I,
+}
+
+#[derive(Debug)]
+struct Answered<I, O> {
+    call: Call<I>,
+    output: O,
+    is_read_only: bool,
+}
+
+#[derive(Debug)]
+struct Pending<I> {
+    input: I,
+    /// The previous pending call with the same input. The two are interchangeable, so this one is
+    /// tried only after its twin has taken effect.
+    twin: Option<Position>,
+}
+
+impl<M: Model> Partition<M> {
     fn new(model: &M) -> Self {
-        Part {
-            waiting: VecDeque::new(),
+        let initial =
+            Configuration { state: model.init(), done: BTreeSet::new(), used: BTreeSet::new() };
+        Partition {
+            buffer: VecDeque::new(),
             outcomes: BTreeMap::new(),
-            open: BTreeMap::new(),
-            configurations: vec![Configuration { done: BTreeSet::new(), state: model.init() }],
+            answered: BTreeMap::new(),
+            pending: BTreeMap::new(),
+            configurations: vec![initial],
         }
     }
 
-    fn open(&mut self, model: &M, id: u64, client: i64, input: M::Input) {
-        let output = match self.outcomes.remove(&id).flatten() {
-            Some(CallEnd::Known(output)) => Some(output),
-            Some(CallEnd::Pending) | None => None,
-            Some(CallEnd::DidNotHappen) => return,
-        };
-        let read_only = model.read_only(&input, output.as_ref());
-        // Without an answer, such a call has no effect, whether it happens or not.
-        if !read_only || output.is_some() {
-            self.open.insert(id, Open { client, input, output, read_only });
-        }
+    fn buffer_call(&mut self, position: Position, call: Call<M::Input>) {
+        self.buffer.push_back(Buffered::Call(position, call));
+        self.outcomes.insert(position, None);
     }
 
-    /// Handles the return of the operation with this id, by trying every order that ends with it.
-    /// The verdict is unknown if that gives more than `most` configurations.
-    fn close(&mut self, model: &M, id: u64, most: usize) -> Verdict {
-        let mut work = std::mem::take(&mut self.configurations);
-        let mut seen: Set<Configuration<M::State>> = work.iter().cloned().collect();
-        let mut kept: Set<Configuration<M::State>> = Set::default();
-        while let Some(mut configuration) = work.pop() {
-            // Linearize the read-only operations immediately, if they are legal in this state.
-            for (other, open) in self.open.iter().filter(|(_, open)| open.read_only) {
-                let step = model.step(&configuration.state, &open.input, open.output.as_ref());
-                if step == Step::Unchanged {
-                    configuration.done.insert(*other);
+    fn buffer_outcome(&mut self, position: Position, outcome: Outcome<M::Output>) {
+        // A call that is no longer buffered is already being treated as one that never returns.
+        let Some(entry) = self.outcomes.get_mut(&position) else { return };
+        if let Outcome::Returned(_) = outcome {
+            self.buffer.push_back(Buffered::Return(position));
+        }
+        *entry = Some(outcome);
+    }
+
+    /// Checks the buffered events, up to the first call whose outcome is worth waiting for.
+    fn check_buffer(
+        &mut self,
+        model: &M,
+        window: usize,
+        max_configurations: usize,
+    ) -> Result<(), Stop> {
+        while let Some(event) = self.take_ready_event(window) {
+            match event {
+                Buffered::Call(position, call) => self.on_call(model, position, call),
+                Buffered::Return(position) => {
+                    self.on_return(model, position, max_configurations)?
                 }
             }
-            if configuration.done.remove(&id) {
-                if kept.insert(configuration.clone()) {
-                    self.configurations.push(configuration);
-                }
+        }
+        Ok(())
+    }
+
+    fn take_ready_event(&mut self, window: usize) -> Option<Buffered<M::Input>> {
+        if let Buffered::Call(position, _) = self.buffer.front()?
+            && self.outcomes[position].is_none()
+            && self.buffer.len() <= window
+        {
+            return None;
+        }
+        self.buffer.pop_front()
+    }
+
+    fn on_call(&mut self, model: &M, position: Position, call: Call<M::Input>) {
+        match self.outcomes.remove(&position).flatten().unwrap_or(Outcome::Pending) {
+            Outcome::Returned(output) => {
+                let is_read_only = model.read_only(&call.input, Some(&output));
+                self.answered.insert(position, Answered { call, output, is_read_only });
+            }
+            // A read without an answer makes no difference, whether it happens or not.
+            Outcome::Pending if model.read_only(&call.input, None) => {}
+            Outcome::Pending => {
+                let twin = self.pending.iter().rfind(|(_, earlier)| earlier.input == call.input);
+                let twin = twin.map(|(position, _)| *position);
+                self.pending.insert(position, Pending { input: call.input, twin });
+            }
+            Outcome::DidNotHappen => {}
+        }
+    }
+
+    /// Replaces the configurations by the results of all orders that end with the returning
+    /// operation.
+    fn on_return(
+        &mut self,
+        model: &M,
+        returning: Position,
+        max_configurations: usize,
+    ) -> Result<(), Stop> {
+        let mut frontier = Frontier::new(std::mem::take(&mut self.configurations));
+        let mut results = Vec::new();
+        while let Some(mut configuration) = frontier.queue.pop_front() {
+            self.linearize_reads(model, &mut configuration)?;
+            if configuration.done.remove(&returning) {
+                results.push(configuration);
                 continue;
             }
-            for (other, open) in &self.open {
-                let is_done = open.read_only || configuration.done.contains(other);
-                if is_done || self.has_twin(*other, open, &configuration) {
-                    continue;
-                }
-                let mut next = configuration.clone();
-                match model.step(&configuration.state, &open.input, open.output.as_ref()) {
-                    Step::Illegal => continue,
-                    Step::Interrupted => return Verdict::Unknown,
-                    Step::Unchanged => {}
-                    Step::To(state) => next.state = state,
-                }
-                next.done.insert(*other);
-                if seen.insert(next.clone()) {
-                    work.push(next);
-                }
-            }
-            if seen.len() + kept.len() > most {
-                return Verdict::Unknown;
+
+            self.try_answered_writes(model, &configuration, &mut frontier)?;
+            self.try_pending_calls(model, &configuration, &mut frontier)?;
+            if frontier.count > max_configurations {
+                return Err(Stop::GaveUp);
             }
         }
-        if self.configurations.is_empty() {
-            return Verdict::Illegal;
+
+        let Answered { call, output, .. } =
+            self.answered.remove(&returning).expect("a call is checked before its return");
+        if results.is_empty() {
+            return Err(Stop::Illegal(Violation {
+                partition: model.partition(&call.input).into_owned(),
+                id: call.id,
+                client: call.client,
+                operation: model.describe_operation(&call.input, Some(&output)),
+            }));
         }
-        self.open.remove(&id);
-        Verdict::Ok
+
+        self.forget_spent_calls(model, &mut results);
+        self.configurations = Frontier::new(results).queue.into();
+        Ok(())
     }
 
-    /// Whether an earlier call that never returns has the same input and is not done. Such calls
-    /// are interchangeable, so only the first one has to be tried.
-    fn has_twin(
+    /// Marks the read-only operations that are legal in this configuration as done. No later
+    /// position needs to be tried for them (see [`Model::read_only`]).
+    fn linearize_reads(
         &self,
-        id: u64,
-        one: &Open<M::Input, M::Output>,
-        configuration: &Configuration<M::State>,
-    ) -> bool {
-        let is_twin = |(other, open): (&u64, &Open<M::Input, M::Output>)| {
-            open.output.is_none() && open.input == one.input && !configuration.done.contains(other)
-        };
-        one.output.is_none() && self.open.range(..id).any(is_twin)
+        model: &M,
+        configuration: &mut Configuration<M::State>,
+    ) -> Result<(), Stop> {
+        for (position, read) in &self.answered {
+            if !read.is_read_only || configuration.done.contains(position) {
+                continue;
+            }
+            match model.step(&configuration.state, &read.call.input, Some(&read.output)) {
+                Step::Illegal => continue,
+                Step::Unchanged => {}
+                Step::To(state) if state == configuration.state => {}
+                Step::To(_) | Step::Interrupted => return Err(Stop::GaveUp),
+            }
+            configuration.done.insert(*position);
+        }
+        Ok(())
+    }
+
+    /// Adds the configurations that follow from `before` by one more answered operation.
+    fn try_answered_writes(
+        &self,
+        model: &M,
+        before: &Configuration<M::State>,
+        frontier: &mut Frontier<M::State>,
+    ) -> Result<(), Stop> {
+        for (position, write) in &self.answered {
+            if write.is_read_only || before.done.contains(position) {
+                continue;
+            }
+            let mut after = match model.step(&before.state, &write.call.input, Some(&write.output))
+            {
+                Step::Illegal => continue,
+                Step::Unchanged => before.clone(),
+                Step::To(state) => before.with_state(state),
+                Step::Interrupted => return Err(Stop::GaveUp),
+            };
+            after.done.insert(*position);
+            frontier.add(after);
+        }
+        Ok(())
+    }
+
+    /// Adds the configurations that follow from `before` if one more pending call takes effect.
+    fn try_pending_calls(
+        &self,
+        model: &M,
+        before: &Configuration<M::State>,
+        frontier: &mut Frontier<M::State>,
+    ) -> Result<(), Stop> {
+        let is_unused =
+            |position| self.pending.contains_key(&position) && !before.used.contains(&position);
+        for (position, call) in &self.pending {
+            if before.used.contains(position) || call.twin.is_some_and(is_unused) {
+                continue;
+            }
+            let mut after = match model.step(&before.state, &call.input, None) {
+                // The call need not happen at all, so it is tried only where it has an effect.
+                Step::Illegal | Step::Unchanged => continue,
+                Step::To(state) => before.with_state(state),
+                Step::Interrupted => return Err(Stop::GaveUp),
+            };
+            after.used.insert(*position);
+            frontier.add(after);
+        }
+        Ok(())
+    }
+
+    /// Forgets the pending calls that can no longer take effect in any of the configurations.
+    fn forget_spent_calls(&mut self, model: &M, configurations: &mut [Configuration<M::State>]) {
+        self.pending.retain(|position, call| {
+            configurations.iter().any(|configuration| {
+                let outlook = model.outlook(&configuration.state, &call.input, None);
+                let is_too_late = matches!(outlook, Outlook::Spent | Outlook::Never);
+                !is_too_late && !configuration.used.contains(position)
+            })
+        });
+        for configuration in configurations {
+            configuration.used.retain(|position| self.pending.contains_key(position));
+        }
+    }
+}
+
+/// The result of one order of the past operations.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Configuration<S> {
+    state: S,
+    /// The operations in `Partition::answered` that this order includes.
+    done: Positions,
+    /// The calls in `Partition::pending` that this order includes.
+    used: Positions,
+}
+
+type Positions = BTreeSet<Position>;
+
+impl<S> Configuration<S> {
+    fn with_state(&self, state: S) -> Self {
+        Configuration { state, done: self.done.clone(), used: self.used.clone() }
+    }
+}
+
+/// The queue of a breadth-first search, which drops repeated and covered configurations.
+///
+/// One configuration *covers* another if they differ only in that the other has used further
+/// pending calls. Since those need never happen, the first can do everything that the other can.
+/// For example, "a pending write took effect and was overwritten" is covered by "it has not taken
+/// effect yet". If both were kept, each timeout would double the number of configurations.
+struct Frontier<S> {
+    queue: VecDeque<Configuration<S>>,
+    /// Every configuration that has been in `queue`, grouped by its `state` and `done`. A group
+    /// holds the `used` sets with their sizes, so that the smallest come first.
+    seen: Map<(S, Positions), BTreeSet<(usize, Positions)>>,
+    /// The number of configurations in `seen`.
+    count: usize,
+}
+
+impl<S: Clone + Eq + Hash> Frontier<S> {
+    fn new(mut configurations: Vec<Configuration<S>>) -> Self {
+        // A configuration must be added before those that it covers.
+        configurations.sort_by_key(|configuration| configuration.used.len());
+
+        let mut frontier = Frontier { queue: VecDeque::new(), seen: Map::default(), count: 0 };
+        for configuration in configurations {
+            frontier.add(configuration);
+        }
+        frontier
+    }
+
+    fn add(&mut self, new: Configuration<S>) {
+        let similar = self.seen.entry((new.state.clone(), new.done.clone())).or_default();
+        let is_covered =
+            similar.iter().take(MAX_COMPARISONS).any(|(_, used)| used.is_subset(&new.used));
+        if !is_covered && similar.insert((new.used.len(), new.used.clone())) {
+            self.count += 1;
+            self.queue.push_back(new);
+        }
     }
 }

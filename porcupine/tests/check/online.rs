@@ -1,12 +1,14 @@
 //! The online check, event by event, must reach the same verdict as the check of the whole history.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use porcupine::models::queue::{self, Queue};
 use porcupine::models::register::{self, Register};
 use porcupine::models::versioned_kv::{self, VersionedKv};
 use porcupine::{
-    Event, EventKind, HistoryError, Model, Online, Operation, Options, Recorder, Verdict,
+    Event, EventKind, HistoryError, Model, Online, Operation, Options, Recorder, Step, Verdict,
     check_operations, operations_from_events,
 };
 use rand::RngExt;
@@ -48,14 +50,18 @@ fn events<I: Clone, O: Clone>(history: &[Operation<I, O>]) -> Vec<Event<I, O>> {
     events
 }
 
-fn compare<M: Model + Clone>(model: &M, mut make: impl FnMut(&mut Rng) -> History<M>)
+fn compare<M: Model + Clone>(model: &M, mut make: impl FnMut(&mut Rng, usize) -> History<M>)
 where
     M::Input: Clone,
     M::Output: Clone,
 {
     let mut illegal = 0;
     for seed in 0..cases() / 4 {
-        let events = events(&make(&mut rng(seed)));
+        let longer = events(&make(&mut rng(seed), 14));
+        compare_with_failed_calls(model.clone(), &longer, seed);
+        compare_with_failed_calls(Ported(model.clone()), &longer, seed);
+
+        let events = events(&make(&mut rng(seed), 8));
         let whole = operations_from_events(events.clone()).unwrap();
         let expected = check_operations(model, &whole, &Options::default()).unwrap().verdict();
         let mut online = Online::new(model.clone());
@@ -86,15 +92,91 @@ where
     assert!(illegal > cases() / 40, "{illegal} illegal");
 }
 
+/// Compares the two checkers after turning some returns into timeouts, and a few into calls that
+/// did not happen. Each client uses the same id for all its calls.
+fn compare_with_failed_calls<M: Model + Clone>(
+    model: M,
+    events: &[Event<M::Input, M::Output>],
+    seed: u64,
+) where
+    M::Input: Clone,
+    M::Output: Clone,
+{
+    let mut rng = rng(!seed);
+    let mut online = Online::new(model.clone());
+    // For the main checker, each operation has a client of its own, which may stay pending.
+    let mut operations = BTreeMap::new();
+    for (time, Event { client, id, kind }) in (0..).zip(events.iter().cloned()) {
+        let reused_id = client as u64;
+        match kind {
+            EventKind::Call(input) => {
+                online.call(client, reused_id, input.clone()).unwrap();
+                operations.insert(id, Operation::pending(id as i64, time, input));
+            }
+            EventKind::Return(_) if rng.random_bool(0.3) => {
+                online.unknown(client, reused_id).unwrap();
+            }
+            EventKind::Return(_) if rng.random_bool(0.05) => {
+                online.did_not_happen(client, reused_id).unwrap();
+                operations.remove(&id);
+            }
+            EventKind::Return(output) => {
+                online.returned(client, reused_id, output.clone()).unwrap();
+                let Operation { client, call, input, .. } = operations.remove(&id).unwrap();
+                operations.insert(id, Operation::new(client, call, input, time, output));
+            }
+        }
+    }
+
+    let whole: History<M> = operations.into_values().collect();
+    let expected = check_operations(&model, &whole, &Options::default()).unwrap().verdict();
+    assert_eq!(online.finish(), expected, "seed {seed}: {whole:#?}");
+}
+
+/// A model as somebody would port it from Go: every legal step returns a state, even if that has
+/// not changed, and there is no outlook.
+#[derive(Clone)]
+struct Ported<M>(M);
+
+impl<M: Model> Model for Ported<M> {
+    type State = M::State;
+    type Input = M::Input;
+    type Output = M::Output;
+
+    fn init(&self) -> M::State {
+        self.0.init()
+    }
+
+    fn step(
+        &self,
+        state: &M::State,
+        input: &M::Input,
+        output: Option<&M::Output>,
+    ) -> Step<M::State> {
+        match self.0.step(state, input, output) {
+            Step::Unchanged => Step::To(state.clone()),
+            step => step,
+        }
+    }
+
+    fn read_only(&self, input: &M::Input, output: Option<&M::Output>) -> bool {
+        self.0.read_only(input, output)
+    }
+
+    fn partition<'a>(&self, input: &'a M::Input) -> Cow<'a, str> {
+        self.0.partition(input)
+    }
+}
+
 #[test]
 fn registers_agree() {
     use register::{Input, Output};
     let model = Register::new();
-    compare(&model, |rng| {
+    compare(&model, |rng, length| {
         history(
             &model,
             rng,
-            8,
+            length,
             &mut |rng| match rng.random_range(0..3) {
                 0 => Input::Read,
                 1 => Input::Cas(rng.random_range(0..3), rng.random_range(0..3)),
@@ -114,11 +196,11 @@ fn registers_agree() {
 fn queues_agree() {
     use queue::{Input, Output};
     let model = Queue::new();
-    compare(&model, |rng| {
+    compare(&model, |rng, length| {
         history(
             &model,
             rng,
-            8,
+            length,
             &mut |rng| match rng.random_range(0..2) {
                 0 => Input::Enqueue(rng.random_range(0..3)),
                 _ => Input::Dequeue,
@@ -139,11 +221,11 @@ fn queues_agree() {
 #[test]
 fn stores_agree() {
     use versioned_kv::{Input, Output};
-    compare(&VersionedKv, |rng| {
+    compare(&VersionedKv, |rng, length| {
         history(
             &VersionedKv,
             rng,
-            8,
+            length,
             &mut |rng| {
                 let key = ["a", "b"][rng.random_range(0..2)];
                 match rng.random_range(0..3) {
@@ -212,6 +294,78 @@ fn outcomes_that_are_no_answers() {
     online.did_not_happen(1, 1).unwrap();
     assert_eq!(read(&mut online, 10, None), Verdict::Ok);
     assert_eq!(read(&mut online, 11, Some(1)), Verdict::Illegal);
+}
+
+/// A slow call keeps the wrong read in the buffer until its id has been used again.
+#[test]
+fn a_reused_id_does_not_hide_a_violation() {
+    use register::{Input, Output};
+    let mut online = Online::new(Register::new());
+    online.call(1, 1, Input::Read).unwrap();
+    online.call(2, 2, Input::Read).unwrap();
+    online.returned(2, 2, Output::Value(Some(99))).unwrap();
+    online.call(2, 2, Input::Read).unwrap();
+    online.unknown(2, 2).unwrap();
+    assert_eq!(online.returned(1, 1, Output::Value(None)), Ok(Verdict::Illegal));
+
+    // The test may go on, but its events no longer need memory.
+    let size = online.size();
+    online.call(1, 1, Input::Read).unwrap();
+    assert_eq!(online.size(), size);
+}
+
+/// In each round, one of two puts that time out takes effect, and nobody sees which.
+#[test]
+fn puts_that_timed_out_are_forgotten_once_their_version_has_passed() {
+    use versioned_kv::{Input, Output};
+    let mut online = Online::new(VersionedKv).with_configurations(100);
+    for round in 0..2_000 {
+        for (id, value) in [(3 * round, "a"), (3 * round + 1, "b")] {
+            online.call(1, id, Input::put("k", value, 2 * round)).unwrap();
+            online.unknown(1, id).unwrap();
+        }
+        let id = 3 * round + 2;
+        online.call(1, id, Input::put("k", "c", 2 * round + 1)).unwrap();
+        assert_eq!(online.returned(1, id, Output::Done), Ok(Verdict::Ok), "round {round}");
+    }
+}
+
+/// Unlike a versioned put, a write that has timed out can take effect at any later time.
+#[test]
+fn writes_that_timed_out_do_not_multiply_the_configurations() {
+    use register::{Input, Output};
+    let mut online = Online::new(Register::new()).with_configurations(1_000);
+    for id in 1..=60 {
+        online.call(1, id, Input::Write(id)).unwrap();
+        online.unknown(1, id).unwrap();
+        online.call(1, 0, Input::Write(0)).unwrap();
+        assert_eq!(online.returned(1, 0, Output::Done), Ok(Verdict::Ok), "timeout {id}");
+    }
+
+    // Each of them can still take effect, but only once.
+    for (value, verdict) in [(7, Verdict::Ok), (3, Verdict::Ok), (7, Verdict::Illegal)] {
+        online.call(1, 0, Input::Read).unwrap();
+        assert_eq!(online.returned(1, 0, Output::Value(Some(value))), Ok(verdict));
+    }
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "a scan of all keys shows only in the running time")]
+fn an_event_does_not_cost_more_with_many_keys() {
+    use versioned_kv::{Input, Output};
+    const PUTS: u64 = 10_000;
+    let time_with = |keys: u64| {
+        let mut online = Online::new(VersionedKv);
+        let began = std::time::Instant::now();
+        for id in 0..PUTS {
+            online.call(1, id, Input::put(&(id % keys).to_string(), "v", id / keys)).unwrap();
+            assert_eq!(online.returned(1, id, Output::Done), Ok(Verdict::Ok));
+        }
+        began.elapsed()
+    };
+
+    // A busy machine can spoil a single measurement.
+    assert!((0..3).any(|_| time_with(PUTS) < 8 * time_with(10)));
 }
 
 /// A million operations. The check keeps only the open ones in memory.
