@@ -256,6 +256,17 @@ pub trait Backend: Send + Sync + 'static {
     /// `false`, which means that the client has disconnected. Runs on a thread of its own.
     fn back_up(&self, send: &mut dyn FnMut(Result<SnapshotResponse, Status>) -> bool);
 
+    /// Like [`back_up`](Backend::back_up), for a backend that may have to wait before the first
+    /// part. It should give up once `is_awaited` returns `false`.
+    fn back_up_while(
+        &self,
+        is_awaited: &dyn Fn() -> bool,
+        send: &mut dyn FnMut(Result<SnapshotResponse, Status>) -> bool,
+    ) {
+        let _ = is_awaited;
+        self.back_up(send);
+    }
+
     /// Whether this token authenticates a client without a certificate.
     fn accepts(&self, token: &[u8]) -> bool;
 }

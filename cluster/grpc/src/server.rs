@@ -16,7 +16,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 use tokio_rustls::TlsAcceptor;
 
 use crate::call::{Caller, Progress};
@@ -32,6 +32,9 @@ const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// The largest number of simultaneous calls on one connection.
 const MAX_CALLS: u32 = 256;
 
+/// The largest number of backups that are waiting or in progress. Each has a thread.
+const MAX_BACKUPS: usize = 32;
+
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// Serves connections that were accepted elsewhere.
@@ -43,6 +46,7 @@ pub struct Server<B> {
     /// Each open connection has a receiver. Sending a value asks them all to shut down.
     shutdown: watch::Sender<()>,
     calls: Arc<AtomicUsize>,
+    backups: Arc<Semaphore>,
     limits: Limits,
 }
 
@@ -73,6 +77,7 @@ impl<B: Backend> Server<B> {
             _stop: stop,
             shutdown,
             calls: Arc::default(),
+            backups: Arc::new(Semaphore::new(MAX_BACKUPS)),
             limits,
         })
     }
@@ -92,6 +97,7 @@ impl<B: Backend> Server<B> {
             limits: self.limits.clone(),
             is_trusted: true,
             progress: Arc::new(Progress::new(&self.calls)),
+            backups: Arc::clone(&self.backups),
         };
         let shutdown = self.shutdown.subscribe();
         self.runtime.spawn(async move {

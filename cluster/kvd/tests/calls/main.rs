@@ -1,6 +1,7 @@
 //! What clients get from servers: the protocols and their limits, and answers from real servers
 //! that pause, stop, or have little memory.
 
+mod backups;
 mod files;
 mod followers;
 mod front;

@@ -74,6 +74,18 @@ impl Servers {
         answers.strip_suffix("+OK\r\n").unwrap_or(&answers).to_owned()
     }
 
+    /// A script that runs in the test's folder. It finds the programs in `$KV` and `$KVD`, and the
+    /// addresses in `$SERVERS`.
+    pub fn shell(&self, script: &str) -> Command {
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-ec", script])
+            .envs([("KV", env!("CARGO_BIN_EXE_kv")), ("KVD", env!("CARGO_BIN_EXE_kvd"))])
+            .env("SERVERS", self.addresses.join(","))
+            .current_dir(&*self.rig.folder);
+        shell
+    }
+
     /// Sends a signal by name, such as `STOP`.
     pub fn signal(&self, server: usize, signal: &str) {
         self.rig.signal(server + 1, signal);

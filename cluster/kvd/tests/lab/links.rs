@@ -125,3 +125,58 @@ fn simultaneous_backups_take_turns() {
         }
     });
 }
+
+/// Stores enough for a backup of two parts, the first of which then takes about 4 s.
+fn fill_and_slow_down(net: &SimNet, leader: &Router) {
+    for key in 0..5 {
+        put(leader, key, 1 << 20).unwrap();
+    }
+    net.set_bandwidth(Some(NARROW as u64));
+}
+
+/// Starts a backup on a machine of its own, and kills its process after a second.
+fn interrupt_backup(net: &SimNet, servers: u8, client: u8) {
+    let node = Node::new(format!("client-{client}").as_str());
+    net.attach(&node, [10, 0, 1, client].into());
+    node.spawn_detached("backup", move || _ = backup::fetch_bytes(options(servers, wire::CLIENT)));
+    labrt::sleep(SECOND);
+    node.crash().unwrap();
+    net.close(&node);
+}
+
+/// The first backup is interrupted during its turn, and the others while they wait for theirs.
+#[test]
+fn interrupted_backups_delay_the_next_by_one_turn_at_most() {
+    simulate(1, Duration::ZERO, |net, routers| {
+        fill_and_slow_down(net, &routers[0]);
+        for client in 1..=5 {
+            interrupt_backup(net, 1, client);
+        }
+
+        net.set_bandwidth(None);
+        let began = labrt::now();
+        for _ in 0..2 {
+            backup::fetch_bytes(options(1, wire::CLIENT)).unwrap();
+        }
+        assert!(began.elapsed() < 30 * SECOND, "two backups took {:?}", began.elapsed());
+    });
+}
+
+#[test]
+fn the_wait_for_a_turn_does_not_use_up_the_search_for_a_leader() {
+    simulate(3, Duration::ZERO, |net, routers| {
+        fill_and_slow_down(net, &routers[0]);
+        interrupt_backup(net, 3, 1);
+        net.set_bandwidth(None);
+
+        let direct = labrt::spawn(|| backup::fetch_bytes(options(3, wire::CLIENT)));
+        let follower = Backups::new(&routers[1], "kvd");
+        let passed_on = labrt::spawn(move || follower.pass_on(|_, _| true));
+        labrt::sleep(15 * SECOND);
+        assert!(!direct.is_finished() && !passed_on.is_finished());
+
+        routers[0].rsm().kill();
+        direct.join().unwrap().unwrap();
+        passed_on.join().unwrap().unwrap();
+    });
+}

@@ -67,8 +67,16 @@ impl grpc::Backend for Calls {
     }
 
     fn back_up(&self, send: &mut dyn FnMut(Result<SnapshotResponse, Status>) -> bool) {
+        self.back_up_while(&|| true, send);
+    }
+
+    fn back_up_while(
+        &self,
+        is_awaited: &dyn Fn() -> bool,
+        send: &mut dyn FnMut(Result<SnapshotResponse, Status>) -> bool,
+    ) {
         self.service.stats.grpc.add(1);
-        let passed = self.service.backups.pass_on(|part, left| {
+        let passed = self.service.backups.pass_on_while(is_awaited, |part, left| {
             let mut after = left + part.len() as u64;
             part.as_slice().chunks(BACKUP_PART).all(|blob| {
                 after -= blob.len() as u64;

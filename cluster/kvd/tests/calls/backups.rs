@@ -1,0 +1,95 @@
+//! Backups that have to wait for their turn.
+
+use std::net::TcpStream;
+use std::process::Command;
+use std::time::Duration;
+
+use kvd::client::base64;
+use serde_json::json;
+
+use crate::http2;
+use crate::servers::{Servers, TIMEOUT};
+
+/// More than one part of a backup, so that the leader has to keep it between two requests.
+const STORE_BYTES: usize = 5_000_000;
+
+fn start_filled(count: usize) -> Servers {
+    let servers = Servers::start(count);
+    let value = base64(vec![b'x'; STORE_BYTES / 10]);
+    for key in 0..10 {
+        servers.call("/v3/kv/put", &json!({ "key": base64(key.to_string()), "value": value }));
+    }
+    servers
+}
+
+/// Starts a backup that a signal kills at its first write, so that its turn lasts for 30 s.
+fn interrupt_backup(servers: &Servers) {
+    let script = r#"ulimit -c 0; ulimit -f 1; exec "$KV" --servers "$SERVERS" backup interrupted"#;
+    let output = servers.shell(script).output().unwrap();
+    assert_eq!(output.status.code(), None, "{output:?}");
+}
+
+fn kv_backup(servers: &Servers, file: &str) -> Command {
+    servers.shell(&format!(r#"exec "$KV" --servers "$SERVERS" backup {file} 2>&1"#))
+}
+
+/// Requests `count` backups over gRPC, and returns when the server has begun all these calls.
+fn grpc_backups(servers: &Servers, server: usize, count: u32) -> TcpStream {
+    let calls = http2::calls("Maintenance/Snapshot", &[], count);
+    let stream = servers.send(server, [calls, http2::open_windows(1 << 30, count)].concat());
+    servers.rig.wait_until("the calls begin", || {
+        let metrics = rig::get(&servers.addresses[server], "/metrics").unwrap_or_default();
+        metrics.contains(&format!("kvd_grpc_calls_total {count}\n"))
+    });
+    stream
+}
+
+#[test]
+fn a_backup_into_a_missing_directory_does_not_delay_the_next() {
+    let servers = start_filled(1);
+    let failure = rig::text(&kv_backup(&servers, "missing/backup").output().unwrap());
+    assert!(failure.contains("cannot create missing/backup"), "{failure}");
+
+    let began = labrt::now();
+    let printed = rig::succeeds(&mut kv_backup(&servers, "backup"));
+    assert!(!printed.contains("waiting"), "{printed}");
+    assert!(began.elapsed().as_secs() < 25, "it has waited for a turn to expire");
+}
+
+#[test]
+fn waiting_backups_say_why_and_survive_a_change_of_leader() {
+    let servers = start_filled(3);
+    interrupt_backup(&servers);
+    let leader = servers.leader();
+    let follower = (leader + 1) % 3;
+
+    let mut kv = rig::Process::spawn(&mut kv_backup(&servers, "backup"));
+    let grpc = grpc_backups(&servers, follower, 1);
+    let reason = "waiting: another backup";
+    assert!(kv.line_with(reason, TIMEOUT).is_some(), "kv does not say why it waits");
+    servers.rig.wait_until("the log says why", || servers.rig.log(follower + 1).contains(reason));
+
+    servers.signal(leader, "KILL");
+    assert!(http2::sizes(grpc, 1)[0] > STORE_BYTES);
+    assert_eq!(kv.exit_code(TIMEOUT), Some(0));
+}
+
+/// Seven backups in progress would use up the memory for all requests and answers.
+#[test]
+fn waiting_grpc_backups_hold_nothing_that_others_need() {
+    const MAX_BACKUPS: u32 = 32;
+    let servers = start_filled(1);
+    interrupt_backup(&servers);
+    let is_another_admitted = || {
+        let stream = servers.send(0, http2::calls("Maintenance/Snapshot", &[], 1));
+        http2::answers(stream, 1) == [true]
+    };
+
+    let waiting = grpc_backups(&servers, 0, MAX_BACKUPS);
+    assert!(servers.redis(0, "MGET 0 1 2 3 4 5 6 7 8 9").len() > STORE_BYTES);
+    assert!(!is_another_admitted());
+
+    // Their places must be free well before the interrupted backup's turn ends.
+    drop(waiting);
+    rig::wait_until("a free place", Duration::from_secs(15), is_another_admitted);
+}
