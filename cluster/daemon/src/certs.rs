@@ -185,10 +185,13 @@ fn write(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<()> {
     let partial = path.with_added_extension("part");
     let _ = std::fs::remove_file(&partial); // left by an interrupted call
     let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&partial);
-    let written = file.and_then(|mut file| file.write_all(bytes));
-    written
-        .and_then(|()| std::fs::rename(&partial, path))
-        .with_context(|| format!("cannot write {}", path.display()))
+    let written = file
+        .and_then(|mut file| file.write_all(bytes))
+        .and_then(|()| std::fs::rename(&partial, path));
+    if written.is_err() {
+        let _ = std::fs::remove_file(&partial); // the first error is the one to report
+    }
+    written.with_context(|| format!("cannot write {}", path.display()))
 }
 
 #[cfg(test)]

@@ -206,7 +206,7 @@ fn copy(from: &Persister, to: &Persister) -> anyhow::Result<u64> {
 
 /// Writes the log and `identity.json` of a restored server. `roster` has the members of the old
 /// cluster, if they ever changed.
-fn initialize(config: &Config, content: Content, mut roster: Option<Roster>) -> anyhow::Result<()> {
+fn initialize(config: &Config, content: Content, roster: Option<Roster>) -> anyhow::Result<()> {
     let dir =
         config.data.as_deref().context("--data is required: the data directory of this server")?;
     let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(dir).to_owned();
@@ -215,6 +215,7 @@ fn initialize(config: &Config, content: Content, mut roster: Option<Roster>) -> 
         "{} has data: stop all servers, and move the data directory aside on each of them",
         dir.display()
     );
+
     let marker = dir.join(RESTORING);
     let directory = DataDir::create(dir)?;
     let opened = &directory.files;
@@ -229,16 +230,46 @@ fn initialize(config: &Config, content: Content, mut roster: Option<Roster>) -> 
         _ => anyhow!(error).context(cannot("lock", &marker)),
     })?;
     let sync = || opened.sync().with_context(|| cannot("sync", dir));
-    let remove =
-        |name: &str| opened.remove(name).with_context(|| cannot("remove", &dir.join(name)));
     sync()?;
-    // Remove any files that an interrupted earlier attempt has left behind.
-    for name in directory.own_files()?.iter().filter(|name| *name != RESTORING) {
-        remove(name)?;
+
+    // An interrupted earlier attempt may have left files behind.
+    remove_partial_data(&directory)?;
+    let disk = directory.open_log(wal::Options::default())?;
+    if let Err(error) = write_data(config, &directory, disk, content, roster) {
+        // The files may have filled the disk. The first error is the one to report.
+        let _ = remove_partial_data(&directory);
+        return Err(error);
     }
-    let mut disk = directory.open_log(wal::Options::default())?;
-    let writing = || cannot("write the log in", dir);
+
+    give_to_owner_of(&existing, dir)?;
+    opened.remove(RESTORING).with_context(|| cannot("remove", &marker))?;
+    sync()?;
+    opened.check_path().with_context(|| cannot("restore into", dir))
+}
+
+/// Removes the files of an unfinished restore. Its marker stays, so that no server mistakes the
+/// directory for a new one.
+fn remove_partial_data(directory: &DataDir) -> anyhow::Result<()> {
+    let names = directory.files.list().with_context(|| cannot("list", &directory.path))?;
+    let is_partial = |name: &str| name != RESTORING && is_data(name.trim_end_matches(".tmp"));
+    for name in names.iter().filter(|name| is_partial(name)) {
+        let removed = directory.files.remove(name);
+        removed.with_context(|| cannot("remove", &directory.path.join(name)))?;
+    }
+    Ok(())
+}
+
+/// Fills a directory that [`initialize`] has locked and emptied. `disk` is its open log.
+fn write_data(
+    config: &Config,
+    directory: &DataDir,
+    mut disk: Persister,
+    content: Content,
+    mut roster: Option<Roster>,
+) -> anyhow::Result<()> {
+    let writing = || cannot("write the log in", &directory.path);
     let mut origin = content.write_to(&disk).with_context(writing)?;
+
     // The members of the old cluster may be permanently lost, so replace them with those in
     // `config`.
     if let Some(Roster { peers, index, .. }) = &mut roster {
@@ -250,15 +281,12 @@ fn initialize(config: &Config, content: Content, mut roster: Option<Roster>) -> 
         raft::offline::replace_members(&disk, &list).with_context(writing)?;
         origin ^= digest(&Member::encode(&list));
     }
+
     let new = Stored::new(&config.name, config.id, config.members.keys(), Some(origin));
     let Disk { term, last, .. } = summary(&disk);
     let addresses = config.members.clone();
-    Stored { roster, addresses, restored: Some((term, last)), ..new }.write(&directory)?;
-    drop(disk);
-    give_to_owner_of(&existing, dir)?;
-    remove(RESTORING)?;
-    sync()?;
-    opened.check_path().with_context(|| cannot("restore into", dir))
+    Stored { roster, addresses, restored: Some((term, last)), ..new }.write(directory)?;
+    Ok(())
 }
 
 /// Makes `members` the voters, and marks all other peers as removed.

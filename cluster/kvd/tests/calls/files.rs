@@ -1,7 +1,9 @@
-//! Files with the users' data are private.
+//! Files with the users' data are private, and a failed command leaves no partial ones.
 
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::Command;
+
+use kvd::client::base64;
+use serde_json::json;
 
 use crate::servers::Servers;
 
@@ -11,21 +13,51 @@ fn backups_and_restored_directories_are_private() {
     // An interrupted backup has left a file that everybody can read.
     std::fs::write(servers.rig.folder.join("second.part"), "old").unwrap();
     let script = r#"umask 0
-        "$KV" --servers "$ADDRESS" backup first
-        "$KVD" backup second --cluster "1=$ADDRESS"
-        "$KVD" restore first --id 1 --cluster "1=$ADDRESS" --data restored"#;
-    let output = Command::new("sh")
-        .args(["-ec", script])
-        .envs([("KV", env!("CARGO_BIN_EXE_kv")), ("KVD", env!("CARGO_BIN_EXE_kvd"))])
-        .env("ADDRESS", &servers.addresses[0])
-        .current_dir(&*servers.rig.folder)
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{output:?}");
+        "$KV" --servers "$SERVERS" backup first
+        "$KVD" backup second --cluster "1=$SERVERS"
+        "$KVD" restore first --id 1 --cluster "1=$SERVERS" --data restored"#;
+    rig::succeeds(&mut servers.shell(script));
     let restored = std::fs::read_dir(servers.rig.folder.join("restored")).unwrap();
     let named = ["first", "second", "restored"].map(|name| servers.rig.folder.join(name));
     for path in restored.map(|file| file.unwrap().path()).chain(named) {
         let mode = path.metadata().unwrap().permissions().mode();
         assert_eq!(mode & 0o077, 0, "{} has the mode {mode:o}", path.display());
     }
+}
+
+/// Runs a command whose writes fail as on a full disk, once a file has `blocks` times 512 bytes.
+/// Returns the names of the files that it leaves in the directory `out`.
+fn files_left_by(servers: &Servers, command: &str, blocks: u32) -> Vec<String> {
+    let script = format!("mkdir out; trap '' XFSZ; ulimit -f {blocks}; {command}");
+    let output = servers.shell(&script).output().unwrap();
+    assert!(!output.status.success() && rig::text(&output).contains("cannot"), "{output:?}");
+
+    let files = std::fs::read_dir(servers.rig.folder.join("out")).unwrap();
+    let mut names: Vec<String> =
+        files.map(|file| file.unwrap().file_name().into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+#[test]
+fn a_failed_backup_leaves_no_file() {
+    let files = files_left_by(&Servers::start(1), r#""$KV" --servers "$SERVERS" backup out/b"#, 1);
+    assert!(files.is_empty(), "{files:?}");
+}
+
+#[test]
+fn a_certificate_that_cannot_be_written_leaves_no_file() {
+    let files = files_left_by(&Servers::start(1), r#""$KVD" certs out --cluster "1=$SERVERS""#, 0);
+    assert!(files.is_empty(), "{files:?}");
+}
+
+#[test]
+fn a_failed_restore_leaves_no_data() {
+    let servers = Servers::start(1);
+    servers.call("/v3/kv/put", &json!({ "key": base64("k"), "value": base64(vec![0; 500_000]) }));
+    rig::succeeds(&mut servers.shell(r#""$KV" --servers "$SERVERS" backup backup"#));
+
+    let restore = r#""$KVD" restore backup --id 1 --cluster "1=$SERVERS" --data out"#;
+    assert_eq!(files_left_by(&servers, restore, 200), ["lock", "restoring"]);
+    rig::succeeds(&mut servers.shell(restore));
 }
