@@ -35,6 +35,16 @@ pub enum Error {
     Unknown(String),
 }
 
+impl Error {
+    fn reason(&self) -> &str {
+        let (Error::Unavailable(reason) | Error::Rejected(reason) | Error::Unknown(reason)) = self;
+        reason
+    }
+}
+
+/// Precedes the servers' reasons if none of them has passed the health check.
+const OUTAGE: &str = "no server is ready, so check that a majority is running and connected: ";
+
 /// How long a server has to pass the health check that precedes a request. This is longer than an
 /// election, and than the four round trips that the check can take on the longest supported links.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(2500);
@@ -125,26 +135,41 @@ impl Client {
     /// certainly had no effect, which is always true of a read.
     ///
     /// # Errors
-    /// The error of the last server.
+    /// The error of the last server. If all servers were tried in vain, its text gives the reason
+    /// for each, because one that is running may know more than one that is down.
     pub fn call(&mut self, path: &str, body: &Value) -> Result<Value, Error> {
         let writes =
             !matches!(path, "/v3/kv/range" | "/v3/maintenance/status" | "/v3/cluster/member/list");
-        let mut outcome = Err(Error::Unavailable("no server is given".to_owned()));
+        let mut errors = Vec::new();
+        let mut is_any_ready = false;
         for _ in 0..self.servers.len() {
             let probed = self.probe();
-            let is_sent = probed.is_ok();
-            outcome = probed.and_then(|()| self.call_here(path, body));
-            match &outcome {
+            is_any_ready |= probed.is_ok();
+            let error = match probed {
                 // Try the next server: for example, only this one's certificate may have expired.
-                _ if !is_sent => {}
-                Err(Error::Unavailable(_)) => {}
-                Err(Error::Unknown(_)) if !writes => {}
-                _ => break,
-            }
+                Err(error) => error,
+                Ok(()) => match self.call_here(path, body) {
+                    Err(error @ Error::Unavailable(_)) => error,
+                    Err(error @ Error::Unknown(_)) if !writes => error,
+                    outcome => return outcome,
+                },
+            };
+            errors.push(error);
             self.at = (self.at + 1) % self.servers.len();
             self.connection = None;
         }
-        outcome
+
+        // A server without a leader answers the health check too late to give this advice itself.
+        let is_outage =
+            !is_any_ready && errors.iter().all(|error| matches!(error, Error::Unavailable(_)));
+        let advice = if is_outage { OUTAGE } else { "" };
+        let reasons = errors.iter().map(Error::reason).collect::<Vec<_>>().join("; ");
+        Err(match errors.last() {
+            None => Error::Unavailable("no server is given".to_owned()),
+            Some(Error::Unavailable(_)) => Error::Unavailable(format!("{advice}{reasons}")),
+            Some(Error::Rejected(_)) => Error::Rejected(reasons),
+            Some(Error::Unknown(_)) => Error::Unknown(reasons),
+        })
     }
 
     /// If there are several servers, connects to this one and checks that it is healthy. The check
