@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use grpc::Share;
 use labrt::Instant;
-use log::info;
+use log::{info, warn};
 use mio::net::TcpStream;
 
 use super::answer::Output;
@@ -131,6 +131,20 @@ impl Connection {
     /// Whether a request is in progress, or its answer has not been sent yet.
     pub(super) fn is_busy(&self) -> bool {
         self.busy || !self.output.is_empty()
+    }
+
+    /// Logs why this connection is closed after the server has waited `timeout` for its client.
+    pub(super) fn log_timeout(&self, timeout: Duration) {
+        if self.protocol == Protocol::Resp && !self.output.is_empty() {
+            warn!(
+                target: "kvd",
+                "disconnected a Redis client that has read none of its replies for {timeout:?}. \
+                 If it was still sending a long pipeline, only the first commands were executed: \
+                 send at most 1 MB of commands before reading their replies"
+            );
+        } else {
+            info!(target: "kvd", "disconnected a client that was too slow to send or to read");
+        }
     }
 
     /// Sends, receives and executes as much as is possible in one turn.

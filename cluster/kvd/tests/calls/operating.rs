@@ -118,3 +118,58 @@ fn an_expired_certificate_takes_only_its_server_out_of_service() {
     let mut client = Client::new(addresses, Duration::from_secs(10)).with_credentials(credentials);
     wait_for("a write", || client.call("/v3/kv/put", &json!({ "key": base64("k") })).ok());
 }
+
+/// Only the first server is running, so the last address merely refuses connections.
+#[test]
+fn kv_reports_a_lost_majority() {
+    let servers = Servers::start(3);
+    servers.rig.kill(2);
+    servers.rig.kill(3);
+
+    for command in ["put a b", "member list", "backup file"] {
+        let mut kv = servers.shell(&format!(r#""$KV" --servers "$SERVERS" {command}"#));
+        let printed = rig::text(&kv.output().unwrap());
+        assert!(printed.contains("majority"), "{command}: {printed}");
+    }
+}
+
+/// In a container, the server is process 1, which gets only the signals that it handles.
+#[test]
+fn process_1_obeys_sigterm_before_and_after_it_has_started() {
+    let unshare = ["--pid", "--fork", "--kill-child"];
+    let trial = Command::new("unshare").args(unshare).arg("true").output();
+    if !trial.is_ok_and(|output| output.status.success()) {
+        return println!("SKIPPED: a PID namespace needs unshare and root");
+    }
+    let servers = rig::Servers::new("kvd-process-1", TIMEOUT);
+    let in_container = || {
+        let mut command = Command::new("unshare");
+        command.args(unshare).arg(env!("CARGO_BIN_EXE_kvd"));
+        command
+    };
+
+    servers.spawn(1, in_container().args(servers.options(1, 1)));
+    let first = servers.listens_at(1).to_string();
+    servers.spawn(
+        2,
+        in_container().args(["--id", "2", "--join", &first, "--data"]).arg(servers.data(2)),
+    );
+    servers.wait_until("server 2 waits", || servers.log(2).contains("not a member yet"));
+
+    for id in [2, 1] {
+        let parent = servers.process(id).child.id();
+        let kvd = std::fs::read_to_string(format!("/proc/{parent}/task/{parent}/children"));
+        rig::succeeds(Command::new("kill").args(["-TERM", kvd.unwrap().trim()]));
+        assert_eq!(servers.exit_code(id), Some(0), "server {id}");
+    }
+    assert!(servers.log(1).contains("stopping: transferring leadership"));
+}
+
+/// The client sends 30 MB before it reads any of its 30 MB of replies.
+#[test]
+fn the_log_explains_why_a_long_pipeline_was_cut_off() {
+    let servers = Servers::start(1);
+    let echo = format!("*2\r\n$4\r\nECHO\r\n$100000\r\n{}\r\n", "x".repeat(100_000));
+    let _unread = servers.send(0, echo.repeat(300));
+    servers.rig.wait_until("the reason", || servers.rig.log(1).contains("a long pipeline"));
+}
