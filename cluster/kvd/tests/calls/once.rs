@@ -62,6 +62,10 @@ fn an_orderly_stop_finishes_open_grpc_calls() {
         metrics.contains("kvd_grpc_calls_total 1").then_some(())
     });
     servers.signal(follower, "TERM");
+    servers
+        .rig
+        .wait_until("the stop begins", || servers.rig.log(follower + 1).contains("stopping"));
+    // A server that did not wait for its calls would exit during this pause.
     labrt::sleep(Duration::from_millis(400));
     servers.signal(leader, "CONT");
     assert_eq!(http2::answers(stream, 1).len(), 1, "the connection closed before the answer");

@@ -41,11 +41,12 @@ pub fn start(servers: &[Addresses], count: usize) -> Load {
 }
 
 impl Load {
-    /// Waits until the clients have [`ANSWERS_MIN`] answers, for at most 20 s. This takes longer on
-    /// a busy machine. Returns whether they have them.
+    /// Waits until the clients have [`ANSWERS_MIN`] further answers, for at most 20 s, and returns
+    /// whether they have them. Earlier answers cannot show what the last fault has done.
     pub fn wait_for_answers(&self) -> bool {
+        let wanted = self.answered.load(Ordering::Acquire) + ANSWERS_MIN;
         for _ in 0..200 {
-            if self.answered.load(Ordering::Acquire) >= ANSWERS_MIN {
+            if self.answered.load(Ordering::Acquire) >= wanted {
                 return true;
             }
             labrt::sleep(Duration::from_millis(100));

@@ -411,6 +411,9 @@ struct Gap {
 #[test]
 fn a_dead_server_is_replaced_under_load() {
     let servers = Servers::start();
+    for id in 1..=3 {
+        rig::wait_until_ready(servers.addresses[id], TIMEOUT);
+    }
     servers.kill(3);
     servers.leader();
     let gap = Arc::new(Mutex::new(Gap { last: labrt::now(), longest: Duration::ZERO }));
@@ -436,7 +439,12 @@ fn a_dead_server_is_replaced_under_load() {
             })
         })
         .collect();
-    labrt::sleep(Duration::from_millis(500));
+    let mut reader = Client::new(servers.all(), TIMEOUT);
+    let keys = json!({ "key": base64("writer "), "range_end": base64("writer!") });
+    servers.wait_until("every writer has written", || {
+        let found = reader.call("/v3/kv/range", &keys);
+        found.is_ok_and(|found| number(&found["count"]) == writers.len() as u64)
+    });
     *gap.lock() = Gap { last: labrt::now(), longest: Duration::ZERO };
     let term = servers.term();
     let new = servers.server(4);

@@ -35,7 +35,10 @@ fn power_cut(bug: Option<Bug>, back: &[usize]) -> Verdict {
     let recorder = Recorder::new();
     let mut me = recorder.client();
     execute(&mut me, &mut client(&cluster, leader), put("old")).unwrap();
-    labrt::sleep(Duration::from_millis(200));
+    // A new server votes only once it has caught up, and the third one's vote is needed later.
+    for server in 0..3 {
+        rig::wait_until_ready(cluster.address(server), Duration::from_secs(30));
+    }
     isolate(&cluster, Some((leader + 2) % 3));
     execute(&mut me, &mut client(&cluster, leader), put("new")).unwrap();
     (0..3).for_each(|server| cluster.kill(server));
