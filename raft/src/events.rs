@@ -6,53 +6,105 @@
 //!
 //! Nothing is computed unless there is a listener. The caller of
 //! [`Raft::propose`](crate::Raft::propose) may be a task of another node, so every event names its
-//! node.
+//! node, which is called `home` here. `node` is the server's consensus core.
+//!
+//! The runtime's event types do not depend on this crate, so they use plain numbers for terms,
+//! indexes and ids. The private functions of this file convert to them.
 
 use labrt::events::raft::{Change, Message, Outcome, Position, Role, State, VoteKind, What};
 use labrt::events::{self, Parts, Raft};
 
-use crate::consensus::{self, Node, RoleKind, View};
+use crate::consensus::{self, Node, RoleKind, Save, View};
 use crate::messages::{AppendOutcome, Reply, Request};
 use crate::observer::Step;
 use crate::types::{Index, LogPosition, ServerId};
 
-pub(crate) fn listening() -> bool {
+/// Whether anybody is listening to Raft's events.
+pub(crate) fn has_listener() -> bool {
     events::listening(Parts::RAFT)
 }
 
-pub(crate) fn started(home: &labrt::Node, node: &Node) {
-    let state = || state_of(&node.view());
-    emit(home, node.id(), || What::State { state: state(), change: Change::Started });
+/// Reports the state with which a server starts.
+pub(crate) fn emit_started(home: &labrt::Node, node: &Node) {
+    emit(home, node.id(), || What::State {
+        state: state_of(&node.view()),
+        change: Change::Started,
+    });
 }
 
-pub(crate) fn stepped(step: &Step<'_>) {
+/// Reports what a step has saved, how it has changed the server's state, and which snapshot it has
+/// installed, in that order.
+pub(crate) fn emit_stepped(step: &Step<'_>) {
     let Step { home, node, before, effects, .. } = step;
-    let emit = |what: What| emit(home, node.id(), || what);
+    let me = node.id();
+
     if effects.save.snapshot
         && let Some(snapshot) = node.snapshot()
     {
-        let (last, bytes) = (position(snapshot.last), snapshot.data.len() as u64);
-        emit(What::SavedSnapshot { last, bytes });
+        let bytes = snapshot.data.len() as u64;
+        emit(home, me, || What::SavedSnapshot { last: position_of(snapshot.last), bytes });
     }
     if effects.save.header || effects.save.log.is_some() {
-        let (entries, bytes) = saved_entries(node, step);
-        emit(What::Saved { term_and_vote: effects.save.header, entries, bytes });
+        emit(home, me, || summarize_save(node, effects.save));
     }
+
     let state = state_of(&node.view());
     if let Some(change) = state.change_since(&state_of(before)) {
-        emit(What::State { state, change });
+        emit(home, me, || What::State { state, change });
     }
+
     if let Some(snapshot) = &effects.install {
-        let (last, bytes) = (position(snapshot.last), snapshot.data.len() as u64);
-        emit(What::InstalledSnapshot { last, bytes });
+        let bytes = snapshot.data.len() as u64;
+        emit(home, me, || What::InstalledSnapshot { last: position_of(snapshot.last), bytes });
     }
 }
 
-/// The number of entries that the step has saved, and the size of their commands in bytes.
-fn saved_entries(node: &Node, step: &Step<'_>) -> (u64, u64) {
-    let Some(log) = step.effects.save.log else { return (0, 0) };
-    let size = |index| node.entry(index).map_or(0, |entry| entry.command.len() as u64);
-    (log.append.len() as u64, log.append.into_iter().map(size).sum())
+pub(crate) fn emit_sent(home: &labrt::Node, me: ServerId, to: ServerId, request: &Request) {
+    emit(home, me, || What::Sent { to: server_number(to), message: summarize_request(request) });
+}
+
+pub(crate) fn emit_received(home: &labrt::Node, me: ServerId, from: ServerId, reply: &Reply) {
+    emit(home, me, || What::Received { from: server_number(from), reply: summarize_reply(reply) });
+}
+
+/// Reports that everything up to `index` has been delivered to the service.
+pub(crate) fn emit_applied(home: &labrt::Node, me: ServerId, index: Index) {
+    emit(home, me, || What::Applied { index: index.get() });
+}
+
+/// Reports that the last record of the log was torn by a power cut, and was dropped.
+pub(crate) fn emit_dropped_torn_record(home: &labrt::Node, me: ServerId) {
+    emit(home, me, || What::DroppedTornRecord);
+}
+
+/// Reports that the server's view of the membership has changed.
+pub(crate) fn emit_members(home: &labrt::Node, node: &Node) {
+    let consensus::Members { voters, learners } = node.members();
+    let numbers = |set: consensus::Servers| set.iter().map(server_number).collect();
+    let what = || What::Members { voters: numbers(voters), learners: numbers(learners) };
+    emit(home, node.id(), what);
+}
+
+pub(crate) fn emit_killed(home: &labrt::Node, me: ServerId) {
+    emit(home, me, || What::Killed);
+}
+
+/// Emits an event of `server`. `what` is called only if there is a listener.
+fn emit(home: &labrt::Node, server: ServerId, what: impl FnOnce() -> What) {
+    events::emit_about(home, || Raft { server: server_number(server), what: what() });
+}
+
+/// The event for a save, with the number of appended entries and the size of their commands.
+fn summarize_save(node: &Node, save: Save) -> What {
+    let mut entries = 0;
+    let mut bytes = 0;
+    if let Some(log) = save.log {
+        for index in log.append {
+            entries += 1;
+            bytes += node.entry(index).map_or(0, |entry| entry.command.len() as u64);
+        }
+    }
+    What::Saved { term_and_vote: save.header, entries, bytes }
 }
 
 fn state_of(view: &View) -> State {
@@ -64,61 +116,28 @@ fn state_of(view: &View) -> State {
             RoleKind::Candidate => Role::Candidate,
             RoleKind::Leader => Role::Leader,
         },
-        vote: view.voted_for.map(number),
-        last: position(view.last),
+        vote: view.voted_for.map(server_number),
+        last: position_of(view.last),
         commit: view.commit.get(),
-        base: position(view.base),
+        base: position_of(view.base),
     }
 }
 
-fn position(position: LogPosition) -> Position {
+fn position_of(position: LogPosition) -> Position {
     Position { index: position.index.get(), term: position.term.get() }
 }
 
 /// Converts a server id to the 32-bit number that events use.
-fn number(server: ServerId) -> u32 {
+fn server_number(server: ServerId) -> u32 {
     server.get() as u32
 }
 
-fn emit(home: &labrt::Node, server: ServerId, what: impl FnOnce() -> What) {
-    events::emit_about(home, || Raft { server: number(server), what: what() });
-}
-
-pub(crate) fn sent(home: &labrt::Node, me: ServerId, to: ServerId, request: &Request) {
-    emit(home, me, || What::Sent { to: number(to), message: message(request) });
-}
-
-pub(crate) fn received(home: &labrt::Node, me: ServerId, from: ServerId, reply: &Reply) {
-    emit(home, me, || What::Received { from: number(from), reply: content(reply) });
-}
-
-/// Reports that everything up to `index` has been delivered to the service.
-pub(crate) fn applied(home: &labrt::Node, me: ServerId, index: Index) {
-    emit(home, me, || What::Applied { index: index.get() });
-}
-
-/// The last record of the log was torn by a power cut, and was dropped.
-pub(crate) fn dropped_torn_record(home: &labrt::Node, me: ServerId) {
-    emit(home, me, || What::DroppedTornRecord);
-}
-
-/// Reports that the server's view of the membership has changed.
-pub(crate) fn members(home: &labrt::Node, node: &Node) {
-    let consensus::Members { voters, learners } = node.members();
-    let numbers = |set: consensus::Servers| set.iter().map(number).collect();
-    let what = || What::Members { voters: numbers(voters), learners: numbers(learners) };
-    emit(home, node.id(), what);
-}
-
-pub(crate) fn killed(home: &labrt::Node, me: ServerId) {
-    emit(home, me, || What::Killed);
-}
-
-fn message(request: &Request) -> Message {
+/// A request as a trace shows it, with sizes in place of commands and snapshot data.
+fn summarize_request(request: &Request) -> Message {
     match request {
         Request::Vote(args) => Message::RequestVote {
             term: args.term.get(),
-            last: position(args.last),
+            last: position_of(args.last),
             kind: match args.kind {
                 crate::messages::VoteKind::PreVote => VoteKind::PreVote,
                 crate::messages::VoteKind::Vote => VoteKind::Vote,
@@ -127,7 +146,7 @@ fn message(request: &Request) -> Message {
         },
         Request::Append(args) => Message::AppendEntries {
             term: args.term.get(),
-            prev: position(args.prev),
+            prev: position_of(args.prev),
             entries: args.entries.len() as u64,
             terms: args
                 .entries
@@ -138,18 +157,18 @@ fn message(request: &Request) -> Message {
         },
         Request::Snapshot(args) => Message::InstallSnapshot {
             term: args.term.get(),
-            last: position(args.snapshot.last),
+            last: position_of(args.snapshot.last),
             bytes: args.snapshot.data.len() as u64,
         },
         Request::TimeoutNow(args) => Message::TimeoutNow { term: args.term.get() },
     }
 }
 
-fn content(reply: &Reply) -> events::raft::Reply {
-    use events::raft::Reply as Content;
+fn summarize_reply(reply: &Reply) -> events::raft::Reply {
+    use events::raft::Reply as Summary;
     match reply {
-        Reply::Vote(reply) => Content::Vote { term: reply.term.get(), granted: reply.granted },
-        Reply::Append(reply) => Content::Append {
+        Reply::Vote(reply) => Summary::Vote { term: reply.term.get(), granted: reply.granted },
+        Reply::Append(reply) => Summary::Append {
             term: reply.term.get(),
             outcome: match reply.outcome {
                 AppendOutcome::Matched => Outcome::Matched,
@@ -160,7 +179,7 @@ fn content(reply: &Reply) -> events::raft::Reply {
                 AppendOutcome::StaleTerm => Outcome::StaleTerm,
             },
         },
-        Reply::Snapshot(reply) => Content::Snapshot { term: reply.term.get() },
-        Reply::TimeoutNow(reply) => Content::TimeoutNow { term: reply.term.get() },
+        Reply::Snapshot(reply) => Summary::Snapshot { term: reply.term.get() },
+        Reply::TimeoutNow(reply) => Summary::TimeoutNow { term: reply.term.get() },
     }
 }

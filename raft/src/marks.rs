@@ -1,4 +1,8 @@
 //! Coverage points for Raft's rules and for the state of its disk (see [`labrt::mark`]).
+//!
+//! A coverage point, or *mark*, is a rare situation that tests should reach. The consensus core
+//! does not depend on the runtime, so it only lists the marks that a step has reached, and this
+//! file keeps the runtime's counters for them.
 
 use std::sync::atomic::AtomicU64;
 
@@ -12,27 +16,34 @@ labrt::marks! {
     }
 }
 
-const RULES: usize = Mark::ALL.len();
+const CORE_MARK_COUNT: usize = Mark::ALL.len();
 
-static TEXTS: [&str; RULES] = {
-    let mut texts = [""; RULES];
-    let mut at = 0;
-    while at < RULES {
-        texts[at] = Mark::ALL[at].text();
-        at += 1;
+/// The descriptions of the core's marks, indexed by discriminant.
+static DESCRIPTIONS: [&str; CORE_MARK_COUNT] = {
+    // The initializer of a static cannot use iterators.
+    let mut descriptions = [""; CORE_MARK_COUNT];
+    let mut index = 0;
+    while index < CORE_MARK_COUNT {
+        descriptions[index] = Mark::ALL[index].text();
+        index += 1;
     }
-    texts
+    descriptions
 };
-static COUNTS: [AtomicU64; RULES] = [const { AtomicU64::new(0) }; RULES];
-static OF_RULES: labrt::mark::Marks = labrt::mark::Marks::new(&TEXTS, &COUNTS);
+
+/// How often each of the core's marks was reached, in the same order.
+static COUNTS: [AtomicU64; CORE_MARK_COUNT] = [const { AtomicU64::new(0) }; CORE_MARK_COUNT];
+
+static CORE_MARKS: labrt::mark::Marks = labrt::mark::Marks::new(&DESCRIPTIONS, &COUNTS);
 
 /// Registers all marks, so that a report can name those that were never reached.
 pub(crate) fn declare() {
-    OF_RULES.declare();
+    CORE_MARKS.declare();
     DiskMark::declare();
 }
 
 /// Counts the marks that a step of the core has reached.
 pub(crate) fn reach(marks: Marks) {
-    marks.iter().for_each(|mark| OF_RULES.reach(mark as usize));
+    for mark in marks.iter() {
+        CORE_MARKS.reach(mark as usize);
+    }
 }

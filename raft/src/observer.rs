@@ -19,6 +19,7 @@ use crate::types::{Index, LogPosition, ServerId, Term};
 
 /// Observes one server, from its start until it ends.
 pub trait Observer: Send {
+    /// Called after the consensus core has handled an event, before any message of it is sent.
     fn step(&mut self, step: &Step<'_>);
 
     /// Called when the save of a step is durable and its messages are sent. Only for steps whose
@@ -59,6 +60,7 @@ pub struct Step<'a> {
     pub node: &'a Node,
     /// The server's view before the step.
     pub before: &'a View,
+    /// The request that the step answers, or `None` if it has handled another kind of event.
     pub request: Option<Received>,
     pub effects: &'a Effects,
     /// Whether all the state that the step reveals is durable. If not, its reply and its requests
@@ -80,7 +82,8 @@ pub struct Received {
 }
 
 impl Received {
-    pub(crate) fn of(event: &Event) -> Option<Received> {
+    /// Summarizes the event if it is a request.
+    pub(crate) fn from_event(event: &Event) -> Option<Received> {
         let Event::Request(request) = event else { return None };
         let last = match request {
             Request::Append(args) => LogPosition {
@@ -96,23 +99,27 @@ impl Received {
     }
 }
 
-type Observe = Arc<dyn Fn(&Start<'_>) -> Box<dyn Observer> + Send + Sync>;
+/// Creates the observer for a server that is starting.
+type ObserverFactory = Arc<dyn Fn(&Start<'_>) -> Box<dyn Observer> + Send + Sync>;
 
 /// The observer factories that the current run has registered.
 #[derive(Default)]
-struct Registered(Mutex<Vec<Observe>>);
+struct Registered {
+    factories: Mutex<Vec<ObserverFactory>>,
+}
 
 /// Calls `observe` for all servers that start from now on in this simulation. Has no effect on
 /// threads.
 pub fn register(observe: impl Fn(&Start<'_>) -> Box<dyn Observer> + Send + Sync + 'static) {
     if let Some(registered) = labrt::sim::local::<Registered>() {
-        registered.0.lock().push(Arc::new(observe));
+        registered.factories.lock().push(Arc::new(observe));
     }
 }
 
-/// The observers of a server that starts. None on threads.
-pub(crate) fn of(start: &Start<'_>) -> Vec<Box<dyn Observer>> {
+/// Creates the observers for a server that is starting. On threads, there are none.
+pub(crate) fn create_all(start: &Start<'_>) -> Vec<Box<dyn Observer>> {
     let Some(registered) = labrt::sim::local::<Registered>() else { return Vec::new() };
-    let registered = registered.0.lock().clone();
-    registered.iter().map(|observe| observe(start)).collect()
+    // The factories are the test's code, so they are called without the lock.
+    let factories = registered.factories.lock().clone();
+    factories.iter().map(|create| create(start)).collect()
 }

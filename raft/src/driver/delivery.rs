@@ -19,36 +19,42 @@ pub(super) struct Delivery {
 }
 
 impl Delivery {
+    /// Creates the apply channel. The receiver is for the service.
     pub(super) fn new() -> (Delivery, Receiver<ApplyMsg>) {
         let (apply, applied) = channel::unbounded();
         (Delivery { apply, undelivered: applied.clone() }, applied)
     }
 
-    /// Sends the entries that one step has committed, except for changes of the members. The caller
-    /// holds the lock of the core, so the messages are in the order of the steps.
+    /// Sends the snapshot that one step has installed and the entries that it has committed, except
+    /// for membership entries. Returns the index of the last message, if there was any.
+    ///
+    /// The caller holds Raft's lock, so the messages are in the order of the steps.
     pub(super) fn send(
         &self,
         node: &Node,
         install: Option<Snapshot>,
         committed: Option<IndexRange>,
     ) -> Option<Index> {
-        let mut last = None;
+        let mut last_sent = None;
         if let Some(snapshot) = install {
+            // The snapshot includes whatever is still waiting in the channel.
             self.clear();
-            last = Some(snapshot.last.index);
+            last_sent = Some(snapshot.last.index);
             self.send_one(snapshot.into());
         }
+
         for index in committed.into_iter().flatten().filter(|index| !node.is_change(*index)) {
             let entry = node.entry(index).expect("a committed entry is not in the log");
             let command = entry.command.clone();
             self.send_one(ApplyMsg::Command { index, term: entry.term, command });
-            last = Some(index);
+            last_sent = Some(index);
         }
-        last
+        last_sent
     }
 
     fn send_one(&self, message: ApplyMsg) {
-        let _ = self.apply.send(message); // this end has a receiver, too
+        // Sending cannot fail, because `undelivered` keeps the channel connected.
+        let _ = self.apply.send(message);
     }
 
     /// Removes all messages that the service has not received.

@@ -1,4 +1,8 @@
 //! The RPC methods of Raft.
+//!
+//! Each method is a marker type that ties a name to the types of its arguments and its reply, so
+//! that a caller and a handler cannot disagree about them. Servers of different releases call each
+//! other, so neither the names nor the types may change.
 
 use labrpc::Method;
 use serde::{Deserialize, Serialize};
@@ -10,14 +14,15 @@ use crate::messages::{
 };
 use crate::types::{Command, Snapshot};
 
+/// The name under which a server registers these methods.
 pub(super) const SERVICE: &str = "Raft";
 
-/// Defines RPC methods: the type, the name, the arguments and the reply.
+/// Defines a marker type for each line of the form `Type = "NameOnTheWire"(Args) -> Reply;`.
 macro_rules! methods {
-    ($($(#[$about:meta])* $sight:vis $method:ident = $name:literal($args:ty) -> $reply:ty;)+) => {$(
-        $(#[$about])*
+    ($($(#[$attr:meta])* $vis:vis $method:ident = $name:literal($args:ty) -> $reply:ty;)+) => {$(
+        $(#[$attr])*
         #[derive(Debug)]
-        $sight struct $method;
+        $vis struct $method;
 
         impl Method for $method {
             const SERVICE: &'static str = SERVICE;

@@ -56,12 +56,16 @@ impl Tuning {
     /// `one_way` must be less than a second, because the services' clerks wait 2 s for a server and
     /// a write takes two messages.
     pub fn for_links_of(one_way: Duration) -> Tuning {
-        let millis = u64::try_from(one_way.as_millis()).unwrap_or(u64::MAX / 64);
+        // An absurd latency becomes one that still leaves room for the multiplications below.
+        let one_way_millis = u64::try_from(one_way.as_millis()).unwrap_or(u64::MAX / 64);
+        let round_trip = one_way_millis.saturating_mul(2);
+
+        // An election timeout must cover the pre-vote, the vote and the winner's first heartbeat.
+        // A request is resent only if its reply takes twice as long as expected.
         let standard = Timing::default();
-        let round_trip = millis.saturating_mul(2);
         let election_min = standard.election_min.saturating_add(round_trip.saturating_mul(3));
         let timing = Timing {
-            heartbeat: standard.heartbeat.max(millis),
+            heartbeat: standard.heartbeat.max(one_way_millis),
             election_min,
             election_max: election_min.saturating_mul(2),
             resend: standard.resend.saturating_add(round_trip.saturating_mul(2)),
@@ -71,7 +75,8 @@ impl Tuning {
         Tuning { timing, ..Tuning::default() }
     }
 
-    pub(super) fn config(self, id: ServerId, servers: u32) -> Config {
+    /// The configuration of the consensus core for server `id` in a group of `servers`.
+    pub(super) fn core_config(self, id: ServerId, servers: u32) -> Config {
         let Tuning { timing, rules, max_uncommitted_entries, max_uncommitted_bytes } = self;
         Config {
             timing,
@@ -86,6 +91,7 @@ impl Tuning {
 
 impl Default for Tuning {
     fn default() -> Tuning {
+        // The core defines the defaults, which depend on neither the id nor the group's size.
         let Config { timing, rules, max_uncommitted_entries, max_uncommitted_bytes, .. } =
             Config::new(ServerId::new(0), 1);
         Tuning { timing, rules, max_uncommitted_entries, max_uncommitted_bytes }

@@ -1,4 +1,7 @@
 //! The status of a server, which is read without a lock.
+//!
+//! Term and role share one atomic word. If they were read separately, a caller could combine an old
+//! role with a new term, and conclude that a deposed leader leads its successor's term.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,6 +9,14 @@ use crate::consensus::{Node, RoleKind};
 use crate::status::{Role, Status};
 use crate::types::Term;
 
+/// The number of low bits that hold the role.
+const ROLE_BITS: u32 = 2;
+const ROLE_MASK: u64 = (1 << ROLE_BITS) - 1;
+
+/// The roles, indexed by their discriminants.
+const ROLES: [Role; 4] = [Role::Follower, Role::Candidate, Role::Leader, Role::Stopped];
+
+/// The status of a running server. Users are not told whether a candidate is in its pre-vote.
 pub(super) fn status_of(node: &Node) -> Status {
     let role = match node.role() {
         RoleKind::Follower => Role::Follower,
@@ -21,27 +32,24 @@ pub(super) struct AtomicStatus(AtomicU64);
 
 impl AtomicStatus {
     pub(super) fn new(status: Status) -> AtomicStatus {
-        AtomicStatus(AtomicU64::new(AtomicStatus::word(status)))
-    }
-
-    fn word(Status { term, role }: Status) -> u64 {
-        term.get() << 2 | role as u64
+        AtomicStatus(AtomicU64::new(pack(status)))
     }
 
     pub(super) fn set(&self, status: Status) {
-        self.0.store(AtomicStatus::word(status), Ordering::Release);
+        self.0.store(pack(status), Ordering::Release);
     }
 
     pub(super) fn get(&self) -> Status {
-        let word = self.0.load(Ordering::Acquire);
-        let role = match word & 3 {
-            0 => Role::Follower,
-            1 => Role::Candidate,
-            2 => Role::Leader,
-            _ => Role::Stopped,
-        };
-        Status { term: Term::new(word >> 2), role }
+        unpack(self.0.load(Ordering::Acquire))
     }
+}
+
+fn pack(status: Status) -> u64 {
+    (status.term.get() << ROLE_BITS) | status.role as u64
+}
+
+fn unpack(word: u64) -> Status {
+    Status { term: Term::new(word >> ROLE_BITS), role: ROLES[(word & ROLE_MASK) as usize] }
 }
 
 #[cfg(test)]
@@ -50,10 +58,10 @@ mod tests {
 
     #[test]
     fn a_status_is_read_as_it_was_set() {
-        let term = Term::new(u64::MAX >> 2);
+        let max_term = Term::new(u64::MAX >> ROLE_BITS);
         let atomic = AtomicStatus::new(Status { term: Term::ZERO, role: Role::Follower });
         for role in [Role::Follower, Role::Candidate, Role::Leader, Role::Stopped] {
-            for term in [Term::ZERO, term] {
+            for term in [Term::ZERO, max_term] {
                 atomic.set(Status { term, role });
                 assert_eq!(atomic.get(), Status { term, role });
             }

@@ -7,41 +7,59 @@
 
 use log::error;
 
+use crate::consensus::Node;
 use crate::driver::Raft;
 use crate::driver::shared::State;
 use crate::messages::Request;
 use crate::types::{Index, LogPosition};
 
+/// The state of the check for leaders that contradict a committed entry.
+#[derive(Default)]
+pub(in crate::driver) struct ContradictionCheck {
+    /// An earlier run knew the entries up to here to be committed. `None` while the check is off.
+    known_committed: Option<Index>,
+    /// The contradicted entry, once the check has found one.
+    found: Option<Index>,
+}
+
 impl State {
-    /// Whether this request from a current leader contradicts a committed entry. If so, records the
-    /// entry's index.
+    /// Checks whether a request from a current leader contradicts a committed entry. If so, records
+    /// the entry's index and returns `true`, and the caller must stop the server.
     #[inline]
-    pub(in crate::driver) fn is_contradicted_by(&mut self, request: &Request) -> bool {
-        let Some(before) = self.contradictions.committed else { return false };
-        let node = &self.node;
-        if self.killed || request.term() < node.term() {
+    pub(in crate::driver) fn detect_contradiction(&mut self, request: &Request) -> bool {
+        let Some(known_committed) = self.contradiction_check.known_committed else { return false };
+        if self.killed || request.term() < self.node.term() {
             return false;
         }
-        let committed = node.commit().max(before);
-        let differs = |at: &LogPosition| node.term_at(at.index).is_some_and(|own| own != at.term);
-        let found = match request {
-            Request::Append(args) => {
-                let entries = (1..).zip(&args.entries).map(|(after, entry): (usize, _)| {
-                    LogPosition { index: args.prev.index + after, term: entry.term }
-                });
-                let all = std::iter::once(args.prev).chain(entries);
-                all.take_while(|at| at.index <= committed).find(differs)
-            }
-            Request::Snapshot(args) => {
-                Some(args.snapshot.last).filter(|at| at.index <= committed && differs(at))
-            }
-            Request::Vote(_) | Request::TimeoutNow(_) => None,
-        };
-        let Some(LogPosition { index, .. }) = found else { return false };
+
+        let committed = self.node.commit().max(known_committed);
+        let Some(index) = first_conflict(&self.node, request, committed) else { return false };
+
         error!(target: "raft", "this server stops: a leader contradicts committed entry {index}");
-        self.contradictions.found = Some(index);
+        self.contradiction_check.found = Some(index);
         true
     }
+}
+
+/// The first index up to `committed` for which the request and the node's log have different terms.
+fn first_conflict(node: &Node, request: &Request, committed: Index) -> Option<Index> {
+    let is_committed = |position: &LogPosition| position.index <= committed;
+    let conflicts = |position: &LogPosition| {
+        node.term_at(position.index).is_some_and(|own_term| own_term != position.term)
+    };
+
+    let conflict = match request {
+        Request::Append(args) => {
+            let entries = args.entries.iter().enumerate().map(|(offset, entry)| LogPosition {
+                index: args.prev.index.next() + offset,
+                term: entry.term,
+            });
+            std::iter::once(args.prev).chain(entries).take_while(is_committed).find(conflicts)
+        }
+        Request::Snapshot(args) => Some(args.snapshot.last).filter(is_committed).filter(conflicts),
+        Request::Vote(_) | Request::TimeoutNow(_) => None,
+    };
+    conflict.map(|position| position.index)
 }
 
 impl Raft {
@@ -52,14 +70,15 @@ impl Raft {
     ///
     /// The check cannot detect a leader whose snapshot ends beyond all the entries committed here.
     pub fn stop_at_contradictions(&self, committed: Index) {
-        let checked = &mut self.shared.state.lock().contradictions.committed;
-        *checked = (*checked).max(Some(committed));
+        let mut state = self.shared.state.lock();
+        let check = &mut state.contradiction_check;
+        check.known_committed = check.known_committed.max(Some(committed));
     }
 
     /// The index of the contradicted entry, if this server has
     /// [stopped](Raft::stop_at_contradictions) for that reason. Do not restart it from this disk,
     /// because it would forget what was committed and let the leader overwrite it.
     pub fn contradiction(&self) -> Option<Index> {
-        self.shared.state.lock().contradictions.found
+        self.shared.state.lock().contradiction_check.found
     }
 }

@@ -1,12 +1,17 @@
 //! How a server finds the other members of a group whose members can change (§6).
+//!
+//! The log lists the members with their addresses, which Raft does not interpret. Whenever that
+//! list changes, the server asks its [`Directory`] for new *client ends*, the handles through which
+//! it calls the other servers.
 
 use std::fmt;
 use std::sync::Arc;
 
 use labrpc::ClientEnd;
 
-use crate::consensus::Member;
-use crate::types::Command;
+use crate::consensus::{Member, MemberKind, Node};
+use crate::driver::shared::State;
+use crate::types::{Command, Index};
 
 /// Returns a client end to each of these servers, in the same order.
 pub type Connect = Arc<dyn Fn(&[Member]) -> Vec<ClientEnd> + Send + Sync>;
@@ -32,9 +37,70 @@ impl fmt::Debug for Directory {
     }
 }
 
-/// The membership for which the current client ends were created.
-pub(in crate::driver) struct Known {
-    pub(in crate::driver) directory: Directory,
-    /// The entry that defines that membership, or `None` before the first change.
-    pub(in crate::driver) entry: Option<Command>,
+/// What the driver keeps for a group whose membership can change.
+pub(in crate::driver) struct DynamicMembership {
+    directory: Directory,
+    /// The membership entry for which the current client ends were created, or `None` if they were
+    /// created for the initial membership.
+    connected_entry: Option<Command>,
+}
+
+impl DynamicMembership {
+    pub(in crate::driver) fn new(directory: Directory) -> DynamicMembership {
+        DynamicMembership { directory, connected_entry: None }
+    }
+}
+
+impl State {
+    /// The members and former members, as the log lists them. Empty if the members are fixed.
+    pub(in crate::driver) fn members(&self) -> Vec<Member> {
+        let Some(membership) = &self.dynamic_membership else { return Vec::new() };
+        latest_members_entry(&self.node)
+            .and_then(|entry| Member::decode(entry))
+            .unwrap_or_else(|| membership.directory.first.clone())
+    }
+
+    /// Replaces the client ends if the last step has changed the membership, and returns whether
+    /// it has.
+    pub(in crate::driver) fn reconnect_if_members_changed(&mut self) -> bool {
+        let Some(membership) = &mut self.dynamic_membership else { return false };
+
+        // This runs after every step, so it compares pointers instead of decoding the entries.
+        let latest_entry = latest_members_entry(&self.node);
+        let is_unchanged = match (latest_entry, &membership.connected_entry) {
+            (Some(entry), Some(before)) => Arc::ptr_eq(entry.shared(), before.shared()),
+            (None, None) => true,
+            _ => false,
+        };
+        if is_unchanged {
+            return false;
+        }
+
+        membership.connected_entry = latest_entry.cloned();
+        self.connect();
+        true
+    }
+
+    /// Asks the directory for client ends, and keeps those of the current members. Does nothing if
+    /// the members are fixed.
+    pub(in crate::driver) fn connect(&mut self) {
+        let Some(membership) = &self.dynamic_membership else { return };
+        let members = self.members();
+
+        self.peers.clear();
+        let client_ends = (membership.directory.connect)(&members);
+        for (member, client_end) in members.iter().zip(client_ends) {
+            let id = member.id.get();
+            if self.peers.len() <= id {
+                self.peers.resize_with(id + 1, || None);
+            }
+            let is_current = member.kind != MemberKind::Removed;
+            self.peers[id] = is_current.then_some(client_end);
+        }
+    }
+}
+
+/// The last membership entry, committed or not. `None` if the membership has never changed.
+pub(super) fn latest_members_entry(node: &Node) -> Option<&Command> {
+    node.members_entry(Index::new(u64::MAX))
 }

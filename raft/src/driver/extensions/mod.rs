@@ -10,7 +10,7 @@
 //! | `contradiction` | a stop instead of a panic if a leader contradicts a committed entry |
 //! | `offline` | changes to the disk of a stopped server |
 
-mod contradiction;
+pub(super) mod contradiction;
 pub(super) mod directory;
 pub(super) mod members;
 pub(super) mod offline;

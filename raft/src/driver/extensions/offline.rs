@@ -3,7 +3,7 @@
 //! A saved vote identifies a server by its position in the group, and what counts as a majority
 //! depends on the group's size, so no vote or election of the old group may count in the new one.
 //! Each membership therefore gets its own range of terms, called an *era*, which starts at the next
-//! multiple of [`ERA`]:
+//! multiple of [`TERMS_PER_ERA`]:
 //!
 //! ```text
 //!   terms    1 … 7        1,048,576 …      2,097,152 …
@@ -22,7 +22,7 @@ use crate::driver::persistence::{Loaded, SavedHeader, checksum, load, snapshot_w
 use crate::types::{Entry, Index, LogPosition, Snapshot, Term};
 
 /// The number of terms in an era, which is far more than a group has elections.
-const ERA: u64 = 1 << 20;
+const TERMS_PER_ERA: u64 = 1 << 20;
 
 /// Whether the log has an entry from the current era, that is, from after the last [`begin_era`].
 /// If not, the server may lack entries that were committed before the membership changed. This
@@ -32,9 +32,9 @@ const ERA: u64 = 1 << 20;
 /// [`Error`] if the state is damaged.
 pub fn is_settled(persister: &Persister) -> Result<bool, Error> {
     let saved = load(persister)?.saved;
-    let covered = saved.snapshot.map_or(saved.base.term, |snapshot| snapshot.last.term);
-    let last = saved.entries.last().map_or(covered, |entry| entry.term);
-    Ok(last.get() / ERA >= saved.term.get() / ERA)
+    let base_term = saved.snapshot.map_or(saved.base.term, |snapshot| snapshot.last.term);
+    let last_term = saved.entries.last().map_or(base_term, |entry| entry.term);
+    Ok(era_of(last_term) >= era_of(saved.term))
 }
 
 /// Advances the saved term to the start of the next era (a multiple of 2²⁰), in which the server
@@ -45,8 +45,9 @@ pub fn is_settled(persister: &Persister) -> Result<bool, Error> {
 /// [`Error`] if the state is damaged or the disk cannot be written.
 pub fn begin_era(persister: &Persister) -> Result<(), Error> {
     change_header(persister, |header| {
-        header.term = Term::new((header.term.get() / ERA + 1) * ERA);
-        (header.voted_for, header.owner) = (None, None);
+        header.term = Term::new((era_of(header.term) + 1) * TERMS_PER_ERA);
+        header.voted_for = None;
+        header.owner = None;
     })
 }
 
@@ -66,10 +67,14 @@ pub fn begin_group(persister: &Persister) -> Result<(), Error> {
 /// # Errors
 /// As [`begin_era`].
 pub fn replace_members(persister: &Persister, list: &[Member]) -> Result<(), Error> {
-    let Loaded { saved, mut records, .. } = load(persister)?;
-    let index = saved.base.index + saved.entries.len();
+    let Loaded { saved, mut record_chain, .. } = load(persister)?;
+
+    // The last membership entry in a log applies, so it is enough to append one.
+    let index = saved.base.index.next() + saved.entries.len();
     let term = saved.entries.last().map_or(saved.base.term, |entry| entry.term);
-    let record = records.append(index.next(), &Entry { term, command: Member::encode(list) });
+    let record = record_chain.encode_next(index, &Entry { term, command: Member::encode(list) });
+
+    // Keeping only the records that were loaded removes a torn one at the end.
     let keep_records = Some(saved.entries.len());
     persister.write(Write { keep_records, append: vec![record], ..Write::default() })?;
     Ok(())
@@ -81,14 +86,23 @@ pub fn replace_members(persister: &Persister, list: &[Member]) -> Result<(), Err
 /// # Errors
 /// As [`begin_era`].
 pub fn begin_group_with(persister: &Persister, state: Vec<u8>) -> Result<(), Error> {
+    // Index 0 stands for the empty log, so the snapshot pretends to cover one entry.
     let last = LogPosition { index: Index::new(1), term: Term::new(1) };
     let checksum = checksum(&state);
     persister.write(snapshot_write(&Snapshot::new(last, Arc::new(state), checksum)))?;
+
     change_header(persister, |header| {
-        (header.term, header.base, header.past) = (last.term, last, Past::Member);
+        header.term = last.term;
+        header.base = last;
+        header.past = Past::Member;
     })
 }
 
+fn era_of(term: Term) -> u64 {
+    term.get() / TERMS_PER_ERA
+}
+
+/// Reads the header from the disk, applies `change` to it, and writes it back atomically.
 fn change_header(
     persister: &Persister,
     change: impl FnOnce(&mut SavedHeader),

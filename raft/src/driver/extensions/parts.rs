@@ -1,4 +1,4 @@
-//! Sends large snapshots in chunks (Figure 13: offset, data, done).
+//! Sends large snapshots in chunks, called *parts* (Figure 13: offset, data, done).
 //!
 //! ```text
 //!   leader                          follower
@@ -20,80 +20,109 @@ use crate::messages::InstallSnapshotArgs;
 use crate::types::Snapshot;
 
 /// The largest snapshot that is sent in a single message, in bytes.
-const LARGE: usize = 16 << 20;
+const MAX_UNSPLIT_BYTES: usize = 16 << 20;
 
 /// The size of one chunk, in bytes.
-const PART: usize = 4 << 20;
+const PART_BYTES: usize = 4 << 20;
 
 /// A partly received snapshot is dropped if no chunk arrives for this long.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Sends the data of a large snapshot. Returns the request that follows, or `None` if the follower
-/// does not answer.
-pub(in crate::driver) fn send(
+/// Sends the data of a large snapshot in parts, and returns the InstallSnapshot request to send
+/// afterwards. That request still has its data if the snapshot was not split. Returns `None` if
+/// the follower does not answer, or rejects a part.
+pub(in crate::driver) fn send_if_large(
     end: &ClientEnd,
     mut args: InstallSnapshotArgs,
 ) -> Option<InstallSnapshotArgs> {
     let Snapshot { last, ref data, checksum, .. } = args.snapshot;
-    if data.len() <= LARGE {
+    if data.len() <= MAX_UNSPLIT_BYTES {
         return Some(args);
     }
-    let (mut offset, length) = (0, data.len() as u64);
-    for bytes in data.chunks(PART) {
+
+    let length = data.len() as u64;
+    let mut offset = 0;
+    for bytes in data.chunks(PART_BYTES) {
         let part = Snapshot::new(last, Arc::new(bytes.to_vec()), checksum);
         match end.call::<SnapshotPart>(&Part { part, offset, length }) {
             Ok(true) => offset += bytes.len() as u64,
             Ok(false) | Err(CallError::NoReply) => return None,
-            Err(_) => return Some(args), // an older build
+            // The follower runs an older build, which does not know this RPC.
+            Err(_) => return Some(args),
         }
     }
+
     args.snapshot.data = Arc::default();
     Some(args)
 }
 
-/// The collected parts of one snapshot.
+/// The snapshot that a follower is receiving in parts. A new one replaces an unfinished one.
 #[derive(Default)]
-pub(in crate::driver) struct Parts(Mutex<Option<Snapshot>>);
+pub(in crate::driver) struct IncomingSnapshot {
+    /// Its data has the bytes received so far, and the capacity for all of them.
+    partial: Mutex<Option<Snapshot>>,
+}
 
-impl Parts {
-    /// Adds a part. Returns `false` if an earlier one is missing, or if there is no memory.
-    pub(in crate::driver) fn add(self: &Arc<Parts>, Part { part, offset, length }: Part) -> bool {
-        let mut collected = self.0.lock();
+impl IncomingSnapshot {
+    /// Adds a part. Returns `false` if it is not the next one of its snapshot, or if there is not
+    /// enough memory.
+    pub(in crate::driver) fn add_part(self: &Arc<Self>, args: Part) -> bool {
+        let Part { part, offset, length } = args;
+        let mut partial = self.partial.lock();
         if offset == 0 {
-            let mut bytes = Vec::new();
-            let length = usize::try_from(length).unwrap_or(usize::MAX);
-            if bytes.try_reserve_exact(length).is_err() {
-                return false;
-            }
-            *collected = Some(Snapshot::new(part.last, Arc::new(bytes), part.checksum));
+            let Some(buffer) = try_allocate(length) else { return false };
+            *partial = Some(Snapshot::new(part.last, Arc::new(buffer), part.checksum));
         }
-        let Some(whole) = collected.as_mut().filter(|whole| is_same(whole, &part)) else {
-            return false;
-        };
-        let Some(bytes) = Arc::get_mut(&mut whole.data) else { return false };
-        if bytes.len() as u64 != offset || bytes.capacity() - bytes.len() < part.data.len() {
+
+        let Some(snapshot) = partial.as_mut() else { return false };
+        if !is_same_snapshot(snapshot, &part) {
             return false;
         }
-        bytes.extend_from_slice(&part.data);
-        let (parts, reached) = (Arc::clone(self), bytes.len());
-        let part = Snapshot::new(part.last, Arc::default(), part.checksum);
-        labrt::after(PART_TIMEOUT, move || {
-            parts.0.lock().take_if(|whole| is_same(whole, &part) && whole.data.len() == reached);
-        });
+        let Some(buffer) = Arc::get_mut(&mut snapshot.data) else { return false };
+        let is_next = buffer.len() as u64 == offset;
+        let fits = part.data.len() <= buffer.capacity() - buffer.len();
+        if !is_next || !fits {
+            return false;
+        }
+
+        buffer.extend_from_slice(&part.data);
+        self.schedule_expiry(&part, buffer.len());
         true
     }
 
+    /// Drops the snapshot to which `part` belongs if it still has only `received_bytes` after
+    /// [`PART_TIMEOUT`].
+    fn schedule_expiry(self: &Arc<Self>, part: &Snapshot, received_bytes: usize) {
+        let incoming = Arc::clone(self);
+        // The timer must not keep the part's data in memory.
+        let identity = Snapshot::new(part.last, Arc::default(), part.checksum);
+        labrt::after(PART_TIMEOUT, move || {
+            incoming.partial.lock().take_if(|partial| {
+                is_same_snapshot(partial, &identity) && partial.data.len() == received_bytes
+            });
+        });
+    }
+
     /// Adds the collected data to a snapshot that has arrived without it.
-    pub(in crate::driver) fn complete(&self, snapshot: &mut Snapshot) {
+    pub(in crate::driver) fn fill_in_data(&self, snapshot: &mut Snapshot) {
         if snapshot.data.is_empty()
-            && let Some(whole) = self.0.lock().take_if(|whole| is_same(whole, snapshot))
+            && let Some(whole) =
+                self.partial.lock().take_if(|whole| is_same_snapshot(whole, snapshot))
         {
             snapshot.data = whole.data;
         }
     }
 }
 
-fn is_same(one: &Snapshot, other: &Snapshot) -> bool {
+/// An empty buffer for `length` bytes, or `None` if there is not enough memory.
+fn try_allocate(length: u64) -> Option<Vec<u8>> {
+    let mut buffer = Vec::new();
+    buffer.try_reserve_exact(usize::try_from(length).ok()?).ok()?;
+    Some(buffer)
+}
+
+/// Whether both describe the same snapshot, however much of its data each of them holds.
+fn is_same_snapshot(one: &Snapshot, other: &Snapshot) -> bool {
     (one.last, one.checksum) == (other.last, other.checksum)
 }
 
@@ -102,25 +131,33 @@ mod tests {
     use super::*;
     use crate::types::{Index, LogPosition, Term};
 
+    /// An arbitrary value, because checksums are only compared here.
+    const CHECKSUM: u32 = 5;
+
     fn snapshot(data: &[u8]) -> Snapshot {
         let last = LogPosition { index: Index::new(7), term: Term::new(2) };
-        Snapshot::new(last, Arc::new(data.to_vec()), 5)
+        Snapshot::new(last, Arc::new(data.to_vec()), CHECKSUM)
     }
 
     #[test]
     fn parts_become_a_snapshot_once_all_are_there() {
-        let parts = Arc::new(Parts::default());
-        let part = |data: &[u8], offset| Part { part: snapshot(data), offset, length: 6 };
-        assert!(!parts.add(part(b"cd", 2)), "the first part is missing");
-        assert!(parts.add(part(b"ab", 0)) && parts.add(part(b"cd", 2)));
-        assert!(!parts.add(part(b"cd", 2)), "it is there already");
-        assert!(!parts.add(part(b"efg", 4)), "it is too long");
-        assert!(parts.add(part(b"ef", 4)));
-        let mut other = Snapshot { checksum: 6, ..snapshot(b"") };
-        parts.complete(&mut other);
+        let incoming = Arc::new(IncomingSnapshot::default());
+        let length = b"abcdef".len() as u64;
+        let part = |data: &[u8], offset| Part { part: snapshot(data), offset, length };
+
+        assert!(!incoming.add_part(part(b"cd", 2)), "the first part is missing");
+        assert!(incoming.add_part(part(b"ab", 0)));
+        assert!(incoming.add_part(part(b"cd", 2)));
+        assert!(!incoming.add_part(part(b"cd", 2)), "it is there already");
+        assert!(!incoming.add_part(part(b"efg", 4)), "it is too long");
+        assert!(incoming.add_part(part(b"ef", 4)));
+
+        let mut other = Snapshot { checksum: CHECKSUM + 1, ..snapshot(b"") };
+        incoming.fill_in_data(&mut other);
         assert!(other.data.is_empty(), "it belongs to another snapshot");
+
         let mut whole = snapshot(b"");
-        parts.complete(&mut whole);
+        incoming.fill_in_data(&mut whole);
         assert_eq!(*whole.data, b"abcdef");
     }
 }

@@ -8,7 +8,7 @@ impl Raft {
     /// Whether a snapshot is still being written to disk. The log is not compacted until that
     /// finishes, and taking another snapshot in the meantime would only use memory.
     pub fn saves_snapshot(&self) -> bool {
-        self.shared.saves_snapshot.load(Ordering::Acquire)
+        self.shared.is_saving_snapshot.load(Ordering::Acquire)
     }
 
     /// Whether this follower dropped the latest entries or snapshot from its leader for lack of
