@@ -1,11 +1,14 @@
 //! The three RPCs of Figures 2 and 13, and TimeoutNow: requests and replies.
 //!
-//! They differ from the figures in three ways:
+//! They differ from the figures in four ways:
 //!
 //! - A rejected `AppendEntries` says where the logs diverge, so that the leader can back up
 //!   `nextIndex` by whole terms instead of single entries (end of §5.3).
 //! - A snapshot is sent in one message, so `InstallSnapshot` has no `offset` and no `done`.
-//! - `TimeoutNow` is added for leadership transfer (Ongaro's dissertation §3.10).
+//! - `TimeoutNow` is added for leadership transfer (Ongaro's dissertation §3.10), and
+//!   [`VoteKind`] also allows for pre-votes.
+//! - The fields `is_member`, `refill` and `recovering` let a server that has lost its disk rejoin
+//!   safely. Until it has recovered, it marks its replies with a random number, its *nonce*.
 
 use serde::{Deserialize, Serialize};
 
@@ -61,6 +64,7 @@ pub struct AppendEntriesArgs {
     pub prev: LogPosition,
     /// The entries after `prev`; empty for a heartbeat.
     pub entries: Vec<Entry>,
+    /// The leader's commit index, which may be beyond the last of `entries`.
     pub leader_commit: Index,
     /// Ends the recovery of a follower that has lost its disk.
     pub refill: Option<Refill>,

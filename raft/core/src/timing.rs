@@ -16,6 +16,7 @@
 use std::ops::Add;
 use std::time::Duration;
 
+/// The length of one tick, the unit of all times and intervals in the core.
 pub const TICK: Duration = Duration::from_millis(1);
 
 /// A point in time, in ticks since a start that the driver chooses, such as the start of the
@@ -155,6 +156,7 @@ impl Timing {
         Ok(())
     }
 
+    /// A random election timeout in ticks, within the configured range even if `rng` is faulty.
     pub(crate) fn draw_election_timeout(&self, rng: &mut dyn Rng) -> u64 {
         rng.roll(self.election_min, self.election_max).clamp(self.election_min, self.election_max)
     }

@@ -240,10 +240,14 @@ impl From<&str> for Command {
 
 impl fmt::Debug for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const SHOWN: usize = 24;
-        let shown = &self.0[..self.0.len().min(SHOWN)];
+        const MAX_SHOWN_BYTES: usize = 24;
+
+        let shown = &self[..self.len().min(MAX_SHOWN_BYTES)];
         write!(f, "\"{}\"", shown.escape_ascii())?;
-        if self.0.len() > SHOWN { write!(f, "… ({} bytes)", self.0.len()) } else { Ok(()) }
+        if shown.len() < self.len() {
+            write!(f, "… ({} bytes)", self.len())?;
+        }
+        Ok(())
     }
 }
 
@@ -300,8 +304,7 @@ mod shared_bytes {
     use serde::de::{Error, SeqAccess, Visitor};
     use serde::{Deserializer, Serializer};
 
-    /// [`Command`](super::Command) has an `Arc<[u8]>`, [`Snapshot`](super::Snapshot) an
-    /// `Arc<Vec<u8>>`.
+    /// Serializes either the `Arc<[u8]>` of a command or the `Arc<Vec<u8>>` of a snapshot.
     pub(super) fn serialize<B: Deref<Target: AsRef<[u8]>>, S: Serializer>(
         bytes: &B,
         serializer: S,
@@ -312,10 +315,10 @@ mod shared_bytes {
     pub(super) fn deserialize<'de, B: From<Vec<u8>> + FromSlice, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<B, D::Error> {
-        deserializer.deserialize_bytes(Bytes(PhantomData))
+        deserializer.deserialize_bytes(BytesVisitor(PhantomData))
     }
 
-    /// Shared bytes made of a borrowed copy.
+    /// Copies borrowed bytes into shared ones. `From<&[u8]>` would do, but `Arc<Vec<u8>>` lacks it.
     pub(super) trait FromSlice {
         fn from_slice(bytes: &[u8]) -> Self;
     }
@@ -332,9 +335,10 @@ mod shared_bytes {
         }
     }
 
-    struct Bytes<B>(PhantomData<B>);
+    /// Builds shared bytes of type `B` from whichever form the format provides.
+    struct BytesVisitor<B>(PhantomData<B>);
 
-    impl<'de, B: From<Vec<u8>> + FromSlice> Visitor<'de> for Bytes<B> {
+    impl<'de, B: From<Vec<u8>> + FromSlice> Visitor<'de> for BytesVisitor<B> {
         type Value = B;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,4 +1,8 @@
 //! The events that a server can receive.
+//!
+//! The core does no I/O, so everything that happens to a server reaches it as an [`Event`]. A reply
+//! does not say what it answers, so each outgoing request comes with a [`Sent`], which the driver
+//! keeps during the call and returns with its outcome.
 
 use std::sync::Arc;
 
@@ -67,17 +71,20 @@ pub struct Sent {
     pub(super) what: SentWhat,
 }
 
+/// The kind of a request, and the part of the log that a positive reply confirms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum SentWhat {
     PreVote,
     Vote,
     Append {
+        /// The index before the request's entries. A rejection says that the logs differ there.
         prev: Index,
         /// The last index of the request: `prev` plus the number of entries. If the answer is
         /// positive, the logs are equal up to it.
         last: Index,
     },
     Snapshot {
+        /// The last entry that the snapshot includes.
         last: LogPosition,
     },
     TimeoutNow,

@@ -14,6 +14,10 @@
 //! A follower truncates its log only at an actual conflict, because requests can be delayed and
 //! reordered. Suppose that a request with entry 5 arrives after one with entries 5 to 8. Cutting
 //! the log off after 5 would delete entries that the leader may already have committed.
+//!
+//! A server that has lost its disk must not vote for a while. The calls of `past_allows_vote`,
+//! `note_vote`, `note_leader` and `maybe_end_recovery` take care of that (see `recovery`). The
+//! `cover!` lines only record for tests that a rare case was reached. You can skip both.
 
 use super::{Effects, Node, Role, RoleKind};
 use crate::marks::cover;
@@ -43,6 +47,7 @@ impl Node {
             cover!(self, VoteRefusedGiven if !free, VoteRefusedOldLog if !up_to_date);
             return false;
         }
+
         cover!(self, VoteRepeated if self.voted_for().is_some());
         self.durable.vote(args.candidate);
         self.note_vote();
@@ -58,8 +63,9 @@ impl Node {
         let up_to_date = args.last.at_least_as_up_to_date_as(self.last());
         let live_leader = self.has_live_leader();
         cover!(self, PreVoteRefusedLiveLeader if live_leader, VoteRefusedOldLog if !up_to_date);
-        let grants = args.term > self.term() && up_to_date && !live_leader && past_allows;
-        grants && !self.awaits_winner(args.candidate)
+
+        let is_eligible = args.term > self.term() && up_to_date && !live_leader && past_allows;
+        is_eligible && !self.awaits_winner(args.candidate)
     }
 
     /// Whether this server must reject a vote request without adopting its term, because it has
@@ -73,11 +79,11 @@ impl Node {
     /// Whether this server is the leader, or has heard from one within the minimum election
     /// timeout.
     fn has_live_leader(&self) -> bool {
-        let heard = self.leader_heard + self.config.timing.election_min;
+        let presumed_alive_until = self.leader_heard + self.config.timing.election_min;
         match self.role() {
             // Without check-quorum, a leader may have lost its majority without noticing.
             RoleKind::Leader => self.config.rules.check_quorum,
-            _ => self.leader().is_some() && self.now < heard,
+            _ => self.leader().is_some() && self.now < presumed_alive_until,
         }
     }
 
@@ -88,6 +94,7 @@ impl Node {
         if self.is_leader() {
             return false;
         }
+
         if matches!(self.role, Role::Candidate(_)) {
             cover!(self, CandidateHearsLeader if self.role() == RoleKind::Candidate);
             self.become_follower(self.term(), rng);
@@ -108,21 +115,28 @@ impl Node {
         if !self.hear_leader(args.leader, rng) {
             return AppendOutcome::StaleTerm;
         }
-        let checked = args.prev.index + args.entries.len();
-        self.note_leader(checked > Index::ZERO, effects, rng);
+
+        // If the request is accepted, the two logs are known to match up to this index.
+        let matched = args.prev.index + args.entries.len();
+        let leader_has_entries = matched > Index::ZERO;
+        self.note_leader(leader_has_entries, effects, rng);
+
+        // Rule 2: find the place at which the entries continue this log.
         let base = self.base();
-        let mut entries = args.entries.into_iter();
+        let mut entries = args.entries;
         let mut index = args.prev.index.next();
         if args.prev.index < base.index {
             // Entries in the snapshot are committed, so the leader has the same ones (§5.4.3).
             cover!(self, AppendBelowSnapshot);
-            let covered = base.index.distance_from(args.prev.index);
-            entries.by_ref().take(covered).for_each(drop);
+            let in_snapshot = base.index.distance_from(args.prev.index).min(entries.len());
+            entries.drain(..in_snapshot);
             index = base.index.next();
         } else if let Some(refusal) = self.refuse(args.prev) {
             return refusal;
         }
-        cover!(self, DuplicateAppend if self.is_duplicate(index, entries.as_slice()));
+
+        // Rules 3 and 4: store the entries.
+        cover!(self, DuplicateAppend if self.is_duplicate(index, &entries));
         for entry in entries {
             match self.durable.log().term_at(index) {
                 Some(term) if term == entry.term => {} // already in the log
@@ -146,8 +160,11 @@ impl Node {
             }
             index = index.next();
         }
-        self.commit = self.commit.max(args.leader_commit.min(checked));
-        self.maybe_end_recovery(args.leader, args.refill, checked, effects);
+
+        // Rule 5: learn what is committed.
+        self.commit = self.commit.max(args.leader_commit.min(matched));
+
+        self.maybe_end_recovery(args.leader, args.refill, matched, effects);
         AppendOutcome::Matched
     }
 
@@ -159,6 +176,7 @@ impl Node {
             None => Some(AppendOutcome::TooShort { last: log.last_index() }),
             Some(term) if term == prev.term => None,
             Some(term) => {
+                // Committed entries match the leader's, so it need not back up over them.
                 let first: Index = log.first_index_of(term).max(self.commit.next());
                 Some(AppendOutcome::Conflict { term, first })
             }

@@ -6,57 +6,26 @@
 
 use super::{Effects, Member, Members, Node, Past, Recovery, Role, RoleKind, View};
 use crate::messages::Request;
-use crate::types::{Index, ServerId};
+use crate::types::{Index, LogPosition, ServerId};
 
 impl Node {
+    /// Checks the state after a step that began in the state `before`. Panics if it is invalid.
     pub(super) fn check(&self, before: &View) {
         if !cfg!(debug_assertions) {
             return;
         }
-        let now = self.view();
-        // Check monotonicity first: a value that has decreased may also fail the comparisons below,
+
+        // Check monotonicity first: a value that has decreased may also fail the later checks,
         // whose messages would hide the cause.
-        assert!(now.term >= before.term, "the term decreased: {before:?} to {now:?}");
-        assert!(now.commit >= before.commit, "the commit index decreased: {before:?} to {now:?}");
-        assert!(
-            now.applied >= before.applied,
-            "the applied index decreased: {before:?} to {now:?}"
-        );
-        assert!(
-            now.base.index >= before.base.index,
-            "the snapshot index decreased: {before:?} to {now:?}"
-        );
-
-        assert!(now.base.index <= now.applied, "the snapshot includes unapplied entries: {now:?}");
-        assert!(now.applied <= now.commit, "an uncommitted entry was applied: {now:?}");
-        assert!(now.commit <= now.last.index, "the commit index is beyond the log: {now:?}");
-        assert!(now.last.term <= now.term, "the log is ahead of the term: {now:?}");
-
+        let now = self.view();
+        check_nothing_decreased(before, &now);
+        check_indexes_are_ordered(&now);
         if now.term == before.term {
-            assert!(
-                before.voted_for.is_none() || now.voted_for == before.voted_for,
-                "vote changes within a term (§5.2): {before:?} to {now:?}"
-            );
-            if before.role == RoleKind::Leader {
-                // A leader that has lost its majority becomes a follower in its own term, with the
-                // same log.
-                let role = matches!(now.role, RoleKind::Leader | RoleKind::Follower);
-                assert!(
-                    role && now.last.index >= before.last.index,
-                    "leader append-only (Figure 3): {before:?} to {now:?}"
-                );
-            }
+            check_step_within_term(before, &now);
         }
-        let durable_last = self.durable.durable_last();
-        assert!(
-            durable_last <= now.last.index,
-            "entries up to {durable_last} count as durable, but some were replaced: {now:?}"
-        );
-        assert!(self.durable.is_saved(), "a change was not handed out for saving: {now:?}");
-        let base = self.snapshot().map_or_else(Default::default, |snapshot| snapshot.last);
-        assert!(base == now.base, "the snapshot ends at {base} but the log begins after {now:?}");
-        self.check_role();
-        self.check_last_change();
+        check_durable_state(self, &now);
+        check_role(self);
+        check_membership_entry_is_stored(self);
     }
 
     /// Checks the invariant of `recovery` on a step that began in the state `past` and is not saved
@@ -65,88 +34,177 @@ impl Node {
         if !cfg!(debug_assertions) || !self.checks_past() {
             return;
         }
-        let (me, vote, saved) = (self.id(), self.voted_for(), self.durable.durable_last());
-        if vote.is_some() && (self.term(), vote) != (before.term, before.voted_for) {
-            let has_evidence = match (past, effects.recovery) {
-                (Past::Member, _) => true,
-                (_, Some(Recovery::Ended { last })) => last <= saved,
-                (Past::Recovering, _) | (_, Some(Recovery::Begun)) => false,
-                _ if vote != Some(me) => true,
-                _ => before.role == RoleKind::PreCandidate || self.members().voters.is_single(),
-            };
-            assert!(has_evidence, "recovery: {me} votes, but may have lost its disk: {before:?}");
-        }
-        let Role::Leader(leader) = &self.role else { return };
-        for call in effects.messages.iter().filter(|_| self.last().index > Index::ZERO) {
-            let Request::Append(args) = &call.request else { continue };
-            let looks_new = args.prev.index == Index::ZERO && args.entries.is_empty();
-            assert!(
-                !looks_new || leader.follower(call.to).is_none_or(|it| it.answered == 0),
-                "recovery: {me} has entries, but its heartbeat tells {} that the group is new",
-                call.to
-            );
-        }
-    }
-
-    /// Checks that the entry which defines the current membership is still in the log or the
-    /// snapshot (§6).
-    fn check_last_change(&self) {
-        let at = self.durable.members().changed_at();
-        let saved = match self.entry(at) {
-            Some(entry) => Some(&entry.command),
-            None if at > self.base().index => None,
-            None => self.snapshot().and_then(|snapshot| snapshot.members.as_ref()),
-        };
-        assert!(
-            self.config.members.is_none() || saved == self.members_entry(at),
-            "{} has its members from entry {at}, which is in neither its log nor its snapshot",
-            self.id()
-        );
-    }
-
-    fn check_role(&self) {
-        let me = self.id();
-        match &self.role {
-            Role::Follower(follower) => {
-                assert!(follower.leader != Some(me), "{me} follows itself");
-            }
-            Role::Candidate(_) => {
-                let voted = self.role() == RoleKind::PreCandidate || self.voted_for() == Some(me);
-                assert!(voted, "candidate {me} did not vote for itself");
-            }
-            Role::Leader(leader) => {
-                assert!(self.voted_for() == Some(me), "leader {me} did not vote for itself");
-                assert!(self.members().voters.contains(me), "leader {me} is no voter");
-                for (id, progress) in leader.progress.iter().enumerate() {
-                    progress.check();
-                    let (matched, last) = (progress.matched(), self.last().index);
-                    let peer = ServerId::new(id as u32);
-                    assert!(matched <= last, "{peer}'s match index {matched} is beyond {last}");
-                }
-            }
-        }
+        check_vote_has_evidence(self, before, past, effects.recovery);
+        check_heartbeats_show_history(self, effects);
     }
 
     /// Checks the whole log: terms never decrease from the base to the last entry, and never exceed
     /// the current term; the members are the latest in the snapshot and the log. Panics otherwise.
     pub fn check_whole_log(&self) {
-        let mut before = self.base().term;
+        let mut last_term = self.base().term;
         for (index, entry) in self.entries() {
             assert!(
-                entry.term >= before,
+                entry.term >= last_term,
                 "terms decrease at index {index} of {}: {:?}",
                 self.id(),
                 self.view()
             );
-            before = entry.term;
+            last_term = entry.term;
         }
-        assert!(before <= self.term(), "the log is ahead of the term: {:?}", self.view());
-        if let Some(first) = self.config.members {
-            let in_snapshot = self.snapshot().and_then(|snapshot| snapshot.members.as_ref());
-            let commands = in_snapshot.into_iter().chain(self.entries().map(|(_, it)| &it.command));
-            let latest = commands.filter_map(|command| Member::decode(command)).last();
-            let saved = latest.map_or(first, |list| Members::of(&list));
-            assert_eq!(self.members(), saved, "the members of {}, and those in its log", self.id());
+        assert!(last_term <= self.term(), "the log is ahead of the term: {:?}", self.view());
+
+        if let Some(initial) = self.config.members {
+            let stored = latest_stored_members(self).unwrap_or(initial);
+            assert_eq!(
+                self.members(),
+                stored,
+                "the members of {}, and those in its log",
+                self.id()
+            );
         }
     }
+}
+
+fn check_nothing_decreased(before: &View, now: &View) {
+    assert!(now.term >= before.term, "the term decreased: {before:?} to {now:?}");
+    assert!(now.commit >= before.commit, "the commit index decreased: {before:?} to {now:?}");
+    assert!(now.applied >= before.applied, "the applied index decreased: {before:?} to {now:?}");
+    assert!(
+        now.base.index >= before.base.index,
+        "the snapshot index decreased: {before:?} to {now:?}"
+    );
+}
+
+/// Checks that `base <= applied <= commit <= last`, and that no entry is from a future term.
+fn check_indexes_are_ordered(now: &View) {
+    assert!(now.base.index <= now.applied, "the snapshot includes unapplied entries: {now:?}");
+    assert!(now.applied <= now.commit, "an uncommitted entry was applied: {now:?}");
+    assert!(now.commit <= now.last.index, "the commit index is beyond the log: {now:?}");
+    assert!(now.last.term <= now.term, "the log is ahead of the term: {now:?}");
+}
+
+/// Checks what cannot change within a term: a vote, and the entries of a leader.
+fn check_step_within_term(before: &View, now: &View) {
+    assert!(
+        before.voted_for.is_none() || now.voted_for == before.voted_for,
+        "vote changes within a term (§5.2): {before:?} to {now:?}"
+    );
+
+    if before.role == RoleKind::Leader {
+        // A leader that has lost its majority becomes a follower in its own term, with the same
+        // log.
+        let has_valid_role = matches!(now.role, RoleKind::Leader | RoleKind::Follower);
+        assert!(
+            has_valid_role && now.last.index >= before.last.index,
+            "leader append-only (Figure 3): {before:?} to {now:?}"
+        );
+    }
+}
+
+/// Checks that the bookkeeping for the disk, the snapshot and the log agree with each other.
+fn check_durable_state(node: &Node, now: &View) {
+    let durable_last = node.durable.durable_last();
+    assert!(
+        durable_last <= now.last.index,
+        "entries up to {durable_last} count as durable, but some were replaced: {now:?}"
+    );
+    assert!(node.durable.is_saved(), "a change was not handed out for saving: {now:?}");
+
+    let end = node.snapshot().map_or(LogPosition::ZERO, |snapshot| snapshot.last);
+    assert!(end == now.base, "the snapshot ends at {end} but the log begins after {now:?}");
+}
+
+/// Checks the state that belongs to the server's current role.
+fn check_role(node: &Node) {
+    let me = node.id();
+    let voted_for_itself = node.voted_for() == Some(me);
+    match &node.role {
+        Role::Follower(follower) => assert!(follower.leader != Some(me), "{me} follows itself"),
+        Role::Candidate(_) => {
+            let is_pre_vote = node.role() == RoleKind::PreCandidate;
+            assert!(is_pre_vote || voted_for_itself, "candidate {me} did not vote for itself");
+        }
+        Role::Leader(leader) => {
+            assert!(voted_for_itself, "leader {me} did not vote for itself");
+            assert!(node.members().voters.contains(me), "leader {me} is no voter");
+
+            let last = node.last().index;
+            for (peer, progress) in (0..).map(ServerId::new).zip(&leader.progress) {
+                progress.check();
+                let matched = progress.matched();
+                assert!(matched <= last, "{peer}'s match index {matched} is beyond {last}");
+            }
+        }
+    }
+}
+
+/// Checks that the entry which defines the current membership is still in the log or the snapshot
+/// (§6).
+fn check_membership_entry_is_stored(node: &Node) {
+    if node.config.members.is_none() {
+        return;
+    }
+
+    let index = node.durable.members().changed_at();
+    let stored = if index > node.base().index {
+        node.entry(index).map(|entry| &entry.command)
+    } else {
+        node.snapshot().and_then(|snapshot| snapshot.members.as_ref())
+    };
+    assert!(
+        stored == node.members_entry(index),
+        "{} has its members from entry {index}, which is in neither its log nor its snapshot",
+        node.id()
+    );
+}
+
+/// If the step has cast a vote, checks that the server knew that it had forgotten no earlier one.
+fn check_vote_has_evidence(node: &Node, before: &View, past: Past, recovery: Option<Recovery>) {
+    let Some(candidate) = node.voted_for() else { return };
+    let is_old_vote = node.term() == before.term && before.voted_for == Some(candidate);
+    if is_old_vote {
+        return;
+    }
+
+    let me = node.id();
+    let has_evidence = match (past, recovery) {
+        (Past::Member, _) => true,
+        (_, Some(Recovery::Ended { last })) => last <= node.durable.durable_last(),
+        (Past::Recovering, _) | (_, Some(Recovery::Begun)) => false,
+        // If the other server's message had suggested a lost disk, a recovery would have begun.
+        _ if candidate != me => true,
+        // A non-member votes for itself only after a pre-vote, unless there is nobody to ask.
+        _ => before.role == RoleKind::PreCandidate || node.members().voters.is_single(),
+    };
+    assert!(has_evidence, "recovery: {me} votes, but may have lost its disk: {before:?}");
+}
+
+/// Checks that a leader with entries sends no heartbeat for index 0 to a follower that has answered
+/// it before. If that follower had lost its disk since, it would conclude that the group is new.
+fn check_heartbeats_show_history(node: &Node, effects: &Effects) {
+    let Role::Leader(leader) = &node.role else { return };
+    if node.last().index == Index::ZERO {
+        return;
+    }
+
+    for call in &effects.messages {
+        let Request::Append(args) = &call.request else { continue };
+        if args.prev.index == Index::ZERO && args.entries.is_empty() {
+            let has_answered = leader.follower(call.to).is_some_and(|peer| peer.answered > 0);
+            assert!(
+                !has_answered,
+                "recovery: {} has entries, but its heartbeat tells {} that the group is new",
+                node.id(),
+                call.to
+            );
+        }
+    }
+}
+
+/// Searches the snapshot and the whole log for the last membership entry.
+fn latest_stored_members(node: &Node) -> Option<Members> {
+    let in_snapshot = node.snapshot().and_then(|snapshot| snapshot.members.as_ref());
+    let in_log = node.entries().map(|(_, entry)| &entry.command);
+    let lists = in_snapshot.into_iter().chain(in_log).filter_map(|command| Member::decode(command));
+    lists.last().map(|list| Members::of(&list))
 }

@@ -93,12 +93,14 @@ impl Log {
     /// The position at `index` if the entries after it can be sent, because they are in the log or
     /// retained.
     pub(super) fn sendable_after(&self, index: Index) -> Option<LogPosition> {
-        if index >= self.base.index || index < self.retained_after.index {
+        let next_is_retained = (self.retained_after.index..self.base.index).contains(&index);
+        if !next_is_retained {
             return self.position_at(index);
         }
+
         let term = match index.distance_from(self.retained_after.index) {
             0 => self.retained_after.term,
-            n => self.retained[n - 1].term,
+            distance => self.retained[distance - 1].term,
         };
         Some(LogPosition { index, term })
     }
@@ -109,20 +111,17 @@ impl Log {
         if first > self.last_index() {
             return Vec::new();
         }
-        let behind = (self.base.index.next().distance_from(first)).min(self.retained.len());
-        let retained = self.retained.range(self.retained.len() - behind..);
-        let entries = self.entries.range(self.slot(first.max(self.base.index.next()))..);
-        let available = retained.chain(entries).take(max_entries);
-        let mut bytes = 0;
-        let fitting = available
-            .clone()
-            .take_while(|entry| {
-                let fits = bytes == 0 || bytes + entry.command.len() <= max_bytes;
-                bytes += entry.command.len().max(1);
-                fits
-            })
-            .count();
-        available.take(fitting).cloned().collect()
+
+        // The batch may begin among the retained entries and continue in the log.
+        let log_start = self.base.index.next();
+        let retained_count = log_start.distance_from(first).min(self.retained.len());
+        let retained = self.retained.range(self.retained.len() - retained_count..);
+        let in_log = self.entries.range(self.slot(first.max(log_start))..);
+        let available = retained.chain(in_log).take(max_entries);
+
+        // Count first, so that the batch is allocated only once.
+        let count = count_fitting(available.clone(), max_bytes);
+        available.take(count).cloned().collect()
     }
 
     /// The first index with this term in the log, without the snapshot. The log must have an entry
@@ -157,8 +156,10 @@ impl Log {
     /// Otherwise the log is emptied. Returns whether the log contained it.
     pub(super) fn rebase(&mut self, base: LogPosition) -> bool {
         assert!(base.index >= self.base.index, "base goes back from {} to {base}", self.base);
-        let connected = self.contains(base);
-        if connected {
+
+        let keeps_suffix = self.contains(base);
+        if keeps_suffix {
+            // The covered entries are retained until `release_entries` discards them.
             for entry in self.entries.drain(..base.index.distance_from(self.base.index)) {
                 self.retained_bytes += memory_of(&entry);
                 self.retained.push_back(entry);
@@ -170,7 +171,7 @@ impl Log {
             self.retained_after = base;
         }
         self.base = base;
-        connected
+        keeps_suffix
     }
 
     pub(super) fn retains_entries(&self) -> bool {
@@ -190,9 +191,10 @@ impl Log {
         }
     }
 
+    /// The entries after the base, with their indexes.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Index, &Entry)> {
         let first = self.base.index.next();
-        self.entries.iter().enumerate().map(move |(i, entry)| (first + i, entry))
+        self.entries.iter().enumerate().map(move |(offset, entry)| (first + offset, entry))
     }
 
     /// The position in `entries` of the entry at `index`, whether it exists or not.
@@ -200,6 +202,22 @@ impl Log {
     fn slot(&self, index: Index) -> usize {
         index.distance_from(self.base.index) - 1
     }
+}
+
+/// How many of the leading entries fit into `max_bytes`. The first always does, because an
+/// oversized command could otherwise never be sent. An empty command counts as one byte.
+fn count_fitting<'a>(entries: impl Iterator<Item = &'a Entry>, max_bytes: usize) -> usize {
+    let mut count = 0;
+    let mut bytes = 0;
+    for entry in entries {
+        let fits = count == 0 || bytes + entry.command.len() <= max_bytes;
+        if !fits {
+            break;
+        }
+        count += 1;
+        bytes += entry.command.len().max(1);
+    }
+    count
 }
 
 /// The approximate memory used by an entry, in bytes.

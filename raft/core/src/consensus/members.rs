@@ -61,7 +61,7 @@ pub enum ChangeRejected {
     Leader,
     #[error("{0} does not answer the leader: start it, and check its address")]
     Unreachable(ServerId),
-    #[error("{id} does not have the whole log yet{}: try again later", missing(*entries))]
+    #[error("{id} does not have the whole log yet{}: try again later", describe_lag(*entries))]
     Behind { id: ServerId, entries: usize },
     /// Too few of the new voters are reachable to form a majority, so the group would stall.
     #[error("too few of the remaining voters can store entries: start them, or free disk space")]
@@ -73,7 +73,9 @@ pub enum ChangeRejected {
     Id(ServerId),
 }
 
-fn missing(entries: usize) -> String {
+/// The clause of [`ChangeRejected::Behind`] that says how far. A server that is still recovering
+/// from a lost disk may lack no entries.
+fn describe_lag(entries: usize) -> String {
     if entries == 0 { String::new() } else { format!(", it is {entries} entries behind") }
 }
 
@@ -132,6 +134,7 @@ impl Node {
         (effects, outcome)
     }
 
+    /// Appends the membership entry, which takes effect immediately.
     fn begin_change(
         &mut self,
         to: &[Member],
@@ -142,14 +145,16 @@ impl Node {
         if let Some(rejected) = effects.rejected {
             return Err(ChangeRejected::Busy(rejected));
         }
-        let at = self.last();
+
+        let position = self.last();
         if let Role::Leader(leader) = &mut self.role {
-            leader.follow(&self.config, Members::of(to), at.index.prev(), self.now);
+            leader.follow(&self.config, Members::of(to), position.index.prev(), self.now);
         }
+
         // A read may be waiting for servers that have just left, so no reply would ever complete
         // its round.
         self.finish_round(effects);
-        Ok(at)
+        Ok(position)
     }
 
     /// Checks whether [`change_members`](Node::change_members) would accept `to`, as of the last
@@ -158,30 +163,28 @@ impl Node {
     /// # Errors
     /// The reason for a rejection, other than [`ChangeRejected::Busy`].
     pub fn check_change(&self, to: &[Member]) -> Result<(), ChangeRejected> {
-        let next = Members::of(to);
         if !self.is_leader() {
             return Err(ChangeRejected::NotLeader);
         }
         if self.config.members.is_none() {
             return Err(ChangeRejected::Fixed);
         }
-        if let Some(member) = to.iter().find(|it| it.id.get() >= Servers::MOST as usize) {
+        if let Some(member) = to.iter().find(|member| member.id.get() >= Servers::MOST as usize) {
             return Err(ChangeRejected::Id(member.id));
         }
-        let changed = self.members().voters.differing(next.voters);
-        changed.iter().next().map_or(Ok(()), |voter| self.may_change(voter, changed, next))
-    }
 
-    /// Whether this leader may add or remove `voter`.
-    fn may_change(
-        &self,
-        voter: ServerId,
-        changed: Servers,
-        next: Members,
-    ) -> Result<(), ChangeRejected> {
-        if changed.len() > 1 {
+        let new_members = Members::of(to);
+        let changed_voters = self.members().voters.differing(new_members.voters);
+        let Some(voter) = changed_voters.iter().next() else { return Ok(()) };
+        if changed_voters.len() > 1 {
             return Err(ChangeRejected::OneAtATime);
         }
+        self.check_change_is_safe(voter)?;
+        self.check_change_keeps_quorum(voter, new_members)
+    }
+
+    /// Checks the rules of the module's documentation for adding or removing `voter`.
+    fn check_change_is_safe(&self, voter: ServerId) -> Result<(), ChangeRejected> {
         if voter == self.config.id {
             return Err(ChangeRejected::Leader);
         }
@@ -191,28 +194,42 @@ impl Node {
         if self.durable.members().changed_at() > self.commit {
             return Err(ChangeRejected::InProgress);
         }
-        let Role::Leader(leader) = &self.role else { return Err(ChangeRejected::NotLeader) };
-        // A server that crashed while the group was idle has the whole log and does not count as
-        // silent, so also check when it last replied.
-        let is_alive = |peer: &&Progress| {
-            let is_recent = self.now.since(peer.heard) < self.config.timing.election_max;
-            peer.answered > 0 && !peer.is_silent() && is_recent
-        };
-        let answers = |id| leader.follower(id).filter(is_alive);
-        if next.voters.contains(voter) {
-            // A voter that lacks the log can raise the size of a majority without helping to form
-            // one.
-            let peer = answers(voter).ok_or(ChangeRejected::Unreachable(voter))?;
+        Ok(())
+    }
+
+    /// Checks that the group can still commit entries once `voter` is added or removed.
+    fn check_change_keeps_quorum(
+        &self,
+        voter: ServerId,
+        new_members: Members,
+    ) -> Result<(), ChangeRejected> {
+        // A voter that lacks the log can raise the size of a majority without helping to form one.
+        if new_members.voters.contains(voter) {
+            let peer =
+                responsive_follower(self, voter).ok_or(ChangeRejected::Unreachable(voter))?;
             let entries = self.commit.distance_from(peer.matched());
             if peer.recovering.is_some() || entries > self.config.batch_entries {
                 return Err(ChangeRejected::Behind { id: voter, entries });
             }
         }
-        let counts = |id| answers(id).is_some_and(|peer| peer.recovering.is_none());
-        if next.are_majority(|id| id == self.config.id || counts(id)) {
-            Ok(())
-        } else {
-            Err(ChangeRejected::NoMajority)
-        }
+
+        let can_acknowledge = |id| {
+            id == self.config.id
+                || responsive_follower(self, id).is_some_and(|peer| peer.recovering.is_none())
+        };
+        let has_quorum = new_members.are_majority(can_acknowledge);
+        if has_quorum { Ok(()) } else { Err(ChangeRejected::NoMajority) }
     }
+}
+
+/// The progress of a follower of `node`, if it has replied within the maximum election timeout.
+fn responsive_follower(node: &Node, id: ServerId) -> Option<&Progress> {
+    let Role::Leader(leader) = &node.role else { return None };
+    let peer = leader.follower(id)?;
+
+    // A server that crashed while the group was idle has the whole log and does not count as
+    // silent, so also check when it last replied.
+    let has_replied = peer.answered > 0;
+    let is_recent = node.now.since(peer.heard) < node.config.timing.election_max;
+    (has_replied && is_recent && !peer.is_silent()).then_some(peer)
 }

@@ -1,4 +1,5 @@
-//! Majorities (§5.2, §5.3).
+//! Majorities: how many votes elect a leader (§5.2), and how far the log is stored on enough
+//! servers to be committed (§5.3).
 
 use crate::types::Index;
 
@@ -12,7 +13,7 @@ pub(super) fn majority(servers: u32) -> usize {
 /// each server, including the leader.
 pub(super) fn replicated_on_majority(matched: impl Iterator<Item = Index>) -> Index {
     let mut matched: Vec<Index> = matched.collect();
-    matched.sort_unstable_by(|a, b| b.cmp(a));
+    matched.sort_unstable_by(|a, b| b.cmp(a)); // the highest first
     matched[majority(matched.len() as u32) - 1]
 }
 

@@ -36,29 +36,33 @@ use crate::types::{Index, ServerId};
 /// The reads of a leader. Only meaningful within its term.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Reads {
-    /// The number of reads so far, which is also the number of the last one.
-    asked: u64,
-    /// The number of the last read that a majority has confirmed.
-    confirmed: u64,
-    /// The number of reads that the last round confirmed, and its time.
-    last_round: (u64, Time),
+    /// The id of the last read that was accepted. Ids count from 1.
+    last_accepted: u64,
+    /// The id of the last read that a majority has confirmed.
+    last_confirmed: u64,
+    /// How many reads the previous round confirmed.
+    previous_round_size: u64,
+    /// When the previous round ended.
+    previous_round_end: Time,
+    /// The round in progress, if any.
     round: Option<Round>,
 }
 
 impl Reads {
-    /// When the next action is due if no further read arrives.
+    /// When to start the next round, or to ask the reserves of the current one, if no further read
+    /// arrives. `Time::ZERO` means immediately.
     pub(super) fn due(&self, timing: &Timing) -> Time {
         if let Some(round) = &self.round {
-            return if round.others.is_empty() { Time::NEVER } else { round.others_at };
+            return if round.reserves.is_empty() { Time::NEVER } else { round.ask_reserves_at };
         }
-        let waiting = self.asked - self.confirmed;
-        let (before, ended) = self.last_round;
+
+        let waiting = self.last_accepted - self.last_confirmed;
         if waiting == 0 {
             Time::NEVER
-        } else if 2 * waiting >= before {
+        } else if 2 * waiting >= self.previous_round_size {
             Time::ZERO
         } else {
-            ended + timing.gather_reads
+            self.previous_round_end + timing.gather_reads
         }
     }
 }
@@ -66,15 +70,16 @@ impl Reads {
 /// One round of confirmation: a majority is asked whether this server still leads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Round {
-    /// Answers to this request and later ones count.
-    first_number: u64,
-    /// The last read of this round.
+    /// The sequence number of the round's first request. Answers to it and to later ones count.
+    first_request: u64,
+    /// The id of the last read that this round confirms.
     up_to: u64,
     /// The commit index at the start of the round.
     index: Index,
-    /// When to ask also the servers that were not needed for a majority.
-    others_at: Time,
-    others: Vec<ServerId>,
+    /// The voters that have not been asked yet, because a majority is possible without them.
+    reserves: Vec<ServerId>,
+    /// When to ask the reserves too, if the round has not ended by then.
+    ask_reserves_at: Time,
 }
 
 /// Identifies a read within one leader's term, counting from 1. A read that is still unconfirmed
@@ -132,38 +137,40 @@ pub enum ReadError {
 }
 
 impl Node {
-    /// Accepts a read: assigns a number, and starts a round unless one is in progress.
+    /// Accepts a read: assigns an id, and starts a round unless one is in progress.
     pub(super) fn read(&mut self, effects: &mut Effects) {
-        let known = self.has_committed_in_term();
+        let knows_commit_index = self.has_committed_in_term();
         let Role::Leader(leader) = &mut self.role else {
             effects.read = Some(Err(ReadError::NotLeader));
             return;
         };
-        if !known {
+        if !knows_commit_index {
             cover!(self, ReadOfNewLeader);
             effects.read = Some(Err(ReadError::NothingCommitted));
             return;
         }
-        leader.reads.asked += 1;
-        effects.read = Some(Ok(ReadId(leader.reads.asked)));
+
+        leader.reads.last_accepted += 1;
+        effects.read = Some(Ok(ReadId(leader.reads.last_accepted)));
         if leader.reads.round.is_some() {
             cover!(self, ReadWaitsForRound);
         }
         self.go_on_with_reads(effects);
     }
 
-    /// Starts the next round, or asks the remaining servers, if the time for it has come.
+    /// Starts the next round, or asks the reserves of the current one, if that is due.
     pub(super) fn go_on_with_reads(&mut self, effects: &mut Effects) {
         let Role::Leader(leader) = &mut self.role else { return };
         if leader.reads.due(&self.config.timing) > self.now {
             return;
         }
+
         match &mut leader.reads.round {
             None => self.start_round(effects),
             Some(round) => {
                 cover!(self, ReadAsksAll);
-                let others = std::mem::take(&mut round.others);
-                self.ask(others, effects);
+                let reserves = std::mem::take(&mut round.reserves);
+                self.ask_to_confirm_reads(reserves, effects);
             }
         }
     }
@@ -171,6 +178,7 @@ impl Node {
     /// Records that a follower has answered request `number` in this term.
     pub(super) fn note_answer(&mut self, from: ServerId, number: u64, effects: &mut Effects) {
         let Some(progress) = self.progress_mut(from) else { return };
+        // `answered` is one past the highest answered request, so that 0 can stand for none.
         progress.answered = progress.answered.max(number + 1);
         self.finish_round(effects);
     }
@@ -178,20 +186,27 @@ impl Node {
     /// Starts a round. At first it asks only as many servers as a majority needs, preferring those
     /// that replied most recently. The others are asked later if that is not enough.
     fn start_round(&mut self, effects: &mut Effects) {
-        let (first_number, index) = (self.next_number, self.commit);
-        let mut ask: Vec<_> = self.other_voters().collect();
-        let others_at = self.now + self.config.timing.gather_reads;
-        let needed = majority(self.members().voters.len()) - 1;
+        let mut peers: Vec<_> = self.other_voters().collect();
+        let needed = majority(self.members().voters.len()) - 1; // the leader counts itself
         let Role::Leader(leader) = &mut self.role else { return };
-        ask.sort_by_key(|peer| std::cmp::Reverse(leader.progress[peer.get()].answered));
-        let others = ask.split_off(needed);
-        let up_to = leader.reads.asked;
-        leader.reads.round = Some(Round { first_number, up_to, index, others_at, others });
-        self.ask(ask, effects);
+        peers.sort_by_key(|peer| std::cmp::Reverse(leader.progress[peer.get()].answered));
+        let reserves = peers.split_off(needed);
+
+        leader.reads.round = Some(Round {
+            first_request: self.next_number,
+            up_to: leader.reads.last_accepted,
+            index: self.commit,
+            reserves,
+            ask_reserves_at: self.now + self.config.timing.gather_reads,
+        });
+        self.ask_to_confirm_reads(peers, effects);
+
+        // The only voter of a group needs no answer.
         self.finish_round(effects);
     }
 
-    fn ask(&mut self, peers: Vec<ServerId>, effects: &mut Effects) {
+    /// Sends a heartbeat to each of `peers` that is replying.
+    fn ask_to_confirm_reads(&mut self, peers: Vec<ServerId>, effects: &mut Effects) {
         for peer in peers {
             // A server that cannot be reached still gets heartbeats, and their answers count, too.
             if self.progress_mut(peer).is_some_and(|progress| !progress.is_silent()) {
@@ -202,20 +217,25 @@ impl Node {
 
     /// Ends the round in progress if a majority has answered.
     pub(super) fn finish_round(&mut self, effects: &mut Effects) {
-        let (me, members) = (self.config.id, self.members());
+        let me = self.config.id;
+        let members = self.members();
         let Role::Leader(leader) = &mut self.role else { return };
-        let Some(Round { first_number, up_to, index, .. }) = leader.reads.round else { return };
+        let Some(Round { first_request, up_to, index, .. }) = leader.reads.round else { return };
         let confirms = |id| {
-            id == me || leader.follower(id).is_some_and(|peer| peer.has_answered(first_number))
+            id == me || leader.follower(id).is_some_and(|peer| peer.has_answered(first_request))
         };
         if !members.are_majority(confirms) {
             return;
         }
+
         let reads = &mut leader.reads;
         reads.round = None;
-        reads.last_round = (up_to - reads.confirmed, self.now);
-        reads.confirmed = up_to;
+        reads.previous_round_size = up_to - reads.last_confirmed;
+        reads.previous_round_end = self.now;
+        reads.last_confirmed = up_to;
         effects.confirmed = Some(ConfirmedReads { up_to: ReadId(up_to), index });
+
+        // This may start the next round, which takes all waiting reads and so ends the recursion.
         self.go_on_with_reads(effects);
     }
 }

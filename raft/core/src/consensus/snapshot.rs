@@ -9,6 +9,8 @@
 //!     at 8, another term   [      8      ]      the whole log is discarded
 //!     at 12                [        12        ] the whole log is discarded
 //! ```
+//!
+//! The `cover!` lines only record for tests that a rare case was reached, and you can skip them.
 
 use std::sync::Arc;
 
@@ -29,17 +31,28 @@ impl Node {
         if !self.durable.log().retains_entries() {
             return;
         }
-        let first = match &self.role {
+
+        let first_lacked = match &self.role {
             Role::Leader(leader) => leader.followers().filter_map(Progress::lacks_from).min(),
             _ => None,
         };
+        let first_to_catch_up = self.first_to_catch_up();
+        let first_needed = first_lacked.into_iter().chain(first_to_catch_up).min();
+
+        // Entries are cheap enough if they are no larger than the snapshot, or than one small
+        // request.
         let snapshot_bytes = self.durable.snapshot_bytes();
-        let small = self.config.batch_bytes.min(SMALL_BYTES);
-        let most = small.max(snapshot_bytes).min(self.config.retained_bytes);
-        let catching_up = self.first_to_catch_up();
-        let most = if catching_up.is_some() { most.max(snapshot_bytes) } else { most };
-        let first = first.into_iter().chain(catching_up).min();
-        self.durable.release_entries(first.unwrap_or(Index::new(u64::MAX)), most);
+        let small_request_bytes = self.config.batch_bytes.min(SMALL_BYTES);
+        let mut max_bytes = snapshot_bytes.max(small_request_bytes).min(self.config.retained_bytes);
+
+        // A follower that is catching up from an earlier snapshot may exceed the configured limit,
+        // or it might need one snapshot after another.
+        if first_to_catch_up.is_some() {
+            max_bytes = max_bytes.max(snapshot_bytes);
+        }
+
+        let beyond_all_entries = Index::new(u64::MAX);
+        self.durable.release_entries(first_needed.unwrap_or(beyond_all_entries), max_bytes);
     }
 
     /// Handles a snapshot that the service has taken after the entry at `index`.
@@ -65,15 +78,18 @@ impl Node {
         effects: &mut Effects,
         rng: &mut dyn Rng,
     ) {
-        let index = args.snapshot.last.index;
         if !self.hear_leader(args.leader, rng) {
             return;
         }
-        self.note_leader(true, effects, rng);
+        let leader_has_entries = true; // a snapshot covers at least one
+        self.note_leader(leader_has_entries, effects, rng);
+
+        let index = args.snapshot.last.index;
         if index <= self.commit {
             cover!(self, StaleSnapshot);
             return;
         }
+
         self.cover_installation(args.snapshot.last);
         self.durable.compact(args.snapshot.clone());
         self.commit = index;

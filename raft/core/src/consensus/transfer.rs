@@ -14,7 +14,7 @@
 //! its own election timeout falls back to a pre-vote, like any other server.
 
 use super::event::SentWhat;
-use super::{Effects, Node, Role};
+use super::{Effects, Leader, Node, Role};
 use crate::marks::cover;
 use crate::messages::{Request, TimeoutNowArgs, VoteKind};
 use crate::timing::{Rng, Time};
@@ -56,36 +56,27 @@ impl Node {
         self.go_on_with_transfer(effects);
     }
 
+    /// Validates or chooses the target, and returns it.
     fn begin_transfer(&mut self, to: Option<ServerId>) -> Result<ServerId, TransferRejected> {
-        let until = self.now + self.config.timing.election_max;
         let Role::Leader(leader) = &self.role else { return Err(TransferRejected::NotLeader) };
-        let answers = |peer: &ServerId| {
-            let progress = &leader.progress[peer.get()];
-            !progress.is_silent() && progress.recovering.is_none()
-        };
         let target = match to {
             Some(to) if self.other_voters().all(|voter| voter != to) => {
                 return Err(TransferRejected::NotAPeer(to));
             }
             Some(to) => to,
-            None => {
-                // A server that crashed while the group was idle has the whole log and does not
-                // count as silent, so prefer those that have replied recently.
-                let rank = |peer: &ServerId| {
-                    let progress = &leader.progress[peer.get()];
-                    let is_alive = self.now.since(progress.heard) < self.config.timing.election_min;
-                    (is_alive, progress.matched(), progress.heard)
-                };
-                let best = self.other_voters().filter(answers).max_by_key(rank);
-                best.ok_or(TransferRejected::NoTarget)?
-            }
+            None => best_target(self, leader).ok_or(TransferRejected::NoTarget)?,
         };
-        match leader.transfer {
-            Some(other) if to.is_none() || other.target == target => return Ok(other.target),
-            Some(other) => return Err(TransferRejected::InProgress(other.target)),
-            None => {}
+
+        // A request joins the transfer in progress, unless it names another server.
+        if let Some(ongoing) = leader.transfer {
+            if to.is_some_and(|to| to != ongoing.target) {
+                return Err(TransferRejected::InProgress(ongoing.target));
+            }
+            return Ok(ongoing.target);
         }
+
         if let Role::Leader(leader) = &mut self.role {
+            let until = self.now + self.config.timing.election_max;
             leader.transfer = Some(Transfer { target, until, send_at: self.now });
         }
         Ok(target)
@@ -102,10 +93,13 @@ impl Node {
             cover!(self, TransferAborted);
             return;
         }
+
         let target = transfer.target;
-        if self.now < transfer.send_at || leader.progress[target.get()].matched() < last {
+        let lacks_entries = leader.progress[target.get()].matched() < last;
+        if self.now < transfer.send_at || lacks_entries {
             return;
         }
+
         transfer.send_at = self.now + self.config.timing.heartbeat;
         let args = TimeoutNowArgs { term: self.term(), leader: self.config.id };
         self.call(target, SentWhat::TimeoutNow, Request::TimeoutNow(args), effects);
@@ -126,4 +120,22 @@ impl Node {
         let Role::Leader(leader) = &self.role else { return None };
         leader.transfer.map(|transfer| transfer.target)
     }
+}
+
+/// The voter that is likely to take over fastest, or `None` if none is able to.
+fn best_target(node: &Node, leader: &Leader) -> Option<ServerId> {
+    let can_take_over = |peer: &ServerId| {
+        let progress = &leader.progress[peer.get()];
+        !progress.is_silent() && progress.recovering.is_none()
+    };
+
+    // A server that crashed while the group was idle has the whole log and does not count as
+    // silent, so a recent reply ranks above a long log.
+    let rank = |peer: &ServerId| {
+        let progress = &leader.progress[peer.get()];
+        let is_alive = node.now.since(progress.heard) < node.config.timing.election_min;
+        (is_alive, progress.matched(), progress.heard)
+    };
+
+    node.other_voters().filter(can_take_over).max_by_key(rank)
 }

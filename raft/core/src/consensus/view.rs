@@ -30,6 +30,7 @@ pub struct View {
     pub commit: Index,
     /// The highest index delivered to the service (`lastApplied`).
     pub applied: Index,
+    /// The position before the first entry of the log, which is the end of the snapshot.
     pub base: LogPosition,
     /// The end of the log.
     pub last: LogPosition,

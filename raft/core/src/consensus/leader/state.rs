@@ -1,5 +1,5 @@
 //! A leader's timers and the progress of each follower (Figure 2, "Volatile state on leaders").
-//! This state is reinitialized after each election.
+//! This state is reinitialized after each election. A timer that is not running is `Time::NEVER`.
 
 use crate::consensus::progress::Progress;
 use crate::consensus::read::Reads;
@@ -26,7 +26,9 @@ pub(in crate::consensus) struct Leader {
     /// of replies. Zero unless disks may be slow. A new leader does not know which entries its
     /// followers have saved, so each reply may have to wait for a save.
     pub(super) awaits_first_saves_until: Time,
+    /// The reads that wait for a majority to confirm this leader.
     pub(in crate::consensus) reads: Reads,
+    /// The leadership transfer in progress, if any.
     pub(in crate::consensus) transfer: Option<Transfer>,
 }
 
@@ -46,7 +48,8 @@ impl Leader {
         self.progress.iter().filter(|progress| progress.follows)
     }
 
-    /// Updates the set of followers to match the membership. Nothing is known yet about new ones.
+    /// Updates the set of followers to match the membership. Nothing is known yet about new ones,
+    /// so their logs are assumed to end at `last`.
     pub(in crate::consensus) fn follow(
         &mut self,
         config: &Config,
@@ -55,9 +58,12 @@ impl Leader {
         now: Time,
     ) {
         let followers = members.all().without(config.id);
-        let ids = followers.iter().last().map_or(0, |id| id.get() + 1);
-        let ids = ids.max(self.progress.len());
-        self.progress.resize(ids, Progress::new(last, now));
+        let needed_slots = followers.iter().last().map_or(0, |id| id.get() + 1);
+        if self.progress.len() < needed_slots {
+            self.progress.resize(needed_slots, Progress::new(last, now));
+        }
+
+        // Reset the slot of each server that has joined or left.
         for (id, progress) in (0..).map(ServerId::new).zip(&mut self.progress) {
             let follows = followers.contains(id);
             if progress.follows != follows {
@@ -65,36 +71,43 @@ impl Leader {
                 progress.follows = follows;
             }
         }
+
         self.quorum_check_at = self.quorum_lost_at(config, members);
     }
 
     /// The earliest time at which this leader has something to do.
     pub(in crate::consensus) fn wake_at(&self, config: &Config) -> Time {
-        let at = self
+        let next_timer = self
             .pipeline_at
             .min(self.spread_at)
             .min(self.reads.due(&config.timing))
             .min(self.quorum_check_at)
             .min(self.transfer.map_or(Time::NEVER, |transfer| transfer.until));
-        self.followers().fold(at, |at, progress| at.min(progress.heartbeat_due))
+        self.followers().map(|progress| progress.heartbeat_due).fold(next_timer, Time::min)
     }
 
     /// The time at which this leader steps down, unless a majority answers before (check-quorum).
     pub(super) fn quorum_lost_at(&self, config: &Config, members: Members) -> Time {
-        if !config.rules.check_quorum || members.are_majority(|id| id == config.id) {
+        let is_majority_alone = members.are_majority(|id| id == config.id);
+        if !config.rules.check_quorum || is_majority_alone {
             return Time::NEVER;
         }
-        let heard = |peer: &Progress, at: Time| peer.recovering.is_none() && peer.heard >= at;
-        let by_majority = |at: Time| {
-            members.are_majority(|id| {
-                id == config.id || self.follower(id).is_some_and(|peer| heard(peer, at))
-            })
+
+        // Find the latest time since which a whole majority has replied.
+        let has_quorum_since = |time: &Time| {
+            members.are_majority(|id| id == config.id || self.has_heard_since(id, *time))
         };
-        let since = self.followers().map(|peer| peer.heard).filter(|&at| by_majority(at)).max();
-        since.unwrap_or(Time::ZERO) + config.timing.election_max
+        let reply_times = self.followers().map(|peer| peer.heard);
+        let last_quorum = reply_times.filter(has_quorum_since).max();
+        last_quorum.unwrap_or(Time::ZERO) + config.timing.election_max
     }
 
-    /// Applies `shift` to every point in time except those of reads.
+    /// Whether a follower has replied at `time` or later. A recovering one does not count.
+    fn has_heard_since(&self, id: ServerId, time: Time) -> bool {
+        self.follower(id).is_some_and(|peer| peer.recovering.is_none() && peer.heard >= time)
+    }
+
+    /// Applies `shift` to every point in time except those of reads, for the model checker.
     pub(in crate::consensus) fn shift_times(&mut self, shift: impl Fn(&mut Time)) {
         shift(&mut self.spread_at);
         shift(&mut self.pipeline_at);
@@ -124,13 +137,15 @@ impl Node {
 
     /// Records whether the sender of the answer to request `number` is recovering from the loss of
     /// its disk. Returns whether the answer counts. An answer from before the loss does not.
+    ///
+    /// `nonce` is the number with which a recovering server marks its answers, or else `None`.
     pub(in crate::consensus) fn note_recovering(
         &mut self,
         from: ServerId,
         number: u64,
         nonce: Option<u64>,
     ) -> bool {
-        let (next_number, now) = (self.next_number, self.now);
+        let Node { next_number, now, .. } = *self;
         let Some(progress) = self.progress_mut(from) else { return false };
         if number < progress.valid_from {
             return false;
@@ -138,18 +153,22 @@ impl Node {
         if progress.recovering == nonce {
             return true;
         }
+
+        // The answer reports a change, which is outdated if a later request has been answered.
         if number < progress.answered {
-            return false; // older than the latest answer
+            return false;
         }
         progress.recovering = nonce;
         if nonce.is_some() {
             progress.start_over(next_number, now);
         } else {
+            // The follower has recovered, so its entries count towards a majority again.
             self.advance_commit();
         }
         true
     }
 
+    /// The progress of a follower. `None` if this server does not lead, or `peer` is no follower.
     pub(in crate::consensus) fn progress_mut(&mut self, peer: ServerId) -> Option<&mut Progress> {
         match &mut self.role {
             Role::Leader(leader) => leader.follower_mut(peer),

@@ -1,4 +1,8 @@
 //! Sets of servers, and majorities of the voters.
+//!
+//! Almost every step iterates over the members or counts a majority. A set is therefore a bit mask,
+//! which can be copied without an allocation. Bit `n` stands for the server with id `n`, so `0b101`
+//! is the set of S0 and S2.
 
 use super::entry::{Member, MemberKind};
 use crate::consensus::quorum::{majority, replicated_on_majority};
@@ -9,12 +13,12 @@ use crate::types::{Index, ServerId};
 pub struct Servers(u128);
 
 impl Servers {
-    /// The number of possible server ids: 128.
+    /// The most servers that a set can hold, which is also the number of possible ids: 128.
     pub const MOST: u32 = u128::BITS;
 
-    /// The servers 0 to `count - 1`.
+    /// The first `count` servers, which have the ids 0 to `count - 1`.
     pub fn first(count: u32) -> Servers {
-        Servers(u128::MAX.checked_shr(Servers::MOST.saturating_sub(count)).unwrap_or(0))
+        if count >= Servers::MOST { Servers(u128::MAX) } else { Servers((1 << count) - 1) }
     }
 
     /// The number of servers.
@@ -30,28 +34,19 @@ impl Servers {
     /// Whether there is exactly one server. Cheaper than [`len`](Servers::len).
     #[inline]
     pub fn is_single(self) -> bool {
-        self.0 != 0 && self.0 & (self.0 - 1) == 0
+        self.0.is_power_of_two()
     }
 
     /// Whether `id` is in the set.
     #[inline]
     pub fn contains(self, id: ServerId) -> bool {
-        id.get() < Servers::MOST as usize && self.0 >> id.get() & 1 == 1
+        (self.0 & bit_of(id)) != 0
     }
 
     /// The servers in the order of their ids.
     #[inline]
     pub fn iter(self) -> impl Iterator<Item = ServerId> {
-        // Work on two 64-bit halves, which is the processor's word size.
-        let (mut rest, mut upper, mut first) = (self.0 as u64, (self.0 >> 64) as u64, 0);
-        std::iter::from_fn(move || {
-            if rest == 0 {
-                (rest, upper, first) = (upper, 0, 64);
-            }
-            let id = (rest != 0).then(|| ServerId::new(first + rest.trailing_zeros()));
-            rest &= rest.wrapping_sub(1);
-            id
-        })
+        Ids { word: self.0 as u64, first_id: 0, next_word: (self.0 >> u64::BITS) as u64 }
     }
 
     /// The servers that are in only one of the two sets.
@@ -62,15 +57,50 @@ impl Servers {
     /// This set without `id`.
     #[must_use]
     pub fn without(self, id: ServerId) -> Servers {
-        Servers(self.0 & !Servers::from_iter([id]).0)
+        Servers(self.0 & !bit_of(id))
     }
 }
 
 impl FromIterator<ServerId> for Servers {
     /// Ignores ids of [`MOST`](Servers::MOST) and above.
     fn from_iter<I: IntoIterator<Item = ServerId>>(ids: I) -> Servers {
-        let bit = |id: ServerId| 1u128.checked_shl(id.get() as u32).unwrap_or(0);
-        Servers(ids.into_iter().fold(0, |set, id| set | bit(id)))
+        Servers(ids.into_iter().fold(0, |mask, id| mask | bit_of(id)))
+    }
+}
+
+/// The mask with only the bit of `id`, or 0 if the id is out of range.
+#[inline]
+fn bit_of(id: ServerId) -> u128 {
+    1u128.checked_shl(id.get() as u32).unwrap_or(0)
+}
+
+/// Iterates over the ids in a mask. It takes one 64-bit half at a time, because that is the
+/// processor's word size.
+struct Ids {
+    /// The bits of the current half that have not been visited.
+    word: u64,
+    /// The id for which the lowest bit of `word` stands.
+    first_id: u32,
+    /// The upper half, until it becomes the current one.
+    next_word: u64,
+}
+
+impl Iterator for Ids {
+    type Item = ServerId;
+
+    #[inline]
+    fn next(&mut self) -> Option<ServerId> {
+        if self.word == 0 {
+            if self.next_word == 0 {
+                return None;
+            }
+            self.word = std::mem::take(&mut self.next_word);
+            self.first_id = u64::BITS;
+        }
+
+        let id = ServerId::new(self.first_id + self.word.trailing_zeros());
+        self.word &= self.word - 1; // clears the lowest set bit
+        Some(id)
     }
 }
 
@@ -98,20 +128,28 @@ impl Members {
     #[inline]
     pub fn are_majority(self, agrees: impl Fn(ServerId) -> bool) -> bool {
         // Count both in one pass, because a separate bit count would take as long as the pass.
-        let count = |(all, agree), id| (all + 1, agree + usize::from(agrees(id)));
-        let (all, agree) = self.voters.iter().fold((0, 0), count);
-        agree >= majority(all)
+        let mut voters = 0;
+        let mut agreeing = 0;
+        for id in self.voters.iter() {
+            voters += 1;
+            if agrees(id) {
+                agreeing += 1;
+            }
+        }
+        agreeing >= majority(voters)
     }
 
-    /// The highest index that a majority of the voters has.
+    /// The highest index that a majority of the voters has, if `matched` returns that of each.
     pub(in crate::consensus) fn replicated(self, matched: impl Fn(ServerId) -> Index) -> Index {
         replicated_on_majority(self.voters.iter().map(matched))
     }
 
     /// The voters and learners in a list.
     pub fn of(list: &[Member]) -> Members {
-        let of = |kind| list.iter().filter(move |it| it.kind == kind).map(|it| it.id).collect();
-        Members { voters: of(MemberKind::Voter), learners: of(MemberKind::Learner) }
+        let ids_of = |kind| {
+            list.iter().filter(|member| member.kind == kind).map(|member| member.id).collect()
+        };
+        Members { voters: ids_of(MemberKind::Voter), learners: ids_of(MemberKind::Learner) }
     }
 }
 
@@ -123,10 +161,16 @@ mod tests {
     fn sets_have_up_to_128_ids() {
         for count in [0, 1, 3, 99, 127, 128] {
             let set = Servers::first(count);
-            assert_eq!((set.len(), set.iter().count()), (count, count as usize));
+            assert_eq!(set.len(), count);
+            assert_eq!(set.iter().count(), count as usize);
             assert_eq!(set.iter().collect::<Servers>(), set);
         }
-        assert!(!Servers::first(128).contains(ServerId::new(128)));
-        assert!(Servers::from_iter([ServerId::new(128)]).is_empty());
+    }
+
+    #[test]
+    fn an_id_out_of_range_is_in_no_set() {
+        let out_of_range = ServerId::new(Servers::MOST);
+        assert!(!Servers::first(Servers::MOST).contains(out_of_range));
+        assert!(Servers::from_iter([out_of_range]).is_empty());
     }
 }

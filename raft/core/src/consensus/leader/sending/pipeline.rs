@@ -16,6 +16,7 @@ use crate::consensus::progress::SMALL_BYTES;
 use crate::consensus::{Node, Outgoing, Role};
 use crate::types::{Index, ServerId};
 
+/// The transport splits a message of more than this many bytes into chunks.
 const CHUNK_BYTES: usize = Outgoing::CHUNK_BYTES;
 
 /// The usual limit for the bytes of commands in a large request in a pipeline. Its entries commit
@@ -28,13 +29,21 @@ impl Node {
     pub(super) fn claim_turn(&mut self, peer: ServerId) -> bool {
         let Role::Leader(leader) = &mut self.role else { return false };
         let Some(progress) = leader.follower(peer) else { return false };
-        let (at, next) = (progress.send_at(&self.config.timing), progress.next());
-        if at > self.now {
-            leader.pipeline_at = leader.pipeline_at.min(at);
+
+        let earliest = progress.send_at(&self.config.timing);
+        if earliest > self.now {
+            leader.pipeline_at = leader.pipeline_at.min(earliest);
             return false;
         }
+        if !progress.awaits_large() {
+            return true;
+        }
+
+        // Only a chunked request may follow a large one, and only until the bytes in flight amount
+        // to two full batches.
         let has_room = progress.bytes() / 2 < self.config.batch_bytes;
-        !progress.awaits_large() || has_room && self.batch_above(next, CHUNK_BYTES).is_some()
+        let next = progress.next();
+        has_room && self.smallest_batch_above(next, CHUNK_BYTES).is_some()
     }
 
     /// How many bytes of commands the next request to a follower may have. Small entries must
@@ -42,24 +51,29 @@ impl Node {
     /// Without one, each request costs a round trip and a sync, and carries as much as possible.
     pub(super) fn batch_bytes(&self, peer: ServerId) -> usize {
         let Role::Leader(leader) = &self.role else { return 0 };
-        let pipeline = leader.follower(peer).filter(|it| it.pipelines(&self.config.timing));
-        let Some(progress) = pipeline else { return self.config.batch_bytes };
+        let progress = match leader.follower(peer) {
+            Some(progress) if progress.pipelines(&self.config.timing) => progress,
+            _ => return self.config.batch_bytes,
+        };
+
         let next = progress.next();
-        let may_be_small = self.size_at(next) <= Some(SMALL_BYTES) && !progress.awaits_large();
-        let bytes = if may_be_small && self.batch_above(next, PIPELINED_BYTES).is_none() {
+        let starts_small = self.command_size_at(next).is_none_or(|size| size <= SMALL_BYTES);
+        let has_backlog = || self.smallest_batch_above(next, PIPELINED_BYTES).is_some();
+        let bytes = if starts_small && !progress.awaits_large() && !has_backlog() {
             SMALL_BYTES
         } else {
-            self.batch_above(next, CHUNK_BYTES).unwrap_or(0).max(PIPELINED_BYTES)
+            // Exceed the usual limit if the request would otherwise be too short to be chunked.
+            self.smallest_batch_above(next, CHUNK_BYTES).unwrap_or(0).max(PIPELINED_BYTES)
         };
         bytes.min(self.config.batch_bytes)
     }
 
-    /// The bytes of commands in the fewest entries from `first` on that have more than `limit`.
-    /// `None` if there are not enough, or if one request cannot hold them.
-    fn batch_above(&self, first: Index, limit: usize) -> Option<usize> {
+    /// The size of the shortest batch that starts at `first` and has more than `limit` bytes of
+    /// commands. `None` if there are not enough entries, or if one request cannot hold them.
+    fn smallest_batch_above(&self, first: Index, limit: usize) -> Option<usize> {
         let mut bytes = 0;
         for offset in 0..self.config.batch_entries {
-            bytes += self.size_at(first + offset)?;
+            bytes += self.command_size_at(first + offset)?;
             if bytes > limit {
                 return (bytes <= self.config.batch_bytes).then_some(bytes);
             }
@@ -67,13 +81,16 @@ impl Node {
         None
     }
 
-    /// The size of the command at `index`, if it is in the log or retained.
-    fn size_at(&self, index: Index) -> Option<usize> {
+    /// The size of the command at `index`, if the leader can still send it.
+    fn command_size_at(&self, index: Index) -> Option<usize> {
         let log = self.durable.log();
         if index > log.base().index {
             return Some(log.entry(index)?.command.len());
         }
-        log.sendable_after(index.prev())?;
-        Some(log.batch(index, 1, 0).first()?.command.len())
+
+        // The snapshot covers the entry, but the log may have retained it for a follower.
+        let prev = log.sendable_after(index.prev())?;
+        let single_entry = log.batch(prev.index.next(), 1, usize::MAX);
+        single_entry.first().map(|entry| entry.command.len())
     }
 }

@@ -20,13 +20,20 @@ impl Node {
     }
 
     /// The last entry that a follower has acknowledged, if its disk may be what has kept it from
-    /// replying lately. A heartbeat that refers to it is answered at once. Never index 0.
+    /// replying lately. A heartbeat that refers to it is answered at once.
+    ///
+    /// This is never index 0, which would tell a server that has lost its disk that the group is
+    /// new.
     pub(super) fn saved_by_slow_follower(&self, peer: ServerId) -> Option<LogPosition> {
         let follower = self.slow_follower(peer)?;
-        // The rest of the election timeout is for the heartbeat's round trip.
+
+        // React after one heartbeat interval, which leaves the rest of the election timeout for the
+        // next heartbeat's round trip.
         let is_late = self.now.since(follower.heard) >= self.config.timing.heartbeat;
-        let saved = Some(follower.matched()).filter(|index| is_late && *index > Index::ZERO)?;
-        self.durable.log().position_at(saved)
+        if !is_late || follower.matched() == Index::ZERO {
+            return None;
+        }
+        self.durable.log().position_at(follower.matched())
     }
 
     /// Whether a request with these entries replaces the next heartbeat. It cannot if its reply
@@ -35,8 +42,11 @@ impl Node {
         entries.is_empty() || self.saved_by_slow_follower(peer).is_none()
     }
 
+    /// The progress of a follower, but only if this server leads a group whose disks may be slow.
     fn slow_follower(&self, peer: ServerId) -> Option<&Progress> {
-        let Role::Leader(leader) = &self.role else { return None };
-        leader.follower(peer).filter(|_| self.durable.may_be_slow)
+        match &self.role {
+            Role::Leader(leader) if self.durable.may_be_slow => leader.follower(peer),
+            _ => None,
+        }
     }
 }
