@@ -1,62 +1,92 @@
-//! Checks that the diffs which a page shows still apply. `scripts/book.py` checks the links.
+//! Checks that the diffs which the manual shows still apply. `scripts/book.py` checks the links.
+//!
+//! Tutorials ask the reader to edit a file, and show the edit in a `diff` block. Those blocks have
+//! no line numbers, so a hunk applies if the file contains its context and its removed lines.
 //!
 //! This test is next to the test of `maintenance/figure-2.md`, in the crate that compiles fastest.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 
-/// All Markdown files below a folder.
-fn documents(folder: &Path, found: &mut Vec<PathBuf>) {
-    let entries = std::fs::read_dir(folder).unwrap_or_else(|e| panic!("{}: {e}", folder.display()));
-    for path in entries.map(|entry| entry.expect("an entry").path()) {
-        if path.is_dir() {
-            documents(&path, found);
-        } else if path.extension().is_some_and(|it| it == "md") {
-            found.push(path);
-        }
-    }
+/// The manual has at least this many hunks. Finding fewer means that the parser misses some.
+const MIN_HUNKS: usize = 6;
+
+/// One contiguous change in a diff.
+struct Hunk {
+    /// The changed file, relative to the workspace.
+    file: String,
+    /// The lines that the file must have before the change.
+    old_text: String,
 }
 
-/// The diffs that a page shows, each as its file and the lines that the file has before the change.
-fn changes(document: &str) -> Vec<(String, String)> {
-    let blocks = document.split("```diff\n").skip(1).filter_map(|rest| rest.split_once("\n```"));
-    let mut found = Vec::new();
-    for (block, _) in blocks {
-        let mut file = String::new();
-        let mut before = String::new();
-        for line in block.lines().chain(["@@"]) {
-            if let Some(name) = line.strip_prefix("--- a/") {
-                name.clone_into(&mut file);
-            } else if line.starts_with("@@") {
-                if !before.trim().is_empty() {
-                    found.push((file.clone(), std::mem::take(&mut before)));
-                }
-            } else if !line.starts_with('+') {
-                // An editor may have stripped the leading space from an empty context line.
-                before.push_str(line.get(1..).unwrap_or_default());
-                before.push('\n');
-            }
-        }
-    }
-    found
-}
-
-/// `services/stock` in the tutorial is a copy of `services/tally` under another name.
 #[test]
 fn every_shown_change_fits_the_code() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut found = Vec::new();
-    documents(&root.join("docs"), &mut found);
-    let mut seen = 0;
-    for path in found {
-        let document = std::fs::read_to_string(&path).expect("a document is text");
-        for (file, before) in changes(&document) {
-            let original = |text: &str| text.replace("stock", "tally").replace("Stock", "Tally");
-            let code = std::fs::read_to_string(root.join(original(&file)));
-            let code = code.unwrap_or_else(|e| panic!("{}: {file}: {e}", path.display()));
-            let fits = code.contains(original(&before).trim_end());
-            assert!(fits, "{}: these lines are not in {file}:\n{before}", path.display());
-            seen += 1;
+    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+
+    let mut checked = 0;
+    for page in markdown_files(&workspace.join("docs")) {
+        let text = fs::read_to_string(&page).expect("a page is text");
+        let page = page.display();
+        for Hunk { file, old_text } in diff_blocks(&text).flat_map(parse_hunks) {
+            let code = fs::read_to_string(workspace.join(undo_tutorial_rename(&file)))
+                .unwrap_or_else(|error| panic!("{page}: {file}: {error}"));
+            let applies = code.contains(undo_tutorial_rename(&old_text).trim_end());
+            assert!(applies, "{page}: these lines are not in {file}:\n{old_text}");
+            checked += 1;
         }
     }
-    assert!(seen >= 6, "only {seen} changes found");
+
+    assert!(checked >= MIN_HUNKS, "only {checked} changes found");
+}
+
+/// The tutorial's `services/stock` is the reader's own copy of `services/tally`.
+fn undo_tutorial_rename(text: &str) -> String {
+    text.replace("stock", "tally").replace("Stock", "Tally")
+}
+
+/// All Markdown files in a folder and its subfolders.
+fn markdown_files(folder: &Path) -> Vec<PathBuf> {
+    let entries =
+        fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+    let mut files = Vec::new();
+    for entry in entries {
+        let path = entry.expect("the folder can be listed").path();
+        if path.is_dir() {
+            files.extend(markdown_files(&path));
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            files.push(path);
+        }
+    }
+    files
+}
+
+/// The content of each fenced `diff` block in a page.
+fn diff_blocks(page: &str) -> impl Iterator<Item = &str> {
+    let after_opening_fences = page.split("```diff\n").skip(1);
+    after_opening_fences.filter_map(|rest| rest.split_once("\n```")).map(|(block, _)| block)
+}
+
+/// The hunks of a diff, except for those that only add lines.
+fn parse_hunks(diff: &str) -> Vec<Hunk> {
+    const HUNK_SEPARATOR: &str = "@@";
+
+    let mut hunks = Vec::new();
+    let mut file = "";
+    let mut old_text = String::new();
+
+    // An additional separator ends the last hunk.
+    for line in diff.lines().chain([HUNK_SEPARATOR]) {
+        if let Some(name) = line.strip_prefix("--- a/") {
+            file = name;
+        } else if line.starts_with(HUNK_SEPARATOR) {
+            if !old_text.trim().is_empty() {
+                hunks.push(Hunk { file: file.to_owned(), old_text: std::mem::take(&mut old_text) });
+            }
+        } else if !line.starts_with('+') {
+            // Skip the marker. An editor may have stripped that of an empty context line.
+            old_text.push_str(line.get(1..).unwrap_or_default());
+            old_text.push('\n');
+        }
+    }
+    hunks
 }

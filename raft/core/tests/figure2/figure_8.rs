@@ -1,5 +1,5 @@
 //! Figure 8: "A time sequence showing why a leader cannot determine commitment using log entries
-//! from older terms" (§5.4.2). The paper's servers S1 to S5 have the numbers 0 to 4 here.
+//! from older terms" (§5.4.2). Each log is shown as the terms of its entries.
 //!
 //! ```text
 //!        (a)        (b)        (c)          (d) if S1 crashes   (e) if it does not
@@ -10,155 +10,169 @@
 //!   S5   1          1 3        1 3          1 3                  1 3
 //! ```
 
-use raft_core::consensus::{Event, Outgoing};
+use raft_core::consensus::{Config, Effects, Outgoing};
 use raft_core::messages::Reply;
+use raft_core::types::{ServerId, Term};
 
-use crate::stage::*;
+use crate::harness::{Applied, Calls, HEARTBEAT, TestServer};
+use crate::notation::{T1, T2, T3, T4, T5, index, saved_log};
 
-struct Five {
-    servers: Vec<Actor>,
+// Unlike the other tests, these use the figure's names for the servers, which count from 1.
+const S1: ServerId = ServerId::new(0);
+const S2: ServerId = ServerId::new(1);
+const S3: ServerId = ServerId::new(2);
+const S4: ServerId = ServerId::new(3);
+const S5: ServerId = ServerId::new(4);
+
+const NOBODY: &[ServerId] = &[];
+
+/// The five servers of the figure, with a network that delivers only what a test asks for.
+struct Group {
+    servers: [TestServer; 5],
 }
 
-impl Five {
-    /// Creates five servers, each with one committed entry of term 1.
-    fn new() -> Five {
-        Five { servers: (0..5).map(|number| Actor::start(number, 5, saved(&[1]))).collect() }
-    }
+impl Group {
+    /// Plays (a) to (c). S1's entry of term 2 is on a majority; S5 has an entry of term 3 instead.
+    fn at_step_c() -> Group {
+        let start = |id| TestServer::start(Config::paper(id, 5), saved_log(&[1]));
+        let mut group = Group { servers: [S1, S2, S3, S4, S5].map(start) };
 
-    /// Delivers a call and its answer. Returns the next messages of the caller.
-    fn deliver(&mut self, from: usize, call: &Outgoing) -> Vec<Outgoing> {
-        let reply = self.servers[call.to.get()].ask(call.request.clone());
-        self.servers[from].reply(call, reply).messages
-    }
+        // (a) S1 leads term 2. Its entry reaches only S2.
+        let probes = group.elect(S1, T2, &[S2, S3, S4]);
+        group.exchange(S1, probes, NOBODY);
+        group.replicate_new_entry(S1, &[S2]);
+        assert_eq!(group.server(S2).log_terms(), [1, 2]);
 
-    /// Lets server `who` start elections until it is in `of_term`, and win with the votes of
-    /// `voters`. Its first messages as leader reach only the servers in `followers`.
-    fn elect(&mut self, who: usize, of_term: u64, voters: &[usize], followers: &[usize]) {
-        let mut asked = self.servers[who].time_out().messages;
-        while self.servers[who].node.term() < term(of_term) {
-            asked = self.servers[who].time_out().messages;
+        // (b) S1 crashes. S5 wins term 3 with the votes of S3 and S4, and appends another entry.
+        group.server(S1).restart();
+        let probes = group.elect(S5, T3, &[S3, S4]);
+        group.exchange(S5, probes, NOBODY);
+        group.replicate_new_entry(S5, NOBODY);
+        assert_eq!(group.server(S5).log_terms(), [1, 3]);
+
+        // (c) S5 crashes. S1 wins term 4 and continues to replicate its entry of term 2, now to S3.
+        group.server(S5).restart();
+        let probes = group.elect(S1, T4, &[S2, S3, S4]);
+        group.exchange(S1, probes, &[S2, S3]);
+        for id in [S1, S2, S3] {
+            assert_eq!(group.server(id).log_terms(), [1, 2]);
         }
-        assert_eq!(self.servers[who].node.term(), term(of_term));
-        let mut sent = Vec::new();
+        group
+    }
+
+    fn server(&mut self, id: ServerId) -> &mut TestServer {
+        &mut self.servers[id.get()]
+    }
+
+    /// Lets `candidate` time out until it is in `term`. Returns its vote requests for that term.
+    fn start_election(&mut self, candidate: ServerId, term: Term) -> Effects {
+        let candidate = self.server(candidate);
+        let mut vote_requests = candidate.time_out();
+        while candidate.node.term() < term {
+            vote_requests = candidate.time_out();
+        }
+        assert_eq!(candidate.node.term(), term);
+        vote_requests
+    }
+
+    /// Lets `candidate` win `term` with the votes of `voters`. Returns its first calls as leader,
+    /// which probe the logs of the others.
+    fn elect(&mut self, candidate: ServerId, term: Term, voters: &[ServerId]) -> Vec<Outgoing> {
+        let vote_requests = self.start_election(candidate, term);
+        let mut probes = Vec::new();
         for &voter in voters {
-            let question = asked.iter().find(|call| call.to.get() == voter).expect("asked");
-            sent.extend(self.deliver(who, question));
+            probes.extend(self.deliver(candidate, vote_requests.call_to(voter)));
         }
-        assert!(self.servers[who].node.is_leader(), "{who} should win in term {of_term}");
-        self.exchange(who, sent, followers);
+        assert!(self.server(candidate).node.is_leader(), "the candidate should win {term}");
+        probes
     }
 
-    /// Delivers calls, and the messages that result from their answers, only to the servers in
-    /// `followers`.
-    fn exchange(&mut self, from: usize, mut calls: Vec<Outgoing>, followers: &[usize]) {
+    /// Delivers a call and its reply. Returns the caller's next calls.
+    fn deliver(&mut self, caller: ServerId, call: &Outgoing) -> Vec<Outgoing> {
+        let reply = self.server(call.to).reply_to(call.request.clone());
+        self.server(caller).receive_reply(call, reply).messages
+    }
+
+    /// Delivers the calls, and those that follow from them, to the `reachable` servers. All other
+    /// calls fail.
+    fn exchange(&mut self, caller: ServerId, mut calls: Vec<Outgoing>, reachable: &[ServerId]) {
         while let Some(call) = calls.pop() {
-            if followers.contains(&call.to.get()) {
-                calls.extend(self.deliver(from, &call));
+            if reachable.contains(&call.to) {
+                calls.extend(self.deliver(caller, &call));
             } else {
-                calls.extend(self.servers[from].failed(&call).messages);
+                calls.extend(self.server(caller).fail_call(&call).messages);
             }
         }
     }
 
-    /// The leader receives a command, which reaches the servers in `followers`.
-    fn propose(&mut self, leader: usize, followers: &[usize]) {
-        let calls = self.servers[leader].propose("command").messages;
-        self.exchange(leader, calls, followers);
-        self.heartbeat(leader, followers);
+    /// Gives the leader a command, which only the `reachable` servers receive.
+    fn replicate_new_entry(&mut self, leader: ServerId, reachable: &[ServerId]) {
+        let calls = self.server(leader).propose("command").messages;
+        self.exchange(leader, calls, reachable);
+        // A follower whose calls have failed gets entries only after it has answered a heartbeat.
+        self.send_heartbeats(leader, reachable);
     }
 
-    fn heartbeat(&mut self, leader: usize, followers: &[usize]) {
-        let calls = self.servers[leader].tick_after(HEARTBEAT).messages;
-        self.exchange(leader, calls, followers);
-    }
-
-    /// Plays (a) to (c). S1's entry of term 2 is on a majority; S5 has an entry of term 3 instead.
-    fn until_c() -> Five {
-        let mut five = Five::new();
-        // (a) S1 leads term 2. Its entry reaches only S2.
-        five.elect(0, 2, &[1, 2, 3], &[]);
-        five.propose(0, &[1]);
-        assert_eq!(five.terms(1), [1, 2]);
-        // (b) S1 crashes. S5 wins term 3 with the votes of S3 and S4, and appends a different
-        // entry.
-        five.servers[0].restart();
-        five.elect(4, 3, &[2, 3], &[]);
-        five.propose(4, &[]);
-        assert_eq!(five.terms(4), [1, 3]);
-        // (c) S5 crashes. S1 wins term 4 and continues to replicate its entry of term 2, now to S3.
-        five.servers[4].restart();
-        five.elect(0, 4, &[1, 2, 3], &[1, 2]);
-        assert_eq!(
-            (five.terms(0), five.terms(1), five.terms(2)),
-            (vec![1, 2], vec![1, 2], vec![1, 2])
-        );
-        five
-    }
-
-    fn terms(&self, server: usize) -> Vec<u64> {
-        self.servers[server].terms()
-    }
-
-    fn commit(&self, server: usize) -> u64 {
-        self.servers[server].node.commit().get()
+    fn send_heartbeats(&mut self, leader: ServerId, reachable: &[ServerId]) {
+        let calls = self.server(leader).tick_after(HEARTBEAT).messages;
+        self.exchange(leader, calls, reachable);
     }
 }
 
 /// (c): the entry of term 2 is on a majority, but it is not committed.
 #[test]
 fn c_an_old_entry_on_a_majority_is_not_committed() {
-    let mut five = Five::until_c();
-    five.heartbeat(0, &[1, 2]);
-    five.heartbeat(0, &[1, 2]);
-    assert_eq!(five.commit(0), 0);
-    assert!(five.servers.iter().all(|server| server.applied.is_empty()));
+    let mut group = Group::at_step_c();
+
+    // A faulty leader would commit after the first round, and tell its followers in the second.
+    group.send_heartbeats(S1, &[S2, S3]);
+    group.send_heartbeats(S1, &[S2, S3]);
+
+    assert_eq!(group.server(S1).node.commit(), index(0));
+    assert!(group.servers.iter().all(|server| server.applied.is_empty()));
 }
 
 /// (d): S5 can still win an election, and its entry of term 3 then replaces the entry of term 2 on
 /// all servers. If the latter had been committed in (c), a committed entry would be lost.
 #[test]
 fn d_the_old_entry_may_still_be_overwritten() {
-    let mut five = Five::until_c();
-    five.servers[0].restart();
-    five.elect(4, 5, &[1, 2, 3], &[0, 1, 2, 3]);
-    for server in 0..5 {
-        assert_eq!(five.terms(server), [1, 3]);
-        assert_eq!(five.commit(server), 0, "nor is that of term 3 committed by counting");
+    let mut group = Group::at_step_c();
+
+    group.server(S1).restart();
+    let probes = group.elect(S5, T5, &[S2, S3, S4]);
+    group.exchange(S5, probes, &[S1, S2, S3, S4]);
+    for server in &group.servers {
+        assert_eq!(server.log_terms(), [1, 3]);
+        assert_eq!(server.node.commit(), index(0), "the entry of term 3 is an old one too");
     }
-    five.propose(4, &[0, 1, 2, 3]);
-    assert_eq!(five.commit(4), 3);
+
+    group.replicate_new_entry(S5, &[S1, S2, S3, S4]);
+    assert_eq!(group.server(S5).node.commit(), index(3));
 }
 
 /// (e): if S1 first replicates an entry of its own term, all earlier entries are committed as well,
 /// and S5 can no longer win.
 #[test]
 fn e_an_entry_of_the_leaders_own_term_settles_it() {
-    let mut five = Five::until_c();
-    five.propose(0, &[1, 2]);
-    assert_eq!(five.commit(0), 3);
+    let mut group = Group::at_step_c();
+
+    group.replicate_new_entry(S1, &[S2, S3]);
+    assert_eq!(group.server(S1).node.commit(), index(3));
     assert_eq!(
-        five.servers[0].applied,
-        [Given::Entry(1, 1), Given::Entry(2, 2), Given::Entry(3, 4)]
+        group.server(S1).applied,
+        [Applied::Entry(1, T1), Applied::Entry(2, T2), Applied::Entry(3, T4)]
     );
+
     // S1 crashes. S5 asks all servers, but only S4 votes for it.
-    five.servers[0].restart();
-    let asked = loop {
-        let asked = five.servers[4].step(Event::Tick).messages;
-        if five.servers[4].node.term() > term(4) {
-            break asked;
+    group.server(S1).restart();
+    let mut supporters = Vec::new();
+    for call in &group.start_election(S5, T5).messages {
+        let reply = group.server(call.to).reply_to(call.request.clone());
+        if matches!(&reply, Reply::Vote(vote) if vote.granted) {
+            supporters.push(call.to);
         }
-        five.servers[4].wait(ELECTION);
-    };
-    let mut votes = Vec::new();
-    for question in &asked {
-        let reply = five.servers[question.to.get()].ask(question.request.clone());
-        if let Reply::Vote(answer) = &reply
-            && answer.granted
-        {
-            votes.push(question.to);
-        }
-        five.servers[4].reply(question, reply);
+        group.server(S5).receive_reply(call, reply);
     }
-    assert_eq!(votes, [id(3)]);
-    assert!(!five.servers[4].node.is_leader());
+    assert_eq!(supporters, [S4]);
+    assert!(!group.server(S5).node.is_leader());
 }

@@ -1,354 +1,384 @@
-//! Membership changes (§6).
+//! Membership changes (§6). A server uses the latest membership entry in its log, committed or not.
+//! Voters change one at a time, and *learners* receive the log but count towards no majority.
+//!
+//! Each test plays the peers of S0, the server under test, in this notation:
+//! - `T2` is term 2, and `[1, 1, 2]` is a log, written as the terms of its entries.
+//! - `at(3, T2)` is the log position with index 3 and term 2.
+//! - `append(T2).after(1, T1)` is a request from the leader S1, with its previous entry.
+//! - A vote request lists the candidate, its term, and the end of its log.
+//! - `leader_of(3, log)` is in a group of three, in the term after that of its last entry.
+//! - *Probes* are a new leader's first heartbeats. It is *synced* once all have been accepted.
 
 use raft_core::consensus::{
-    ChangeRejected, Config, Event, Member, Members, RoleKind, Saved, Servers, TransferRejected,
+    ChangeRejected, Config, Event, Members, RoleKind, Saved, Servers, TransferRejected,
 };
-use raft_core::messages::{AppendEntriesReply, AppendOutcome, Reply, Request, TimeoutNowArgs};
-use raft_core::types::{Entry, Snapshot};
+use raft_core::messages::AppendOutcome::{Matched, TooShort};
+use raft_core::types::ServerId;
 
-use crate::stage::*;
+use crate::harness::{Calls, HEARTBEAT, MAX_ELECTION_TIMEOUT, TestServer};
+use crate::notation::{
+    LOG_START, NONCE, S0, S1, S2, S3, S4, T1, T2, T3, append, at, entry_at, heartbeat, index,
+    install, recovering_reply, saved_log, snapshot_at, timeout_now, vote_granted, vote_request,
+    voters,
+};
 
-fn set(ids: &[u32]) -> Servers {
-    ids.iter().map(|&number| id(number)).collect()
+/// After this many unanswered heartbeats, more than the maximum election timeout has passed.
+const HEARTBEATS_UNTIL_TIMEOUT: u64 = MAX_ELECTION_TIMEOUT / HEARTBEAT + 1;
+
+/// The paper's rules, for a group that starts with this many voters and whose members can change.
+fn changeable_config(voter_count: u32) -> Config {
+    Config { members: Some(Members::first(voter_count)), ..Config::paper(S0, voter_count) }
 }
 
-fn members(voters: &[u32], learners: &[u32]) -> Members {
-    Members { voters: set(voters), learners: set(learners) }
+/// A follower with an empty log, in a group that starts with the voters S0, S1 and S2.
+fn empty_follower() -> TestServer {
+    TestServer::start(changeable_config(3), Saved::default())
 }
 
-/// Server 0 with this saved state, in a group that starts with `voters` voters and whose membership
-/// can change.
-fn server(voters: u32, saved: Saved) -> Actor {
-    let members = Some(Members::first(voters));
-    Actor::start_with(Config { members, ..Config::paper(id(0), voters) }, saved)
+/// The leader of term 1. Its followers have answered, but it has not committed anything.
+fn new_leader_of(voter_count: u32) -> TestServer {
+    TestServer::synced_leader(changeable_config(voter_count), Saved::default())
 }
 
-/// Server 0 as the leader of term 1. Its followers have answered.
-fn leader(voters: u32) -> Actor {
-    let mut actor = server(voters, Saved::default());
-    let asked = actor.time_out();
-    let mut elected = None;
-    for call in &asked.messages {
-        let effects = actor.reply(call, vote_reply(1, true));
-        elected = elected.or(actor.node.is_leader().then_some(effects));
-    }
-    for call in elected.iter().flat_map(|effects| &effects.messages) {
-        actor.matched(call);
-    }
-    assert!(actor.node.is_leader());
-    actor
+/// Like `new_leader_of`, after it has committed one entry that all servers have.
+fn established_leader_of(voter_count: u32) -> TestServer {
+    let mut leader = new_leader_of(voter_count);
+    let sent = leader.propose("x");
+    leader.receive_all_successes(&sent);
+    assert_eq!(leader.node.commit(), index(1));
+    leader
 }
 
-/// Like `leader`, after it has committed one entry that all servers have.
-fn settled_leader(voters: u32) -> Actor {
-    let mut actor = leader(voters);
-    let sent = actor.propose("x");
-    for call in &sent.messages {
-        actor.matched(call);
-    }
-    assert_eq!(actor.node.commit(), ix(1));
-    actor
-}
-
-/// A membership entry that server 1 created in term 1.
-fn entry_with(voters: &[u32], learners: &[u32]) -> Entry {
-    Entry { term: term(1), command: Member::encode(&member_list(voters, learners)) }
+/// A server that has learned from the leader of term 1 that it is only a learner.
+fn demoted_follower() -> TestServer {
+    let mut learner = empty_follower();
+    learner.receive(append(T1).exact_entries(&[voters([S1, S2]).learners([S0]).entry()]));
+    learner
 }
 
 #[test]
 fn a_group_with_fixed_members_rejects_changes() {
-    let mut actor = Actor::leader_of_equals(3, &[1]);
-    assert_eq!(actor.change(&[0, 1], &[]).1, Err(ChangeRejected::Fixed));
+    let mut leader = TestServer::synced_leader_of(3, &[1]);
+    assert_eq!(leader.change_members(&voters([S0, S1])).outcome, Err(ChangeRejected::Fixed));
+
     // With fixed members, a command that looks like a membership entry is just a command.
-    let command = Member::encode(&member_list(&[0], &[]));
-    actor.step(Event::Propose(command));
-    assert_eq!((actor.node.last().index, actor.node.members()), (ix(2), members(&[0, 1, 2], &[])));
+    let command = voters([S0]).entry().command;
+    leader.step(Event::Propose(command));
+    assert_eq!(leader.node.last().index, index(2));
+    assert_eq!(leader.node.members(), voters([S0, S1, S2]).sets());
 }
 
 #[test]
 fn a_follower_rejects_even_a_change_that_keeps_the_voters() {
-    assert_eq!(server(3, saved(&[1])).change(&[0, 1, 2], &[3]).1, Err(ChangeRejected::NotLeader));
+    let mut follower = TestServer::start(changeable_config(3), saved_log(&[1]));
+    let outcome = follower.change_members(&voters([S0, S1, S2]).learners([S3])).outcome;
+    assert_eq!(outcome, Err(ChangeRejected::NotLeader));
 }
 
 #[test]
 fn ids_out_of_range_are_rejected() {
-    for number in [Servers::MOST, Servers::MOST + 1] {
-        assert_eq!(leader(1).change(&[0], &[number]).1, Err(ChangeRejected::Id(id(number))));
-        assert!(!set(&[0, 1]).contains(id(number)));
+    for id in [Servers::MOST, Servers::MOST + 1].map(ServerId::new) {
+        let attempt = new_leader_of(1).change_members(&voters([S0]).learners([id]));
+        assert_eq!(attempt.outcome, Err(ChangeRejected::Id(id)));
+        assert!(!Servers::from_iter([S0, S1]).contains(id), "ids must not wrap around");
     }
 }
 
+/// Until then, a competing change of an earlier leader could still take effect.
 #[test]
 fn voters_change_only_after_a_commit_in_the_own_term() {
-    let mut actor = leader(4);
-    let (effects, outcome) = actor.change(&[0, 1, 2], &[]);
-    assert_eq!(outcome, Err(ChangeRejected::NothingCommitted));
-    assert!(effects.save.is_empty() && effects.messages.is_empty());
+    let mut leader = new_leader_of(4);
+    let without_s3 = voters([S0, S1, S2]);
+    let too_early = leader.change_members(&without_s3);
+    assert_eq!(too_early.outcome, Err(ChangeRejected::NothingCommitted));
+    assert!(too_early.effects.save.is_empty());
+    assert!(too_early.effects.messages.is_empty());
 
     // Proposing the current members again is allowed, and that entry commits like any other.
-    let (sent, outcome) = actor.change(&[0, 1, 2, 3], &[]);
-    assert_eq!(outcome, Ok(at(1, 1)));
-    assert_eq!(actor.change(&[0, 1, 2], &[]).1, Err(ChangeRejected::NothingCommitted));
-    actor.matched(to(&sent, 1));
-    actor.matched(to(&sent, 2));
-    assert_eq!(actor.change(&[0, 1, 2], &[]).1, Ok(at(2, 1)));
+    let unchanged = leader.change_members(&voters([S0, S1, S2, S3]));
+    assert_eq!(unchanged.outcome, Ok(at(1, T1)));
+    assert_eq!(leader.change_members(&without_s3).outcome, Err(ChangeRejected::NothingCommitted));
+
+    leader.receive_success(unchanged.effects.call_to(S1));
+    leader.receive_success(unchanged.effects.call_to(S2));
+    assert_eq!(leader.change_members(&without_s3).outcome, Ok(at(2, T1)));
 }
 
 #[test]
 fn one_voter_changes_at_a_time() {
-    let mut actor = settled_leader(5);
-    assert_eq!(actor.change(&[0, 1, 2], &[]).1, Err(ChangeRejected::OneAtATime));
-    assert_eq!(actor.change(&[0, 1, 2, 3], &[]).1, Ok(at(2, 1)));
-    assert_eq!(actor.change(&[0, 1, 2], &[]).1, Err(ChangeRejected::InProgress));
-    assert_eq!(actor.change(&[1, 2, 3], &[]).1, Err(ChangeRejected::Leader));
+    let mut leader = established_leader_of(5);
+    let two_at_once = leader.change_members(&voters([S0, S1, S2]));
+    assert_eq!(two_at_once.outcome, Err(ChangeRejected::OneAtATime));
+
+    let first_removal = leader.change_members(&voters([S0, S1, S2, S3]));
+    assert_eq!(first_removal.outcome, Ok(at(2, T1)));
+
+    let before_its_commit = leader.change_members(&voters([S0, S1, S2]));
+    assert_eq!(before_its_commit.outcome, Err(ChangeRejected::InProgress));
+
+    let own_removal = leader.change_members(&voters([S1, S2, S3]));
+    assert_eq!(own_removal.outcome, Err(ChangeRejected::Leader));
 }
 
 #[test]
 fn a_leader_counts_with_the_new_members_at_once() {
-    let mut actor = settled_leader(3);
-    let (sent, _) = actor.change(&[0, 1], &[]);
-    assert!(is_silent_to(&sent, 2), "server 2 is no member any more");
-    actor.matched(to(&sent, 1));
-    assert_eq!(actor.node.commit(), ix(2));
+    let mut leader = established_leader_of(3);
+    let sent = leader.change_members(&voters([S0, S1])).effects;
+    assert!(!sent.has_call_to(S2), "S2 is no member any more");
+    leader.receive_success(sent.call_to(S1));
+    assert_eq!(leader.node.commit(), index(2));
+
     // The last follower leaves. The leader alone is a majority now.
-    actor.change(&[0], &[]);
-    assert_eq!(actor.node.commit(), ix(3));
-    assert!(actor.propose("y").messages.is_empty());
-    assert_eq!(actor.node.commit(), ix(4));
+    leader.change_members(&voters([S0]));
+    assert_eq!(leader.node.commit(), index(3));
+    assert!(leader.propose("y").messages.is_empty());
+    assert_eq!(leader.node.commit(), index(4));
 }
 
 #[test]
 fn learners_receive_entries_and_do_not_count() {
-    let mut actor = settled_leader(3);
-    let (added, outcome) = actor.change(&[0, 1, 2], &[3]);
-    assert_eq!(outcome, Ok(at(2, 1)));
-    let greeting = actor.step(Event::Tick);
-    actor.matched(to(&greeting, 3));
-    assert_eq!((actor.matched_of(3), actor.node.commit()), (2, ix(1)));
-    actor.matched(to(&added, 1));
-    assert_eq!(actor.node.commit(), ix(2));
-    // A learner starts no election.
-    let mut learner = server(3, Saved::default());
-    learner.step(Event::Request(append_of(at(0, 0), &[entry_with(&[1, 2], &[0])])));
+    let mut leader = established_leader_of(3);
+    let added = leader.change_members(&voters([S0, S1, S2]).learners([S3]));
+    assert_eq!(added.outcome, Ok(at(2, T1)));
+
+    // The leader contacts the new learner at its next tick. That copy does not commit the entry.
+    let first_contact = leader.step(Event::Tick);
+    leader.receive_success(first_contact.call_to(S3));
+    assert_eq!(leader.match_index(S3), 2);
+    assert_eq!(leader.node.commit(), index(1));
+
+    // The copy of a voter does.
+    leader.receive_success(added.effects.call_to(S1));
+    assert_eq!(leader.node.commit(), index(2));
+}
+
+#[test]
+fn a_learner_starts_no_election() {
+    let mut learner = demoted_follower();
     assert!(learner.time_out().messages.is_empty());
     assert_eq!(learner.role(), RoleKind::Follower);
 }
 
 #[test]
 fn a_new_voter_must_answer_and_have_the_log() {
-    let mut actor = settled_leader(1);
-    actor.change(&[0], &[1]);
-    let promote = |actor: &mut Actor| actor.change(&[0, 1], &[]).1;
-    assert_eq!(promote(&mut actor), Err(ChangeRejected::Unreachable(id(1))));
-    let greeting = actor.step(Event::Tick);
-    actor.refused(to(&greeting, 1), AppendOutcome::TooShort { last: ix(0) });
-    // A learner can be promoted only if the entries that it lacks fit into one message.
-    for _ in 0..1024 {
-        actor.propose("x");
+    let mut leader = established_leader_of(1);
+    leader.change_members(&voters([S0]).learners([S1]));
+    let promoted = voters([S0, S1]);
+    assert_eq!(leader.change_members(&promoted).outcome, Err(ChangeRejected::Unreachable(S1)));
+
+    // The learner answers that it lacks both entries.
+    let first_contact = leader.step(Event::Tick);
+    leader.receive_rejection(first_contact.call_to(S1), TooShort { last: index(0) });
+
+    // It can be promoted only if the entries that it lacks fit into one message.
+    let full_batch = leader.node.config().batch_entries;
+    for _ in 0..full_batch {
+        leader.propose("x");
     }
-    assert_eq!(promote(&mut actor), Err(ChangeRejected::Behind { id: id(1), entries: 1026 }));
-    actor.node.progress(id(1)).expect("a follower");
+    let behind = ChangeRejected::Behind { id: S1, entries: 2 + full_batch };
+    assert_eq!(leader.change_members(&promoted).outcome, Err(behind));
+    assert!(leader.node.progress(S1).is_some(), "it remains a learner");
 }
 
 #[test]
 fn a_server_uses_the_latest_members_in_its_log() {
-    let mut actor = server(3, Saved::default());
-    let first = [entry_with(&[0, 1, 2], &[3]), entry_with(&[0, 1, 2, 3], &[])];
-    actor.ask(append_of(at(0, 0), &first));
-    assert_eq!(actor.node.members(), members(&[0, 1, 2, 3], &[]), "committed or not");
-    actor.restart();
-    assert_eq!(actor.node.members(), members(&[0, 1, 2, 3], &[]));
+    let mut follower = empty_follower();
+    let first = [voters([S0, S1, S2]).learners([S3]).entry(), voters([S0, S1, S2, S3]).entry()];
+    follower.receive(append(T1).exact_entries(&first));
+    assert_eq!(follower.node.members(), voters([S0, S1, S2, S3]).sets(), "no commit is needed");
+    follower.restart();
+    assert_eq!(follower.node.members(), voters([S0, S1, S2, S3]).sets());
+
     // Another leader replaces the second entry, and then both.
-    actor.ask(append(2, at(1, 1), &[2], 0));
-    assert_eq!(actor.node.members(), members(&[0, 1, 2], &[3]));
-    actor.ask(append(3, at(0, 0), &[3], 0));
-    assert_eq!(actor.node.members(), members(&[0, 1, 2], &[]));
+    follower.receive(append(T2).after(1, T1).entries(&[2]));
+    assert_eq!(follower.node.members(), voters([S0, S1, S2]).learners([S3]).sets());
+    follower.receive(append(T3).entries(&[3]));
+    assert_eq!(follower.node.members(), voters([S0, S1, S2]).sets());
 }
 
 #[test]
 fn a_snapshot_contains_the_members_at_its_end() {
-    let mut actor = server(3, Saved::default());
-    let log = [entry_with(&[0, 1], &[2]), entry(2, 1), entry_with(&[0, 1, 2], &[])];
-    actor.ask(append_of(at(0, 0), &log));
-    actor.ask(append(1, at(3, 1), &[], 3));
-    actor.step(taken(2));
-    assert_eq!(actor.node.members(), members(&[0, 1, 2], &[]), "the third entry is still there");
-    let taken = actor.node.snapshot().expect("taken").clone();
-    assert_eq!(taken.members, Some(log[0].command.clone()));
+    let in_snapshot = voters([S0, S1]).learners([S2]);
+    let all_vote = voters([S0, S1, S2]);
+    let mut follower = empty_follower();
+    let log = [in_snapshot.entry(), entry_at(2, T1), all_vote.entry()];
+    follower.receive(append(T1).exact_entries(&log));
+    follower.receive(heartbeat(T1).after(3, T1).commit(3));
+
+    follower.snapshot_up_to(2);
+    assert_eq!(follower.node.members(), all_vote.sets(), "the third entry is still there");
+    let snapshot = follower.node.snapshot().unwrap().clone();
+    assert_eq!(snapshot.members, Some(in_snapshot.entry().command));
 
     // A server without a log learns the members with the snapshot.
-    let mut other = server(3, Saved::default());
-    other.ask(install_of(taken));
-    assert_eq!(other.node.members(), members(&[0, 1], &[2]));
+    let mut other = empty_follower();
+    other.receive(install(T1, snapshot));
+    assert_eq!(other.node.members(), in_snapshot.sets());
     other.restart();
-    assert_eq!(other.node.members(), members(&[0, 1], &[2]));
+    assert_eq!(other.node.members(), in_snapshot.sets());
+
     // This snapshot lists no members, because an older build took it before any membership change.
-    other.ask(install_of(Snapshot::new(at(9, 1), snapshot_bytes(9), 0)));
-    assert_eq!(other.node.members(), members(&[0, 1, 2], &[]));
+    other.receive(install(T1, snapshot_at(9, T1)));
+    assert_eq!(other.node.members(), Members::first(3));
 }
 
+/// The candidate may have been added by an entry that is not in this server's log yet.
 #[test]
 fn unknown_candidates_are_answered() {
-    let mut actor = server(3, Saved::default());
-    assert!(actor.ask_vote(vote(1, 7, at(0, 0))), "it may be a member that is not in this log yet");
+    let unknown = ServerId::new(7);
+    assert!(empty_follower().grants(vote_request(unknown, T1, LOG_START)));
 }
 
 #[test]
 fn members_are_not_for_the_service() {
-    let mut actor = settled_leader(1);
-    actor.change(&[0], &[]);
-    actor.change(&[0], &[]);
-    assert_eq!(actor.node.commit(), ix(3));
-    assert!(!actor.node.is_change(ix(1)) && actor.node.is_change(ix(2)));
-    assert_eq!(actor.node.last_delivered(ix(3)), ix(1));
-    let forged = Member::encode(&member_list(&[], &[]));
-    let effects = actor.step(Event::Propose(forged));
-    assert!(effects.rejected.is_some() && effects.save.is_empty());
+    // Entry 1 is a command, and entries 2 and 3 are membership entries.
+    let mut leader = established_leader_of(1);
+    leader.change_members(&voters([S0]));
+    leader.change_members(&voters([S0]));
+    assert_eq!(leader.node.commit(), index(3));
+    assert!(!leader.node.is_change(index(1)));
+    assert!(leader.node.is_change(index(2)));
+    assert_eq!(leader.node.last_delivered(index(3)), index(1));
+
+    // Nor can the service create such an entry.
+    let effects = leader.step(Event::Propose(voters([]).entry().command));
+    assert!(effects.rejected.is_some());
+    assert!(effects.save.is_empty());
 }
 
 /// A follower that dies while the group is idle still has the whole log, and lost heartbeats do not
 /// mark it as silent. The leader must nevertheless not count on it for a new majority.
 #[test]
 fn a_server_that_has_died_in_a_quiet_time_does_not_answer() {
-    let mut actor = settled_leader(3);
-    for _ in 0..7 {
-        let beat = actor.tick_after(HEARTBEAT);
-        actor.matched(to(&beat, 1));
-    }
-    assert_eq!(actor.change(&[0, 2], &[]).1, Err(ChangeRejected::NoMajority));
-    assert_eq!(actor.change(&[0, 1], &[]).1, Ok(at(2, 1)));
+    let mut leader = established_leader_of(3);
+    leader.run_heartbeats(HEARTBEATS_UNTIL_TIMEOUT, &[S1]);
+    assert_eq!(leader.change_members(&voters([S0, S2])).outcome, Err(ChangeRejected::NoMajority));
+    assert_eq!(leader.change_members(&voters([S0, S1])).outcome, Ok(at(2, T1)));
 }
 
 #[test]
 fn a_read_does_not_wait_for_a_server_that_has_left() {
-    let mut actor = settled_leader(2);
-    let read = actor.step(Event::Read);
+    let mut leader = established_leader_of(2);
+    let read = leader.step(Event::Read);
     assert_eq!(read.confirmed, None);
-    let confirmed = actor.change(&[0], &[]).0.confirmed.expect("the leader is a majority");
+
+    let confirmed =
+        leader.change_members(&voters([S0])).effects.confirmed.expect("the leader is a majority");
     assert_eq!(Some(Ok(confirmed.up_to)), read.read);
-    assert!(actor.step(Event::Read).confirmed.is_some(), "later reads wait behind the first");
+    assert!(leader.step(Event::Read).confirmed.is_some(), "later reads are not blocked either");
 }
 
-/// The leader of three voters and two learners, with the rules that go beyond the paper. All
-/// servers have answered, and have the first entry.
-fn leader_with_learners() -> Actor {
-    let mut actor = candidate_with_learners();
+/// Like `server_with_learners`, as the leader of term 2. All servers have its two entries.
+fn leader_with_learners() -> TestServer {
+    let mut leader = server_with_learners();
+
     // The election has two rounds: pre-votes, and then votes.
-    let mut effects = actor.time_out();
-    for of_term in [1, 2] {
-        assert!(is_silent_to(&effects, 3) && is_silent_to(&effects, 4), "learners have no vote");
-        effects = actor.reply(&to(&effects, 1).clone(), vote_reply(of_term, true));
+    let mut sent = leader.time_out();
+    for voter_term in [T1, T2] {
+        assert!(!sent.has_call_to(S3) && !sent.has_call_to(S4), "learners have no vote");
+        sent = leader.receive_reply(sent.call_to(S1), vote_granted(voter_term));
     }
-    for call in &effects.messages {
-        actor.matched(call);
-    }
-    for call in &actor.propose("x").messages {
-        actor.matched(call);
-    }
-    assert_eq!(actor.node.commit(), ix(2));
-    actor
+    leader.receive_all_successes(&sent);
+
+    let proposed = leader.propose("x");
+    leader.receive_all_successes(&proposed);
+    assert_eq!(leader.node.commit(), index(2));
+    leader
 }
 
-fn candidate_with_learners() -> Actor {
-    let config = Config { members: Some(members(&[0, 1, 2], &[3, 4])), ..Config::new(id(0), 3) };
-    Actor::start_with(config, saved(&[1]))
+/// One of three voters in a group with the learners S3 and S4. Pre-vote and check-quorum are on.
+fn server_with_learners() -> TestServer {
+    let members = Some(voters([S0, S1, S2]).learners([S3, S4]).sets());
+    TestServer::start(Config { members, ..Config::new(S0, 3) }, saved_log(&[1]))
 }
 
 #[test]
 fn learners_elect_nobody() {
-    let mut actor = candidate_with_learners();
-    let asked = actor.time_out();
-    let call = to(&asked, 1);
-    for learner in [3, 4] {
-        actor.step(Event::Reply { from: id(learner), sent: call.sent, reply: vote_reply(1, true) });
+    let mut server = server_with_learners();
+
+    // Learners are not asked, so they answer as if they had received the request to S1.
+    let sent = server.time_out().call_to(S1).sent;
+    for learner in [S3, S4] {
+        server.step(Event::Reply { from: learner, sent, reply: vote_granted(T1) });
     }
-    assert_eq!(actor.role(), RoleKind::PreCandidate);
+    assert_eq!(server.role(), RoleKind::PreCandidate);
 }
 
 #[test]
 fn learners_confirm_no_read() {
-    let mut actor = leader_with_learners();
-    let read = actor.step(Event::Read);
-    assert!(is_silent_to(&read, 3) && is_silent_to(&read, 4));
-    let beat = actor.tick_after(HEARTBEAT);
-    for learner in [3, 4] {
-        assert_eq!(actor.matched(to(&beat, learner)).confirmed, None);
+    let mut leader = leader_with_learners();
+    let read = leader.step(Event::Read);
+    assert!(!read.has_call_to(S3));
+    assert!(!read.has_call_to(S4));
+
+    let heartbeats = leader.tick_after(HEARTBEAT);
+    for learner in [S3, S4] {
+        assert_eq!(leader.receive_success(heartbeats.call_to(learner)).confirmed, None);
     }
-    let voter = beat.messages.iter().find(|call| call.to == id(2)).expect("a heartbeat");
-    assert!(actor.matched(voter).confirmed.is_some());
+    let voter = heartbeats.messages.iter().find(|call| call.to == S2).expect("a heartbeat");
+    assert!(leader.receive_success(voter).confirmed.is_some());
 }
 
 #[test]
 fn learners_keep_no_leader_in_office() {
-    let mut actor = leader_with_learners();
-    for _ in 0..7 {
-        let beat = actor.tick_after(HEARTBEAT);
-        for call in beat.messages.iter().filter(|call| call.to.get() > 2) {
-            actor.matched(call);
-        }
-    }
-    assert_eq!(actor.role(), RoleKind::Follower, "check-quorum");
+    let mut leader = leader_with_learners();
+    leader.run_heartbeats(HEARTBEATS_UNTIL_TIMEOUT, &[S3, S4]);
+    assert_eq!(leader.role(), RoleKind::Follower, "check-quorum counts only voters");
 }
 
 #[test]
 fn dead_learners_depose_no_leader() {
-    let mut actor = leader_with_learners();
-    for _ in 0..20 {
-        let beat = actor.tick_after(HEARTBEAT);
-        actor.matched(to(&beat, 1));
-    }
-    assert_eq!(actor.role(), RoleKind::Leader);
-    assert_eq!(actor.change(&[0, 1], &[3, 4]).1, Ok(at(3, 2)));
+    let mut leader = leader_with_learners();
+    leader.run_heartbeats(3 * HEARTBEATS_UNTIL_TIMEOUT, &[S1]);
+    assert_eq!(leader.role(), RoleKind::Leader);
+    assert_eq!(leader.change_members(&voters([S0, S1]).learners([S3, S4])).outcome, Ok(at(3, T2)));
 }
 
+/// S2 is down, so without S1 the leader would be the only voter that runs.
 #[test]
 fn learners_do_not_allow_a_removal() {
-    let mut actor = leader_with_learners();
-    for _ in 0..7 {
-        let beat = actor.tick_after(HEARTBEAT);
-        for call in beat.messages.iter().filter(|call| call.to != id(2)) {
-            actor.matched(call);
-        }
-    }
-    assert_eq!(actor.change(&[0, 2], &[3, 4]).1, Err(ChangeRejected::NoMajority));
+    let mut leader = leader_with_learners();
+    leader.run_heartbeats(HEARTBEATS_UNTIL_TIMEOUT, &[S1, S3, S4]);
+    let outcome = leader.change_members(&voters([S0, S2]).learners([S3, S4])).outcome;
+    assert_eq!(outcome, Err(ChangeRejected::NoMajority));
 }
 
 #[test]
 fn learners_do_not_take_over() {
-    let mut actor = leader_with_learners();
-    let sent = actor.propose("only the learners have this");
-    for learner in [3, 4] {
-        actor.matched(to(&sent, learner));
-    }
-    let named = actor.step(Event::TransferLeadership { to: Some(id(3)) }).transfer;
-    assert_eq!(named, Some(Err(TransferRejected::NotAPeer(id(3)))));
-    let chosen = actor.step(Event::TransferLeadership { to: None }).transfer;
-    assert!(matches!(chosen, Some(Ok(target)) if target.get() <= 2), "{chosen:?}");
+    let mut leader = leader_with_learners();
+    let sent = leader.propose("only the learners have this");
+    leader.receive_success(sent.call_to(S3));
+    leader.receive_success(sent.call_to(S4));
+
+    let named = leader.step(Event::TransferLeadership { to: Some(S3) }).transfer;
+    assert_eq!(named, Some(Err(TransferRejected::NotAPeer(S3))));
+    let chosen = leader.step(Event::TransferLeadership { to: None }).transfer;
+    assert!(matches!(chosen, Some(Ok(S1 | S2))), "{chosen:?}");
 
     // A learner ignores a TimeoutNow that was sent while it was still a voter.
-    let mut learner = server(3, Saved::default());
-    learner.ask(append_of(at(0, 0), &[entry_with(&[1, 2], &[0])]));
-    let request = Request::TimeoutNow(TimeoutNowArgs { term: term(1), leader: id(1) });
-    assert!(learner.step(Event::Request(request)).messages.is_empty());
-    assert_eq!((learner.role(), learner.node.term()), (RoleKind::Follower, term(1)));
+    let mut learner = demoted_follower();
+    assert!(learner.receive(timeout_now(T1)).messages.is_empty());
+    assert_eq!(learner.role(), RoleKind::Follower);
+    assert_eq!(learner.node.term(), T1);
 }
 
+/// S3 has the whole log, but is still recovering from the loss of its disk, so it could not vote.
 #[test]
 fn a_learner_that_is_being_refilled_gets_no_vote() {
-    let mut actor = leader_with_learners();
-    let beat = actor.tick_after(HEARTBEAT);
-    let (outcome, recovering) = (AppendOutcome::Matched, Some(7));
-    let reply = Reply::Append(AppendEntriesReply { term: term(2), outcome, recovering });
-    actor.reply(to(&beat, 3), reply);
-    let outcome = actor.change(&[0, 1, 2, 3], &[4]).1;
+    let mut leader = leader_with_learners();
+    let heartbeats = leader.tick_after(HEARTBEAT);
+    leader.receive_reply(heartbeats.call_to(S3), recovering_reply(T2, Matched, NONCE));
+
+    let outcome = leader.change_members(&voters([S0, S1, S2, S3]).learners([S4])).outcome;
     assert!(matches!(outcome, Err(ChangeRejected::Behind { .. })), "{outcome:?}");
 }
 
 /// A snapshot from another leader replaces a log that contains an uncommitted membership change.
 #[test]
 fn a_snapshot_takes_back_a_change_in_a_conflicting_log() {
-    let mut actor = server(3, Saved::default());
-    actor.ask(append_of(at(0, 0), &[entry(1, 1), entry(2, 1), entry_with(&[0, 1], &[])]));
-    actor.ask(install(2, 2, 2));
-    assert_eq!(actor.node.members(), members(&[0, 1, 2], &[]));
+    let mut follower = empty_follower();
+    let log = [entry_at(1, T1), entry_at(2, T1), voters([S0, S1]).entry()];
+    follower.receive(append(T1).exact_entries(&log));
+    follower.receive(install(T2, snapshot_at(2, T2)));
+    assert_eq!(follower.node.members(), voters([S0, S1, S2]).sets());
 }

@@ -1,191 +1,241 @@
 //! Persistent state (Figure 2) and restarts: after normal stops, after crashes between a snapshot
 //! and the trimmed log, and with invalid saved states (§7, §5.1).
+//!
+//! Each test plays the peers of S0, the server under test, in this notation:
+//! - `T2` is term 2, and `[1, 1, 2]` is a log, written as the terms of its entries.
+//! - `at(3, T2)` is the log position with index 3 and term 2.
+//! - `append(T2).after(1, T1)` is a request from the leader S1, with its previous entry.
+//! - A vote request lists the candidate, its term, and the end of its log.
+//! - `leader_of(3, log)` is in a group of three, in the term after that of its last entry.
+//! - *Probes* are a new leader's first heartbeats. It is *synced* once all have been accepted.
 
 use raft_core::consensus::{Config, Event, Node, RestoreError, RoleKind, Saved};
 use raft_core::messages::AppendOutcome::Matched;
 use raft_core::timing::Time;
+use raft_core::types::Snapshot;
 
-use crate::disk::Disk;
-use crate::stage::*;
+use crate::harness::{Applied, Calls, TestServer, lowest_rng};
+use crate::notation::{
+    LOG_START, S0, S1, S2, S3, T1, T2, T3, T4, T9, append, at, heartbeat, index, install,
+    saved_log, snapshot_at, snapshot_taken, vote_request,
+};
 
+/// Tries to start S0 of a group of three from this disk.
 fn restore(saved: Saved) -> Result<Node, RestoreError> {
-    Node::restore(Config::paper(id(0), 3), saved, Time::ZERO, &mut lowest_rng())
+    Node::restore(Config::paper(S0, 3), saved, Time::ZERO, &mut lowest_rng())
+}
+
+/// Takes a step that saves a snapshot, crashes after the first of its two writes, and restarts.
+fn crash_between_writes(server: &mut TestServer, event: Event) {
+    let effects = server.node.step(server.now, event, &mut lowest_rng());
+    server.disk.write_snapshot(&server.node, &effects.save);
+    server.restart();
 }
 
 /// Term, vote and log survive a restart, but role and commit index do not. A leader that crashes
 /// restarts as a follower with nothing committed.
 #[test]
 fn a_restarted_server_is_a_follower_with_its_log() {
-    let mut actor = Actor::leader_of_equals(3, &[1]);
-    let sent = actor.propose("a");
-    actor.matched(to(&sent, 1));
-    assert_eq!(actor.node.commit(), ix(2));
-    actor.restart();
-    let view = actor.node.view();
+    let mut leader = TestServer::synced_leader_of(3, &[1]);
+    let sent = leader.propose("a");
+    leader.receive_success(sent.call_to(S1));
+    assert_eq!(leader.node.commit(), index(2));
+
+    leader.restart();
+    let view = leader.node.view();
     assert_eq!(view.role, RoleKind::Follower);
-    assert_eq!((view.term, view.voted_for), (term(2), Some(id(0))));
-    assert_eq!(actor.terms(), [1, 2]);
-    assert_eq!((view.commit, view.applied), (ix(0), ix(0)));
+    assert_eq!(view.term, T2);
+    assert_eq!(view.voted_for, Some(S0));
+    assert_eq!(leader.log_terms(), [1, 2]);
+    assert_eq!(view.commit, index(0));
+    assert_eq!(view.applied, index(0));
 }
 
 /// Without a snapshot, the service starts empty and receives all entries from index 1 again.
 #[test]
 fn entries_are_handed_out_from_the_first_after_a_restart() {
-    let mut actor = Actor::follower(&[1, 1]);
-    actor.ask(append(1, at(2, 1), &[], 2));
-    actor.restart();
-    actor.ask(append(1, at(2, 1), &[], 2));
-    assert_eq!(actor.applied, [Given::Entry(1, 1), Given::Entry(2, 1)]);
+    let mut follower = TestServer::follower(&[1, 1]);
+    follower.receive(heartbeat(T1).after(2, T1).commit(2));
+    follower.restart();
+    follower.receive(heartbeat(T1).after(2, T1).commit(2));
+    assert_eq!(follower.applied, [Applied::Entry(1, T1), Applied::Entry(2, T1)]);
 }
 
 /// With a snapshot, it receives the entries after the snapshot.
 #[test]
 fn entries_are_handed_out_from_the_snapshot_after_a_restart() {
-    let mut actor = Actor::follower(&[1, 1, 1]);
-    actor.ask(append(1, at(3, 1), &[], 3));
-    actor.step(taken(2));
-    actor.restart();
-    assert_eq!((actor.node.commit(), actor.node.applied()), (ix(2), ix(2)));
-    actor.ask(append(1, at(3, 1), &[], 3));
-    assert_eq!(actor.applied, [Given::Entry(3, 1)]);
+    let mut follower = TestServer::follower(&[1, 1, 1]);
+    follower.receive(heartbeat(T1).after(3, T1).commit(3));
+    follower.snapshot_up_to(2);
+    follower.restart();
+    assert_eq!(follower.node.commit(), index(2));
+    assert_eq!(follower.node.applied(), index(2));
+
+    follower.receive(heartbeat(T1).after(3, T1).commit(3));
+    assert_eq!(follower.applied, [Applied::Entry(3, T1)]);
 }
 
 /// A follower's acknowledgement holds after a crash, because the leader has counted these entries.
 #[test]
 fn entries_survive_a_restart() {
-    let mut actor = Actor::follower(&[1]);
-    assert_eq!(actor.ask_append(append(2, at(1, 1), &[2, 2], 0)), Matched);
-    actor.restart();
-    assert_eq!(actor.terms(), [1, 2, 2]);
-    assert!(!actor.ask_vote(vote(9, 2, at(9, 1))));
+    let mut follower = TestServer::follower(&[1]);
+    assert_eq!(follower.receive_append(append(T2).after(1, T1).entries(&[2, 2])), Matched);
+
+    follower.restart();
+    assert_eq!(follower.log_terms(), [1, 2, 2]);
+    assert!(!follower.grants(vote_request(S2, T9, at(9, T1))));
 }
 
 /// A crash after the service's snapshot was written and before the log was trimmed. The log is
 /// trimmed during the restart, and the next save contains this change.
 #[test]
 fn a_crash_between_own_snapshot_and_trimmed_log_loses_nothing() {
-    let mut actor = Actor::follower(&[1, 1, 2]);
-    actor.ask(append(2, at(3, 2), &[], 2));
-    let mut disk = actor.disk.clone();
-    let effects = actor.node.step(actor.now, taken(2), &mut lowest_rng());
-    disk.write_snapshot(&actor.node, &effects.save);
+    let mut follower = TestServer::follower(&[1, 1, 2]).with_commit_index(2);
 
-    let mut node = restore(disk.read()).unwrap();
-    assert_eq!((node.base(), node.last()), (at(2, 1), at(3, 2)));
-    assert_eq!((node.commit(), node.applied()), (ix(2), ix(2)));
-    let effects = node.step(Time::ZERO, Event::Tick, &mut lowest_rng());
+    crash_between_writes(&mut follower, snapshot_taken(2));
+    assert_eq!(follower.node.base(), at(2, T1));
+    assert_eq!(follower.node.last(), at(3, T2));
+    assert_eq!(follower.node.commit(), index(2));
+    assert_eq!(follower.node.applied(), index(2));
+
+    let effects = follower.step(Event::Tick);
     assert_eq!(effects.save.log.map(|write| write.keep), Some(3), "no entry is written again");
-    disk.write_state(&node, &effects.save);
-    disk.check_holds(&node);
+    follower.disk.assert_matches(&follower.node);
 }
 
 /// Crashes at the same point with a snapshot of the leader, for every relation between the snapshot
 /// and the log on the disk.
 #[test]
 fn a_crash_between_a_leaders_snapshot_and_trimmed_log_loses_nothing() {
-    // (log on the disk, snapshot, log after the restart)
+    struct Case {
+        log: &'static [u64],
+        snapshot: Snapshot,
+        remaining_log: &'static [u64],
+    }
     let cases = [
-        (vec![1, 2, 2, 2], (3, 2), vec![2]), // fits: the rest is kept
-        (vec![1, 2, 2, 2], (3, 3), vec![]),  // contradicts: the rest goes
-        (vec![1, 3, 3, 3], (3, 2), vec![]),  // even if its term is later
-        (vec![1, 2], (5, 3), vec![]),        // beyond
-        (vec![1, 2], (2, 2), vec![]),        // equal
-        (vec![], (5, 3), vec![]),
+        // The log contains the snapshot's last entry, so any later entries are kept.
+        Case { log: &[1, 2, 2, 2], snapshot: snapshot_at(3, T2), remaining_log: &[2] },
+        Case { log: &[1, 2], snapshot: snapshot_at(2, T2), remaining_log: &[] },
+        // The log has an earlier or a later term at that index, so it is discarded.
+        Case { log: &[1, 2, 2, 2], snapshot: snapshot_at(3, T3), remaining_log: &[] },
+        Case { log: &[1, 3, 3, 3], snapshot: snapshot_at(3, T2), remaining_log: &[] },
+        // The snapshot ends beyond the log.
+        Case { log: &[1, 2], snapshot: snapshot_at(5, T3), remaining_log: &[] },
+        Case { log: &[], snapshot: snapshot_at(5, T3), remaining_log: &[] },
     ];
-    for (log, (index, of_term), rest) in cases {
-        let mut actor = Actor::start(0, 3, saved(&log));
-        let mut disk = actor.disk.clone();
-        let request = Event::Request(install(4, index, of_term));
-        let effects = actor.node.step(actor.now, request, &mut lowest_rng());
-        disk.write_snapshot(&actor.node, &effects.save);
 
-        let mut node = restore(disk.read()).unwrap();
-        assert_eq!(node.base(), at(index, of_term));
-        let terms: Vec<u64> = node.entries().map(|(_, entry)| entry.term.get()).collect();
-        assert_eq!(terms, rest, "{log:?} with a snapshot at {index} of {of_term}");
-        assert!(node.term() >= term(of_term), "the term of the snapshot is known");
-        let effects = node.step(Time::ZERO, Event::Tick, &mut lowest_rng());
-        disk.write_state(&node, &effects.save);
-        disk.check_holds(&node);
+    for Case { log, snapshot, remaining_log } in cases {
+        let snapshot_end = snapshot.last;
+        let mut follower = TestServer::follower(log);
+
+        crash_between_writes(&mut follower, Event::Request(install(T4, snapshot)));
+        assert_eq!(follower.node.base(), snapshot_end);
+        assert_eq!(follower.log_terms(), remaining_log, "{log:?} with {snapshot_end}");
+        assert!(follower.node.term() >= snapshot_end.term, "the term of the snapshot is known");
+
+        // The next step completes the interrupted save.
+        follower.step(Event::Tick);
+        follower.disk.assert_matches(&follower.node);
     }
 }
 
 /// The crash has lost the term of the snapshot. The saved vote belongs to an earlier term.
 #[test]
 fn a_vote_is_not_carried_into_the_term_of_a_snapshot() {
-    let disk = Saved { voted_for: Some(id(2)), snapshot: Some(snapshot(5, 3)), ..saved(&[1]) };
+    let disk = Saved { voted_for: Some(S2), snapshot: Some(snapshot_at(5, T3)), ..saved_log(&[1]) };
     let node = restore(disk).unwrap();
-    assert_eq!((node.term(), node.voted_for()), (term(3), None));
+    assert_eq!(node.term(), T3);
+    assert_eq!(node.voted_for(), None);
 }
 
 /// After a crash before the first of the two writes, the old state is unchanged.
 #[test]
 fn a_crash_before_the_snapshot_leaves_the_old_state() {
-    let mut actor = Actor::follower(&[1, 1, 2]);
-    actor.ask(append(2, at(3, 2), &[], 2));
-    let disk: Disk = actor.disk.clone();
-    let _lost = actor.node.step(actor.now, taken(2), &mut lowest_rng());
-    let node = restore(disk.read()).unwrap();
-    assert_eq!((node.base(), node.last()), (at(0, 0), at(3, 2)));
+    let mut follower = TestServer::follower(&[1, 1, 2]).with_commit_index(2);
+
+    // Calling the core directly means that nobody carries out the save.
+    follower.node.step(follower.now, snapshot_taken(2), &mut lowest_rng());
+    follower.restart();
+
+    assert_eq!(follower.node.base(), LOG_START);
+    assert_eq!(follower.node.last(), at(3, T2));
 }
 
-/// After every save in a sequence of steps, the disk matches the server's state.
+/// The harness compares the disk with the server's state after each step, so this test only has to
+/// cause every kind of save.
 #[test]
 fn what_is_saved_equals_what_the_server_has_after_every_step() {
-    // `Actor::step` makes this comparison after each step. The steps below cause every kind of
-    // save.
-    let mut actor = Actor::follower(&[1, 1, 1]);
-    actor.ask(append(2, at(1, 1), &[2, 2, 2], 2)); // cut and append
-    actor.restart();
-    actor.ask(append(2, at(4, 2), &[2], 4)); // append, commit
-    actor.step(taken(3)); // trim
-    actor.restart();
-    actor.ask(append(3, at(4, 2), &[3, 3], 4)); // cut and append after a trim
-    actor.ask(install(3, 9, 3)); // replace
-    actor.restart();
-    actor.ask(append(3, at(9, 3), &[3], 10));
-    actor.ask(install(4, 10, 3)); // equal to what is committed
-    assert_eq!((actor.node.base(), actor.node.last()), (at(9, 3), at(10, 3)));
+    let mut follower = TestServer::follower(&[1, 1, 1]);
+
+    // Truncate and append in one save.
+    follower.receive(append(T2).after(1, T1).entries(&[2, 2, 2]).commit(2));
+    follower.restart();
+
+    // Only append, and then trim the front of the log.
+    follower.receive(append(T2).after(4, T2).entries(&[2]).commit(4));
+    follower.snapshot_up_to(3);
+    follower.restart();
+
+    // Truncate a trimmed log, and then replace all of it.
+    follower.receive(append(T3).after(4, T2).entries(&[3, 3]).commit(4));
+    follower.receive(install(T3, snapshot_at(9, T3)));
+    follower.restart();
+
+    // Append to the empty log. The last snapshot brings nothing new but its leader's term.
+    follower.receive(append(T3).after(9, T3).entries(&[3]).commit(10));
+    follower.receive(install(T4, snapshot_at(10, T3)));
+    assert_eq!(follower.node.base(), at(9, T3));
+    assert_eq!(follower.node.last(), at(10, T3));
 }
 
-/// A saved state that no run can produce causes an error that names the problem. The server never
-/// starts with an empty state instead.
+/// The state that the following tests corrupt. A saved state that no run can produce causes an
+/// error that names the problem, and the server never starts with an empty state instead.
+fn valid_state() -> Saved {
+    let saved = saved_log(&[1, 2, 2]);
+    assert!(restore(saved.clone()).is_ok());
+    saved
+}
+
 #[test]
-fn corrupt_states_are_errors() {
-    let good = saved(&[1, 2, 2]);
-    assert!(restore(good.clone()).is_ok());
+fn terms_out_of_order_are_errors() {
+    let error = restore(Saved { term: T2, ..saved_log(&[1, 2, 1]) }).unwrap_err();
+    assert_eq!(error, RestoreError::TermsFall { index: index(3), term: T1, before: T2 });
 
-    let falls = Saved { term: term(2), ..saved(&[1, 2, 1]) };
-    let error = restore(falls).unwrap_err();
-    assert_eq!(error, RestoreError::TermsFall { index: ix(3), term: term(1), before: term(2) });
+    let error = restore(Saved { term: T1, ..valid_state() }).unwrap_err();
+    assert_eq!(error, RestoreError::TermBehindLog { term: T1, log: T2 });
+}
 
-    let behind = Saved { term: term(1), ..good.clone() };
-    let error = restore(behind).unwrap_err();
-    assert_eq!(error, RestoreError::TermBehindLog { term: term(1), log: term(2) });
+/// The log begins after entry 3, but the snapshot ends at 2, or there is none.
+#[test]
+fn a_gap_before_the_log_is_an_error() {
+    for (snapshot, snapshot_end) in [(Some(snapshot_at(2, T1)), index(2)), (None, index(0))] {
+        let error = restore(Saved { base: at(3, T1), snapshot, ..valid_state() }).unwrap_err();
+        assert_eq!(error, RestoreError::Gap { snapshot: snapshot_end, base: index(3) });
+    }
+}
 
-    // The log begins after 3, but the snapshot ends at 2, or there is none.
-    let gap = Saved { base: at(3, 1), snapshot: Some(snapshot(2, 1)), ..good.clone() };
-    let error = restore(gap.clone()).unwrap_err();
-    assert_eq!(error, RestoreError::Gap { snapshot: ix(2), base: ix(3) });
-    let error = restore(Saved { snapshot: None, ..gap }).unwrap_err();
-    assert_eq!(error, RestoreError::Gap { snapshot: ix(0), base: ix(3) });
-
-    let mismatch = Saved { base: at(3, 1), snapshot: Some(snapshot(3, 2)), ..good.clone() };
-    let error = restore(mismatch).unwrap_err();
-    assert_eq!(error, RestoreError::BaseMismatch { snapshot: at(3, 2), base: at(3, 1) });
+#[test]
+fn a_snapshot_of_another_term_than_the_base_is_an_error() {
+    let later_term = Saved { base: at(3, T1), snapshot: Some(snapshot_at(3, T2)), ..valid_state() };
+    let error = restore(later_term).unwrap_err();
+    assert_eq!(error, RestoreError::BaseMismatch { snapshot: at(3, T2), base: at(3, T1) });
     assert!(error.to_string().starts_with("saved state is corrupt"), "{error}");
-    let mismatch = Saved { base: at(3, 2), snapshot: Some(snapshot(3, 1)), ..saved(&[2]) };
-    assert!(matches!(restore(mismatch), Err(RestoreError::BaseMismatch { .. })));
 
-    let unknown = Saved { voted_for: Some(id(3)), ..good };
-    let error = restore(unknown).unwrap_err();
-    assert_eq!(error, RestoreError::UnknownVote { voted_for: id(3), servers: 3 });
+    let earlier_term =
+        Saved { base: at(3, T2), snapshot: Some(snapshot_at(3, T1)), ..saved_log(&[2]) };
+    assert!(matches!(restore(earlier_term), Err(RestoreError::BaseMismatch { .. })));
+}
+
+#[test]
+fn a_vote_for_a_server_outside_the_group_is_an_error() {
+    let error = restore(Saved { voted_for: Some(S3), ..valid_state() }).unwrap_err();
+    assert_eq!(error, RestoreError::UnknownVote { voted_for: S3, servers: 3 });
     assert!(error.to_string().ends_with("list all servers"), "{error}");
 }
 
 /// A server that is not a member of the group cannot start.
 #[test]
 fn a_server_outside_the_group_is_an_error() {
-    let error = Node::new(Config::paper(id(3), 3), Time::ZERO, &mut lowest_rng()).unwrap_err();
-    assert_eq!(error, RestoreError::NotAMember { id: id(3), servers: 3 });
+    let error = Node::new(Config::paper(S3, 3), Time::ZERO, &mut lowest_rng()).unwrap_err();
+    assert_eq!(error, RestoreError::NotAMember { id: S3, servers: 3 });
 }

@@ -1,119 +1,133 @@
-//! Check-quorum (dissertation §6.2), and the rejection of votes while a leader is alive (§4.2.3).
+//! Check-quorum (dissertation §6.2): a leader steps down if no majority has answered it for the
+//! maximum election timeout. In return, servers reject votes while a leader is alive (§4.2.3).
+//!
+//! Each test plays the peers of S0, the server under test, in this notation:
+//! - `T2` is term 2, and `[1, 1, 2]` is a log, written as the terms of its entries.
+//! - `at(3, T2)` is the log position with index 3 and term 2.
+//! - `heartbeat(T2).after(1, T1)` is a request from the leader S1, with its previous entry.
+//! - A vote request lists the candidate, its term, and the end of its log.
+//! - `leader_of(3, log)` is in a group of three, in the term after that of its last entry.
 
 use raft_core::consensus::{Config, RoleKind};
-use raft_core::messages::{AppendOutcome, VoteKind};
-use raft_core::timing::Timing;
+use raft_core::messages::AppendOutcome::StaleTerm;
+use raft_core::types::ServerId;
 
-use crate::stage::{Actor, ELECTION, HEARTBEAT, append, append_reply, at, id, saved, term, vote};
-use crate::{granted, leader, pre_vote, request, server};
+use crate::harness::{Calls, ELECTION_TIMEOUT, HEARTBEAT, MAX_ELECTION_TIMEOUT, TestServer};
+use crate::helpers::{follower_of, leader_of, pre_vote_request};
+use crate::notation::{
+    LOG_START, S0, S1, S2, T1, T2, T8, T9, append_reply, at, heartbeat, saved_log, vote_request,
+};
 
-fn election_max() -> u64 {
-    Timing::default().election_max
-}
+/// The number of heartbeat intervals in the maximum election timeout.
+const HEARTBEATS_PER_TIMEOUT: u64 = MAX_ELECTION_TIMEOUT / HEARTBEAT;
 
 /// A leader without answers steps down after an election timeout. It keeps its term and its log.
 #[test]
 fn a_leader_that_hears_no_majority_steps_down() {
-    let mut actor = leader(3, &[1]);
-    actor.propose("x");
-    let mut waited = 0;
-    while actor.node.is_leader() {
-        actor.tick_after(HEARTBEAT);
-        waited += HEARTBEAT;
-        assert!(waited <= election_max(), "still leads after {waited} ticks of silence");
+    let mut leader = leader_of(3, &[1]);
+    leader.propose("x");
+
+    for _ in 0..HEARTBEATS_PER_TIMEOUT {
+        assert!(leader.node.is_leader(), "it steps down before the timeout");
+        leader.tick_after(HEARTBEAT);
     }
-    assert_eq!(waited, election_max());
-    assert_eq!((actor.role(), actor.node.term()), (RoleKind::Follower, term(2)));
-    assert_eq!(actor.terms(), [1, 2], "the log stays");
-    assert!(actor.propose("y").proposed.is_none());
+
+    assert_eq!(leader.role(), RoleKind::Follower);
+    assert_eq!(leader.node.term(), T2);
+    assert_eq!(leader.log_terms(), [1, 2], "the log stays");
+    assert!(leader.propose("y").proposed.is_none());
 }
 
-/// Answers of a majority keep the leader in office, whatever they contain. Answers of a minority do
-/// not.
+/// Answers of a majority, which includes the leader, keep it in office. Those of a minority do not.
 #[test]
 fn answers_of_a_majority_keep_the_leader() {
-    for (servers, answering, keeps) in [(3, 1, true), (5, 2, true), (5, 1, false)] {
-        let mut actor = leader(servers, &[1]);
-        for _ in 0..20 {
-            let beat = actor.tick_after(HEARTBEAT);
-            for peer in 1..=answering {
-                let Some(call) = beat.messages.iter().find(|call| call.to == id(peer)) else {
-                    continue;
-                };
-                actor.reply(call, append_reply(2, AppendOutcome::Matched));
-            }
-        }
-        assert_eq!(actor.node.is_leader(), keeps, "{answering} of {servers} answer");
-    }
+    let stays_leader = |servers: u32, responsive: &[ServerId]| {
+        let mut leader = leader_of(servers, &[1]);
+        leader.run_heartbeats(4 * HEARTBEATS_PER_TIMEOUT, responsive);
+        leader.node.is_leader()
+    };
+    assert!(stays_leader(3, &[S1]));
+    assert!(stays_leader(5, &[S1, S2]));
+    assert!(!stays_leader(5, &[S1]));
 }
 
 /// A failed call does not count as an answer.
 #[test]
 fn failed_calls_do_not_keep_the_leader() {
-    let mut actor = leader(3, &[1]);
-    for _ in 0..7 {
-        let beat = actor.tick_after(HEARTBEAT);
-        beat.messages.iter().for_each(|call| drop(actor.failed(call)));
+    let mut leader = leader_of(3, &[1]);
+    for _ in 0..=HEARTBEATS_PER_TIMEOUT {
+        for call in &leader.tick_after(HEARTBEAT).messages {
+            leader.fail_call(call);
+        }
     }
-    assert_eq!(actor.role(), RoleKind::Follower);
+    assert_eq!(leader.role(), RoleKind::Follower);
 }
 
 /// A leader that stepped down waits for an election timeout and then starts an election like any
 /// other server.
 #[test]
 fn a_leader_that_stepped_down_can_be_elected_again() {
-    let mut actor = leader(3, &[1]);
-    actor.tick_after(election_max());
-    assert_eq!(actor.role(), RoleKind::Follower);
-    actor.time_out();
-    assert_eq!((actor.role(), actor.node.term()), (RoleKind::PreCandidate, term(2)));
+    let mut leader = leader_of(3, &[1]);
+    leader.tick_after(MAX_ELECTION_TIMEOUT);
+    assert_eq!(leader.role(), RoleKind::Follower);
+
+    leader.time_out();
+    assert_eq!(leader.role(), RoleKind::PreCandidate);
+    assert_eq!(leader.node.term(), T2);
 }
 
 /// A server with a live leader rejects a vote for another server and does not enter its term. So a
 /// server that does not receive the leader's messages cannot depose it.
 #[test]
 fn a_vote_against_a_live_leader_changes_no_term() {
-    let mut actor = server(3, &[1]);
-    actor.ask_append(append(1, at(1, 1), &[], 0));
-    actor.wait(ELECTION - 1);
-    assert!(!actor.ask_vote(vote(9, 2, at(5, 8))));
-    assert_eq!(actor.node.term(), term(1));
-    actor.wait(1);
-    assert!(actor.ask_vote(vote(9, 2, at(5, 8))), "the leader has been silent for long enough");
-    assert_eq!(actor.node.term(), term(9));
+    let mut server = follower_of(3, &[1]);
+    server.receive(heartbeat(T1).after(1, T1));
+    server.wait(ELECTION_TIMEOUT - 1);
+    assert!(!server.grants(vote_request(S2, T9, at(5, T8))));
+    assert_eq!(server.node.term(), T1);
+
+    server.wait(1);
+    assert!(
+        server.grants(vote_request(S2, T9, at(5, T8))),
+        "the leader has been silent for long enough"
+    );
+    assert_eq!(server.node.term(), T9);
 }
 
 /// The leader itself also rejects such a vote. It steps down by itself if it has lost its majority.
 #[test]
 fn a_leader_rejects_votes_and_pre_votes_of_later_terms() {
-    let mut actor = leader(3, &[1]);
-    assert!(!granted(&actor.ask(pre_vote(9, 2, at(5, 8)))));
-    assert!(!granted(&actor.ask(request(9, 2, at(5, 8), VoteKind::Vote))));
-    assert_eq!((actor.role(), actor.node.term()), (RoleKind::Leader, term(2)));
+    let mut leader = leader_of(3, &[1]);
+    assert!(!leader.grants(pre_vote_request(S2, T9, at(5, T8))));
+    assert!(!leader.grants(vote_request(S2, T9, at(5, T8))));
+    assert_eq!(leader.role(), RoleKind::Leader);
+    assert_eq!(leader.node.term(), T2);
 }
 
 /// A server with a later term rejoins the group. Its answer to a heartbeat contains this term, so
 /// the leader steps down and starts an election in a still later term (§5.1).
 #[test]
 fn a_later_term_in_an_answer_still_deposes() {
-    let mut actor = leader(3, &[1]);
-    let beat = actor.tick_after(HEARTBEAT);
-    let call = beat.messages[0].clone();
-    actor.reply(&call, append_reply(9, AppendOutcome::StaleTerm));
-    assert_eq!((actor.role(), actor.node.term()), (RoleKind::Follower, term(9)));
+    let mut leader = leader_of(3, &[1]);
+    let heartbeats = leader.tick_after(HEARTBEAT);
+    leader.receive_reply(heartbeats.call_to(S1), append_reply(T9, StaleTerm));
+    assert_eq!(leader.role(), RoleKind::Follower);
+    assert_eq!(leader.node.term(), T9);
 }
 
 /// With the paper's rules, a leader stays in office until it learns of a later term, and servers
 /// adopt every later term immediately.
 #[test]
 fn the_papers_rules_keep_a_leader_and_enter_later_terms() {
-    let mut actor = Actor::start_with(Config::paper(id(0), 3), saved(&[1]));
-    let asked = actor.time_out();
-    actor.reply(crate::stage::to(&asked, 1), crate::stage::vote_reply(2, true));
-    for _ in 0..50 {
-        actor.tick_after(HEARTBEAT);
+    let mut leader = TestServer::start(Config::paper(S0, 3), saved_log(&[1]));
+    leader.win_election();
+    for _ in 0..10 * HEARTBEATS_PER_TIMEOUT {
+        leader.tick_after(HEARTBEAT);
     }
-    assert_eq!(actor.role(), RoleKind::Leader);
-    assert!(!actor.ask_vote(vote(9, 2, at(0, 0))));
-    assert_eq!((actor.role(), actor.node.term()), (RoleKind::Follower, term(9)));
+    assert_eq!(leader.role(), RoleKind::Leader);
+
+    // Even a candidate that cannot win deposes it.
+    assert!(!leader.grants(vote_request(S2, T9, LOG_START)));
+    assert_eq!(leader.role(), RoleKind::Follower);
+    assert_eq!(leader.node.term(), T9);
 }

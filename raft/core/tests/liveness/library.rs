@@ -1,136 +1,185 @@
-//! Rare cases in which safety depends on code that learners may have taken from an earlier release.
-//! Their guide does not demand it, so handouts lack this file.
+//! Rare cases in which safety depends on small details, mostly around lost disks and membership
+//! changes.
+//!
+//! These tests are only for the library. Students may have taken that code from an earlier release,
+//! and their guide does not demand these details, so handouts lack this file.
+//!
+//! Each test plays the peers of S0, the server under test, in this notation:
+//! - `T2` is term 2, and `[1, 1, 2]` is a log, written as the terms of its entries.
+//! - `at(3, T2)` is the log position with index 3 and term 2.
+//! - `append(T2).after(1, T1)` is a request from the leader S1, with its previous entry.
+//! - A vote request lists the candidate, its term, and the end of its log.
+//! - `leader_of(3, log)` is in a group of three, in the term after that of its last entry.
+//! - *Probes* are a new leader's first heartbeats. It is *synced* once all have been accepted.
 
 use raft_core::consensus::{
-    Config, Event, Member, Members, Node, Past, RestoreError, RoleKind, Saved, Servers,
+    Config, Event, Members, Node, Outgoing, Past, RestoreError, RoleKind, Saved, Servers,
 };
 use raft_core::messages::AppendOutcome::{Matched, TooShort};
 use raft_core::timing::{Time, Timing};
+use raft_core::types::ServerId;
 
-use crate::recovery::lost;
-use crate::stage::*;
-use crate::{elected, leader, pre_vote, server};
+use crate::harness::{Calls, HEARTBEAT, TestServer, lowest_rng};
+use crate::helpers::{follower_of, leader_of, pre_vote_request};
+use crate::notation::{
+    S0, S1, S2, S3, S4, T0, T1, T2, T3, T9, append, at, heartbeat, index, install, saved_log,
+    snapshot_at, vote_granted, vote_refused, vote_request, voters,
+};
 
+/// S4 is not in a group of three, so neither its requests nor its replies change the term.
 #[test]
 fn a_server_outside_the_group_has_no_say() {
-    let mut actor = server(3, &[1]);
-    assert!(!actor.ask_vote(pre_vote(2, 4, at(1, 1))) && !actor.ask_vote(vote(2, 4, at(1, 1))));
-    let sent = to(&actor.time_out(), 1).sent;
-    actor.step(Event::Reply { from: id(4), sent, reply: vote_reply(9, false) });
-    assert_eq!(actor.node.term(), term(1));
+    let mut server = follower_of(3, &[1]);
+    assert!(!server.grants(pre_vote_request(S4, T2, at(1, T1))));
+    assert!(!server.grants(vote_request(S4, T2, at(1, T1))));
+
+    let sent = server.time_out().call_to(S1).sent;
+    server.step(Event::Reply { from: S4, sent, reply: vote_refused(T9) });
+    assert_eq!(server.node.term(), T1);
 }
 
 #[test]
 fn no_server_starts_with_an_id_out_of_range() {
-    let error = |number, servers, voted_for| {
-        let (config, disk) = (Config::new(id(number), servers), Saved { voted_for, ..saved(&[1]) });
-        Node::restore(config, disk, Time::ZERO, &mut lowest_rng()).unwrap_err()
-    };
-    assert!(matches!(error(4, 3, None), RestoreError::NotAMember { .. }));
-    assert!(matches!(error(0, Servers::MOST + 1, None), RestoreError::NotAMember { .. }));
-    assert!(matches!(error(0, 3, Some(id(4))), RestoreError::UnknownVote { .. }));
+    let start_error =
+        |config, saved| Node::restore(config, saved, Time::ZERO, &mut lowest_rng()).unwrap_err();
+
+    let own_id_too_high = start_error(Config::new(S4, 3), saved_log(&[1]));
+    assert!(matches!(own_id_too_high, RestoreError::NotAMember { .. }));
+
+    let group_too_large = start_error(Config::new(S0, Servers::MOST + 1), saved_log(&[1]));
+    assert!(matches!(group_too_large, RestoreError::NotAMember { .. }));
+
+    let vote_too_high =
+        start_error(Config::new(S0, 3), Saved { voted_for: Some(S4), ..saved_log(&[1]) });
+    assert!(matches!(vote_too_high, RestoreError::UnknownVote { .. }));
 }
 
-/// If its past were still empty, it would give the winner a second vote in this term.
+/// A server that believes its disk to be empty gives its vote to the first leader that it hears. A
+/// candidate must not believe that, or it would vote twice in its term.
 #[test]
 fn a_candidate_that_loses_the_first_election_keeps_its_vote() {
-    let mut actor = server(3, &[]);
-    let pre_votes = actor.time_out();
-    actor.reply(to(&pre_votes, 2), vote_reply(0, true));
-    actor.ask(append(1, at(0, 0), &[], 0));
-    assert_eq!((actor.node.past(), actor.node.voted_for()), (Past::Member, Some(id(0))));
+    let mut server = follower_of(3, &[]);
+    let pre_votes = server.time_out();
+    server.receive_reply(pre_votes.call_to(S2), vote_granted(T0));
+    server.receive(heartbeat(T1));
+    assert_eq!(server.node.past(), Past::Member);
+    assert_eq!(server.node.voted_for(), Some(S0));
 }
 
-/// Its heartbeats would tell a server that has lost its disk that the group is new.
+/// A leader with an empty log must step down when it is cut off. Otherwise its heartbeats could
+/// later tell a server that has lost its disk that the group is new.
 #[test]
 fn a_first_leader_does_not_wait_for_slow_disks_forever() {
-    let mut actor = server(3, &[]);
-    actor.node.tolerate_slow_disks();
-    let mut actor = elected(actor);
-    actor.tick_after(Timing::default().disk_patience + 1);
-    assert_eq!(actor.role(), RoleKind::Follower);
+    let mut leader = follower_of(3, &[]);
+    leader.node.tolerate_slow_disks();
+    let probes = leader.win_election();
+    leader.receive_all_successes(&probes);
+
+    leader.tick_after(Timing::default().disk_patience + 1);
+    assert_eq!(leader.role(), RoleKind::Follower);
 }
 
 /// A heartbeat overtakes an entry, which reaches the follower only after the loss of its disk.
 #[test]
 fn an_answer_from_after_the_loss_does_not_count_although_its_request_is_earlier() {
-    let mut actor = leader(3, &[]);
-    let entry = actor.propose("x");
-    let beat = actor.tick_after(HEARTBEAT);
-    actor.refused(to(&beat, 1), TooShort { last: ix(0) });
-    lost(&mut actor, &entry, 1, Matched);
-    assert_eq!(actor.node.commit(), ix(0));
+    let mut leader = leader_of(3, &[]);
+    let entry = leader.propose("x");
+    let heartbeats = leader.tick_after(HEARTBEAT);
+    leader.receive_rejection(heartbeats.call_to(S1), TooShort { last: index(0) });
+    leader.receive_from_recovering(entry.call_to(S1), Matched);
+    assert_eq!(leader.node.commit(), index(0));
 }
 
 #[test]
 fn an_entry_stays_committed_when_a_follower_loses_it() {
-    let mut actor = leader(3, &[]);
-    for call in &actor.propose("x").messages {
-        actor.matched(call);
+    // All servers have entry 1, and entry 2 is committed with S1 alone.
+    let mut leader = leader_of(3, &[]);
+    let first = leader.propose("x");
+    leader.receive_all_successes(&first);
+    let second = leader.propose("y");
+    leader.receive_success(second.call_to(S1));
+
+    // S1 loses its disk, and then a completed save makes the leader count the copies again.
+    let heartbeats = leader.tick_after(HEARTBEAT);
+    leader.receive_from_recovering(heartbeats.call_to(S1), TooShort { last: index(0) });
+    leader.complete_save(&second);
+    assert_eq!(leader.node.commit(), index(2));
+}
+
+/// Elects a leader from this disk, in a group of initially five whose members can change. Returns
+/// whether it lets S2 complete a recovery if, apart from S2, only `responsive` answer.
+fn ends_recovery_of_s2(saved: Saved, responsive: &[ServerId]) -> bool {
+    let config = Config { members: Some(Members::first(5)), ..Config::new(S0, 5) };
+    let mut leader = TestServer::synced_leader(config, saved);
+
+    // The leader learns of the loss in the first round, so only the second can confirm it.
+    for _ in 0..2 {
+        let heartbeats = leader.tick_after(HEARTBEAT);
+        leader.receive_from_recovering(heartbeats.call_to(S2), Matched);
+        for &peer in responsive {
+            leader.receive_success(heartbeats.call_to(peer));
+        }
     }
-    let sent = actor.propose("y");
-    actor.matched(to(&sent, 1));
-    let beat = actor.tick_after(HEARTBEAT);
-    lost(&mut actor, &beat, 1, TooShort { last: ix(0) });
-    actor.step(Event::Saved { number: sent.save_number });
-    assert_eq!(actor.node.commit(), ix(2));
+    leader.tick_after(HEARTBEAT).append_to(S2).refill.is_some()
 }
 
 /// A leader that has committed nothing does not know the majorities that could have replaced it.
 #[test]
 fn a_new_leader_of_changing_members_ends_a_recovery_only_if_all_have_answered() {
-    let refills = |disk: Saved, others: &[u32]| {
-        let config = Config { members: Some(Members::first(5)), ..Config::new(id(0), 5) };
-        let mut actor = elected(Actor::start_with(config, disk));
-        for _ in 0..2 {
-            let beat = actor.tick_after(HEARTBEAT);
-            lost(&mut actor, &beat, 2, Matched);
-            others.iter().for_each(|other| _ = actor.matched(to(&beat, *other)));
-        }
-        append_in(to(&actor.tick_after(HEARTBEAT), 2)).refill.is_some()
-    };
-    let mut disk = saved(&[1]);
-    assert!(refills(disk.clone(), &[1, 3, 4]));
-    assert!(!refills(disk.clone(), &[1, 3]) && !refills(disk.clone(), &[3, 4]));
-    disk.entries[0].command = Member::encode(&member_list(&[0, 1, 2, 3], &[]));
-    assert!(!refills(disk, &[1, 3]), "the removal of S4 may not be committed");
+    assert!(ends_recovery_of_s2(saved_log(&[1]), &[S1, S3, S4]));
+    assert!(!ends_recovery_of_s2(saved_log(&[1]), &[S1, S3]));
+    assert!(!ends_recovery_of_s2(saved_log(&[1]), &[S3, S4]));
+
+    let s4_removed = Saved { entries: vec![voters([S0, S1, S2, S3]).entry()], ..saved_log(&[1]) };
+    assert!(!ends_recovery_of_s2(s4_removed, &[S1, S3]), "the removal may not be committed");
 }
 
-/// It may return with another disk.
+/// A server that is removed and added again may return with another disk.
 #[test]
 fn a_leader_forgets_the_log_of_a_removed_server() {
-    let members = Some(Members::of(&member_list(&[0, 1, 2], &[3])));
-    let config = Config { members, ..Config::new(id(0), 3) };
-    let mut actor = elected(Actor::start_with(config, saved(&[1])));
-    assert_eq!(actor.matched_of(3), 1);
-    actor.change(&[0, 1, 2], &[]);
-    actor.change(&[0, 1, 2], &[3]);
-    assert_eq!(actor.matched_of(3), 0);
+    let members = Some(voters([S0, S1, S2]).learners([S3]).sets());
+    let config = Config { members, ..Config::new(S0, 3) };
+    let mut leader = TestServer::synced_leader(config, saved_log(&[1]));
+    assert_eq!(leader.match_index(S3), 1);
+
+    leader.change_members(&voters([S0, S1, S2]));
+    leader.change_members(&voters([S0, S1, S2]).learners([S3]));
+    assert_eq!(leader.match_index(S3), 0);
 }
 
+/// A conflicting snapshot replaces the entries 2 and 3 while they are still being saved.
 #[test]
 fn a_save_of_a_replaced_log_makes_no_entry_durable() {
-    let config = Config { delayed_saves: true, ..Config::new(id(0), 3) };
-    let mut actor = Actor::start_with(config, saved(&[1]));
-    let old = actor.step(Event::Request(append(1, at(1, 1), &[1, 1], 0)));
-    actor.ask(install(2, 3, 2));
-    actor.step(Event::Saved { number: old.save_number });
-    assert_eq!(actor.node.durable_last(), ix(0));
+    let config = Config { delayed_saves: true, ..Config::new(S0, 3) };
+    let mut server = TestServer::start(config, saved_log(&[1]));
+    let old = server.receive(append(T1).after(1, T1).entries(&[1, 1]));
+    server.receive(install(T2, snapshot_at(3, T2)));
+    server.complete_save(&old);
+    assert_eq!(server.node.durable_last(), index(0));
 }
 
-/// They would be taken for the entries before the new snapshot when this server leads again.
+/// Commits an entry with S2 and takes a snapshot, so that the leader retains the entry only for S1.
+/// Returns the unanswered call to S1.
+fn retain_entry_for_s1(leader: &mut TestServer) -> Outgoing {
+    let sent = leader.propose("x");
+    leader.receive_success(sent.call_to(S2));
+    leader.snapshot_up_to(leader.node.commit().get());
+    sent.call_to(S1).clone()
+}
+
+/// If retained entries outlived their log, the server would mistake them for the entries before its
+/// new snapshot when it leads again.
 #[test]
 fn retained_entries_are_discarded_with_the_log() {
-    let retain_one = |actor: &mut Actor| {
-        let sent = actor.propose("x");
-        actor.matched(to(&sent, 2));
-        actor.step(taken(actor.node.commit().get()));
-        to(&sent, 1).clone()
-    };
-    let mut actor = leader(3, &[1]);
-    retain_one(&mut actor);
-    actor.ask(install(3, 5, 3));
-    let mut actor = elected(actor);
-    let sent = retain_one(&mut actor);
-    assert_eq!(append_in(to(&actor.failed(&sent), 1)).prev, at(5, 3));
+    let mut server = leader_of(3, &[1]);
+    retain_entry_for_s1(&mut server);
+
+    // Another leader replaces the whole log, and then this server is elected again.
+    server.receive(install(T3, snapshot_at(5, T3)));
+    let probes = server.win_election();
+    server.receive_all_successes(&probes);
+
+    let call = retain_entry_for_s1(&mut server);
+    let resent = server.fail_call(&call);
+    assert_eq!(resent.append_to(S1).prev, at(5, T3));
 }

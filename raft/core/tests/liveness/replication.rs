@@ -1,413 +1,503 @@
 //! Replication over slow links, with slow disks, and to servers that are down.
+//!
+//! On a slow link, a leader *pipelines*: it sends entries while earlier ones are still in flight.
+//! Short messages can overtake a *large* request. After a snapshot, the leader *retains* entries
+//! that a follower still needs. In most tests, S1 is the troubled follower and S2 is healthy.
+//!
+//! Each test plays the peers of S0, the server under test, in this notation:
+//! - `T2` is term 2, and `[1, 1, 2]` is a log, written as the terms of its entries.
+//! - `at(3, T2)` is the log position with index 3 and term 2.
+//! - `append(T2).after(1, T1)` is a request from the leader S1, with its previous entry.
+//! - `leader_of(3, log)` is in a group of three, in the term after that of its last entry.
+//! - *Probes* are a new leader's first heartbeats. It is *synced* once all have been accepted.
 
 use raft_core::consensus::{Config, Event, Outgoing, ProposeRejected, RoleKind};
-use raft_core::messages::{AppendOutcome, Request};
+use raft_core::messages::AppendOutcome::{Matched, TooShort};
 
-use crate::stage::{
-    Actor, HEARTBEAT, append_in, append_reply, at, id, is_silent_to, ix, range, saved, snapshot_in,
-    taken, terms_in, to, vote_reply,
+use crate::harness::{Calls, HEARTBEAT, MAX_ELECTION_TIMEOUT, TestServer, append_args};
+use crate::helpers::{MIB, PIPELINE_PAUSE, SLOW_ROUND_TRIP, leader_of, pipelining_leader};
+use crate::notation::{
+    S0, S1, S2, T1, T2, append, append_reply, at, index, indexes, saved_log, snapshot_reply,
+    vote_granted,
 };
-use crate::{elected, leader};
 
-/// A leader in a group of three, whose saves take time. The logs of its followers equal its own,
-/// and the save of its vote is durable.
-fn leader_with_a_slow_disk(terms: &[u64]) -> Actor {
-    let config = Config { delayed_saves: true, ..Config::paper(id(0), 3) };
-    let mut actor = Actor::start_with(config, saved(terms));
-    let asked = actor.time_out();
-    actor.step(Event::Saved { number: asked.save_number });
-    let of_term = actor.node.term().get();
-    let elected = actor.reply(to(&asked, 1), vote_reply(of_term, true));
-    assert_eq!(actor.role(), RoleKind::Leader);
-    for call in &elected.messages {
-        actor.matched(call);
-    }
-    actor
+// --- The leader's own disk -----------------------------------------------------------------------
+
+/// The leader of term 1 in a group of three with empty logs. Its vote is durable, and its later
+/// saves complete only when the test says so.
+fn leader_with_a_slow_disk() -> TestServer {
+    let config = Config { delayed_saves: true, ..Config::paper(S0, 3) };
+    let mut leader = TestServer::start(config, saved_log(&[]));
+    let vote_requests = leader.time_out();
+    leader.complete_save(&vote_requests);
+
+    let probes = leader.receive_reply(vote_requests.call_to(S1), vote_granted(T1));
+    assert_eq!(leader.role(), RoleKind::Leader);
+    leader.receive_all_successes(&probes);
+    leader
 }
 
 /// The leader's copy counts for a majority only when it is durable (§10.2.1 of the dissertation).
 /// Until then, one follower of three servers is not enough.
 #[test]
 fn the_leaders_own_copy_counts_when_it_is_durable() {
-    let mut actor = leader_with_a_slow_disk(&[]);
-    let proposed = actor.propose("a");
+    let mut leader = leader_with_a_slow_disk();
+    let proposed = leader.propose("a");
     assert!(proposed.messages.iter().all(|call| call.may_precede_save()));
-    assert_eq!(actor.matched(to(&proposed, 1)).committed, None);
-    let saved = actor.step(Event::Saved { number: proposed.save_number });
-    assert_eq!(saved.committed, Some(range(1, 1)));
+    assert_eq!(leader.receive_success(proposed.call_to(S1)).committed, None);
+
+    let saved = leader.complete_save(&proposed);
+    assert_eq!(saved.committed, Some(indexes(1..=1)));
 }
 
 /// Two followers are a majority even without the leader's disk.
 #[test]
 fn a_majority_of_followers_commits_without_the_leaders_disk() {
-    let mut actor = leader_with_a_slow_disk(&[]);
-    let proposed = actor.propose("a");
-    actor.matched(to(&proposed, 1));
-    assert_eq!(actor.matched(to(&proposed, 2)).committed, Some(range(1, 1)));
+    let mut leader = leader_with_a_slow_disk();
+    let proposed = leader.propose("a");
+    leader.receive_success(proposed.call_to(S1));
+    assert_eq!(leader.receive_success(proposed.call_to(S2)).committed, Some(indexes(1..=1)));
 }
 
 /// The completion of an earlier save does not make later entries durable.
 #[test]
 fn an_earlier_save_does_not_make_later_entries_durable() {
-    let mut actor = leader_with_a_slow_disk(&[]);
-    let first = actor.propose("a");
-    let then = actor.matched(to(&first, 1));
-    assert_eq!(then.committed, None);
-    let second = actor.propose("b");
-    actor.matched(to(&second, 1));
-    let saved = actor.step(Event::Saved { number: first.save_number });
-    assert_eq!(saved.committed, Some(range(1, 1)));
-    let saved = actor.step(Event::Saved { number: second.save_number });
-    assert_eq!(saved.committed, Some(range(2, 2)));
+    let mut leader = leader_with_a_slow_disk();
+    let first = leader.propose("a");
+    let follow_up = leader.receive_success(first.call_to(S1));
+    assert_eq!(follow_up.committed, None);
+
+    let second = leader.propose("b");
+    leader.receive_success(second.call_to(S1));
+    let saved = leader.complete_save(&first);
+    assert_eq!(saved.committed, Some(indexes(1..=1)));
+
+    let saved = leader.complete_save(&second);
+    assert_eq!(saved.committed, Some(indexes(2..=2)));
 }
 
 /// If entries have been removed, a late completion of their save does not make them durable.
 #[test]
 fn a_late_report_does_not_revive_what_was_cut() {
-    let config = Config { delayed_saves: true, ..Config::paper(id(0), 3) };
-    let mut actor = Actor::start_with(config, saved(&[1]));
-    let first = actor.step(Event::Request(crate::stage::append(1, at(1, 1), &[1, 1], 0)));
-    let second = actor.step(Event::Request(crate::stage::append(2, at(1, 1), &[2], 0)));
-    actor.step(Event::Saved { number: first.save_number });
-    assert_eq!(actor.node.durable_last(), ix(1), "entry 2 on the disk is another one");
-    actor.step(Event::Saved { number: second.save_number });
-    assert_eq!(actor.node.durable_last(), ix(2));
+    let config = Config { delayed_saves: true, ..Config::paper(S0, 3) };
+    let mut server = TestServer::start(config, saved_log(&[1]));
+    let first = server.receive(append(T1).after(1, T1).entries(&[1, 1]));
+    let second = server.receive(append(T2).after(1, T1).entries(&[2]));
+    server.complete_save(&first);
+    assert_eq!(server.node.durable_last(), index(1), "entry 2 on the disk is another one");
+
+    server.complete_save(&second);
+    assert_eq!(server.node.durable_last(), index(2));
 }
 
-/// On a fast link, new commands are collected while earlier ones are in flight. On a slow link they
-/// are sent at once, so that each needs only one round trip.
+/// A leader whose disk hangs steps down, and starts no election while the disk hangs, because it
+/// could not save its vote.
+#[test]
+fn a_leader_whose_disk_is_stuck_steps_down() {
+    /// The default of `Timing::disk_patience`, in ticks.
+    const STUCK_AFTER: u64 = 3_000;
+
+    let mut server = leader_with_a_slow_disk();
+    let proposed = server.propose("a");
+    for _ in 0..STUCK_AFTER / HEARTBEAT {
+        server.tick_after(HEARTBEAT);
+    }
+    assert!(!server.node.is_leader());
+
+    for _ in 0..20 {
+        server.time_out();
+        assert_eq!(server.role(), RoleKind::Follower);
+    }
+
+    server.complete_save(&proposed);
+    server.time_out();
+    assert_eq!(server.role(), RoleKind::Candidate);
+}
+
+// --- Pipelining ----------------------------------------------------------------------------------
+
+/// A leader of term 1 that has measured this round trip to S1 with entry 1. Entry 2 has been in
+/// flight for half of that time.
+fn leader_with_an_entry_in_flight(round_trip: u64) -> TestServer {
+    let mut leader = TestServer::synced_leader_of(3, &[]);
+    let first = leader.propose("a");
+    leader.wait(round_trip);
+    leader.receive_success(first.call_to(S1));
+
+    assert_eq!(leader.propose("b").entry_terms_to(S1), [1]);
+    leader.wait(round_trip / 2);
+    leader
+}
+
+/// On a fast link, new commands are collected while earlier ones are in flight.
+#[test]
+fn a_fast_link_has_one_request_in_flight() {
+    let mut leader = leader_with_an_entry_in_flight(1);
+    assert!(!leader.propose("c").has_call_to(S1));
+}
+
+/// On a slow link, new commands are sent immediately, so that each needs only one round trip.
 #[test]
 fn a_slow_link_has_several_requests_in_flight() {
-    for (round_trip, pipelined) in [(1, false), (200, true)] {
-        let config = Config { batch_entries: 100, ..Config::paper(id(0), 3) };
-        let mut actor = Actor::start_with(config, saved(&[]));
-        let asked = actor.time_out();
-        let elected = actor.reply(to(&asked, 1), vote_reply(1, true));
-        for call in &elected.messages {
-            actor.matched(call);
-        }
-        // The first command measures the round trip.
-        let first = actor.propose("a");
-        actor.wait(round_trip);
-        actor.matched(to(&first, 1));
-        let second = actor.propose("b");
-        assert_eq!(terms_in(to(&second, 1)), [1]);
-        actor.wait(round_trip / 2);
-        let third = actor.propose("c");
-        assert_eq!(!is_silent_to(&third, 1), pipelined, "round trip {round_trip}");
-        if pipelined {
-            assert_eq!(append_in(to(&third, 1)).prev, at(2, 1), "after what is in flight");
-            // Answers that arrive out of order count just the same.
-            actor.matched(to(&third, 1));
-            assert_eq!(actor.matched_of(1), 3);
-        }
-    }
+    let mut leader = leader_with_an_entry_in_flight(4 * SLOW_ROUND_TRIP);
+    let third = leader.propose("c");
+    assert_eq!(third.append_to(S1).prev, at(2, T1), "it continues after the entry in flight");
+
+    // Answers that arrive out of order count just the same.
+    leader.receive_success(third.call_to(S1));
+    assert_eq!(leader.match_index(S1), 3);
 }
 
 /// The leader also measures the round trip of an answer that arrives after it has given up on the
 /// request. Otherwise it would never learn that a link is slower than its first timeout.
 #[test]
 fn a_late_answer_measures_the_round_trip() {
-    let mut actor = leader(3, &[1]);
-    let first = actor.propose("a");
-    actor.tick_after(HEARTBEAT);
-    let beat = actor.tick_after(HEARTBEAT);
-    assert_eq!(append_in(to(&beat, 1)).prev, at(1, 1), "the first command is given up");
-    actor.matched(to(&first, 1));
-    let second = actor.propose("b");
-    assert_eq!(terms_in(to(&second, 1)), [2]);
-    actor.wait(50);
-    let third = actor.propose("c");
-    assert_eq!(terms_in(to(&third, 1)), [2], "it does not wait for the answer to the second");
+    let mut leader = leader_of(3, &[1]);
+    let first = leader.propose("a");
+    leader.tick_after(HEARTBEAT);
+    let heartbeats = leader.tick_after(HEARTBEAT);
+    assert_eq!(heartbeats.append_to(S1).prev, at(1, T1), "the first command is given up");
+
+    leader.receive_success(first.call_to(S1));
+    let second = leader.propose("b");
+    assert_eq!(second.entry_terms_to(S1), [2]);
+
+    leader.wait(SLOW_ROUND_TRIP);
+    let third = leader.propose("c");
+    assert_eq!(third.entry_terms_to(S1), [2], "it does not wait for the answer to the second");
 }
 
-/// After a rejected request, the leader also sends again everything that was in flight behind it.
+/// A request in a pipeline is lost, so the one behind it is rejected. The leader goes back, but not
+/// beyond what the follower has acknowledged.
 #[test]
 fn a_rejection_takes_the_pipeline_back() {
-    let mut actor = leader(3, &[1]);
-    let probe = actor.tick_after(HEARTBEAT);
-    actor.reply(to(&probe, 1), append_reply(2, AppendOutcome::Matched));
-    let first = actor.propose("a");
-    actor.wait(100);
-    actor.reply(to(&first, 1), append_reply(2, AppendOutcome::Matched));
-    let second = actor.propose("b");
-    actor.wait(20);
-    let third = actor.propose("c");
-    actor.failed(to(&second, 1));
-    let again = actor.tick_after(HEARTBEAT);
-    let call = again.messages.iter().find(|call| call.to == id(1)).expect("a heartbeat");
-    assert!(append_in(call).prev.index >= ix(2), "{call:?}");
-    actor.reply(to(&third, 1), append_reply(2, AppendOutcome::TooShort { last: ix(2) }));
-    assert_eq!(actor.matched_of(1), 2);
+    let mut leader = leader_of(3, &[1]);
+    leader.run_heartbeats(1, &[S1]);
+    let first = leader.propose("a");
+    leader.wait(2 * SLOW_ROUND_TRIP);
+    leader.receive_success(first.call_to(S1));
+
+    // Entries 3 and 4 are in flight together, and the call with entry 3 fails.
+    let second = leader.propose("b");
+    leader.wait(PIPELINE_PAUSE);
+    let third = leader.propose("c");
+    leader.fail_call(second.call_to(S1));
+
+    let heartbeats = leader.tick_after(HEARTBEAT);
+    let call = heartbeats.messages.iter().find(|call| call.to == S1).expect("a heartbeat");
+    assert!(append_args(call).prev.index >= index(2), "{call:?}");
+    leader.receive_rejection(third.call_to(S1), TooShort { last: index(2) });
+    assert_eq!(leader.match_index(S1), 2);
 }
 
-/// A leader that has sent a command of 1 MiB to server 1. Also returns that request.
-fn leader_with_a_large_request() -> (Actor, Outgoing) {
-    let mut actor = leader(3, &[1]);
-    let first = actor.propose("a");
-    actor.wait(50); // a link on which small requests are pipelined
-    first.messages.iter().for_each(|call| drop(actor.matched(call)));
-    let large = actor.propose(&"x".repeat(1 << 20));
-    actor.matched(to(&large, 2));
-    (actor, to(&large, 1).clone())
+// --- Large requests ------------------------------------------------------------------------------
+
+/// A pipelining leader of term 2, and its unanswered call to S1 with entry 3, which has 1 MiB.
+fn leader_with_a_large_request() -> (TestServer, Outgoing) {
+    let mut leader = pipelining_leader();
+    let large = leader.propose_bytes(MIB);
+    leader.receive_success(large.call_to(S2));
+    (leader, large.call_to(S1).clone())
 }
 
-/// The time until the leader sends entries to server 1 again. If `is_connected`, that server
-/// rejects all heartbeats in the meantime, because the large request has not arrived.
-fn time_until_resent(actor: &mut Actor, is_connected: bool) -> u64 {
-    let has_entries = |call: &Outgoing| call.to == id(1) && !append_in(call).entries.is_empty();
-    let began = actor.now;
-    for beat in 1..100 {
-        let mut calls = actor.tick_after(HEARTBEAT).messages;
+/// The ticks until the leader resends the large request, which never arrives. S1 is cut off for the
+/// first `partition_ticks`, and then answers each heartbeat according to its log of two entries.
+fn time_until_resent(leader: &mut TestServer, partition_ticks: u64) -> u64 {
+    const GIVE_UP_AFTER: u64 = 100 * HEARTBEAT;
+    let last = index(2);
+
+    let mut elapsed = 0;
+    while elapsed < GIVE_UP_AFTER {
+        elapsed += HEARTBEAT;
+        let mut calls = leader.tick_after(HEARTBEAT).messages;
         while let Some(call) = calls.pop() {
-            if has_entries(&call) {
-                return actor.now.since(began);
-            } else if call.to == id(2) || is_connected || beat > 6 {
-                let lacks = call.to == id(1) && append_in(&call).prev.index > ix(2);
-                let too_short = AppendOutcome::TooShort { last: ix(2) };
-                let outcome = if lacks { too_short } else { AppendOutcome::Matched };
-                calls.extend(actor.reply(&call, append_reply(2, outcome)).messages);
-            }
+            let args = append_args(&call);
+            let outcome = match call.to {
+                S1 if !args.entries.is_empty() => return elapsed,
+                S1 if elapsed <= partition_ticks => continue,
+                S1 if args.prev.index > last => TooShort { last },
+                _ => Matched,
+            };
+            calls.extend(leader.receive_reply(&call, append_reply(T2, outcome)).messages);
         }
     }
     panic!("the large request is never sent again");
 }
 
-/// At 10 Mbit/s, the request needs 840 ms.
+/// At 10 Mbit/s, the request needs 840 ms. Its timeout is 150 ticks and one more for each KiB,
+/// which the leader notices at the twelfth heartbeat.
 #[test]
 fn heartbeats_that_overtake_a_large_request_do_not_have_it_resent() {
-    let (mut actor, _) = leader_with_a_large_request();
-    assert_eq!(time_until_resent(&mut actor, true), 1200);
+    let (mut leader, _) = leader_with_a_large_request();
+    let no_partition = 0;
+    assert_eq!(time_until_resent(&mut leader, no_partition), 12 * HEARTBEAT);
 }
 
+/// The short request would overtake the large one, and be rejected.
 #[test]
 fn no_short_request_follows_a_large_one_until_it_is_answered() {
-    let (mut actor, large) = leader_with_a_large_request();
-    actor.wait(20);
-    assert!(is_silent_to(&actor.propose("b"), 1));
-    assert_eq!(append_in(to(&actor.matched(&large), 1)).prev, at(3, 2));
+    let (mut leader, large) = leader_with_a_large_request();
+    leader.wait(PIPELINE_PAUSE);
+    assert!(!leader.propose("b").has_call_to(S1));
+    assert_eq!(leader.receive_success(&large).append_to(S1).prev, at(3, T2));
 }
 
-/// The small command alone would overtake the large request, so it waits for company.
+/// A batch has at most 4 MiB by default, so the pipeline is full with eight commands of 1 MiB.
 #[test]
 fn long_requests_are_pipelined_up_to_twice_the_size_of_a_batch() {
-    let (mut actor, _) = leader_with_a_large_request();
-    actor.propose("b");
-    let mut propose = || {
-        actor.wait(20);
-        actor.propose(&"x".repeat(1 << 20))
-    };
-    assert_eq!(terms_in(to(&propose(), 1)), [2, 2]);
-    let more: Vec<bool> = (0..7).map(|_| !is_silent_to(&propose(), 1)).collect();
-    assert_eq!(more, [true, true, true, true, true, true, false]);
+    let (mut leader, _) = leader_with_a_large_request();
+
+    // A small command alone would overtake the large request, so it travels with the second one.
+    leader.propose("b");
+    leader.wait(PIPELINE_PAUSE);
+    assert_eq!(leader.propose_bytes(MIB).entry_terms_to(S1), [2, 2]);
+
+    for count in 3..=8 {
+        leader.wait(PIPELINE_PAUSE);
+        assert!(leader.propose_bytes(MIB).has_call_to(S1), "large command {count} fits");
+    }
+    leader.wait(PIPELINE_PAUSE);
+    assert!(!leader.propose_bytes(MIB).has_call_to(S1));
 }
 
+/// Three commands arrive too early to be sent. Two of them would exceed the 256 KiB of a pipelined
+/// request, so each leaves by itself when its time has come.
 #[test]
 fn a_backlog_fills_the_pipeline_without_waiting_for_replies() {
-    let (mut actor, _) = leader_with_a_large_request();
-    (0..3).for_each(|_| assert!(is_silent_to(&actor.propose(&"x".repeat(200_000)), 1)));
-    (0..3).for_each(|_| assert_eq!(terms_in(to(&actor.tick_after(1), 1)), [2]));
+    let (mut leader, _) = leader_with_a_large_request();
+    for _ in 0..3 {
+        assert!(!leader.propose_bytes(200_000).has_call_to(S1));
+    }
+    for _ in 0..3 {
+        assert_eq!(leader.tick_after(1).entry_terms_to(S1), [2]);
+    }
 }
 
-/// At 10 Mbit/s, the second request arrives after 1.7 s.
+/// At 10 Mbit/s, the second request arrives after 1.7 s. It is not resent for 20 heartbeats (2 s).
 #[test]
 fn a_request_gets_time_to_wait_behind_others_on_the_link() {
-    let (mut actor, first) = leader_with_a_large_request();
-    actor.wait(20);
-    let second = actor.propose(&"x".repeat(1 << 20));
-    actor.matched(to(&second, 2));
-    actor.matched(&first);
+    let (mut leader, first) = leader_with_a_large_request();
+    leader.wait(PIPELINE_PAUSE);
+    let second = leader.propose_bytes(MIB);
+    leader.receive_success(second.call_to(S2));
+    leader.receive_success(&first);
     for _ in 0..20 {
-        let beat = actor.tick_after(HEARTBEAT);
-        actor.matched(to(&beat, 2));
-        let rejected = actor.refused(to(&beat, 1), AppendOutcome::TooShort { last: ix(3) });
-        assert!(is_silent_to(&rejected, 1), "resent at {:?}", actor.now);
+        let heartbeats = leader.tick_after(HEARTBEAT);
+        leader.receive_success(heartbeats.call_to(S2));
+        let rejected =
+            leader.receive_rejection(heartbeats.call_to(S1), TooShort { last: index(3) });
+        assert!(!rejected.has_call_to(S1), "resent at {:?}", leader.now);
     }
 }
 
 #[test]
-fn a_large_request_is_resent_immediately_if_it_fails_or_is_rejected() {
-    let (mut actor, large) = leader_with_a_large_request();
-    let again = actor.failed(&large);
-    assert_eq!(terms_in(to(&again, 1)), [2]);
-    let mut actor = leader(3, &[1]);
-    let probe = actor.propose("a");
-    actor.wait(50);
-    actor.matched(to(&probe, 1));
-    actor.propose("lost");
-    actor.wait(20);
-    let large = actor.propose(&"x".repeat(1 << 20));
-    let again = actor.refused(to(&large, 1), AppendOutcome::TooShort { last: ix(2) });
-    assert_eq!(append_in(to(&again, 1)).prev, at(2, 2));
+fn a_large_request_is_resent_immediately_if_it_fails() {
+    let (mut leader, large) = leader_with_a_large_request();
+    let resent = leader.fail_call(&large);
+    assert_eq!(resent.entry_terms_to(S1), [2]);
 }
 
 #[test]
-fn a_large_request_is_resent_as_soon_as_a_partition_heals() {
-    let (mut actor, _) = leader_with_a_large_request();
-    assert_eq!(time_until_resent(&mut actor, false), 700);
+fn a_large_request_is_resent_immediately_if_it_is_rejected() {
+    let mut leader = pipelining_leader();
+    leader.propose("lost");
+    leader.wait(PIPELINE_PAUSE);
+    let large = leader.propose_bytes(MIB);
+
+    let resent = leader.receive_rejection(large.call_to(S1), TooShort { last: index(2) });
+    assert_eq!(resent.append_to(S1).prev, at(2, T2));
 }
+
+/// A large request gets extra time only while answers to heartbeats show that the link works.
+#[test]
+fn a_large_request_is_resent_as_soon_as_a_partition_heals() {
+    let (mut leader, _) = leader_with_a_large_request();
+    let partition_ticks = MAX_ELECTION_TIMEOUT;
+    assert_eq!(time_until_resent(&mut leader, partition_ticks), partition_ticks + HEARTBEAT);
+}
+
+// --- Followers behind a snapshot -----------------------------------------------------------------
+
+// Values for `Config::retained_bytes`.
+const ROOM_FOR_MANY_ENTRIES: usize = 1000;
+const ROOM_FOR_NO_ENTRY: usize = 10;
 
 /// A follower that is down gets only empty requests, however large a snapshot it needs.
 #[test]
 fn a_dead_follower_is_sent_empty_requests_only() {
-    let mut actor = leader(3, &[1]);
-    let proposed = actor.propose("a");
-    actor.reply(to(&proposed, 2), append_reply(2, AppendOutcome::Matched));
-    actor.step(taken(2));
-    let mut large = 0;
-    for _ in 0..600 {
-        let beat = actor.tick_after(HEARTBEAT);
-        for call in &beat.messages {
-            if call.to == id(1) {
-                large += usize::from(match &call.request {
-                    Request::Append(args) => !args.entries.is_empty(),
-                    _ => true,
-                });
+    const ONE_MINUTE: u64 = 60_000;
+    let mut leader = leader_of(3, &[1]);
+    let proposed = leader.propose("a");
+    leader.receive_success(proposed.call_to(S2));
+    leader.snapshot_up_to(2);
+
+    for _ in 0..ONE_MINUTE / HEARTBEAT {
+        for call in &leader.tick_after(HEARTBEAT).messages {
+            if call.to == S1 {
+                assert!(append_args(call).entries.is_empty(), "{call:?}");
             } else {
-                actor.reply(call, append_reply(2, AppendOutcome::Matched));
+                leader.receive_success(call);
             }
         }
     }
-    assert!(actor.node.is_leader());
-    assert_eq!(large, 0);
+    assert!(leader.node.is_leader());
 }
 
-/// A leader in a group of three, with two entries and a snapshot of both. Server 2 has acknowledged
-/// them, and server 1 has not. Also returns the request to server 1.
-fn leader_with_a_snapshot(retained_bytes: usize) -> (Actor, Outgoing) {
-    let config = Config { retained_bytes, ..Config::new(id(0), 3) };
-    let mut actor = elected(Actor::start_with(config, saved(&[1])));
-    let proposed = actor.propose("a");
-    actor.matched(to(&proposed, 2));
-    actor.step(taken(2));
-    assert_eq!(actor.node.base(), at(2, 2));
-    (actor, to(&proposed, 1).clone())
+/// A leader in a group of three, with two entries and a snapshot of both. S2 has acknowledged
+/// them, and S1 has not. Also returns the request to S1.
+fn leader_with_a_snapshot(retained_bytes: usize) -> (TestServer, Outgoing) {
+    let config = Config { retained_bytes, ..Config::new(S0, 3) };
+    let mut leader = TestServer::synced_leader(config, saved_log(&[1]));
+    let proposed = leader.propose("a");
+    leader.receive_success(proposed.call_to(S2));
+    leader.snapshot_up_to(2);
+    assert_eq!(leader.node.base(), at(2, T2));
+    (leader, proposed.call_to(S1).clone())
 }
 
 /// A leader that takes a snapshot while a follower's answer is in flight can still send the entries
 /// again.
 #[test]
 fn a_snapshot_retains_the_entries_that_a_follower_lacks() {
-    let (mut actor, sent) = leader_with_a_snapshot(1000);
-    let again = actor.failed(&sent);
-    assert_eq!(append_in(to(&again, 1)).prev, at(1, 1));
-    assert_eq!(terms_in(to(&again, 1)), [2]);
-    let next = actor.propose("b");
-    assert!(is_silent_to(&next, 1), "on a fast link, commands gather");
-    let next = actor.matched(to(&again, 1));
-    assert_eq!((append_in(to(&next, 1)).prev, &terms_in(to(&next, 1))[..]), (at(2, 2), &[2][..]));
+    let (mut leader, sent) = leader_with_a_snapshot(ROOM_FOR_MANY_ENTRIES);
+    let resent = leader.fail_call(&sent);
+    assert_eq!(resent.append_to(S1).prev, at(1, T1));
+    assert_eq!(resent.entry_terms_to(S1), [2]);
+
+    let next = leader.propose("b");
+    assert!(!next.has_call_to(S1), "on a fast link, commands gather");
+
+    let next = leader.receive_success(resent.call_to(S1));
+    assert_eq!(next.append_to(S1).prev, at(2, T2));
+    assert_eq!(next.entry_terms_to(S1), [2]);
 }
 
 /// One message contains both the retained entries and those after the snapshot.
 #[test]
 fn retained_entries_are_sent_with_those_after_the_snapshot() {
-    let (mut actor, sent) = leader_with_a_snapshot(1000);
-    actor.propose("b");
-    let again = actor.failed(&sent);
-    assert_eq!(append_in(to(&again, 1)).prev, at(1, 1));
-    assert_eq!(terms_in(to(&again, 1)), [2, 2]);
+    let (mut leader, sent) = leader_with_a_snapshot(ROOM_FOR_MANY_ENTRIES);
+    leader.propose("b");
+    let resent = leader.fail_call(&sent);
+    assert_eq!(resent.append_to(S1).prev, at(1, T1));
+    assert_eq!(resent.entry_terms_to(S1), [2, 2]);
 }
 
 /// Entries are not retained beyond the limit.
 #[test]
 fn retained_entries_are_bounded() {
-    let (mut actor, sent) = leader_with_a_snapshot(10);
-    let again = actor.failed(&sent);
-    assert_eq!(snapshot_in(to(&again, 1)).last, at(2, 2));
+    let (mut leader, sent) = leader_with_a_snapshot(ROOM_FOR_NO_ENTRY);
+    let resent = leader.fail_call(&sent);
+    assert_eq!(resent.snapshot_to(S1).last, at(2, T2));
 }
 
 /// A follower that does not answer may be down for a long time, so no entries are retained for it.
 #[test]
 fn nothing_is_retained_for_a_silent_follower() {
-    let (mut actor, sent) = leader_with_a_snapshot(1000);
-    let again = actor.failed(&sent);
-    actor.failed(to(&again, 1));
-    let probe = actor.tick_after(HEARTBEAT);
-    let too_short = AppendOutcome::TooShort { last: ix(1) };
-    let refill = actor.reply(to(&probe, 1), append_reply(2, too_short));
-    assert_eq!(snapshot_in(to(&refill, 1)).last, at(2, 2));
+    let (mut leader, sent) = leader_with_a_snapshot(ROOM_FOR_MANY_ENTRIES);
+    let resent = leader.fail_call(&sent);
+    leader.fail_call(resent.call_to(S1));
+    let probe = leader.tick_after(HEARTBEAT);
+    let too_short = TooShort { last: index(1) };
+    let resent = leader.receive_rejection(probe.call_to(S1), too_short);
+    assert_eq!(resent.snapshot_to(S1).last, at(2, T2));
 }
 
-/// A leader that has sent its snapshot up to entry 2 to server 1, and has stopped waiting for the
-/// answer. `meanwhile` is called with that request, and then the leader takes a snapshot up to
-/// entry 3.
-fn slow_snapshot(meanwhile: impl FnOnce(&mut Actor, &Outgoing)) -> (Actor, Outgoing) {
-    let (mut actor, sent) = leader_with_a_snapshot(10);
-    let slow = to(&actor.failed(&sent), 1).clone();
-    for _ in 0..6 {
-        let beat = actor.tick_after(HEARTBEAT);
-        actor.matched(to(&beat, 2));
-    }
-    meanwhile(&mut actor, &slow);
-    let proposed = actor.propose("b");
-    actor.matched(to(&proposed, 2));
-    actor.step(Event::SnapshotTaken { index: ix(3), data: vec![0; 1000].into(), checksum: 0 });
-    (actor, slow)
+/// A leader, and its call to S1 with the snapshot up to entry 2. The call has timed out, but may
+/// still arrive.
+fn leader_with_an_overdue_snapshot() -> (TestServer, Outgoing) {
+    let (mut leader, sent) = leader_with_a_snapshot(ROOM_FOR_NO_ENTRY);
+    let snapshot = leader.fail_call(&sent).call_to(S1).clone();
+    leader.run_heartbeats(MAX_ELECTION_TIMEOUT / HEARTBEAT, &[S2]);
+    (leader, snapshot)
+}
+
+/// Commits entry 3 with S2, and takes a snapshot whose size would justify retaining that entry.
+fn take_next_snapshot(leader: &mut TestServer) {
+    let proposed = leader.propose("b");
+    leader.receive_success(proposed.call_to(S2));
+    let data = vec![0; ROOM_FOR_MANY_ENTRIES].into();
+    leader.step(Event::SnapshotTaken { index: index(3), data, checksum: 0 });
 }
 
 /// The leader keeps the entries that follow a snapshot in flight. Otherwise each snapshot would be
 /// outdated by the time it arrived, and the follower would never catch up.
 #[test]
 fn the_entries_after_a_slow_snapshot_are_retained() {
-    let (mut actor, slow) = slow_snapshot(|_, _| ());
-    let next = actor.reply(&slow, crate::stage::snapshot_reply(2));
-    assert_eq!((append_in(to(&next, 1)).prev, &terms_in(to(&next, 1))[..]), (at(2, 2), &[2][..]));
+    let (mut leader, snapshot) = leader_with_an_overdue_snapshot();
+    take_next_snapshot(&mut leader);
+
+    let sent = leader.receive_reply(&snapshot, snapshot_reply(T2));
+    assert_eq!(sent.append_to(S1).prev, at(2, T2));
+    assert_eq!(sent.entry_terms_to(S1), [2]);
 }
 
 #[test]
 fn nothing_is_retained_after_a_snapshot_that_was_lost() {
-    let (mut actor, slow) = slow_snapshot(|actor, slow| drop(actor.failed(slow)));
-    let next = actor.reply(&slow, crate::stage::snapshot_reply(2));
-    assert_eq!(snapshot_in(to(&next, 1)).last, at(3, 2));
+    let (mut leader, snapshot) = leader_with_an_overdue_snapshot();
+    leader.fail_call(&snapshot);
+    take_next_snapshot(&mut leader);
+
+    // If the snapshot has arrived after all, the entry that follows it is gone.
+    let sent = leader.receive_reply(&snapshot, snapshot_reply(T2));
+    assert_eq!(sent.snapshot_to(S1).last, at(3, T2));
 }
 
 /// A follower that has lost its disk reports a shorter log than it has acknowledged. After two such
 /// answers in a row, the leader sends it the lost state again; a single one may just be late.
 #[test]
 fn a_follower_that_lost_its_entries_is_refilled() {
-    let mut actor = leader(3, &[1]);
-    let proposed = actor.propose("a");
-    for peer in [1, 2] {
-        actor.reply(to(&proposed, peer), append_reply(2, AppendOutcome::Matched));
+    let mut leader = leader_of(3, &[1]);
+    let proposed = leader.propose("a");
+    for peer in [S1, S2] {
+        leader.receive_success(proposed.call_to(peer));
     }
-    actor.step(taken(2));
-    let lost = AppendOutcome::TooShort { last: ix(0) };
-    let first = actor.tick_after(HEARTBEAT);
-    actor.reply(to(&first, 1), append_reply(2, lost));
-    assert_eq!(actor.matched_of(1), 2, "one answer is no proof");
-    let second = actor.tick_after(HEARTBEAT);
-    let refill = actor.reply(to(&second, 1), append_reply(2, lost));
-    assert_eq!(snapshot_in(to(&refill, 1)).last, at(2, 2));
+    leader.snapshot_up_to(2);
+
+    let log_is_empty = TooShort { last: index(0) };
+    let first = leader.tick_after(HEARTBEAT);
+    leader.receive_rejection(first.call_to(S1), log_is_empty);
+    assert_eq!(leader.match_index(S1), 2, "one answer is no proof");
+
+    let second = leader.tick_after(HEARTBEAT);
+    let resent = leader.receive_rejection(second.call_to(S1), log_is_empty);
+    assert_eq!(resent.snapshot_to(S1).last, at(2, T2));
+}
+
+// --- Limits on uncommitted entries ---------------------------------------------------------------
+
+fn entry_limit(max_uncommitted_entries: usize) -> Config {
+    Config { max_uncommitted_entries, max_uncommitted_bytes: usize::MAX, ..Config::paper(S0, 3) }
+}
+
+fn byte_limit(max_uncommitted_bytes: usize) -> Config {
+    Config { max_uncommitted_entries: usize::MAX, max_uncommitted_bytes, ..Config::paper(S0, 3) }
 }
 
 /// A leader that gets no answers accepts only as many commands as its limits allow, and then
 /// returns an error.
 #[test]
 fn uncommitted_entries_are_bounded() {
-    let limits = [(3, usize::MAX, 3), (usize::MAX, 10, 4)];
-    for (max_uncommitted_entries, max_uncommitted_bytes, fitting) in limits {
-        let config =
-            Config { max_uncommitted_entries, max_uncommitted_bytes, ..Config::paper(id(0), 3) };
-        let mut actor = Actor::start_with(config, saved(&[]));
-        let asked = actor.time_out();
-        let elected = actor.reply(to(&asked, 1), vote_reply(1, true));
-        elected.messages.iter().for_each(|call| drop(actor.matched(call)));
+    // Each command has three bytes, so the fourth is the one that reaches the limit of ten.
+    for (config, accepted_commands) in [(entry_limit(3), 3), (byte_limit(10), 4)] {
+        let mut leader = TestServer::synced_leader(config, saved_log(&[]));
         let mut calls = Vec::new();
-        for accepted in 0..fitting {
-            let effects = actor.propose("abc");
-            assert!(effects.proposed.is_some(), "{accepted} fit");
-            calls.extend(effects.messages.into_iter().filter(|call| call.to == id(1)));
+        for count in 0..accepted_commands {
+            let effects = leader.propose("abc");
+            assert!(effects.proposed.is_some(), "only {count} commands are accepted");
+            calls.extend(effects.messages);
         }
-        let refused = actor.propose("abc");
-        assert!(
-            refused.rejected == Some(ProposeRejected::Overloaded) && refused.proposed.is_none()
-        );
-        // After entries are committed, the leader accepts commands again.
+
+        let one_too_many = leader.propose("abc");
+        assert_eq!(one_too_many.rejected, Some(ProposeRejected::Overloaded));
+        assert_eq!(one_too_many.proposed, None);
+
+        // Once S1 has acknowledged everything, the leader accepts commands again.
         while let Some(call) = calls.pop() {
-            let then = actor.matched(&call);
-            calls.extend(then.messages.into_iter().filter(|call| call.to == id(1)));
+            if call.to == S1 {
+                calls.extend(leader.receive_success(&call).messages);
+            }
         }
-        assert!(actor.propose("abc").proposed.is_some());
+        assert!(leader.propose("abc").proposed.is_some());
     }
 }
 
@@ -416,38 +506,16 @@ fn uncommitted_entries_are_bounded() {
 /// would never accept a command again.
 #[test]
 fn the_first_command_of_a_term_commits_a_log_beyond_the_limits() {
-    for (max_uncommitted_entries, max_uncommitted_bytes) in [(3, usize::MAX), (usize::MAX, 10)] {
-        let config =
-            Config { max_uncommitted_entries, max_uncommitted_bytes, ..Config::paper(id(0), 3) };
-        let mut actor = Actor::start_with(config, saved(&[1, 1, 1, 1, 1]));
-        let asked = actor.time_out();
-        let elected = actor.reply(to(&asked, 1), vote_reply(2, true));
-        actor.matched(to(&elected, 1));
-        let first = actor.propose("a");
-        assert_eq!(first.proposed, Some(at(6, 2)));
-        assert_eq!(actor.propose("b").rejected, Some(ProposeRejected::Overloaded));
-        assert_eq!(actor.matched(to(&first, 1)).committed, Some(range(1, 6)));
-        assert!(actor.propose("b").proposed.is_some());
-    }
-}
+    for config in [entry_limit(3), byte_limit(10)] {
+        let mut leader = TestServer::start(config, saved_log(&[1, 1, 1, 1, 1]));
+        let probes = leader.win_election();
+        leader.receive_success(probes.call_to(S1));
 
-/// A leader whose disk hangs steps down, and starts no election while the disk hangs, because it
-/// could not save its vote.
-#[test]
-fn a_leader_whose_disk_is_stuck_steps_down() {
-    let mut actor = leader_with_a_slow_disk(&[]);
-    let proposed = actor.propose("a");
-    let mut waited = 0;
-    while actor.node.is_leader() {
-        actor.tick_after(HEARTBEAT);
-        waited += HEARTBEAT;
-        assert!(waited <= 3_000, "still leads after {waited} ticks");
+        let first = leader.propose("a");
+        assert_eq!(first.proposed, Some(at(6, T2)));
+        assert_eq!(leader.propose("b").rejected, Some(ProposeRejected::Overloaded));
+
+        assert_eq!(leader.receive_success(first.call_to(S1)).committed, Some(indexes(1..=6)));
+        assert!(leader.propose("b").proposed.is_some());
     }
-    for _ in 0..20 {
-        actor.time_out();
-        assert_eq!(actor.role(), RoleKind::Follower);
-    }
-    actor.step(Event::Saved { number: proposed.save_number });
-    actor.time_out();
-    assert_eq!(actor.role(), RoleKind::Candidate);
 }

@@ -1,202 +1,254 @@
 //! What a leader puts into its requests, and when it repeats them: in a pipeline, for a slow or
 //! full disk, and for a follower that catches up from a snapshot.
+//!
+//! Throughout, the leader is in term 2, S1 is the troubled follower, and S2 is healthy. A follower
+//! with a full disk *drops* a request, and replies with term 0.
+//!
+//! Each test plays the peers of S0, the server under test, in this notation:
+//! - `T2` is term 2, and `[1, 1, 2]` is a log, written as the terms of its entries.
+//! - `at(3, T2)` is the log position with index 3 and term 2.
+//! - `leader_of(3, log)` is in a group of three, in the term after that of its last entry.
+//! - *Probes* are a new leader's first heartbeats. It is *synced* once all have been accepted.
 
-use raft_core::consensus::{Config, Event, Outgoing};
-use raft_core::messages::{AppendOutcome, Request};
+use raft_core::consensus::{Config, Effects, Event, Outgoing};
+use raft_core::messages::AppendOutcome::{Matched, StaleTerm, TooShort};
+use raft_core::messages::Request;
 
-use crate::stage::{
-    Actor, HEARTBEAT, append_in, append_reply, at, id, is_silent_to, saved, snapshot_in,
-    snapshot_reply, terms_in, to,
-};
-use crate::{elected, leader};
+use crate::harness::{Calls, HEARTBEAT, MAX_ELECTION_TIMEOUT, TestServer, append_args};
+use crate::helpers::{MIB, PIPELINE_PAUSE, SLOW_ROUND_TRIP, leader_of, pipelining_leader};
+use crate::notation::{S0, S1, S2, T0, T2, append_reply, at, index, saved_log, snapshot_reply};
 
-fn text(bytes: usize) -> String {
-    "x".repeat(bytes)
+/// The size in bytes of a command whose size does not matter.
+const TINY: usize = 1;
+
+/// A command of this size makes a *large* request (above 48 KiB), which short ones can overtake.
+const LARGE: usize = 100_000;
+
+/// The size of most snapshots here. It limits the bytes of entries that the leader retains for a
+/// follower that is catching up.
+const SNAPSHOT_BYTES: usize = 1000;
+
+/// Commits a command of this size with S2. Returns the effects of proposing it.
+fn commit_with_s2(leader: &mut TestServer, bytes: usize) -> Effects {
+    let proposed = leader.propose_bytes(bytes);
+    leader.receive_success(proposed.call_to(S2));
+    proposed
 }
 
-/// A leader whose followers have needed 50 ticks to acknowledge entry 2.
-fn pipelining_leader() -> Actor {
-    let mut actor = leader(3, &[1]);
-    let first = actor.propose("a");
-    actor.wait(50);
-    first.messages.iter().for_each(|call| drop(actor.matched(call)));
-    actor
+/// A call with entries or a snapshot, which the leader has sent after waiting for `delay` ticks.
+struct Resend {
+    call: Outgoing,
+    delay: u64,
 }
 
-/// Commits a command with server 2. Returns the request to server 1, if there is one.
-fn commit(actor: &mut Actor, bytes: usize) -> Option<Outgoing> {
-    let proposed = actor.propose(&text(bytes));
-    actor.matched(to(&proposed, 2));
-    proposed.messages.into_iter().find(|call| call.to == id(1))
-}
+/// Lets S1 answer heartbeats, but store nothing, until it is sent entries or a snapshot.
+fn wait_for_resend(leader: &mut TestServer) -> Resend {
+    const GIVE_UP_AFTER: u64 = 1000 * HEARTBEAT;
+    let last = index(leader.match_index(S1));
 
-/// Lets server 1 answer heartbeats, but store nothing, until it is sent entries or a snapshot.
-/// Returns that request, and the ticks that have passed.
-fn next_copy(actor: &mut Actor) -> (Outgoing, u64) {
-    let (began, last) = (actor.now, actor.node.progress(id(1)).unwrap().matched);
-    for _ in 0..1000 {
-        let mut calls = actor.tick_after(HEARTBEAT).messages;
+    let mut delay = 0;
+    while delay < GIVE_UP_AFTER {
+        delay += HEARTBEAT;
+        let mut calls = leader.tick_after(HEARTBEAT).messages;
         while let Some(call) = calls.pop() {
-            let outcome = match &call.request {
-                _ if call.to == id(2) => AppendOutcome::Matched,
-                Request::Append(args) if args.entries.is_empty() => match args.prev.index > last {
-                    true => AppendOutcome::TooShort { last },
-                    false => AppendOutcome::Matched,
-                },
-                _ => return (call, actor.now.since(began)),
+            let is_heartbeat =
+                matches!(&call.request, Request::Append(args) if args.entries.is_empty());
+            let outcome = match call.to {
+                S1 if !is_heartbeat => return Resend { call, delay },
+                S1 if append_args(&call).prev.index > last => TooShort { last },
+                _ => Matched,
             };
-            calls.extend(actor.reply(&call, append_reply(2, outcome)).messages);
+            calls.extend(leader.receive_reply(&call, append_reply(T2, outcome)).messages);
         }
     }
     panic!("nothing is sent again");
 }
 
+/// A small request has up to 48 KiB, which is 4 of these commands. If more than 256 KiB are
+/// waiting, a request carries that much, which is 26 of them.
 #[test]
 fn pipelined_requests_stay_small_unless_a_backlog_builds_up() {
-    for (backlog, sent) in [(8, 4), (30, 26)] {
-        let mut actor = pipelining_leader();
-        actor.propose("b");
-        (0..backlog).for_each(|_| assert!(is_silent_to(&actor.propose(&text(10_000)), 1)));
-        assert_eq!(terms_in(to(&actor.tick_after(1), 1)).len(), sent);
+    const COMMAND_BYTES: usize = 10_000;
+    for (backlog, expected_batch) in [(8, 4), (30, 26)] {
+        let mut leader = pipelining_leader();
+
+        // A request has just been sent, so the following commands must wait for the next tick.
+        leader.propose("b");
+        for _ in 0..backlog {
+            assert!(!leader.propose_bytes(COMMAND_BYTES).has_call_to(S1));
+        }
+        assert_eq!(leader.tick_after(1).append_to(S1).entries.len(), expected_batch);
     }
 }
 
-/// The request with the commit index would carry the small command past the large one.
+/// A request that announced the commit of "b" would also carry "c", and overtake the large command.
 #[test]
 fn a_commit_is_not_spread_behind_a_large_request() {
-    let mut actor = pipelining_leader();
-    let small = actor.propose("b");
-    actor.wait(20);
-    actor.propose(&text(100_000));
-    actor.propose("c");
-    assert!(actor.matched(to(&small, 1)).committed.is_some());
-    assert!(is_silent_to(&actor.tick_after(20), 1));
+    let mut leader = pipelining_leader();
+    let small = leader.propose("b");
+    leader.wait(PIPELINE_PAUSE);
+    leader.propose_bytes(LARGE);
+    leader.propose("c");
+
+    assert!(leader.receive_success(small.call_to(S1)).committed.is_some());
+    assert!(!leader.tick_after(PIPELINE_PAUSE).has_call_to(S1));
 }
 
-/// On a link below 8 Mbit/s, no copy would arrive before the next one is sent.
+/// With a fixed timeout, no copy would cross a link below 8 Mbit/s before the next one is sent.
 #[test]
 fn the_timeout_of_a_large_request_grows_beyond_an_election_timeout() {
-    let mut actor = leader(3, &[1]);
-    commit(&mut actor, 100_000);
-    assert_eq!([(); 4].map(|()| next_copy(&mut actor).1), [300, 500, 1000, 2000]);
+    let mut leader = leader_of(3, &[1]);
+    commit_with_s2(&mut leader, LARGE);
+
+    // The timeout starts at 150 ticks and 97 for the size. It doubles each time, and is noticed at
+    // the next heartbeat.
+    for expected_delay in [300, 500, 1000, 2000] {
+        assert_eq!(wait_for_resend(&mut leader).delay, expected_delay);
+    }
 }
 
 #[test]
 fn a_follower_that_may_be_saving_is_not_sent_its_entries_again() {
-    let mut actor = leader(3, &[1]);
-    actor.node.tolerate_slow_disks();
-    commit(&mut actor, 1);
-    assert_eq!(next_copy(&mut actor).1, actor.node.config().timing.disk_patience);
+    let mut leader = leader_of(3, &[1]);
+    leader.node.tolerate_slow_disks();
+    commit_with_s2(&mut leader, TINY);
+    assert_eq!(wait_for_resend(&mut leader).delay, leader.node.config().timing.disk_patience);
 }
 
-/// Otherwise a steady stream of entries would leave the leader without any prompt reply.
+/// The reply to entries waits for the follower's disk. If entries counted as heartbeats, a steady
+/// stream of them would leave the leader without any prompt reply.
 #[test]
 fn entries_for_a_slow_disk_do_not_replace_the_heartbeat() {
-    let mut actor = pipelining_leader();
-    actor.node.tolerate_slow_disks();
-    actor.wait(HEARTBEAT);
-    assert_eq!(terms_in(to(&actor.propose("b"), 1)), [2]);
-    let beat = actor.tick_after(0);
-    assert_eq!(append_in(to(&beat, 1)).prev, at(2, 2));
+    let mut leader = pipelining_leader();
+    leader.node.tolerate_slow_disks();
+    leader.wait(HEARTBEAT);
+    assert_eq!(leader.propose("b").entry_terms_to(S1), [2]);
+
+    let heartbeats = leader.step(Event::Tick);
+    assert_eq!(heartbeats.append_to(S1).prev, at(2, T2));
 }
 
-/// The driver of a follower with a full disk replies with term 0.
+/// The interval between two copies is twice their round trip, but at least the maximum election
+/// timeout. It does not grow, so that writes resume soon once there is free disk space.
 #[test]
 fn a_request_that_was_dropped_is_repeated_without_backoff() {
-    for (took, pause) in [(0, 600), (100, 500), (400, 400)] {
-        let mut actor = leader(3, &[1]);
-        let mut copy = commit(&mut actor, 1 << 20).unwrap();
+    for round_trip in [0, 100, 400] {
+        let interval = MAX_ELECTION_TIMEOUT.max(2 * round_trip);
+        let mut leader = leader_of(3, &[1]);
+        let mut call = commit_with_s2(&mut leader, MIB).call_to(S1).clone();
+
         for _ in 0..5 {
-            actor.wait(took);
-            actor.reply(&copy, append_reply(0, AppendOutcome::StaleTerm));
-            let waited;
-            (copy, waited) = next_copy(&mut actor);
-            assert_eq!(waited, pause, "after a transfer of {took} ticks");
+            leader.wait(round_trip);
+            leader.receive_reply(&call, append_reply(T0, StaleTerm));
+            let resend = wait_for_resend(&mut leader);
+            assert_eq!(round_trip + resend.delay, interval, "with a round trip of {round_trip}");
+            call = resend.call;
         }
     }
 }
 
-/// Takes a snapshot of `bytes` at the commit index.
-fn compact(actor: &mut Actor, bytes: usize) {
-    let (index, data) = (actor.node.commit(), vec![0; bytes].into());
-    actor.step(Event::SnapshotTaken { index, data, checksum: 0 });
-    actor.tick_after(0);
+/// Takes a snapshot of this size at the commit index, and fires the timers that are due.
+fn take_snapshot(leader: &mut TestServer, bytes: usize) {
+    let data = vec![0; bytes].into();
+    leader.step(Event::SnapshotTaken { index: leader.node.commit(), data, checksum: 0 });
+    leader.step(Event::Tick);
 }
 
 /// A leader that retains entries only for followers that catch up, and its request with the
-/// snapshot up to entry 2 for server 1.
-fn leader_that_sends_a_snapshot() -> (Actor, Outgoing) {
-    let config = Config { retained_bytes: 1, ..Config::new(id(0), 3) };
-    let mut actor = elected(Actor::start_with(config, saved(&[1])));
-    let lost = commit(&mut actor, 1).unwrap();
-    compact(&mut actor, 1000);
-    let snapshot = to(&actor.failed(&lost), 1).clone();
-    assert_eq!(snapshot_in(&snapshot).last, at(2, 2));
-    (actor, snapshot)
+/// snapshot up to entry 2 for S1.
+fn leader_that_sends_a_snapshot() -> (TestServer, Outgoing) {
+    // No entry fits into one byte, whereas a limit of 0 would switch retention off altogether.
+    let config = Config { retained_bytes: 1, ..Config::new(S0, 3) };
+    let mut leader = TestServer::synced_leader(config, saved_log(&[1]));
+    let lost = commit_with_s2(&mut leader, TINY);
+    take_snapshot(&mut leader, SNAPSHOT_BYTES);
+
+    let resent = leader.fail_call(lost.call_to(S1));
+    assert_eq!(resent.snapshot_to(S1).last, at(2, T2));
+    (leader, resent.call_to(S1).clone())
 }
 
 #[test]
 fn a_snapshot_does_not_wait_for_the_leaders_disk() {
-    assert!(leader_that_sends_a_snapshot().1.may_precede_save());
+    let (_, snapshot) = leader_that_sends_a_snapshot();
+    assert!(snapshot.may_precede_save());
 }
 
-/// Each copy costs the leader a read of its whole state.
+/// Each copy costs the leader a read of its whole state, so it pauses longer than for entries.
 #[test]
 fn dropped_snapshots_take_a_tenth_of_the_time() {
-    let (mut actor, snapshot) = leader_that_sends_a_snapshot();
-    actor.wait(300);
-    actor.reply(&snapshot, snapshot_reply(0));
-    assert_eq!(next_copy(&mut actor).1, 2700);
+    let round_trip = 300;
+    let (mut leader, snapshot) = leader_that_sends_a_snapshot();
+    leader.wait(round_trip);
+    leader.receive_reply(&snapshot, snapshot_reply(T0));
+    assert_eq!(wait_for_resend(&mut leader).delay, 9 * round_trip);
 }
 
-/// Together, the two entries are larger than the snapshot.
+/// Entries 3 and 4 together are larger than the snapshot, so only one can be retained. Entry 3 is
+/// already in flight, so losing it must not end the retention of entry 4.
 #[test]
 fn entries_in_flight_do_not_crowd_out_those_that_follow() {
-    let (mut actor, snapshot) = leader_that_sends_a_snapshot();
-    commit(&mut actor, 600);
-    let in_flight = actor.reply(&snapshot, snapshot_reply(2));
-    commit(&mut actor, 600);
-    compact(&mut actor, 1000);
-    assert_eq!(append_in(to(&actor.matched(to(&in_flight, 1)), 1)).prev, at(3, 2));
+    let entry_bytes = SNAPSHOT_BYTES * 6 / 10;
+    let (mut leader, snapshot) = leader_that_sends_a_snapshot();
+    commit_with_s2(&mut leader, entry_bytes);
+    let entry_3 = leader.receive_reply(&snapshot, snapshot_reply(T2));
+    commit_with_s2(&mut leader, entry_bytes);
+    take_snapshot(&mut leader, SNAPSHOT_BYTES);
+
+    let entry_4 = leader.receive_success(entry_3.call_to(S1));
+    assert_eq!(entry_4.append_to(S1).prev, at(3, T2));
 }
 
+/// S1 stays one entry behind while the leader takes two more snapshots, and needs neither of them.
 #[test]
 fn entries_are_retained_until_the_follower_has_all_that_are_committed() {
-    let (mut actor, snapshot) = leader_that_sends_a_snapshot();
-    commit(&mut actor, 1);
-    compact(&mut actor, 1000);
-    let third = actor.reply(&snapshot, snapshot_reply(2));
-    commit(&mut actor, 1);
-    let fourth = actor.matched(to(&third, 1));
-    commit(&mut actor, 1);
-    compact(&mut actor, 1000);
-    assert_eq!(append_in(to(&actor.matched(to(&fourth, 1)), 1)).prev, at(4, 2));
+    let (mut leader, snapshot) = leader_that_sends_a_snapshot();
+    commit_with_s2(&mut leader, TINY);
+    take_snapshot(&mut leader, SNAPSHOT_BYTES);
+    let entry_3 = leader.receive_reply(&snapshot, snapshot_reply(T2));
+
+    commit_with_s2(&mut leader, TINY);
+    let entry_4 = leader.receive_success(entry_3.call_to(S1));
+
+    commit_with_s2(&mut leader, TINY);
+    take_snapshot(&mut leader, SNAPSHOT_BYTES);
+    let entry_5 = leader.receive_success(entry_4.call_to(S1));
+    assert_eq!(entry_5.append_to(S1).prev, at(4, T2));
 }
 
 #[test]
 fn entries_are_retained_after_a_second_snapshot_too() {
-    let (mut actor, snapshot) = leader_that_sends_a_snapshot();
-    commit(&mut actor, 1);
-    let third = actor.reply(&snapshot, snapshot_reply(2));
-    commit(&mut actor, 2000);
-    compact(&mut actor, 1000);
-    let second = to(&actor.matched(to(&third, 1)), 1).clone();
-    for _ in 0..6 {
-        let beat = actor.tick_after(HEARTBEAT);
-        actor.matched(to(&beat, 2));
-    }
-    commit(&mut actor, 1);
-    compact(&mut actor, 1000);
-    assert_eq!(append_in(to(&actor.reply(&second, snapshot_reply(2)), 1)).prev, at(4, 2));
+    let (mut leader, snapshot) = leader_that_sends_a_snapshot();
+    commit_with_s2(&mut leader, TINY);
+    let entry_3 = leader.receive_reply(&snapshot, snapshot_reply(T2));
+
+    // Entry 4 is too large to be retained, so S1 is sent a second snapshot.
+    commit_with_s2(&mut leader, 2 * SNAPSHOT_BYTES);
+    take_snapshot(&mut leader, SNAPSHOT_BYTES);
+    let second_snapshot = leader.receive_success(entry_3.call_to(S1));
+
+    // That call times out, and the leader takes yet another snapshot before the reply arrives.
+    leader.run_heartbeats(MAX_ELECTION_TIMEOUT / HEARTBEAT, &[S2]);
+    commit_with_s2(&mut leader, TINY);
+    take_snapshot(&mut leader, SNAPSHOT_BYTES);
+
+    let entry_5 = leader.receive_reply(second_snapshot.call_to(S1), snapshot_reply(T2));
+    assert_eq!(entry_5.append_to(S1).prev, at(4, T2));
 }
 
 /// If each batch waited for the one before, a long link would be idle for much of the time.
 #[test]
 fn retained_entries_are_pipelined() {
-    let (mut actor, snapshot) = leader_that_sends_a_snapshot();
-    (0..3).for_each(|_| drop(commit(&mut actor, 300_000)));
-    compact(&mut actor, 1 << 20);
-    actor.wait(50);
-    assert_eq!(terms_in(to(&actor.reply(&snapshot, snapshot_reply(2)), 1)), [2]);
-    assert_eq!(append_in(to(&actor.tick_after(1), 1)).prev, at(3, 2));
+    // Each of the three entries fills a request, and together they are smaller than the snapshot.
+    let (mut leader, snapshot) = leader_that_sends_a_snapshot();
+    for _ in 0..3 {
+        commit_with_s2(&mut leader, 3 * LARGE);
+    }
+    take_snapshot(&mut leader, MIB);
+
+    leader.wait(SLOW_ROUND_TRIP);
+    let entry_3 = leader.receive_reply(&snapshot, snapshot_reply(T2));
+    assert_eq!(entry_3.entry_terms_to(S1), [2]);
+    let entry_4 = leader.tick_after(1);
+    assert_eq!(entry_4.append_to(S1).prev, at(3, T2));
 }

@@ -1,16 +1,17 @@
-//! The commands of the scripts; `README.md` describes each.
+//! Parses the commands of the scenario scripts, and passes them to the [`Group`].
+//!
+//! goldenscript splits a line such as `deliver from=S0 7` into a name, arguments with keys, and
+//! positional arguments. It compares what the command prints with the output that is recorded in
+//! the script. `README.md` describes each command.
 
 use goldenscript::{ArgumentConsumer, Command, Context, Runner};
-use raft_core::consensus::{Config, MemberKind, Members};
+use raft_core::consensus::{Config, MemberKind, Members, Servers};
 use raft_core::types::ServerId;
 
-use crate::group::{Error, Group, InFlight};
+use crate::group::{Error, Group, InFlight, MessageId, Setup};
+use crate::server::SaveCrash;
 
-/// If one command causes more deliveries than this, the servers are assumed to be in an endless
-/// exchange.
-const LIMIT: usize = 1000;
-
-/// One script and the group that plays it.
+/// One script and the group that plays it. The group is empty until the command `group`.
 #[derive(Default)]
 pub struct Script {
     pub group: Group,
@@ -21,219 +22,111 @@ impl Runner for Script {
 
     fn run(&mut self, command: &Command, _context: &Context) -> Result<String, Error> {
         let mut args = command.consume_args();
-        let result = self.execute(&command.name, &mut args);
-        result?;
+        execute(&mut self.group, &command.name, &mut args)?;
         args.reject_next()?;
         Ok(std::mem::take(&mut self.group.output))
     }
 }
 
-impl Script {
-    fn execute(&mut self, name: &str, args: &mut ArgumentConsumer<'_>) -> Result<(), Error> {
-        match name {
-            "group" => self.start(args)?,
-            "timeout" => {
-                let id = self.server(args)?;
-                self.group.time_out(id)?;
-            }
-            "heartbeat" => {
-                let id = self.server(args)?;
-                self.group.heartbeat(id)?;
-            }
-            "tick" => {
-                let id = self.server(args)?;
-                self.group.tick(id, number(args)?)?;
-            }
-            "wait" => {
-                let ticks = number(args)?;
-                let id = args.next_pos().map(|name| self.group.id(name)).transpose()?;
-                self.group.wait(ticks, id);
-            }
-            "propose" => {
-                let id = self.server(args)?;
-                while let Some(command) = args.next_pos() {
-                    self.group.propose(id, command)?;
-                }
-            }
-            "read" => {
-                let id = self.server(args)?;
-                self.group.read(id)?;
-            }
-            "transfer" => {
-                let id = self.server(args)?;
-                let to = args.next_pos().map(|name| self.group.id(name)).transpose()?;
-                self.group.transfer(id, to)?;
-            }
-            "add" | "promote" | "remove" => {
-                let leader = self.server(args)?;
-                let id = self.server(args)?;
-                let kind = match name {
-                    "add" => MemberKind::Learner,
-                    "promote" => MemberKind::Voter,
-                    _ => MemberKind::Removed,
-                };
-                self.group.change(leader, Some((id, kind)))?;
-            }
-            "confirm" => {
-                let leader = self.server(args)?;
-                self.group.change(leader, None)?;
-            }
-            "snapshot" => {
-                let id = self.server(args)?;
-                self.group.snapshot(id, number(args)?)?;
-            }
-            "deliver" => self.deliver(args)?,
-            "lose" => {
-                let selection = self.selection(args)?;
-                for (number, to) in self.selected(&selection) {
-                    let position = self.position(number, to)?;
-                    self.group.lose(position);
-                }
-            }
-            "duplicate" => {
-                let selection = self.selection(args)?;
-                for (number, to) in self.selected(&selection) {
-                    let position = self.position(number, to)?;
-                    self.group.duplicate(position);
-                }
-            }
-            "partition" => {
-                let mut side = std::collections::BTreeSet::new();
-                while let Some(name) = args.next_pos() {
-                    side.insert(self.group.id(name)?);
-                }
-                self.group.partition(side);
-            }
-            "heal" => self.group.heal(),
-            "crash" => {
-                let id = self.server(args)?;
-                self.group.crash(id);
-            }
-            "wipe" => {
-                let id = self.server(args)?;
-                self.group.wipe(id)?;
-            }
-            "crash_in_save" => {
-                let id = self.server(args)?;
-                let entries = args.take_key("entries").map(str::parse).transpose()?;
-                self.group.crash_in_save(id, entries);
-            }
-            "restart" => {
-                let id = self.server(args)?;
-                self.group.restart(id)?;
-            }
-            "status" => {
-                let mut any = false;
-                while let Some(name) = args.next_pos() {
-                    let id = self.group.id(name)?;
-                    self.group.status(id);
-                    any = true;
-                }
-                if !any {
-                    self.group.ids().for_each(|id| self.group.status(id));
-                }
-            }
-            other => return Err(format!("there is no command {other}").into()),
-        }
-        Ok(())
-    }
+/// The arguments of a command that have not been taken yet.
+pub type Args<'a> = ArgumentConsumer<'a>;
 
-    fn start(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<(), Error> {
-        let servers = number(args)?;
-        let mut logs = Vec::new();
-        for id in 0..servers {
-            let log = args.take_key(&format!("S{id}")).unwrap_or_default();
-            let terms = log.split_whitespace().map(str::parse);
-            logs.push(terms.collect::<Result<Vec<u64>, _>>()?);
-        }
-        let mut config = Config::paper(ServerId::new(0), servers as u32);
-        for name in args.take_key("rules").unwrap_or_default().split_whitespace() {
-            match name {
-                "paper" => {}
-                "all" => config = Config::new(config.id, config.servers),
-                "pre-vote" => config.rules.pre_vote = true,
-                "check-quorum" => config.rules.check_quorum = true,
-                "recovery" => config.rules.recovery = true,
-                other => return Err(format!("there is no rule {other}").into()),
+fn execute(group: &mut Group, name: &str, args: &mut Args<'_>) -> Result<(), Error> {
+    match name {
+        "group" => *group = Group::start(&take_setup(args)?)?,
+        "status" => {
+            let mut ids = take_all_servers(group, args)?;
+            if ids.is_empty() {
+                ids = group.ids().collect();
+            }
+            for id in ids {
+                group.print_status(id);
             }
         }
-        let slow_disks = match args.take_key("disks") {
-            None => false,
-            Some("slow") => true,
-            Some(other) => return Err(format!("disks can only be slow, not {other}").into()),
-        };
-        let number = |key: Option<&str>| key.map(str::parse).transpose();
-        let (voters, learners) = (args.take_key("voters"), args.take_key("learners"));
-        let members = match (number(voters)?, number(learners)?) {
-            (None, None) => None,
-            (Some(voters), None) => Some(Members::first(voters)),
-            (_, learners) => {
-                let all = Members::first(servers as u32).voters;
-                let voters = Members::first(servers as u32 - learners.unwrap_or(0)).voters;
-                let learners = all.iter().filter(|id| !voters.contains(*id)).collect();
-                Some(Members { voters, learners })
+
+        // Clocks and timers.
+        "timeout" => group.time_out(take_server(group, args)?)?,
+        "heartbeat" => group.heartbeat(take_server(group, args)?)?,
+        "tick" => group.tick(take_server(group, args)?, take_number(args)?)?,
+        "wait" => group.wait(take_number(args)?, take_optional_server(group, args)?),
+
+        // Clients, services and operators.
+        "propose" => {
+            let id = take_server(group, args)?;
+            while let Some(command) = args.next_pos() {
+                group.propose(id, command)?;
             }
-        };
-        let declared = number(args.take_key("declared"))?.unwrap_or(0);
-        self.group = Group::start(&logs, Config { members, ..config }, declared, slow_disks)?;
-        Ok(())
-    }
+        }
+        "read" => group.read(take_server(group, args)?)?,
+        "snapshot" => group.snapshot(take_server(group, args)?, take_number(args)?)?,
+        "transfer" => {
+            group.transfer(take_server(group, args)?, take_optional_server(group, args)?)?
+        }
+        "add" => change_member(group, args, MemberKind::Learner)?,
+        "promote" => change_member(group, args, MemberKind::Voter)?,
+        "remove" => change_member(group, args, MemberKind::Removed)?,
+        "confirm" => {
+            let leader = take_server(group, args)?;
+            group.propose_members(leader, &group.member_list(leader)?)?;
+        }
 
-    fn server(&self, args: &mut ArgumentConsumer<'_>) -> Result<ServerId, Error> {
-        self.group.id(args.next_pos().ok_or("which server?")?)
-    }
-
-    /// Without arguments, delivers messages until none is left. With arguments, delivers the
-    /// messages that are selected now, but none that they cause.
-    fn deliver(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<(), Error> {
-        let selection = self.selection(args)?;
-        if !selection.is_empty() {
-            for (number, to) in self.selected(&selection) {
-                let position = self.position(number, to)?;
-                self.group.deliver(position)?;
+        // The network.
+        "deliver" => deliver(group, args)?,
+        "lose" => {
+            for message in Selection::take(group, args)?.messages(group) {
+                group.lose(message)?;
             }
-            return Ok(());
         }
-        for _ in 0..LIMIT {
-            if self.group.in_flight.is_empty() {
-                return Ok(());
+        "duplicate" => {
+            for message in Selection::take(group, args)?.messages(group) {
+                group.duplicate(message)?;
             }
-            self.group.deliver(0)?;
         }
-        Err(format!("{LIMIT} messages did not end the conversation").into())
-    }
+        "partition" => group.partition(take_all_servers(group, args)?),
+        "heal" => group.heal(),
 
-    fn selection(&self, args: &mut ArgumentConsumer<'_>) -> Result<Selection, Error> {
-        let mut end = |key| args.take_key(key).map(|name| self.group.id(name)).transpose();
-        let (from, to) = (end("from")?, end("to")?);
-        let mut numbers = Vec::new();
-        while let Some(number) = args.next_pos() {
-            numbers.push(number.parse()?);
+        // Crashes and disks.
+        "crash" => group.crash(take_server(group, args)?),
+        "crash_in_save" => {
+            let id = take_server(group, args)?;
+            let crash = match args.take_key("entries") {
+                Some(count) => SaveCrash::TornWrite { entries: count.parse()? },
+                None => SaveCrash::BeforeLastWrite,
+            };
+            group.crash_in_save(id, crash);
         }
-        Ok(Selection { from, to, numbers })
-    }
+        "wipe" => group.wipe(take_server(group, args)?)?,
+        "restart" => group.restart(take_server(group, args)?)?,
 
-    /// The number and receiver of each selected message. They are in the order of the given
-    /// numbers, or else in the order of sending. If there are several copies of a message, a number
-    /// selects the first one.
-    fn selected(&self, selection: &Selection) -> Vec<(u64, ServerId)> {
-        let in_flight = || self.group.in_flight.iter().filter(|message| selection.has(message));
-        let name = |message: &InFlight| (message.number, message.to);
-        if selection.numbers.is_empty() {
-            return in_flight().map(name).collect();
-        }
-        let first = |number: &u64| in_flight().find(|message| message.number == *number);
-        selection.numbers.iter().filter_map(first).map(name).collect()
+        other => return Err(format!("there is no command {other}").into()),
     }
-
-    fn position(&self, number: u64, to: ServerId) -> Result<usize, Error> {
-        let mut messages = self.group.in_flight.iter();
-        let found = messages.position(|message| message.number == number && message.to == to);
-        found.ok_or_else(|| format!("no message {number} is on its way to {to}").into())
-    }
+    Ok(())
 }
 
-/// Selects messages by sender and receiver, or by number.
+/// Asks the server in the first argument to give that in the second this kind of membership.
+fn change_member(group: &mut Group, args: &mut Args<'_>, kind: MemberKind) -> Result<(), Error> {
+    let leader = take_server(group, args)?;
+    let member = take_server(group, args)?;
+
+    let mut list = group.member_list(leader)?;
+    list[member.get()].kind = kind;
+    group.propose_members(leader, &list)
+}
+
+/// Without arguments, delivers messages until none is left. With arguments, delivers the messages
+/// that are selected now, but none that they cause.
+fn deliver(group: &mut Group, args: &mut Args<'_>) -> Result<(), Error> {
+    let selection = Selection::take(group, args)?;
+    if selection.is_unrestricted() {
+        return group.deliver_all();
+    }
+    for message in selection.messages(group) {
+        group.deliver(message)?;
+    }
+    Ok(())
+}
+
+/// Selects messages by sender, receiver and call number. A criterion that is absent matches all.
 struct Selection {
     from: Option<ServerId>,
     to: Option<ServerId>,
@@ -241,17 +134,110 @@ struct Selection {
 }
 
 impl Selection {
-    fn is_empty(&self) -> bool {
+    fn take(group: &Group, args: &mut Args<'_>) -> Result<Selection, Error> {
+        let from = args.take_key("from").map(|name| group.id(name)).transpose()?;
+        let to = args.take_key("to").map(|name| group.id(name)).transpose()?;
+        let mut numbers = Vec::new();
+        while let Some(number) = args.next_pos() {
+            numbers.push(number.parse()?);
+        }
+        Ok(Selection { from, to, numbers })
+    }
+
+    fn is_unrestricted(&self) -> bool {
         self.from.is_none() && self.to.is_none() && self.numbers.is_empty()
     }
 
-    /// Whether the message's sender and receiver match.
-    fn has(&self, message: &InFlight) -> bool {
-        self.from.is_none_or(|from| message.from == from)
-            && self.to.is_none_or(|to| message.to == to)
+    /// The selected messages, in the order of the given numbers, or else in the order of sending.
+    /// If there are several copies of a message, a number selects the first one.
+    fn messages(&self, group: &Group) -> Vec<MessageId> {
+        let on_link: Vec<MessageId> = group
+            .in_flight
+            .iter()
+            .filter(|message| self.from.is_none_or(|from| message.from == from))
+            .filter(|message| self.to.is_none_or(|to| message.to == to))
+            .map(InFlight::id)
+            .collect();
+        if self.numbers.is_empty() {
+            return on_link;
+        }
+
+        let first_with = |number: &u64| on_link.iter().find(|message| message.number == *number);
+        self.numbers.iter().filter_map(first_with).copied().collect()
     }
 }
 
-fn number(args: &mut ArgumentConsumer<'_>) -> Result<u64, Error> {
+/// Parses the arguments of `group`, such as `3 S0="1 1 2" rules=all`.
+fn take_setup(args: &mut Args<'_>) -> Result<Setup, Error> {
+    let servers = u32::try_from(take_number(args)?)?;
+
+    let mut logs = Vec::new();
+    for id in 0..servers {
+        let terms = args.take_key(&format!("S{id}")).unwrap_or_default().split_whitespace();
+        logs.push(terms.map(str::parse).collect::<Result<Vec<u64>, _>>()?);
+    }
+
+    let mut config = take_rules(args, servers)?;
+    let slow_disks = match args.take_key("disks") {
+        None => false,
+        Some("slow") => true,
+        Some(other) => return Err(format!("disks can only be slow, not {other}").into()),
+    };
+    config.members = take_members(args, servers)?;
+    let declared_new = take_count(args, "declared")?.unwrap_or(0);
+
+    Ok(Setup { logs, config, declared_new, slow_disks })
+}
+
+/// The configuration with the paper's rules and those that `rules=` adds.
+fn take_rules(args: &mut Args<'_>, servers: u32) -> Result<Config, Error> {
+    let mut config = Config::paper(ServerId::new(0), servers);
+    for name in args.take_key("rules").unwrap_or_default().split_whitespace() {
+        match name {
+            "paper" => {}
+            "all" => config = Config::new(config.id, servers),
+            "pre-vote" => config.rules.pre_vote = true,
+            "check-quorum" => config.rules.check_quorum = true,
+            "recovery" => config.rules.recovery = true,
+            other => return Err(format!("there is no rule {other}").into()),
+        }
+    }
+    Ok(config)
+}
+
+/// The initial members, or `None` if they are fixed. With `voters=`, the remaining servers are not
+/// members. With `learners=`, which takes precedence, the last servers learn and all others vote.
+fn take_members(args: &mut Args<'_>, servers: u32) -> Result<Option<Members>, Error> {
+    let voter_count = take_count(args, "voters")?;
+    let Some(learner_count) = take_count(args, "learners")? else {
+        return Ok(voter_count.map(Members::first));
+    };
+
+    let first_learner = servers - learner_count;
+    let learners = (first_learner..servers).map(ServerId::new).collect();
+    Ok(Some(Members { voters: Servers::first(first_learner), learners }))
+}
+
+fn take_count(args: &mut Args<'_>, key: &str) -> Result<Option<u32>, Error> {
+    Ok(args.take_key(key).map(str::parse).transpose()?)
+}
+
+pub fn take_number(args: &mut Args<'_>) -> Result<u64, Error> {
     Ok(args.next_pos().ok_or("a number is missing")?.parse()?)
+}
+
+pub fn take_server(group: &Group, args: &mut Args<'_>) -> Result<ServerId, Error> {
+    group.id(args.next_pos().ok_or("which server?")?)
+}
+
+fn take_optional_server(group: &Group, args: &mut Args<'_>) -> Result<Option<ServerId>, Error> {
+    args.next_pos().map(|name| group.id(name)).transpose()
+}
+
+fn take_all_servers(group: &Group, args: &mut Args<'_>) -> Result<Vec<ServerId>, Error> {
+    let mut ids = Vec::new();
+    while let Some(id) = take_optional_server(group, args)? {
+        ids.push(id);
+    }
+    Ok(ids)
 }

@@ -1,59 +1,58 @@
 //! A group of servers with disks, clocks and a network. Messages move only when the script says so.
+//!
+//! The public methods of [`Group`] execute the scripts' commands. The group acts as the driver of
+//! all consensus cores, and prints a line for every effect that it carries out. It also checks that
+//! no term has two leaders and that all services apply the same entries.
 
 mod figures;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt::Write as _;
+use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::consensus::{
     Config, ConfirmedReads, Effects, Event, Member, MemberKind, Node, Outgoing, Past,
     ProposeRejected, Recovery, Saved,
 };
 use raft_core::messages::Reply;
-use raft_core::timing::{Rng, Time};
 use raft_core::types::{Command, Entry, Index, ServerId, Snapshot, Term};
 
+use crate::server::{SaveCrash, Server, fixed_timeout};
 use crate::show;
 
 /// A mistake in a script.
 pub type Error = Box<dyn std::error::Error>;
 
-/// Stands in for chance: every election timeout that a server draws has this length.
-fn always(timeout: u64) -> impl Rng {
-    move |_low, _high| timeout
+/// If one command causes more deliveries than this, the servers are in an endless exchange.
+const MAX_DELIVERIES: usize = 1000;
+
+/// The state in which a group starts.
+pub struct Setup {
+    /// The log of each server as a list of terms, as in the paper. The command of entry 3 is `c3`.
+    pub logs: Vec<Vec<u64>>,
+    /// The configuration of all servers, apart from their ids.
+    pub config: Config,
+    /// This many of the first servers are declared new, so they know that they have lost no disk.
+    pub declared_new: u32,
+    /// Whether the servers follow the rules for slow disks.
+    pub slow_disks: bool,
 }
 
-/// One server. Its disk survives a crash, and its node does not.
-struct Server {
-    config: Config,
-    /// `None` while the server is down.
-    node: Option<Node>,
-    disk: Saved,
-    /// The server's own clock; it moves only on command.
-    now: Time,
-    /// The election timeout that it will draw next, in ms. At first it is the shortest one.
-    timeout: u64,
-    /// The number of times that the server has started.
-    starts: u32,
-    slow_disk: bool,
-    /// Whether the server will crash in its next save.
-    crash_in_save: bool,
-    /// The number of entries that this crash leaves in the log, with the new term and vote. With
-    /// `None`, it comes before the last write.
-    torn_after: Option<usize>,
-    /// Highest index that the service has received since the server started.
-    applied: Index,
-}
-
-impl Server {
-    /// The node that starts from this server's disk.
-    fn restore(&self) -> Result<Node, Error> {
-        let mut rng = always(self.timeout);
-        let mut node = Node::restore(self.config, self.disk.clone(), self.now, &mut rng)?;
-        if self.slow_disk {
-            node.tolerate_slow_disks();
-        }
-        Ok(node)
+impl Setup {
+    /// The disk of a server, which is in the term of its last entry.
+    fn disk_of(&self, id: ServerId) -> Saved {
+        let terms = &self.logs[id.get()];
+        let entries = (1..).zip(terms).map(|(index, &term)| Entry {
+            term: Term::new(term),
+            command: Command::from(format!("c{index}").as_str()),
+        });
+        let past = if !terms.is_empty() {
+            Past::Member
+        } else if id.get() < self.declared_new as usize && self.config.rules.recovery {
+            Past::Voted
+        } else {
+            Past::Empty
+        };
+        let term = Term::new(terms.last().copied().unwrap_or(0));
+        Saved { term, past, entries: entries.collect(), ..Saved::default() }
     }
 }
 
@@ -71,15 +70,35 @@ pub struct InFlight {
     reply: Option<Reply>,
 }
 
+/// Identifies a message, but not its copies. The receiver tells a request from its answer.
+#[derive(Clone, Copy, PartialEq)]
+pub struct MessageId {
+    pub number: u64,
+    to: ServerId,
+}
+
+impl InFlight {
+    pub fn id(&self) -> MessageId {
+        MessageId { number: self.number, to: self.to }
+    }
+
+    /// How the output refers to this message, such as "the answer to #7 from S1".
+    fn label(&self) -> String {
+        let prefix = if self.reply.is_some() { "the answer to " } else { "" };
+        format!("{prefix}#{} from {}", self.number, self.from)
+    }
+}
+
 /// All servers and the messages between them.
 #[derive(Default)]
 pub struct Group {
     servers: Vec<Server>,
+    /// The oldest message is first.
     pub in_flight: VecDeque<InFlight>,
-    next_number: u64,
-    /// The servers on one side of a partition; all others are on the other side. `None` if all are
-    /// connected.
-    side: Option<BTreeSet<ServerId>>,
+    /// The number of the latest call. They count from 1.
+    last_call_number: u64,
+    /// The servers that a partition separates from the others. Empty if all are connected.
+    cut_off: Vec<ServerId>,
     /// The entry that services have received at each index. All services must receive the same one.
     applied: BTreeMap<Index, Entry>,
     /// The leader of each term.
@@ -89,42 +108,12 @@ pub struct Group {
 }
 
 impl Group {
-    /// Starts one server for each log. A log is a list of terms, as in the paper, and the command
-    /// of entry 3 is `c3`. All have this `config`, apart from their ids, and the first `declared`
-    /// of them are declared new.
-    pub fn start(
-        logs: &[Vec<u64>],
-        config: Config,
-        declared: u32,
-        slow_disk: bool,
-    ) -> Result<Group, Error> {
-        let mut group = Group { next_number: 1, ..Group::default() };
-        for (id, terms) in (0..).zip(logs) {
-            let entries = (1..).zip(terms).map(|(index, &term)| Entry {
-                term: Term::new(term),
-                command: Command::from(format!("c{index}").as_str()),
-            });
-            let is_declared = id < declared && config.rules.recovery;
-            let new = if is_declared { Past::Voted } else { Past::Empty };
-            let disk = Saved {
-                term: Term::new(terms.last().copied().unwrap_or(0)),
-                entries: entries.collect(),
-                past: if terms.is_empty() { new } else { Past::Member },
-                ..Saved::default()
-            };
-            let mut server = Server {
-                config: Config { id: ServerId::new(id), ..config },
-                node: None,
-                disk,
-                now: Time::ZERO,
-                timeout: config.timing.election_min,
-                starts: 1,
-                slow_disk,
-                crash_in_save: false,
-                torn_after: None,
-                applied: Index::ZERO,
-            };
-            server.node = Some(server.restore()?);
+    pub fn start(setup: &Setup) -> Result<Group, Error> {
+        let mut group = Group::default();
+        for id in (0..setup.config.servers).map(ServerId::new) {
+            let config = Config { id, ..setup.config };
+            let mut server = Server::new(config, setup.disk_of(id), setup.slow_disks);
+            server.start()?;
             group.servers.push(server);
         }
         Ok(group)
@@ -140,8 +129,14 @@ impl Group {
         found.ok_or_else(|| format!("there is no server {name}").into())
     }
 
-    fn say(&mut self, line: std::fmt::Arguments<'_>) {
-        writeln!(self.output, "{line}").expect("a string");
+    pub fn print_status(&mut self, id: ServerId) {
+        let status = self.node(id).map_or("down".to_owned(), show::status);
+        self.print(&format!("{id} {status}"));
+    }
+
+    fn print(&mut self, line: &str) {
+        self.output.push_str(line);
+        self.output.push('\n');
     }
 
     fn server(&mut self, id: ServerId) -> &mut Server {
@@ -152,38 +147,39 @@ impl Group {
         self.servers[id.get()].node.as_ref().ok_or_else(|| format!("{id} is down").into())
     }
 
-    /// Sends one event to a server and executes the effects in their order.
+    fn node_mut(&mut self, id: ServerId) -> Result<&mut Node, Error> {
+        self.server(id).node.as_mut().ok_or_else(|| format!("{id} is down").into())
+    }
+}
+
+/// The driver of the cores.
+impl Group {
+    /// Sends one event to a server, and [carries out](Group::carry_out) the effects.
     fn step(&mut self, id: ServerId, event: Event) -> Result<Effects, Error> {
-        let mut rng = always(self.server(id).timeout);
-        self.step_with(id, |node, now| node.step(now, event, &mut rng))
+        let Server { now, election_timeout, .. } = *self.server(id);
+        let effects = self.node_mut(id)?.step(now, event, &mut fixed_timeout(election_timeout));
+        self.carry_out(id, effects)
     }
 
-    fn step_with(
-        &mut self,
-        id: ServerId,
-        step: impl FnOnce(&mut Node, Time) -> Effects,
-    ) -> Result<Effects, Error> {
-        let server = &mut self.servers[id.get()];
-        let node = server.node.as_mut().ok_or_else(|| format!("{id} is down"))?;
-        let effects = step(node, server.now);
+    /// Saves, sends and applies, in that order. Returns the effects, or empty ones if the server
+    /// has crashed while saving.
+    fn carry_out(&mut self, id: ServerId, effects: Effects) -> Result<Effects, Error> {
+        let node = self.node(id)?.clone();
         node.check_whole_log();
-        let node = node.clone();
-        match effects.recovery {
-            None => {}
-            Some(Recovery::Begun) => {
-                self.say(format_args!("{id} may have lost its disk: no votes"))
+        self.print_transitions(&node, &effects);
+
+        if !effects.save.is_empty() {
+            let crash = self.server(id).planned_crash.take();
+            let saved = self.server(id).save(&node, effects.save, crash);
+            if !saved.is_empty() {
+                self.print(&format!("{id} saves {}", saved.join("; ")));
             }
-            Some(Recovery::Ended { last }) => {
-                self.say(format_args!("{id} is refilled up to {last}, and votes again"));
+            if crash.is_some() {
+                self.crash(id);
+                return Ok(Effects::default());
             }
         }
-        if let Some(role) = effects.new_role {
-            self.say(format_args!("{id} is {} in {}", show::role(role), node.term()));
-        }
-        if !self.save(id, &node, &effects) {
-            self.crash(id);
-            return Ok(Effects::default());
-        }
+
         for call in &effects.messages {
             self.send(id, call.clone());
         }
@@ -193,53 +189,30 @@ impl Group {
         for index in effects.committed.into_iter().flatten() {
             self.apply(id, &node, index);
         }
-        self.check_leader(&node);
+        self.check_single_leader(&node);
         Ok(effects)
     }
 
-    /// Executes the writes in the effects: first the snapshot, then term, vote and log in one
-    /// write. Returns `false` if the server crashes before that is complete.
-    fn save(&mut self, id: ServerId, node: &Node, effects: &Effects) -> bool {
-        let save = effects.save;
-        if save.is_empty() {
-            return true;
-        }
-        let mut writes = Vec::new();
-        if save.snapshot {
-            let snapshot = node.snapshot().cloned().expect("a new snapshot");
-            writes.push(format!("the snapshot up to {}", snapshot.last));
-            self.server(id).disk.snapshot = Some(snapshot);
-        }
-        let crash = std::mem::take(&mut self.server(id).crash_in_save);
-        let torn_after = self.server(id).torn_after.take();
-        if !crash || torn_after.is_some() {
-            let disk = &mut self.server(id).disk;
-            let past = show::past(disk.past, node.past());
-            disk.term = node.term();
-            disk.voted_for = node.voted_for();
-            disk.past = node.past();
-            disk.base = node.base();
-            disk.entries = node.entries().map(|(_, entry)| entry.clone()).collect();
-            disk.entries.truncate(torn_after.unwrap_or(usize::MAX));
-            if save.header {
-                writes.push(format!("{}, {}{past}", node.term(), show::vote(node.voted_for())));
-            }
-            if let Some(entries) = torn_after {
-                writes.push(format!("only {entries} entries of log {}", show::log(node)));
-            } else if save.log.is_some() {
-                writes.push(format!("log {}", show::log(node)));
+    /// Prints the start or the end of a recovery, and a new role.
+    fn print_transitions(&mut self, node: &Node, effects: &Effects) {
+        let id = node.id();
+        match effects.recovery {
+            None => {}
+            Some(Recovery::Begun) => self.print(&format!("{id} may have lost its disk: no votes")),
+            Some(Recovery::Ended { last }) => {
+                self.print(&format!("{id} is refilled up to {last}, and votes again"));
             }
         }
-        if !writes.is_empty() {
-            self.say(format_args!("{id} saves {}", writes.join("; ")));
+        if let Some(role) = effects.new_role {
+            self.print(&format!("{id} is {} in {}", show::role(role), node.term()));
         }
-        !crash
     }
 
     fn send(&mut self, from: ServerId, call: Outgoing) {
-        let number = self.next_number;
-        self.next_number += 1;
-        self.say(format_args!("{from} sends #{number} to {}: {}", call.to, show::request(&call)));
+        self.last_call_number += 1;
+        let number = self.last_call_number;
+        self.print(&format!("{from} sends #{number} to {}: {}", call.to, show::request(&call)));
+
         let caller_start = self.server(from).starts;
         let request = InFlight { number, from, to: call.to, caller_start, call, reply: None };
         self.in_flight.push_back(request);
@@ -247,7 +220,7 @@ impl Group {
 
     fn install(&mut self, id: ServerId, snapshot: &Snapshot) {
         let state = String::from_utf8_lossy(&snapshot.data).into_owned();
-        self.say(format_args!(
+        self.print(&format!(
             "{id} gives the service the snapshot up to {}: {state}",
             snapshot.last
         ));
@@ -257,35 +230,41 @@ impl Group {
     fn apply(&mut self, id: ServerId, node: &Node, index: Index) {
         let entry = node.entry(index).expect("a committed entry is not in the log").clone();
         let command = show::command(&entry.command);
-        self.say(format_args!("{id} applies {index}@{}: {command}", entry.term));
+        self.print(&format!("{id} applies {index}@{}: {command}", entry.term));
+
         let server = self.server(id);
         assert_eq!(server.applied.next(), index, "{id} applies in index order");
         server.applied = index;
+
         // State Machine Safety (Figure 3).
         let first = self.applied.entry(index).or_insert_with(|| entry.clone());
         assert_eq!(*first, entry, "{id} applies another entry at {index} than others did");
     }
 
     /// Election Safety (Figure 3).
-    fn check_leader(&mut self, node: &Node) {
+    fn check_single_leader(&mut self, node: &Node) {
         if node.is_leader() {
             let leader = *self.leaders.entry(node.term()).or_insert(node.id());
             assert_eq!(leader, node.id(), "two leaders in {}", node.term());
         }
     }
+}
 
+/// Clocks and timers.
+impl Group {
     /// Advances a server's clock and fires the timers that are due.
     pub fn tick(&mut self, id: ServerId, ticks: u64) -> Result<(), Error> {
-        self.node(id)?;
-        let server = self.server(id);
-        server.now = server.now + ticks;
+        self.node(id)?; // the clock must not move if the command fails
+        self.wait(ticks, Some(id));
         self.step(id, Event::Tick).map(drop)
     }
 
     /// Advances the clock of one server or of all, without firing any timers.
     pub fn wait(&mut self, ticks: u64, id: Option<ServerId>) {
-        for server in self.servers.iter_mut().filter(|it| id.is_none_or(|id| it.config.id == id)) {
-            server.now = server.now + ticks;
+        for server in &mut self.servers {
+            if id.is_none_or(|id| server.config.id == id) {
+                server.now = server.now + ticks;
+            }
         }
     }
 
@@ -306,19 +285,22 @@ impl Group {
         let interval = self.server(id).config.timing.heartbeat;
         self.tick(id, interval)
     }
+}
 
+/// Requests from clients, services and operators. A server's refusal is output, and not an error.
+impl Group {
     pub fn propose(&mut self, id: ServerId, command: &str) -> Result<(), Error> {
         let effects = self.step(id, Event::Propose(Command::from(command)))?;
         match effects.proposed {
-            Some(at) => self.say(format_args!("{id} accepts {command} as entry {at}")),
+            Some(position) => self.print(&format!("{id} accepts {command} as entry {position}")),
             None => {
-                let why = match effects.rejected {
+                let reason = match effects.rejected {
                     None => "it does not lead",
                     Some(ProposeRejected::Overloaded) => "too much is not committed",
                     Some(ProposeRejected::Transferring) => "it is transferring its leadership",
                     Some(ProposeRejected::Reserved) => "it begins like a change of the members",
                 };
-                self.say(format_args!("{id} rejects {command}: {why}"));
+                self.print(&format!("{id} rejects {command}: {reason}"));
             }
         }
         Ok(())
@@ -327,57 +309,56 @@ impl Group {
     pub fn read(&mut self, id: ServerId) -> Result<(), Error> {
         let effects = self.step(id, Event::Read)?;
         match effects.read {
-            Some(Ok(read)) => self.say(format_args!("{id} accepts read {read}")),
-            Some(Err(error)) => self.say(format_args!("{id} rejects the read: {error}")),
+            Some(Ok(read)) => self.print(&format!("{id} accepts read {read}")),
+            Some(Err(error)) => self.print(&format!("{id} rejects the read: {error}")),
             None => return Err("the server went down".into()),
         }
-        self.confirmed(id, &effects);
+        self.print_confirmed_reads(id, &effects);
         Ok(())
     }
 
     /// Asks a leader to transfer its leadership.
     pub fn transfer(&mut self, id: ServerId, to: Option<ServerId>) -> Result<(), Error> {
         match self.step(id, Event::TransferLeadership { to })?.transfer {
-            Some(Ok(to)) => self.say(format_args!("{id} transfers its leadership to {to}")),
-            Some(Err(error)) => self.say(format_args!("{id} rejects: {error}")),
+            Some(Ok(to)) => self.print(&format!("{id} transfers its leadership to {to}")),
+            Some(Err(error)) => self.print(&format!("{id} rejects: {error}")),
             None => return Err("the server went down".into()),
         }
         Ok(())
     }
 
-    /// Asks a leader to change the members, or to propose the current ones again.
-    pub fn change(
-        &mut self,
-        leader: ServerId,
-        change: Option<(ServerId, MemberKind)>,
-    ) -> Result<(), Error> {
-        let now = self.node(leader)?.members();
-        let kind = |id| match change {
-            Some((changed, kind)) if id == changed => kind,
-            _ if now.voters.contains(id) => MemberKind::Voter,
-            _ if now.learners.contains(id) => MemberKind::Learner,
-            _ => MemberKind::Removed,
+    /// All servers in the order of their ids, each with the membership that `leader` knows for it.
+    pub fn member_list(&self, leader: ServerId) -> Result<Vec<Member>, Error> {
+        let members = self.node(leader)?.members();
+        let kind_of = |id| {
+            if members.voters.contains(id) {
+                MemberKind::Voter
+            } else if members.learners.contains(id) {
+                MemberKind::Learner
+            } else {
+                MemberKind::Removed
+            }
         };
-        let member = |id| Member { id, kind: kind(id), address: String::new() };
-        let to: Vec<Member> = self.ids().map(member).collect();
-        let mut outcome = None;
-        let _ = self.step_with(leader, |node, now| {
-            let (effects, changed) = node.change_members(now, &to);
-            outcome = Some(changed);
-            effects
-        })?;
+        Ok(self.ids().map(|id| Member { id, kind: kind_of(id), address: String::new() }).collect())
+    }
+
+    /// Asks a leader to append a membership entry.
+    pub fn propose_members(&mut self, leader: ServerId, list: &[Member]) -> Result<(), Error> {
+        let now = self.server(leader).now;
+        let (effects, outcome) = self.node_mut(leader)?.change_members(now, list);
+        let _ = self.carry_out(leader, effects)?;
         match outcome {
-            Some(Ok(at)) => self.say(format_args!("{leader} accepts the change as entry {at}")),
-            Some(Err(error)) => self.say(format_args!("{leader} rejects: {error}")),
-            None => return Err("the server went down".into()),
+            Ok(position) => self.print(&format!("{leader} accepts the change as entry {position}")),
+            Err(error) => self.print(&format!("{leader} rejects: {error}")),
         }
         Ok(())
     }
 
-    fn confirmed(&mut self, id: ServerId, effects: &Effects) {
+    fn print_confirmed_reads(&mut self, id: ServerId, effects: &Effects) {
         if let Some(ConfirmedReads { up_to, index }) = effects.confirmed {
-            let line = "may answer reads up to";
-            self.say(format_args!("{id} {line} {up_to} from a state that includes entry {index}"));
+            self.print(&format!(
+                "{id} may answer reads up to {up_to} from a state that includes entry {index}"
+            ));
         }
     }
 
@@ -387,32 +368,34 @@ impl Group {
         self.step(id, Event::SnapshotTaken { index: Index::new(index), data, checksum: 0 })
             .map(drop)
     }
+}
 
-    /// Delivers the message at this position of the queue.
-    pub fn deliver(&mut self, position: usize) -> Result<(), Error> {
-        let message = self.in_flight.remove(position).expect("a position in the queue");
-        let InFlight { number, from, to, caller_start, call, reply } = message;
-        let answer = if reply.is_some() { "the answer to " } else { "" };
-        let receiver = &self.servers[to.get()];
-        let lost = if self.are_partitioned(from, to) {
-            Some("they are partitioned")
-        } else if receiver.node.is_none() {
-            Some("the receiver is down")
-        } else if reply.is_some() && receiver.starts != caller_start {
-            Some("the caller has restarted")
-        } else {
-            None
-        };
-        if let Some(why) = lost {
-            self.say(format_args!("{answer}#{number} from {from} to {to} is lost: {why}"));
+/// The network.
+impl Group {
+    /// Delivers messages in the order in which they were sent, until none is left.
+    pub fn deliver_all(&mut self) -> Result<(), Error> {
+        for _ in 0..MAX_DELIVERIES {
+            let Some(oldest) = self.in_flight.front() else { return Ok(()) };
+            self.deliver(oldest.id())?;
+        }
+        Err(format!("{MAX_DELIVERIES} messages did not end the conversation").into())
+    }
+
+    /// Delivers one message, unless a fault prevents that. The answer to a request joins the queue.
+    pub fn deliver(&mut self, id: MessageId) -> Result<(), Error> {
+        let message = self.take_message(id)?;
+        if let Some(reason) = self.reason_for_loss(&message) {
+            self.print(&format!("{} to {} is lost: {reason}", message.label(), message.to));
             return Ok(());
         }
-        self.say(format_args!("{answer}#{number} from {from} reaches {to}"));
+        self.print(&format!("{} reaches {}", message.label(), message.to));
+
+        let InFlight { number, from, to, caller_start, call, reply } = message;
         if let Some(reply) = reply {
             let effects = self.step(to, Event::Reply { from, sent: call.sent, reply })?;
-            self.confirmed(to, &effects);
+            self.print_confirmed_reads(to, &effects);
         } else if let Some(reply) = self.step(to, Event::Request(call.request.clone()))?.reply {
-            self.say(format_args!("{to} answers #{number}: {}", show::reply(&reply)));
+            self.print(&format!("{to} answers #{number}: {}", show::reply(&reply)));
             let reply = Some(reply);
             let answer = InFlight { number, from: to, to: from, caller_start, call, reply };
             self.in_flight.push_back(answer);
@@ -420,69 +403,90 @@ impl Group {
         Ok(())
     }
 
-    /// Drops the message at this position of the queue. No server learns of it.
-    pub fn lose(&mut self, position: usize) {
-        let message = self.in_flight.remove(position).expect("a position in the queue");
-        let answer = if message.reply.is_some() { "the answer to " } else { "" };
-        let InFlight { number, from, to, .. } = message;
-        self.say(format_args!("{answer}#{number} from {from} to {to} is lost"));
+    /// Why the message cannot arrive now, or `None` if it can.
+    fn reason_for_loss(&self, message: &InFlight) -> Option<&'static str> {
+        let receiver = &self.servers[message.to.get()];
+        if self.are_partitioned(message.from, message.to) {
+            Some("they are partitioned")
+        } else if receiver.node.is_none() {
+            Some("the receiver is down")
+        } else if message.reply.is_some() && receiver.starts != message.caller_start {
+            Some("the caller has restarted")
+        } else {
+            None
+        }
     }
 
-    /// Adds a copy of the message at this position to the end of the queue.
-    pub fn duplicate(&mut self, position: usize) {
-        let copy = self.in_flight[position].clone();
+    /// Drops a message. No server learns of it.
+    pub fn lose(&mut self, id: MessageId) -> Result<(), Error> {
+        let message = self.take_message(id)?;
+        self.print(&format!("{} to {} is lost", message.label(), message.to));
+        Ok(())
+    }
+
+    /// Adds a copy of a message to the end of the queue.
+    pub fn duplicate(&mut self, id: MessageId) -> Result<(), Error> {
+        let copy = self.in_flight[self.position_of(id)?].clone();
         self.in_flight.push_back(copy);
+        Ok(())
     }
 
-    pub fn partition(&mut self, side: BTreeSet<ServerId>) {
-        self.side = Some(side);
+    fn take_message(&mut self, id: MessageId) -> Result<InFlight, Error> {
+        let position = self.position_of(id)?;
+        Ok(self.in_flight.remove(position).expect("the position is in the queue"))
     }
 
-    fn are_partitioned(&self, from: ServerId, to: ServerId) -> bool {
-        self.side.as_ref().is_some_and(|side| side.contains(&from) != side.contains(&to))
+    /// Where the first copy of a message is in the queue.
+    fn position_of(&self, id: MessageId) -> Result<usize, Error> {
+        let position = self.in_flight.iter().position(|message| message.id() == id);
+        position
+            .ok_or_else(|| format!("no message {} is on its way to {}", id.number, id.to).into())
+    }
+
+    /// Separates these servers from all others, in place of any earlier partition.
+    pub fn partition(&mut self, cut_off: Vec<ServerId>) {
+        self.cut_off = cut_off;
     }
 
     pub fn heal(&mut self) {
-        self.side = None;
+        self.cut_off.clear();
     }
 
+    fn are_partitioned(&self, from: ServerId, to: ServerId) -> bool {
+        self.cut_off.contains(&from) != self.cut_off.contains(&to)
+    }
+}
+
+/// Crashes and disks.
+impl Group {
     /// Crashes a server, which loses everything except its disk.
     pub fn crash(&mut self, id: ServerId) {
-        self.say(format_args!("{id} crashes"));
+        self.print(&format!("{id} crashes"));
         self.server(id).node = None;
     }
 
-    /// Makes the server crash in its next save; see [`Server::torn_after`].
-    pub fn crash_in_save(&mut self, id: ServerId, torn_after: Option<usize>) {
-        self.server(id).torn_after = torn_after;
-        self.server(id).crash_in_save = true;
+    /// Makes the server crash in its next save.
+    pub fn crash_in_save(&mut self, id: ServerId, crash: SaveCrash) {
+        self.server(id).planned_crash = Some(crash);
     }
 
-    /// Replaces the disk of a stopped server by an empty one.
+    /// Replaces the disk of a crashed server by an empty one.
     pub fn wipe(&mut self, id: ServerId) -> Result<(), Error> {
-        if self.servers[id.get()].node.is_some() {
-            return Err(format!("{id} is not down").into());
-        }
-        self.server(id).disk = Saved::default();
+        self.crashed_server(id)?.disk = Saved::default();
         Ok(())
     }
 
     pub fn restart(&mut self, id: ServerId) -> Result<(), Error> {
-        if self.servers[id.get()].node.is_some() {
-            return Err(format!("{id} is not down").into());
-        }
-        let server = self.server(id);
-        let node = server.restore()?;
-        server.starts += 1;
-        server.applied = node.base().index;
-        let line = show::status(&node);
-        server.node = Some(node);
-        self.say(format_args!("{id} restarts: {line}"));
+        let status = show::status(self.crashed_server(id)?.start()?);
+        self.print(&format!("{id} restarts: {status}"));
         Ok(())
     }
 
-    pub fn status(&mut self, id: ServerId) {
-        let line = self.servers[id.get()].node.as_ref().map_or("down".to_owned(), show::status);
-        self.say(format_args!("{id} {line}"));
+    fn crashed_server(&mut self, id: ServerId) -> Result<&mut Server, Error> {
+        let server = self.server(id);
+        if server.node.is_some() {
+            return Err(format!("{id} is not down").into());
+        }
+        Ok(server)
     }
 }

@@ -1,7 +1,11 @@
-//! Formats messages and states as text.
+//! Formats messages and states for the output of the scenarios.
+//!
+//! Each function is named after what it shows, and is meant to be called as in `show::log(node)`.
+//! The scripts record this text and the book's figures are drawn from it, so a change in the
+//! wording affects both. `3@T2` is the log position with index 3 and term 2.
 
-use raft_core::consensus::{Member, MemberKind, Members, Node, Outgoing, Past, RoleKind, Servers};
-use raft_core::messages::{AppendOutcome, Reply, Request, VoteKind};
+use raft_core::consensus::{Member, Members, Node, Outgoing, Past, RoleKind, Servers};
+use raft_core::messages::{AppendEntriesArgs, AppendOutcome, Reply, Request, VoteKind};
 use raft_core::types::{Command, Index, LogPosition, ServerId};
 
 pub fn role(role: RoleKind) -> &'static str {
@@ -19,7 +23,7 @@ pub fn vote(voted_for: Option<ServerId>) -> String {
 
 /// Describes a change in what a server knows about its past in the group. Empty if there is no
 /// change.
-pub fn past(before: Past, now: Past) -> &'static str {
+pub fn past_change(before: Past, now: Past) -> &'static str {
     match now {
         Past::Member if before != now => ", has known a leader",
         Past::Recovering if before != now => ", may have lost its disk",
@@ -27,18 +31,22 @@ pub fn past(before: Past, now: Past) -> &'static str {
     }
 }
 
+/// The text of a client's command, or the members in a membership entry.
 pub fn command(command: &Command) -> String {
-    let Some(list) = Member::decode(command) else {
-        return String::from_utf8_lossy(command.as_bytes()).into_owned();
-    };
-    let ids = |kind| list.iter().filter(move |it| it.kind == kind).map(|it| it.id).collect();
-    members(Members { voters: ids(MemberKind::Voter), learners: ids(MemberKind::Learner) })
+    match Member::decode(command) {
+        Some(list) => members(Members::of(&list)),
+        None => String::from_utf8_lossy(command.as_bytes()).into_owned(),
+    }
 }
 
-pub fn members(Members { voters, learners }: Members) -> String {
+/// For example, `voters S0 S1, learners S2`.
+fn members(Members { voters, learners }: Members) -> String {
     let names = |set: Servers| set.iter().map(|id| format!(" {id}")).collect::<String>();
-    let learners = if learners.is_empty() { "" } else { &format!(", learners{}", names(learners)) };
-    format!("voters{}{learners}", names(voters))
+    if learners.is_empty() {
+        format!("voters{}", names(voters))
+    } else {
+        format!("voters{}, learners{}", names(voters), names(learners))
+    }
 }
 
 /// The terms of the entries, as in the paper's figures: `[1 1 2]`. A snapshot replaces the entries
@@ -54,6 +62,8 @@ pub fn log(node: &Node) -> String {
     }
 }
 
+/// One line about a server. Role and vote are padded to the widths of `candidate` and `vote for
+/// S0`, so that the lines of a group form columns. The members appear only if they can change.
 pub fn status(node: &Node) -> String {
     let view = node.view();
     let members = match node.config().members {
@@ -81,25 +91,7 @@ pub fn request(call: &Outgoing) -> String {
             };
             format!("{name} {}, its log ends at {}", args.term, args.last)
         }
-        Request::Append(args) => {
-            let from = args.prev.index.next();
-            let commit = args.leader_commit;
-            let entries = match args.entries.len() {
-                0 => "no entries".to_owned(),
-                1 => format!("entry {from}"),
-                more => format!("entries {from} to {}", args.prev.index + more),
-            };
-            let terms: Vec<_> = args.entries.iter().map(|entry| entry.term.to_string()).collect();
-            let terms =
-                if terms.is_empty() { String::new() } else { format!(" [{}]", terms.join(" ")) };
-            let refill = args
-                .refill
-                .map_or(String::new(), |refill| format!("; ends the recovery at {}", refill.last));
-            format!(
-                "AppendEntries {}, after {}: {entries}{terms}; commit {commit}{refill}",
-                args.term, args.prev
-            )
-        }
+        Request::Append(args) => append_entries(args),
         Request::Snapshot(args) => {
             format!("InstallSnapshot {}, up to {}", args.term, args.snapshot.last)
         }
@@ -107,6 +99,26 @@ pub fn request(call: &Outgoing) -> String {
     }
 }
 
+/// For example, `AppendEntries T2, after 1@T1: entries 2 to 3 [T1 T2]; commit 1`.
+fn append_entries(args: &AppendEntriesArgs) -> String {
+    let AppendEntriesArgs { term, prev, leader_commit, .. } = args;
+
+    let first = prev.index.next();
+    let terms: Vec<_> = args.entries.iter().map(|entry| entry.term.to_string()).collect();
+    let entries = match terms.as_slice() {
+        [] => "no entries".to_owned(),
+        [term] => format!("entry {first} [{term}]"),
+        _ => format!("entries {first} to {} [{}]", prev.index + terms.len(), terms.join(" ")),
+    };
+
+    let mut text = format!("AppendEntries {term}, after {prev}: {entries}; commit {leader_commit}");
+    if let Some(refill) = args.refill {
+        text += &format!("; ends the recovery at {}", refill.last);
+    }
+    text
+}
+
+/// The term of the server that replies, followed by its answer.
 pub fn reply(reply: &Reply) -> String {
     match reply {
         Reply::Vote(reply) => {
@@ -121,6 +133,7 @@ pub fn reply(reply: &Reply) -> String {
     }
 }
 
+/// The suffix for a reply with a nonce, which only a server that has lost its disk sends.
 fn recovering(nonce: Option<u64>) -> &'static str {
     if nonce.is_some() { "; this server recovers" } else { "" }
 }

@@ -1,5 +1,9 @@
 //! The runs behind the book's step-through figures. Their scripts are in `docs/figures`, and
 //! `maintenance/figures.md` describes the commands that this file adds to those of the scenarios.
+//!
+//! A scenario prints every event, whereas a figure prints only *frames*, from which the book draws
+//! its pictures. A frame has a line for each server, each message in flight, and each client. In a
+//! message's line, `S0 -> S1` means that it will arrive, and `S0 -x S1` that it will be lost.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,8 +14,9 @@ use raft_core::messages::{AppendOutcome, Reply, Request};
 use raft_core::timing::Time;
 use raft_core::types::{Index, ServerId};
 
-use super::{Error, Group, InFlight, Server, always};
-use crate::commands::Script;
+use super::{Error, Group, InFlight};
+use crate::commands::{Args, Script, take_number, take_server};
+use crate::server::fixed_timeout;
 use crate::show;
 
 #[test]
@@ -30,6 +35,7 @@ fn the_figures_of_the_book_are_current() -> std::io::Result<()> {
 #[derive(Default)]
 struct Figure {
     script: Script,
+    /// The calls of all clients so far.
     puts: Vec<Put>,
     /// The messages that `drop` has removed since the last frame.
     dropped: Vec<InFlight>,
@@ -43,113 +49,173 @@ struct Put {
     client: String,
     server: ServerId,
     command: String,
-    /// The index that the server has given to the command. `None` while the request is in flight.
-    index: Option<Index>,
-    is_answered: bool,
+    stage: PutStage,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum PutStage {
+    /// The request is on its way to the server.
+    Sent,
+    /// The server has appended the command at this index.
+    Appended(Index),
+    Answered,
+}
+
+/// What a frame says will become of a message.
+#[derive(Clone, Copy)]
+enum Fate {
+    Arrives,
+    Lost,
 }
 
 impl Runner for Figure {
     type Command = Command;
 
     fn run(&mut self, command: &Command, context: &Context) -> Result<String, Error> {
-        let (group, mut args) = (&mut self.script.group, command.consume_args());
         match command.name.as_str() {
-            "frame" => return self.frame(),
-            "put" => {
-                let mut next =
-                    || args.next_pos().ok_or("`put` needs a client, a server and a write");
-                let (client, server) = (next()?.to_owned(), group.id(next()?)?);
-                let command = next()?.to_owned();
-                self.puts.push(Put { client, server, command, index: None, is_answered: false });
-            }
-            "drop" => {
-                let (mut before, mut lose) = (group.in_flight.clone(), command.clone());
-                "lose".clone_into(&mut lose.name);
-                self.script.run(&lose, context)?;
-                let left = &self.script.group.in_flight;
-                before.retain(|gone| left.iter().all(|it| it.number != gone.number));
-                self.dropped.extend(before);
-                return Ok(String::new());
-            }
-            "track" => self.tracked = Some(group.id(args.next_pos().ok_or("which leader?")?)?),
-            "snapshot" => {
-                let id = group.id(args.next_pos().ok_or("which server?")?)?;
-                let index = args.next_pos().ok_or("up to which index?")?.parse()?;
-                if group.server(id).applied != Index::new(index) {
-                    return Err(format!("the store of {id} is not the one after {index}").into());
-                }
-                group.snapshot(id, index)?;
-            }
-            "run" => group.run(args.next_pos().ok_or("for how many ms?")?.parse()?)?,
-            "draw" => {
-                for id in group.ids() {
-                    let server = group.server(id);
-                    let Some(timeout) = args.take_key(&id.to_string()) else { continue };
-                    server.timeout = timeout.parse()?;
-                    // A server draws its first timeout as it starts.
-                    if server.now == Time::ZERO {
-                        server.node = Some(server.restore()?);
-                    }
-                }
-            }
-            _ => return self.script.run(command, context).map(|_| String::new()),
+            "frame" => return self.end_frame(),
+            "drop" => self.drop_messages(command, context)?,
+            _ => self.execute(command, context)?,
         }
-        args.reject_next()?;
         Ok(String::new())
     }
 }
 
 impl Figure {
-    /// One line for each server, each client and each message in flight. The clients' requests and
-    /// the replies to them arrive when the frame is over.
-    fn frame(&mut self) -> Result<String, Error> {
+    /// Executes a command of the figures, or else passes it to the scenario and discards the
+    /// output.
+    fn execute(&mut self, command: &Command, context: &Context) -> Result<(), Error> {
+        let group = &mut self.script.group;
+        let args = &mut command.consume_args();
+        match command.name.as_str() {
+            "put" => self.puts.push(Put::parse(group, args)?),
+            "track" => self.tracked = Some(take_server(group, args)?),
+            "snapshot" => group.snapshot_store(take_server(group, args)?, take_number(args)?)?,
+            "run" => group.run_clocks(take_number(args)?)?,
+            "draw" => group.set_election_timeouts(args)?,
+            _ => return self.script.run(command, context).map(drop),
+        }
+        args.reject_next()?;
+        Ok(())
+    }
+
+    /// Like the scenarios' `lose`, but remembers the messages for the next frame.
+    fn drop_messages(&mut self, command: &Command, context: &Context) -> Result<(), Error> {
+        let before = self.script.group.in_flight.clone();
+        let mut lose = command.clone();
+        "lose".clone_into(&mut lose.name);
+        self.script.run(&lose, context)?;
+
+        let remaining = &self.script.group.in_flight;
+        let is_gone =
+            |message: &InFlight| remaining.iter().all(|kept| kept.number != message.number);
+        self.dropped.extend(before.into_iter().filter(is_gone));
+        Ok(())
+    }
+
+    /// Returns the text of the current frame. The clients' requests and the replies to them arrive
+    /// when the frame is over.
+    fn end_frame(&mut self) -> Result<String, Error> {
         let group = &mut self.script.group;
         let mut lines = Vec::new();
-        for (id, server) in group.ids().zip(&group.servers) {
-            let progress = self.tracked.and_then(|leader| group.progress(leader, id));
-            lines.push(format!(
-                "{id} {}{}",
-                group.state(id, server)?,
-                progress.unwrap_or_default()
-            ));
+
+        for id in group.ids() {
+            let state = group.describe_server(id)?;
+            let progress = self.tracked.and_then(|leader| group.describe_progress(leader, id));
+            lines.push(format!("{id} {state}{}", progress.unwrap_or_default()));
         }
-        lines.extend(group.in_flight.iter().map(|it| {
-            message(it, group.are_partitioned(it.from, it.to) || group.node(it.to).is_err())
-        }));
-        lines.extend(self.dropped.drain(..).map(|it| message(&it, true)));
-        for Put { client, server, command, index, is_answered } in &mut self.puts {
-            lines.push(format!("{client} {}", if *is_answered { "has OK" } else { "waits" }));
-            match *index {
-                None => {
-                    lines.push(format!("{client} -> {server}: Put {command}"));
-                    group.propose(*server, command)?;
-                    *index = Some(group.node(*server)?.last().index);
-                }
-                Some(index) if !*is_answered && group.server(*server).applied >= index => {
-                    let applied = show::command(&group.applied[&index].command);
-                    lines.push(format!("{server} -> {client}: the result of {applied}"));
-                    *is_answered = true;
-                }
-                Some(_) => {}
+
+        for message in &group.in_flight {
+            lines.push(describe_message(message, group.fate_of(message)));
+        }
+        for message in self.dropped.drain(..) {
+            lines.push(describe_message(&message, Fate::Lost));
+        }
+
+        for put in &mut self.puts {
+            let state = if put.stage == PutStage::Answered { "has OK" } else { "waits" };
+            lines.push(format!("{} {state}", put.client));
+            if let Some(message) = put.advance(group)? {
+                lines.push(message);
             }
         }
         Ok(lines.join("\n") + "\n")
     }
 }
 
-fn message(InFlight { from, to, call, reply, .. }: &InFlight, is_lost: bool) -> String {
+impl Put {
+    /// Parses arguments such as `Alice S0 "x=a"`.
+    fn parse(group: &Group, args: &mut Args<'_>) -> Result<Put, Error> {
+        const USAGE: &str = "`put` needs a client, a server and a write";
+        Ok(Put {
+            client: args.next_pos().ok_or(USAGE)?.to_owned(),
+            server: group.id(args.next_pos().ok_or(USAGE)?)?,
+            command: args.next_pos().ok_or(USAGE)?.to_owned(),
+            stage: PutStage::Sent,
+        })
+    }
+
+    /// Delivers the request, or the reply if it is ready. Returns the line for that message.
+    fn advance(&mut self, group: &mut Group) -> Result<Option<String>, Error> {
+        let Put { ref client, server, ref command, stage } = *self;
+        match stage {
+            PutStage::Sent => {
+                group.propose(server, command)?;
+                self.stage = PutStage::Appended(group.node(server)?.last().index);
+                Ok(Some(format!("{client} -> {server}: Put {command}")))
+            }
+            PutStage::Appended(index) if group.server(server).applied >= index => {
+                self.stage = PutStage::Answered;
+                let applied = show::command(&group.applied[&index].command);
+                Ok(Some(format!("{server} -> {client}: the result of {applied}")))
+            }
+            PutStage::Appended(_) | PutStage::Answered => Ok(None),
+        }
+    }
+}
+
+fn describe_message(message: &InFlight, fate: Fate) -> String {
+    let InFlight { from, to, call, reply, .. } = message;
     let mut text = reply.as_ref().map_or_else(|| show::request(call), show::reply);
+
+    // The reader no longer sees the request, so say what an acknowledgement covers.
     if let (Request::Append(args), Some(Reply::Append(reply))) = (&call.request, reply)
         && reply.outcome == AppendOutcome::Matched
     {
         text += &format!(" up to {}", args.prev.index + args.entries.len());
     }
-    format!("{from} {} {to}: {text}", if is_lost { "-x" } else { "->" })
+
+    match fate {
+        Fate::Arrives => format!("{from} -> {to}: {text}"),
+        Fate::Lost => format!("{from} -x {to}: {text}"),
+    }
 }
 
 impl Group {
+    /// Takes a snapshot, which must be of the store that the figure shows for this server.
+    fn snapshot_store(&mut self, id: ServerId, index: u64) -> Result<(), Error> {
+        if self.server(id).applied != Index::new(index) {
+            return Err(format!("the store of {id} is not the one after {index}").into());
+        }
+        self.snapshot(id, index)
+    }
+
+    /// Sets the timeouts that servers draw from now on, given arguments such as `S0=320`.
+    fn set_election_timeouts(&mut self, args: &mut Args<'_>) -> Result<(), Error> {
+        for id in self.ids() {
+            let Some(timeout) = args.take_key(&id.to_string()) else { continue };
+            let server = self.server(id);
+            server.election_timeout = timeout.parse()?;
+            // A server draws its first timeout as it starts.
+            if server.now == Time::ZERO {
+                server.node = Some(server.node_from_disk()?);
+            }
+        }
+        Ok(())
+    }
+
     /// Advances all clocks together, and fires each timer when it is due.
-    fn run(&mut self, ticks: u64) -> Result<(), Error> {
+    fn run_clocks(&mut self, ticks: u64) -> Result<(), Error> {
         for _ in 0..ticks {
             self.wait(1, None);
             for id in self.ids() {
@@ -162,19 +228,37 @@ impl Group {
         Ok(())
     }
 
-    /// A server's status, with a note for each further thing that a figure can show.
-    fn state(&self, id: ServerId, server: &Server) -> Result<String, Error> {
-        let node = server.node.clone().map_or_else(|| server.restore(), Ok)?;
+    fn fate_of(&self, message: &InFlight) -> Fate {
+        let receiver_is_down = self.node(message.to).is_err();
+        if receiver_is_down || self.are_partitioned(message.from, message.to) {
+            Fate::Lost
+        } else {
+            Fate::Arrives
+        }
+    }
+
+    /// A server's status, with a note for each further thing that a figure can show. A server that
+    /// is down is shown with the state on its disk.
+    fn describe_server(&self, id: ServerId) -> Result<String, Error> {
+        let server = &self.servers[id.get()];
+        let node = match &server.node {
+            Some(node) => node.clone(),
+            None => server.node_from_disk()?,
+        };
+
         let mut line = show::status(&node);
         if server.node.is_none() {
             line += "; down";
         } else if !node.is_leader() {
             line += &format!("; timer {}", timeout_at(&node)?.since(server.now));
         }
-        if self.side.as_ref().is_some_and(|side| side.contains(&id)) {
+        if self.cut_off.contains(&id) {
             line += "; cut off";
         }
-        let commands: Vec<_> = node.entries().map(|(_, it)| show::command(&it.command)).collect();
+
+        // These notes appear only in figures whose commands are writes of the form `key=value`.
+        let commands: Vec<_> =
+            node.entries().map(|(_, entry)| show::command(&entry.command)).collect();
         let in_memory = if server.node.is_some() { server.applied } else { Index::ZERO };
         let notes = [
             ("snapshot", self.store_after(node.base().index)),
@@ -189,20 +273,29 @@ impl Group {
 
     /// The store that results from the commands up to this index that have the form `key=value`.
     fn store_after(&self, index: Index) -> String {
-        let commands = self.applied.range(..=index).map(|(_, it)| show::command(&it.command));
-        let by_key = commands.filter_map(|it| Some((it.split_once('=')?.0.to_owned(), it)));
-        Vec::from_iter(BTreeMap::from_iter(by_key).into_values()).join(" ")
+        let mut last_write_by_key = BTreeMap::new();
+        for (_, entry) in self.applied.range(..=index) {
+            let command = show::command(&entry.command);
+            if let Some((key, _value)) = command.split_once('=') {
+                last_write_by_key.insert(key.to_owned(), command);
+            }
+        }
+        Vec::from_iter(last_write_by_key.into_values()).join(" ")
     }
 
     /// The leader's `nextIndex` and `matchIndex` for a follower. The core raises the former when it
     /// sends entries, and Figure 2 only when they are acknowledged. The book follows Figure 2.
-    fn progress(&self, leader: ServerId, follower: ServerId) -> Option<String> {
+    fn describe_progress(&self, leader: ServerId, follower: ServerId) -> Option<String> {
         let progress = self.node(leader).ok()?.progress(follower)?;
-        let open = self.in_flight.iter().find_map(|it| match &it.call.request {
-            Request::Append(args) if it.call.to == follower => Some(args.prev.index.next()),
-            _ => None,
-        });
-        Some(format!("; next {}; match {}", open.unwrap_or(progress.next), progress.matched))
+        let first_in_flight =
+            self.in_flight.iter().find_map(|message| match &message.call.request {
+                Request::Append(args) if message.call.to == follower => {
+                    Some(args.prev.index.next())
+                }
+                _ => None,
+            });
+        let next = first_in_flight.unwrap_or(progress.next);
+        Some(format!("; next {next}; match {}", progress.matched))
     }
 }
 
@@ -210,9 +303,12 @@ impl Group {
 /// up to repeat its requests, so we let a copy of it run until its term changes.
 fn timeout_at(node: &Node) -> Result<Time, Error> {
     let mut copy = node.clone();
-    for _ in 0..node.config().timing.election_max {
+    let election_max = node.config().timing.election_max;
+
+    // Each deadline is at least one tick after the last, which bounds the number of steps.
+    for _ in 0..election_max {
         let due = copy.wake_at();
-        let _ = copy.step(due, Event::Tick, &mut always(0));
+        let _ = copy.step(due, Event::Tick, &mut fixed_timeout(election_max));
         if copy.term() > node.term() {
             return Ok(due);
         }
