@@ -60,8 +60,8 @@ impl Tuning {
         let one_way_millis = u64::try_from(one_way.as_millis()).unwrap_or(u64::MAX / 64);
         let round_trip = one_way_millis.saturating_mul(2);
 
-        // An election timeout must cover the pre-vote, the vote and the winner's first heartbeat.
-        // A request is resent only if its reply takes twice as long as expected.
+        // The defaults assume a fast network, so add three round trips to the election timeout,
+        // and two to the time after which a request is resent.
         let standard = Timing::default();
         let election_min = standard.election_min.saturating_add(round_trip.saturating_mul(3));
         let timing = Timing {
