@@ -67,6 +67,20 @@ pub trait StateMachine: Snapshot + Send + 'static {
     /// new state are not in memory together.
     fn discard(&mut self) {}
 
+    /// Restores a snapshot from the disk or from the leader. This crate's wrappers around a machine
+    /// override it, because they can recognise the snapshot of an initial state.
+    #[doc(hidden)]
+    fn restore_saved(
+        &mut self,
+        snapshot: &[u8],
+        restoration: crate::hooks::initial_state::Restoration,
+    ) -> Result<(), RestoreError>
+    where
+        Self: Sized,
+    {
+        restoration.replace(self, snapshot)
+    }
+
     /// The types that the user has written. This crate's wrappers around a machine override it, so
     /// that error messages don't name the wrapper.
     #[doc(hidden)]

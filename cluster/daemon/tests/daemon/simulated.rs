@@ -19,6 +19,7 @@ use rsm::{Snapshot as _, StateMachine};
 use serde::{Deserialize, Serialize};
 
 mod initial_state;
+mod settings;
 
 /// A sum. Its state has a `LogTime` whether it is timed or not.
 #[derive(Default, Serialize, Deserialize)]

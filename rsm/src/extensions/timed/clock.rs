@@ -91,6 +91,11 @@ impl Clock {
         self.now
     }
 
+    /// Whether any entry with a stamp has been executed.
+    pub(super) fn has_started(&self) -> bool {
+        self.last.is_some()
+    }
+
     /// Advances the clock to the stamp of the next entry. It ignores a stamp that is older than the
     /// last, which happens when a request had to wait for an upgrade.
     pub(super) fn advance(&mut self, stamp: Reading) {

@@ -49,6 +49,7 @@ use labgob::{Description, Fingerprint, NO_LIMIT, RoundTrip};
 
 use crate::exactly_once::handlers::Hosts;
 use crate::exactly_once::{ExactlyOnce, SessionEnded};
+use crate::hooks::initial_state::Restoration;
 use crate::hooks::read_back::UserTypes;
 use crate::queries::Queries;
 use crate::sessions::SESSION_WINDOW;
@@ -93,6 +94,13 @@ impl<M: Timed> Clocked<M> {
     pub fn machine(&self) -> &M {
         self.service.machine()
     }
+
+    /// Restores the clock, and returns the rest of the snapshot, which belongs to the service.
+    fn restore_clock<'s>(&mut self, snapshot: &'s [u8]) -> Result<&'s [u8], RestoreError> {
+        let mut decoder = labgob::Decoder::with_limit(snapshot, NO_LIMIT);
+        self.clock = decoder.decode()?;
+        Ok(&snapshot[decoder.position()..])
+    }
 }
 
 impl<M: Timed + fmt::Debug> fmt::Debug for Clocked<M> {
@@ -126,6 +134,19 @@ impl<M: Timed> StateMachine for Clocked<M> {
         self.service.discard();
     }
 
+    fn restore_saved(
+        &mut self,
+        snapshot: &[u8],
+        restoration: Restoration,
+    ) -> Result<(), RestoreError> {
+        let service = self.restore_clock(snapshot)?;
+        if self.clock.has_started() {
+            // Ticks change the state even without requests, so it is not the initial one.
+            return restoration.replace(&mut self.service, service);
+        }
+        self.service.restore_saved(service, restoration)
+    }
+
     fn user_types() -> UserTypes {
         UserTypes::of_service::<M>()
     }
@@ -142,9 +163,8 @@ impl<M: Timed> Snapshot for Clocked<M> {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        let mut decoder = labgob::Decoder::with_limit(snapshot, NO_LIMIT);
-        self.clock = decoder.decode()?;
-        self.service.restore(&snapshot[decoder.position()..])
+        let service = self.restore_clock(snapshot)?;
+        self.service.restore(service)
     }
 
     fn take_freed_bytes(&mut self) -> usize {

@@ -11,6 +11,7 @@ use raft::Command;
 
 use super::group::{Layout, Releases};
 use super::release::{Announcement, CanExecute, Incompatible};
+use crate::hooks::initial_state::{Occasion, Restoration};
 use crate::operation::Operation;
 use crate::reader::guarded;
 use crate::state_machine::{RestoreError, StateMachine};
@@ -48,11 +49,16 @@ impl<M: StateMachine> Format<M> {
     }
 
     /// Replaces the machine's state with the one in a snapshot.
-    pub(crate) fn restore(&self, machine: &mut M, snapshot: &[u8]) -> Result<(), RestoreError> {
+    pub(crate) fn restore(
+        &self,
+        machine: &mut M,
+        snapshot: &[u8],
+        occasion: Occasion,
+    ) -> Result<(), RestoreError> {
         if let Some(releases) = self.releases() {
-            return releases.restore(machine, snapshot);
+            return releases.restore(machine, snapshot, occasion);
         }
-        machine.restore(snapshot)
+        Restoration { occasion, missed_version: None }.replace(machine, snapshot)
     }
 
     /// Whether this command is an announcement rather than an operation.

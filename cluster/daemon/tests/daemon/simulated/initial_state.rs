@@ -15,17 +15,17 @@ fn timed<const START: u64>(line: &str, process: &Process) -> Exit {
     App::timed(Sum::<true>(START, LogTime::ZERO)).run(words(line), process)
 }
 
-const ALL: &[u8] = &[1, 2, 3];
+pub(super) const ALL: &[u8] = &[1, 2, 3];
 
 /// Restarts a server with the cluster's present program.
-fn restart(cluster: &mut Cluster, id: u8, members: &[u8]) {
+pub(super) fn restart(cluster: &mut Cluster, id: u8, members: &[u8]) {
     cluster.kill(id);
     cluster.serve(id, &format!("--cluster {}", list(members)));
     wait_for_page(id, "/readyz", "200 OK");
 }
 
 /// The sum of each server, as a new cluster finds it in a backup of that server.
-fn assert_sums(cluster: &mut Cluster, ids: &[u8], expected: u64) {
+pub(super) fn assert_sums(cluster: &mut Cluster, ids: &[u8], expected: u64) {
     labrt::sleep(Duration::from_secs(2));
     ids.iter().for_each(|id| cluster.kill(*id));
     for id in ids {

@@ -1,0 +1,297 @@
+//! A service whose `main` puts settings into its initial state, and what restarts do to its writes.
+//!
+//! | situation | outcome |
+//! |---|---|
+//! | an unstored setting, in a machine with a version, hash tables or a new field | it is kept |
+//! | founders start with a wrong setting | they warn, and a restart repairs them |
+//! | an empty disk with a wrong setting joins a cluster without snapshots | a restart repairs it |
+//! | a later build has another setting | the saved one applies, with a warning |
+//!
+//! `processes.rs` measures the memory that a large initial state needs.
+#![expect(clippy::disallowed_types, reason = "the order of hash tables must not matter")]
+
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
+
+use super::initial_state::{ALL, assert_sums, restart};
+use super::*;
+
+/// Defines one build of a machine that sells seats. All builds must give it the same name.
+macro_rules! build {
+    ($module:ident, version: $version:literal $(, new_field: $new_field:ident)?) => {
+        mod $module {
+            use super::*;
+
+            #[derive(Default, Serialize, Deserialize)]
+            pub struct Seats {
+                pub capacity: u64,
+                #[serde(skip)]
+                pub unstored_capacity: u64,
+                pub sold: u64,
+                pub prices: HashMap<u64, HashSet<u64>>,
+                pub upgrades: u64,
+                $(#[serde(default)] pub $new_field: u64,)?
+            }
+
+            impl StateMachine for Seats {
+                type Request = (u64, String);
+                type Reply = u64;
+                const VERSION: u32 = $version;
+
+                fn do_op(&mut self, (seats, _): (u64, String)) -> u64 {
+                    if self.sold + seats <= self.capacity + self.unstored_capacity {
+                        self.sold += seats;
+                    }
+                    self.sold
+                }
+
+                fn upgraded(&mut self, _: u32) {
+                    self.upgrades += 1;
+                }
+            }
+
+            impl Service for Seats {
+                const NAME: &'static str = "Sum";
+            }
+        }
+    };
+}
+
+build!(first, version: 0);
+build!(versioned, version: 1);
+build!(grown, version: 0, new_field: fee);
+
+/// Lists no stored values, so its servers take no first snapshot, like those of release 0.1.10.
+struct Unsaved(first::Seats);
+
+impl rsm::Snapshot for Unsaved {
+    fn snapshot(&self) -> Vec<u8> {
+        self.0.snapshot()
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> Result<(), rsm::RestoreError> {
+        self.0.restore(snapshot)
+    }
+
+    fn definitions() -> Vec<labgob::Description> {
+        first::Seats::definitions()
+    }
+}
+
+impl StateMachine for Unsaved {
+    type Request = (u64, String);
+    type Reply = u64;
+
+    fn do_op(&mut self, request: (u64, String)) -> u64 {
+        self.0.do_op(request)
+    }
+}
+
+impl Service for Unsaved {
+    const NAME: &'static str = "Sum";
+}
+
+/// Each call returns the same tables in another order.
+fn prices() -> HashMap<u64, HashSet<u64>> {
+    (0..8).map(|row| (row, (row..row + 8).collect())).collect()
+}
+
+fn seats(capacity: u64) -> first::Seats {
+    first::Seats { capacity, prices: prices(), ..Default::default() }
+}
+
+/// `after_restore` makes the command `restore` replay the log, which must keep the settings too.
+fn run(machine: impl Service, line: &str, process: &Process) -> Exit {
+    App::plain(machine).after_restore(|_| ()).run(words(line), process)
+}
+
+const THREE_SEATS: Program = |line, process| run(seats(3), line, process);
+const ONE_SEAT: Program = |line, process| run(seats(1), line, process);
+const THREE_UNSTORED_SEATS: Program =
+    |line, process| run(first::Seats { unstored_capacity: 3, ..seats(0) }, line, process);
+
+thread_local! {
+    /// A simulation runs on one thread, so these are the warnings of one test.
+    static WARNINGS: RefCell<String> = const { RefCell::new(String::new()) };
+}
+
+struct Logger;
+
+impl log::Log for Logger {
+    fn enabled(&self, _: &log::Metadata<'_>) -> bool {
+        true
+    }
+
+    fn log(&self, record: &log::Record<'_>) {
+        let line = format!("{}\n", record.args());
+        if line.contains("initial state") {
+            WARNINGS.with_borrow_mut(|warnings| warnings.push_str(&line));
+        }
+    }
+
+    fn flush(&self) {}
+}
+
+/// Bootstraps a cluster with one program for each server, and asks it to sell three seats.
+fn bootstrap_and_sell(cluster: &mut Cluster, programs: [Program; 3]) {
+    let _ = log::set_logger(&Logger); // only the first call succeeds
+    log::set_max_level(log::LevelFilter::Warn);
+    WARNINGS.take();
+
+    for (id, program) in (1..).zip(programs) {
+        cluster.program = program;
+        cluster.serve(id, &format!("--cluster {}", list(ALL)));
+    }
+    for &id in ALL {
+        wait_for_page(id, "/readyz", "200 OK");
+    }
+    cluster.add(ALL, 3);
+    labrt::sleep(Duration::from_secs(1));
+}
+
+fn restart_all(cluster: &mut Cluster, program: Program) {
+    cluster.program = program;
+    for &id in ALL {
+        restart(cluster, id, ALL);
+    }
+}
+
+fn replace_disk(cluster: &mut Cluster, id: u8, program: Program) {
+    cluster.kill(id);
+    cluster.directories.remove(&id);
+    cluster.program = program;
+    cluster.serve(id, &format!("--cluster {}", list(ALL)));
+    wait_for_page(id, "/readyz", "200 OK");
+    labrt::sleep(Duration::from_secs(2));
+}
+
+/// Checks that every server has sold three seats with `program`, and that none warns.
+fn assert_sales_survive(cluster: &mut Cluster, program: Program) {
+    restart_all(cluster, program);
+    assert_eq!(cluster.add(ALL, 0), 3);
+    assert_sums(cluster, ALL, 3);
+    assert_eq!(WARNINGS.take(), "");
+}
+
+#[track_caller]
+fn assert_warned(text: &str) {
+    let warnings = WARNINGS.take();
+    assert!(warnings.contains(text), "no warning says {text:?}: {warnings}");
+}
+
+#[test]
+fn an_unstored_setting_survives_beside_hash_tables() {
+    simulate(THREE_UNSTORED_SEATS, |cluster| {
+        bootstrap_and_sell(cluster, [THREE_UNSTORED_SEATS; 3]);
+        replace_disk(cluster, 3, THREE_UNSTORED_SEATS);
+        assert_sales_survive(cluster, THREE_UNSTORED_SEATS);
+    });
+}
+
+#[test]
+fn an_unstored_setting_survives_in_a_machine_with_a_version() {
+    const VERSIONED: Program = |line, process| {
+        run(versioned::Seats { unstored_capacity: 3, ..Default::default() }, line, process)
+    };
+    simulate(VERSIONED, |cluster| {
+        bootstrap_and_sell(cluster, [VERSIONED; 3]);
+        replace_disk(cluster, 3, VERSIONED);
+        assert_sales_survive(cluster, VERSIONED);
+    });
+}
+
+#[test]
+fn an_unstored_setting_survives_the_start_of_a_build_with_a_new_field() {
+    const GROWN: Program = |line, process| {
+        let machine =
+            grown::Seats { unstored_capacity: 3, prices: prices(), fee: 7, ..Default::default() };
+        run(machine, line, process)
+    };
+    simulate(THREE_UNSTORED_SEATS, |cluster| {
+        bootstrap_and_sell(cluster, [THREE_UNSTORED_SEATS; 3]);
+        assert_sales_survive(cluster, GROWN);
+    });
+}
+
+/// The wrong founder takes each place in turn, so that it is the leader in some runs.
+#[test]
+fn a_restart_repairs_founders_with_a_wrong_setting() {
+    fn check(cluster: &mut Cluster, programs: [Program; 3]) {
+        bootstrap_and_sell(cluster, programs);
+        assert_warned("has started with another initial state");
+        assert_sales_survive(cluster, THREE_SEATS);
+    }
+    simulate(THREE_SEATS, |cluster| check(cluster, [ONE_SEAT, THREE_SEATS, THREE_SEATS]));
+    simulate(THREE_SEATS, |cluster| check(cluster, [THREE_SEATS, ONE_SEAT, THREE_SEATS]));
+    simulate(THREE_SEATS, |cluster| check(cluster, [THREE_SEATS, THREE_SEATS, ONE_SEAT]));
+    simulate(THREE_SEATS, |cluster| check(cluster, [ONE_SEAT, ONE_SEAT, THREE_SEATS]));
+}
+
+#[test]
+fn a_restart_repairs_empty_disks_that_joined_an_older_log_with_a_wrong_setting() {
+    const UNSAVED: Program = |line, process| run(Unsaved(seats(3)), line, process);
+    simulate(UNSAVED, |cluster| {
+        bootstrap_and_sell(cluster, [UNSAVED; 3]);
+        replace_disk(cluster, 3, ONE_SEAT);
+        assert_sales_survive(cluster, THREE_SEATS);
+    });
+
+    // Servers of this release notice the difference. In the end, all have the same wrong setting.
+    simulate(UNSAVED, |cluster| {
+        bootstrap_and_sell(cluster, [UNSAVED; 3]);
+        restart_all(cluster, THREE_SEATS);
+        for &id in ALL {
+            replace_disk(cluster, id, ONE_SEAT);
+        }
+        assert_warned("has started with another initial state");
+        assert_sales_survive(cluster, THREE_SEATS);
+    });
+}
+
+#[test]
+fn a_later_build_with_another_setting_keeps_the_writes_and_warns() {
+    simulate(THREE_SEATS, |cluster| {
+        bootstrap_and_sell(cluster, [THREE_SEATS; 3]);
+        restart_all(cluster, ONE_SEAT);
+        assert_sums(cluster, ALL, 3);
+        assert_warned("The saved state applies");
+    });
+}
+
+/// Release 0.1.11 saved the initial state without asking the other members.
+#[test]
+fn a_founder_that_has_saved_a_wrong_setting_names_a_remedy_that_works() {
+    const SAVES_ONE_SEAT: Program = |line, process| {
+        let app = App::plain(seats(1)).extend(|server| {
+            server.rsm().save_initial_state();
+            Vec::new()
+        });
+        app.run(words(line), process)
+    };
+    simulate(THREE_SEATS, |cluster| {
+        bootstrap_and_sell(cluster, [THREE_SEATS, THREE_SEATS, SAVES_ONE_SEAT]);
+        restart_all(cluster, THREE_SEATS);
+        assert_warned("replace its disk");
+
+        replace_disk(cluster, 3, THREE_SEATS);
+        assert_sales_survive(cluster, THREE_SEATS);
+    });
+}
+
+/// Each pair is encoded as the same bytes in another order.
+#[test]
+fn only_the_order_of_hash_tables_is_ignored() {
+    fn assert_differ<T: Serialize + serde::de::DeserializeOwned + 'static>(one: T, other: T) {
+        use labgob::RoundTrip as _;
+        assert_ne!(one.stored_digest(), other.stored_digest());
+        assert!(one.is_stored_in(&one.snapshot()));
+        assert!(!one.is_stored_in(&other.snapshot()));
+    }
+    assert_differ(vec![1, 2], vec![2, 1]);
+    assert_differ((Some(1), None), (None, Some(1)));
+    assert_differ(HashMap::from([(1, 3), (2, 4)]), HashMap::from([(1, 4), (2, 3)]));
+    assert_differ(
+        vec![HashSet::from([1]), HashSet::from([2])],
+        vec![HashSet::from([2]), HashSet::from([1])],
+    );
+}
