@@ -28,6 +28,13 @@ pub trait Caller: Send {
     /// Whether the client may still be waiting. If not, the server can skip the work.
     fn is_awaited(&self) -> bool;
 
+    /// Like [`is_awaited`](Caller::is_awaited), but uses only what a server on another machine
+    /// could know. It can see that a connection has closed, but not that a client has timed out.
+    #[doc(hidden)] // only the simulated network knows more than that
+    fn is_connected(&self) -> bool {
+        self.is_awaited()
+    }
+
     /// Whether the client may be running an early release, which reads only
     /// [shallow fingerprints](labgob::Fingerprint::shallow_of). If so, the reply is encoded in that
     /// form.
