@@ -10,6 +10,8 @@ use rsm::{Options, StateMachine};
 use serde::{Deserialize, Serialize};
 use tester::{Cluster, ClusterOptions, ServerSetup, assert_eq, hosted, lab_test};
 
+use crate::executor::Executor;
+
 #[derive(Default, Serialize, Deserialize)]
 struct Counter(usize);
 
@@ -33,6 +35,7 @@ impl Queries for Counter {
     const MAX_WAITERS: usize = 3;
 
     fn query(&self, query: &String) -> Option<usize> {
+        assert_ne!(query, "panic", "a bug in a query");
         (self.0 >= query.len()).then_some(self.0)
     }
 
@@ -236,4 +239,64 @@ fn servers_without_queries_reject_them_unless_one_has_been_upgraded() {
         assert!(matches!(outcome, Ok(Some(2)) | Err(CallError::TimedOut)), "{outcome:?}");
         cluster.end();
     });
+}
+
+/// The server after the leader hangs, so a clerk that moved on would lose its next call there.
+#[test]
+fn a_wait_that_ends_without_an_answer_keeps_the_leader() {
+    lab_test!(|| {
+        let f = Fixture::new();
+        let group = labrpc::Group::new(1);
+        let hangs = labrpc::LinkFaults { latency: Duration::from_secs(60), ..Default::default() };
+        group.hosts()[0].serve([]);
+        group.network().set_link("client>S0", hangs).unwrap();
+        assert_eq!(f.query(0), Ok(Some(0)));
+        let leader = f.cluster.group(0).server_name(f.leader().0);
+        let ends = [f.cluster.make_client().ends_to(&[leader]), group.ends()].concat();
+        let clerk = Clerk::<Counter>::new(ends).unwrap();
+        let next_call = || clerk.query_within(Duration::from_secs(1), at_least(0));
+
+        for timeout in [200, 1000, 1020, 2500].map(Duration::from_millis) {
+            assert_eq!(clerk.wait_within(timeout, at_least(1)), Err(CallError::TimedOut));
+            assert_eq!(next_call(), Ok(Some(0)), "after a wait of {timeout:?}");
+        }
+
+        let mut executor = Executor::new();
+        let wait = executor.spawn(clerk.wait_async(at_least(1)));
+        executor.run(Duration::from_millis(500));
+        executor.cancel(wait);
+        assert_eq!(next_call(), Ok(Some(0)), "after a dropped future");
+        f.cluster.end();
+    });
+}
+
+#[test]
+fn short_waits_get_past_a_leader_that_hangs() {
+    lab_test!(|| {
+        if !labrt::is_simulated() {
+            return; // only the simulator can pause a node
+        }
+        let f = Fixture::new();
+        let wait = |count| f.clerk.wait_within(Duration::from_millis(500), at_least(count));
+        assert_eq!(f.query(0), Ok(Some(0)));
+        assert_eq!(wait(1), Err(CallError::TimedOut));
+
+        let leader = f.cluster.group(0).node(f.leader().0);
+        leader.pause().unwrap();
+        assert!((0..10).any(|_| wait(0).is_ok()), "the clerk stays with a server that hangs");
+        leader.resume().unwrap();
+        f.cluster.end();
+    });
+}
+
+/// Real servers only reject the call, which daemon's tests check.
+#[test]
+fn a_query_that_panics_fails_a_simulation() {
+    let outcome = tester::run(tester::Backend::Sim, 1, &Default::default(), || {
+        let f = Fixture::new();
+        let _ = f.clerk.query("panic".to_owned());
+        f.cluster.end();
+    });
+    let report = outcome.verdict.report();
+    assert!(report.contains("a bug in a query"), "{report}");
 }

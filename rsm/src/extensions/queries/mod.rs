@@ -57,6 +57,7 @@
 //! event.
 
 mod clerk;
+mod panics;
 mod waiters;
 
 use std::marker::PhantomData;
@@ -72,6 +73,9 @@ use crate::Rsm;
 use crate::exactly_once::handlers::Hosts;
 use crate::exactly_once::{Answer, Server, Service};
 use crate::sessions::SessionId;
+#[doc(hidden)] // for the server framework
+pub use panics::is_in_query;
+use panics::run_query;
 use waiters::{Waiter, Waiters};
 
 /// The largest query for which a client can wait, in encoded bytes.
@@ -95,7 +99,10 @@ pub trait Queries: Service {
     /// keeps waiting.
     ///
     /// It runs after each batch of entries, once for each different query that clients wait for.
-    /// No request is executed meanwhile, so keep it short. A panic stops this server.
+    /// No request is executed meanwhile, so keep it short.
+    ///
+    /// If it panics, a real server logs that, rejects the call and keeps running. In a simulation,
+    /// the panic fails the run.
     fn query(&self, query: &Self::Query) -> Option<Self::Answer>;
 
     /// How many of the clients that are waiting on this query get the answer. By default, all of
@@ -152,8 +159,11 @@ pub(crate) fn serve<H: Hosts<Service = M>, M: Queries>(
     let (rsm, waiters) = (rsm.clone(), Arc::new(Waiters::default()));
     service.deferred_method::<Ask<M>>(move |Question { query, wait }, caller| {
         let Some(Wait { session, left }) = wait else {
-            let look = move |state: &H| state.hosted().machine().query(&query);
-            return read(&rsm, caller, look, |_, caller, seen| caller.respond(&Answer::Done(seen)));
+            let look = move |state: &H| {
+                run_query(|| state.hosted().machine().query(&query))
+                    .map_or_else(Answer::Rejected, Answer::Done)
+            };
+            return read(&rsm, caller, look, |_, caller, answer| caller.respond(&answer));
         };
         let (waiters, until) = (Arc::clone(&waiters), labrt::now() + left.min(HOLD_TIME));
         let hold = move |rsm: &Rsm<H>, caller, ()| {
@@ -173,14 +183,22 @@ fn read<H: Hosts, M: Queries, R: 'static>(
 ) {
     // A strong reference would be a cycle, because `shared` owns Raft, which holds this closure.
     let weak = Arc::downgrade(&rsm.shared);
-    rsm.read_for(caller, Responder::is_awaited, rsm.shared.timeout(), look, move |caller, seen| {
-        let Some(rsm) = Rsm::upgrade_weak(&weak) else { return };
-        match seen {
-            Ok(Some(seen)) => return then(&rsm, caller, seen),
-            Ok(None) => return caller.refusing(Some(Refusal::Busy)).respond(&Answer::NotLeader),
-            Err(ReadError::NothingCommitted) => rsm.write_first_entry_of_term(),
-            Err(_) => {}
-        }
-        caller.respond(&Answer::NotLeader);
-    });
+    rsm.read_for(
+        caller,
+        Responder::is_connected,
+        rsm.shared.timeout(),
+        look,
+        move |caller, seen| {
+            let Some(rsm) = Rsm::upgrade_weak(&weak) else { return };
+            match seen {
+                Ok(Some(seen)) => return then(&rsm, caller, seen),
+                Ok(None) => {
+                    return caller.refusing(Some(Refusal::Busy)).respond(&Answer::NotLeader);
+                }
+                Err(ReadError::NothingCommitted) => rsm.write_first_entry_of_term(),
+                Err(_) => {}
+            }
+            caller.respond(&Answer::NotLeader);
+        },
+    );
 }
