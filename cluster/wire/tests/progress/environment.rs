@@ -114,6 +114,8 @@ pub(crate) struct Environment {
     pub(crate) upset: Upset,
     /// The servers' timeout.
     pub(crate) timeout: Duration,
+    /// The measurement lasts at least as long as so many of the heaviest requests.
+    pub(crate) measured_requests: u32,
 }
 
 impl Environment {
@@ -136,6 +138,7 @@ impl Environment {
             deadline: 3 * SECOND,
             upset: Upset::Burst(0),
             timeout: SECOND,
+            measured_requests: 25,
         }
     }
 

@@ -95,6 +95,9 @@ fn clerks_wait_for_the_reply_to_their_retry() {
         (it.read_share, it.reads) = (0.1, ReadIndex);
         it.costs = Uneven { usual: 0.001, high: 0.368, share: 0.09 };
         (it.clients, it.deadline, it.upset) = (88, ms(4800), Upset::Burst(279));
+        // Each heavy request that misses its deadline would take a large part of a short
+        // measurement, whose result would then depend mostly on the seed.
+        it.measured_requests = 250;
     });
     lab_test!(options(), body);
 }
