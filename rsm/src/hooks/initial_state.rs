@@ -13,6 +13,9 @@ use raft::Index;
 use crate::shared::Shared;
 use crate::{RestoreError, Rsm, Snapshot, StateMachine};
 
+/// From this size on, the log explains why a restart needs more memory than the state does.
+const LARGE_STATE_MIB: usize = 64;
+
 /// Decides whether to take the first snapshot. See [`Rsm::save_initial_state_if`].
 pub(super) type Approval<M> = Box<dyn FnOnce(&Rsm<M>) -> bool + Send>;
 
@@ -85,6 +88,15 @@ impl Restoration {
     ) -> Result<(), RestoreError> {
         if machine.stored_values().is_empty() {
             return self.replace(machine, snapshot);
+        }
+
+        let mib = snapshot.len() >> 20;
+        if mib >= LARGE_STATE_MIB {
+            log::info!(
+                target: "rsm",
+                "the saved initial state takes {mib} MiB of memory at each start, besides the one \
+                 that the program passes. To avoid that, keep large constant data outside the state"
+            );
         }
 
         // The snapshot covers the group's first announcement, so execute that before comparing.
