@@ -47,7 +47,9 @@ pub trait Clerk {
     /// `version` is [`Version::ZERO`]. The Put takes effect at most once, however often it is sent.
     ///
     /// # Errors
-    /// * [`Error::NoKey`]: the key is absent and `version` is not 0. Nothing has changed.
+    /// * [`Error::NoKey`]: the key is absent and `version` is not 0. Nothing has changed. But
+    ///   if the request was sent more than once, a delayed copy can still succeed once the key has
+    ///   reached `version`. That cannot happen with a version that you have read.
     /// * [`Error::Version`]: the key has another version. Nothing has changed.
     /// * [`Error::Maybe`]: the Put was executed once or not at all. A [`get`](Clerk::get) may show
     ///   which.

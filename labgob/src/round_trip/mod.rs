@@ -17,6 +17,7 @@
 //!
 //! Nothing here affects fingerprints or encoded bytes.
 
+mod comparison;
 mod flaw;
 mod maker;
 mod recorder;
@@ -110,11 +111,32 @@ pub trait RoundTrip {
     /// [`Error::TooLarge`] if the value takes more than `limit` bytes and so was not checked;
     /// [`Error::Refused`] if it comes back as another value; any other error of the codec.
     fn check_value(&self, limit: usize) -> Result<(), Error>;
+
+    /// A hash of what this value stores, which ignores the order of hash tables. `None` if the
+    /// value cannot be encoded. With the default, all values look alike.
+    #[doc(hidden)] // for the server framework
+    fn stored_digest(&self) -> Option<u64> {
+        Some(0)
+    }
+
+    /// Whether `frame` is known to hold this value, apart from fields that were added since.
+    #[doc(hidden)] // for rsm
+    fn is_stored_in(&self, _frame: &[u8]) -> bool {
+        false
+    }
 }
 
 impl<T: Serialize + DeserializeOwned + 'static> RoundTrip for T {
     fn check_type(&self) -> Result<Coverage, Flaw> {
         check_type::<T>()
+    }
+
+    fn stored_digest(&self) -> Option<u64> {
+        comparison::digest(self)
+    }
+
+    fn is_stored_in(&self, frame: &[u8]) -> bool {
+        comparison::is_stored_in(self, frame)
     }
 
     fn check_value(&self, limit: usize) -> Result<(), Error> {
