@@ -120,7 +120,8 @@ impl History {
             ("a smaller one", "is a snapshot ignored if the current one covers its index?")
         };
         let observed = format!("S{server} had a snapshot on its disk, and now has {has}");
-        let step = format!("the saved snapshot of S{server} has {now} bytes, down from {before}");
+        let step =
+            format!("the test finds {now} bytes of snapshot at S{server}, down from {before}");
         self.note(
             Finding::new("only a newer snapshot replaces the saved one", observed)
                 .nodes(node(server))

@@ -4,13 +4,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use labrt::Persister;
 use labrt::channel::Receiver;
 use parking_lot::Mutex;
 use raft::{ApplyMsg, Command, Index, Options, Proposed, Raft, Role};
 use serde::{Deserialize, Serialize};
-use tester::{Hosted, OnNode, ServerSetup, ServiceChecks, hosted};
+use tester::{
+    Finding, Findings, Hosted, OnNode, ServerName, ServerSetup, ServiceChecks, hosted, run_time,
+};
 
 use crate::causes::{self, Applied};
 use crate::history::History;
@@ -63,10 +66,21 @@ struct Peer {
     first_term: u64,
     /// The index and the term of the last snapshot that was delivered since the start.
     delivered_snapshot: Option<(u64, u64)>,
+    /// The messages that the service has received since the start.
+    deliveries: Vec<Delivery>,
+    /// When the peer crashed right after a write, and when its previous incarnation did.
+    crashed_at: Option<Duration>,
+    previous_crash: Option<Duration>,
     checks: ServiceChecks,
     disk: Persister,
     /// The size of the snapshot on the disk when it was last measured, in bytes.
     snapshot_bytes: usize,
+}
+
+/// A command, or a snapshot that ends at `index`.
+struct Delivery {
+    index: u64,
+    at: Duration,
 }
 
 impl Peer {
@@ -186,6 +200,42 @@ impl Peers {
         self.list.lock()[i].last_applied
     }
 
+    /// When a peer received `index` since its last start, as a command or in a snapshot, for a step
+    /// of a finding. If it has not, this is the present time.
+    pub fn delivered_at(&self, i: usize, index: u64) -> Duration {
+        let list = self.list.lock();
+        let delivery = list[i].deliveries.iter().find(|delivery| delivery.index >= index);
+        delivery.map_or_else(run_time, |delivery| delivery.at)
+    }
+
+    /// Records that a peer is crashing right after a write to its disk.
+    pub fn record_crash(&self, i: usize) {
+        self.list.lock()[i].crashed_at = Some(run_time());
+    }
+
+    /// If a peer's first message after such a crash is the wrong one, adds the crash to the report.
+    fn explain_by_crash(&self, i: usize) {
+        let peer = &self.list.lock()[i];
+        let (Some(crashed_at), [first]) = (peer.previous_crash, &peer.deliveries[..]) else {
+            return;
+        };
+
+        let nodes = [ServerName::new(0, i)];
+        let delivers = format!(
+            "S{i} delivers index {}, but its service has restored the state after {} commands",
+            first.index, peer.last_applied
+        );
+        let finding = Finding::new(
+            "a server restarts where its saved snapshot ends",
+            format!("after a crash, {delivers}"),
+        )
+        .nodes(nodes)
+        .caused_at(crashed_at)
+        .step(crashed_at, nodes, format!("S{i} crashes right after a write to its disk"))
+        .step(first.at, nodes, delivers);
+        Findings::of_run().record(finding);
+    }
+
     /// The term with which a peer has received index 1.
     pub fn first_term(&self, i: usize) -> u64 {
         self.list.lock()[i].first_term
@@ -217,10 +267,12 @@ impl Peers {
         let life = {
             let mut list = self.list.lock();
             peer.life = list[me].life + 1;
+            peer.previous_crash = list[me].crashed_at;
             list[me] = peer;
             list[me].life
         };
         checks.watch(&raft);
+        checks.limit_repeated_requests();
         let peers = Arc::clone(self);
         self.receiving.fetch_add(1, Ordering::SeqCst);
         labrt::spawn_named("applier-of-test", move || {
@@ -244,6 +296,12 @@ impl Peers {
     ) {
         for message in applied {
             self.history.record_delivery(me, &message);
+            if let Some(peer) = self.list.lock().get_mut(me)
+                && peer.life == life
+            {
+                peer.deliveries.push(Delivery { index: message.index().get(), at: run_time() });
+            }
+
             match &message {
                 ApplyMsg::Command { index, term, command } => {
                     if index.get() == 1 {
@@ -285,6 +343,7 @@ impl Peers {
                 }
                 Ok(None) => {}
                 Err(error) => {
+                    self.explain_by_crash(me);
                     self.error.lock().get_or_insert_with(|| error.clone());
                     panic!("{error}");
                 }
@@ -303,7 +362,7 @@ impl Peers {
         let copies = || list.iter().filter(|peer| causes::has_saved(&peer.disk, command)).count();
         let copies = (!self.snapshots && list.iter().all(is_short)).then(copies);
         let copies = copies.filter(|&copies| copies > 0);
-        let (at, command) = (tester::run_time(), command.clone());
+        let (at, command) = (run_time(), command.clone());
         let applied = Applied { by, at, command, of_term, in_term, copies };
         let Some(other) = first.get(&index) else { return drop(first.insert(index, applied)) };
         let detail = causes::conflict(index, other, &applied, list.len());
@@ -352,7 +411,7 @@ impl Peers {
             if let Some(theirs) = peer.applied(index)
                 && *theirs != command
             {
-                tester::Findings::of_run().breaks_safety();
+                Findings::of_run().breaks_safety();
                 return Err(format!(
                     "commit index={index} server={me} {command:?} != server={other} {theirs:?}"
                 ));
@@ -364,7 +423,7 @@ impl Peers {
             Some(at) if at == peer.log.len() => peer.log.push(command),
             _ => {
                 let next = peer.log.len() + 1;
-                tester::Findings::of_run().breaks_safety();
+                Findings::of_run().breaks_safety();
                 return Err(format!("server {me} apply out of order {index}, expected {next}"));
             }
         }

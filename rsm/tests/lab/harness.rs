@@ -81,12 +81,13 @@ fn start(
     labrt::sim::stall_task(0, Duration::ZERO);
     let raft = rsm.raft().clone();
     checks.watch(&raft);
+    checks.limit_repeated_requests();
     servers.lock()[me] = Some(OnNode::new(rsm));
     vec![hosted([raft.service()], move || raft.kill())]
 }
 
 /// The rule that forbids this error at a server whose state is the same before and after the call.
-/// The guide does not say which error the callers of a deposed or killed server get.
+/// The callers of a deposed server have a test of their own.
 fn rule_against(error: &SubmitError, state: Status) -> Option<&'static str> {
     match (state.role, error) {
         (_, SubmitError::WrongLeader) => None,
@@ -147,7 +148,7 @@ impl Fixture {
             .not_safety()
             .nodes(nodes)
             .step(Duration::ZERO, nodes, "all servers start with `max_raft_state: None`")
-            .step(run_time(), nodes, format!("the disk of S{i} has a snapshot"));
+            .step(run_time(), nodes, format!("the test finds a snapshot on the disk of S{i}"));
         Some(finding)
     }
 

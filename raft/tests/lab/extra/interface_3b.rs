@@ -37,7 +37,12 @@ fn deliver_late(f: &Fixture) -> Option<()> {
             .nodes([late, leader].map(name))
             .step(proposed_at, [name(leader)], format!("S{leader} appends entry 1 in T{term}"))
             .step(joined_at, [name(late)], format!("S{late} returns, and S{leader} is cut off"))
-            .step(run_time(), [name(late)], format!("S{late}, in T{now}, has delivered entry 1"));
+            .step(
+                f.peers.delivered_at(late, FIRST),
+                [name(late)],
+                format!("S{late} delivers entry 1"),
+            )
+            .step(run_time(), [name(late)], format!("S{late} is in T{now}"));
         Findings::of_run().fail(finding);
     }
     Some(())

@@ -51,9 +51,17 @@ fn deliver_late(f: &Fixture) -> Option<()> {
         let finding = Finding::new("a snapshot has the term of its last entry", observed)
             .not_safety()
             .nodes([late, leader].map(name))
-            .step(cut_at, [name(leader)], format!("S{leader} has committed 1 to {last} in T{term}"))
+            .step(
+                f.peers.delivered_at(leader, last),
+                [name(leader)],
+                format!("S{leader} delivers entry {last} in T{term}"),
+            )
             .step(cut_at, [name(late)], format!("S{late} returns, and S{leader} is cut off"))
-            .step(run_time(), [name(late)], format!("S{late} has delivered the snapshot"));
+            .step(
+                f.peers.delivered_at(late, index),
+                [name(late)],
+                format!("S{late} delivers the snapshot"),
+            );
         Findings::of_run().fail(finding);
     }
     Some(())
@@ -82,7 +90,11 @@ fn a_saved_snapshot_is_not_delivered_3d() {
                 .nodes([name(0)])
                 .step(taken_at, [name(0)], format!("S0 takes a snapshot up to {last}"))
                 .step(restarted_at, [name(0)], "S0 restarts")
-                .step(run_time(), [name(0)], "its service has received a snapshot from Raft");
+                .step(
+                    f.peers.delivered_at(0, index),
+                    [name(0)],
+                    "its service receives a snapshot from Raft",
+                );
             Findings::of_run().fail(finding);
         }
         f.split(&[&[0, 1, 2]]);
@@ -104,13 +116,14 @@ fn a_snapshot_shrinks_the_saved_state_3d() {
         // If `one` has to propose a command twice, the large command ends up after the snapshot's
         // last index. The size is not checked in that case.
         let is_covered = f.one(&Cmd::Text(tester::randstring(LIMIT)), 3, true) == last;
-        let (applied_at, size) = (run_time(), |i| f.disk(i).raft_state_size());
+        let size = |i| f.disk(i).raft_state_size();
         let too_large = || (0..3).find(|&i| size(i) >= LIMIT);
         if is_covered
             && f.soon(|| too_large().is_none()).is_none()
             && let Some(i) = too_large()
         {
             let (nodes, size) = ([name(i)], size(i));
+            let applied_at = f.peers.delivered_at(i, last);
             let observed = format!(
                 "S{i} has {size} bytes of saved Raft state, a second after a snapshot of its whole \
                  log; the limit is {LIMIT}"

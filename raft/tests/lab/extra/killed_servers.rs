@@ -75,3 +75,30 @@ fn a_killed_server_confirms_no_snapshot() {
         f.finish();
     });
 }
+
+/// A killed follower still answers, and rejects every request. The test belongs to no part, because
+/// 3B lets a leader retry immediately after a rejection. Catches: a leader that does so although
+/// the rejection has not moved `nextIndex`.
+#[test]
+fn a_killed_follower_is_not_flooded() {
+    /// Enough for the heartbeats and a retry every 10 ms.
+    const MAX_RPCS: u64 = 400;
+    lab_test!(|| {
+        let f = three_servers("Test: a killed follower rejects everything", false);
+        f.one(&random_command(), 3, true);
+        let killed = (f.leader() + 1) % 3;
+        f.peers.raft(killed).expect("it runs").kill();
+        f.one(&random_command(), 2, true);
+
+        let before = f.rpcs();
+        labrt::sleep(ms(2000));
+        let rpcs = f.rpcs() - before;
+        assert!(
+            rpcs <= MAX_RPCS,
+            "too many RPCs ({rpcs}) in two idle seconds while S{killed} is killed, at most \
+             {MAX_RPCS}\n\
+             hint: is a request retried immediately, although `nextIndex` has not moved?"
+        );
+        f.finish();
+    });
+}

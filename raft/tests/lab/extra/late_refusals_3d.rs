@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use labrpc::LinkFaults;
+use raft::Role;
 use tester::{Finding, Findings, lab_test, run_time};
 
-use super::{commit_up_to_a_snapshot, name, status, three_servers};
+use super::{commit_up_to_a_snapshot, name, status, three_servers, took_role_at};
 use crate::harness::{Fixture, ms, random_command};
 
 /// For how long the network holds the requests back. That is enough for two elections.
@@ -69,7 +70,7 @@ fn refuse_late(f: &Fixture, a: usize, rpc: Rpc) -> Option<()> {
     f.set_clock_rate(a, 250);
     f.soon(|| status(f, a).is_leader())?;
     [a, c].into_iter().for_each(|i| f.set_clock_rate(i, 100));
-    let (leads, elected_at) = (status(f, a), run_time());
+    let leads = status(f, a);
     labrt::sleep((sent_at + DELAY + ms(300)).saturating_sub(run_time()));
 
     let connected_at = run_time();
@@ -86,6 +87,7 @@ fn refuse_late(f: &Fixture, a: usize, rpc: Rpc) -> Option<()> {
              reach it for 4 s"
         );
         let nodes = [a, b].map(name);
+        let elected_at = took_role_at(f, a, new, Role::Leader);
         let finding = Finding::new("a follower catches up", observed)
             .not_safety()
             .nodes(nodes)

@@ -1,11 +1,43 @@
 //! Part 3D: a server crashes while it saves a snapshot.
 
+use std::sync::Arc;
+
 use labrt::TornWrite;
 use tester::{TestOptions, lab_test};
 
 use super::three_servers;
-use crate::harness::{ms, random_command};
-use crate::servers::SNAPSHOT_INTERVAL;
+use crate::harness::{Fixture, ms, random_command};
+use crate::servers::{Peers, SNAPSHOT_INTERVAL};
+
+/// Records the moment of a crash, which unwinds the task that owns this value.
+struct CrashWitness {
+    peers: Arc<Peers>,
+    server: usize,
+    node: labrt::Node,
+}
+
+impl Drop for CrashWitness {
+    fn drop(&mut self) {
+        if self.node.is_crashed() {
+            self.peers.record_crash(self.server);
+        }
+    }
+}
+
+/// Makes a server crash right after its `nth` write from now on. A report shows that crash if it
+/// happens before the result is dropped.
+fn crash_after_write(f: &Fixture, server: usize, nth: u64) -> labrt::oneshot::Sender<()> {
+    let node = f.group().node(server);
+    let witness = CrashWitness { peers: Arc::clone(&f.peers), server, node: node.clone() };
+    let (watching, ended) = labrt::oneshot::channel();
+    node.spawn_detached("crash-witness-of-test", move || {
+        let _witness = witness;
+        let _ = ended.recv();
+    });
+
+    f.disk(server).crash_in_write(nth, TornWrite::Everything);
+    watching
+}
 
 /// A follower gets a snapshot from its service or, if it has missed an entry, from the leader. It
 /// crashes right after its first, second or third write, and its service must be able to continue
@@ -23,11 +55,15 @@ fn a_snapshot_is_saved_in_one_write_3d() {
             let leader = f.leader();
             let follower = (leader + 1) % 3;
             f.set_requests(leader, follower, !misses_entry);
-            f.disk(follower).crash_in_write(nth, TornWrite::Everything);
+            let watching = crash_after_write(&f, follower, nth);
             let _ = f.start(leader, &random_command());
             labrt::sleep(ms(100));
             f.set_requests(leader, follower, true);
             labrt::sleep(ms(300));
+
+            // A server that has made fewer writes crashes now, unnoticed by the witness.
+            drop(watching);
+            labrt::sleep(ms(1));
             f.group().crash_server(follower).expect("the run is simulated");
             f.restart(follower);
         }

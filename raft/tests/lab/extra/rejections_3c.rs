@@ -87,10 +87,11 @@ fn reject(f: &Fixture, reason: Reason) -> Option<()> {
     f.start(leader, &random_command())?;
     let (index, term) = f.start(leader, &command)?;
     f.soon(|| f.peers.committed(index) == (2, Some(command.clone())))?;
-    let committed_at = run_time();
+    let voter = 3 - behind - leader;
+    let committed_at = f.peers.delivered_at(leader, index).max(f.peers.delivered_at(voter, index));
 
     f.split(&[&[0], &[1], &[2]]);
-    let holder = if reason == Reason::OldSnapshot { 3 - behind - leader } else { leader };
+    let holder = if reason == Reason::OldSnapshot { voter } else { leader };
     let other = 3 - behind - holder;
     if reason == Reason::Conflict {
         f.start(holder, &random_command())?;
@@ -135,7 +136,11 @@ fn reject(f: &Fixture, reason: Reason) -> Option<()> {
         let sent = format!("S{holder} has restarted, and S{sender} should now send it {request}");
         let mut finding = Finding::new("a leader has every committed entry", observed)
             .nodes([holder, other, behind].map(name))
-            .step(committed_at, both, format!("S{holder} and S{other} deliver entry {index}"))
+            .step(
+                committed_at,
+                both,
+                format!("S{holder} and S{other} have now delivered entry {index}"),
+            )
             .step(sent_at, [sender, holder].map(name), sent)
             .step(down_at, [name(other)], format!("S{other} is shut down"))
             .step(run_time(), [name(new)], format!("S{new} gives index {next} to a new command"));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft::{Role, Status};
 use tester::{Finding, Findings, TestOptions, lab_test, run_time};
 
-use super::{name, status, three_servers};
+use super::{name, status, three_servers, took_role_at};
 use crate::harness::{Fixture, ms};
 
 /// Catches: a first term of 1, and an election timer that has already expired at the start.
@@ -26,7 +26,11 @@ fn a_server_starts_as_a_follower_in_term_0_3a() {
                     .not_safety()
                     .nodes([name(i)])
                     .step(started, [name(i)], format!("S{i} starts with an empty disk"))
-                    .step(run_time(), [name(i)], format!("S{i} is a {role:?} in T{term}"));
+                    .step(
+                        took_role_at(&f, i, term, role),
+                        [name(i)],
+                        format!("S{i} is a {role:?} in T{term}"),
+                    );
                 Findings::of_run().fail(finding);
             }
         }
@@ -67,6 +71,53 @@ fn heartbeats_are_not_too_frequent_3a() {
         }
         f.finish();
     });
+}
+
+/// A term has no fixed length (requirement 3). One change of leader is tolerated, because a rival
+/// from the first election may still depose the winner. Catches: a leader that resigns after a
+/// while, and a follower whose timer expires now and then in spite of heartbeats.
+#[test]
+fn a_leader_stays_in_office_3a() {
+    const QUIET_TIME: Duration = Duration::from_secs(8);
+    lab_test!(TestOptions::default().without_pauses(), || {
+        // A loaded machine can delay a thread for a whole election timeout.
+        tester::require_simulator("rule out late heartbeats");
+        let f = Fixture::new("Test (3A): a leader stays in office", 3, true);
+        if loses_office(&f, QUIET_TIME).is_some()
+            && let Some(finding) = loses_office(&f, QUIET_TIME)
+        {
+            Findings::of_run().fail(finding.scenario("the same happened to an earlier leader"));
+        }
+        f.finish();
+    });
+}
+
+/// Watches the leader for `time`. Returns the finding if it loses its role or leaves its term.
+fn loses_office(f: &Fixture, time: Duration) -> Option<Finding> {
+    let leader = f.leader();
+    let before = status(f, leader);
+    (0..time.as_secs()).find_map(|_| f.soon(|| status(f, leader) != before))?;
+
+    let after = status(f, leader);
+    let (led, term) = (before.term.get(), after.term.get());
+    let elected_at = took_role_at(f, leader, led, Role::Leader);
+    let changed_at = took_role_at(f, leader, term, after.role);
+    let hint = if term > led && after.role == Role::Follower {
+        "does every heartbeat reset the election timer, and arrive well before it expires?"
+    } else {
+        "does a timer end the leadership? A term lasts until the leader sees a higher one"
+    };
+
+    let nodes = [name(leader)];
+    let observed =
+        format!("S{leader} has lost the leadership of T{led}, although nothing has failed");
+    let finding = Finding::new("while nothing fails, the leader stays in office", observed)
+        .not_safety()
+        .nodes(nodes)
+        .step(elected_at, nodes, format!("S{leader} leads T{led}"))
+        .step(changed_at, nodes, format!("S{leader} is a {:?} in T{term}", after.role))
+        .hint(hint);
+    Some(finding)
 }
 
 /// An isolated candidate learns of a later term, first from a reply and then from a request. It has
@@ -117,7 +168,7 @@ fn tell_a_candidate(f: &Fixture, is_reply: bool) -> Option<()> {
                 format!("S{ahead} is in T{later}; S{from} can reach S{to}"),
             )
             .step(
-                run_time(),
+                took_role_at(f, candidate, adopted, Role::Candidate),
                 [name(candidate)],
                 format!("S{candidate} is a candidate in T{adopted}"),
             );
@@ -158,7 +209,7 @@ fn depose_by_a_reply(f: &Fixture) -> Option<Finding> {
     let (later, connected_at) = (status(f, ahead).term.get(), run_time());
     f.set_requests(leader, ahead, true);
     let deposed = f.soon(|| status(f, leader) != before);
-    let deposed_at = run_time();
+    let noticed_at = run_time();
     f.split(&[&[0], &[1], &[2]]);
     labrt::sleep(IMMEDIATELY);
     let after = status(f, leader);
@@ -170,6 +221,8 @@ fn depose_by_a_reply(f: &Fixture) -> Option<Finding> {
         "S{leader} steps down as leader of T{led}, and starts the election of T{next} within {} ms",
         IMMEDIATELY.as_millis()
     );
+    let deposed_at = took_role_at(f, leader, next - 1, Role::Follower).min(noticed_at);
+    let ran_at = took_role_at(f, leader, next, Role::Candidate);
     let [of_leader, of_ahead] = [[name(leader)], [name(ahead)]];
     let finding = Finding::new("a leader that steps down restarts its election timer", observed)
         .not_safety()
@@ -178,7 +231,7 @@ fn depose_by_a_reply(f: &Fixture) -> Option<Finding> {
         .step(led_at, of_leader, format!("S{leader} leads T{led}"))
         .step(connected_at, of_ahead, format!("S{leader} can reach S{ahead}, in T{later}"))
         .step(deposed_at, of_leader, format!("S{leader} has stepped down"))
-        .step(run_time(), of_leader, format!("S{leader} has started the election of T{next}"))
+        .step(ran_at, of_leader, format!("S{leader} starts the election of T{next}"))
         .hint("does the election deadline pass while the server leads?");
     Some(finding)
 }
@@ -215,13 +268,14 @@ fn a_killed_server_grants_no_vote_3a() {
             None => None,
         };
         if let Some((i, what, rule, hint)) = broken {
+            let Status { term, role } = status(&f, i);
             let observed = format!("{what}, although S{a} and S{b} have been killed");
             let finding = Finding::new(rule, observed)
                 .not_safety()
                 .nodes([a, b, survivor].map(name))
                 .step(killed_at, killed.map(name), format!("S{a} and S{b} are killed"))
                 .step(killed_at, [name(survivor)], format!("S{survivor} still reaches both"))
-                .step(run_time(), [name(i)], what)
+                .step(took_role_at(&f, i, term.get(), role).max(killed_at), [name(i)], what)
                 .hint(hint);
             Findings::of_run().fail(finding);
         }

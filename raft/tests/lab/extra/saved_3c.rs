@@ -6,7 +6,7 @@ use labrpc::LinkFaults;
 use raft::{Role, Status};
 use tester::{Finding, Findings, TestOptions, lab_test, run_time};
 
-use super::{name, replace_leader, status, three_servers};
+use super::{name, replace_leader, status, three_servers, took_role_at};
 use crate::harness::{Fixture, ms, random_command};
 use crate::servers::Cmd;
 
@@ -71,6 +71,7 @@ fn restart_in_a_later_term(f: &Fixture, source: Source) -> Option<()> {
     f.restart(server);
     let restored = status(f, server).term.get();
     if restored < term {
+        let adopted_at = took_role_at(f, server, term, Role::Follower).min(adopted_at);
         let nodes = [name(server)];
         let observed =
             format!("S{server} has answered requests in T{term}, and restarts in T{restored}");
@@ -186,12 +187,15 @@ fn vote_after_a_reply(f: &Fixture) -> Option<()> {
             "S{candidate} is elected in T{next}, although it reaches only S{voter}, whose saved \
              state has not changed since before it was asked"
         );
+        let asked_at = took_role_at(f, candidate, next, Role::Candidate).min(asked_at);
+        let deposed_at = took_role_at(f, voter, next, Role::Follower).min(deposed_at);
+        let elected_at = took_role_at(f, candidate, next, Role::Leader);
         let rule = "a leader needs a majority, and a vote is saved before a message reveals it";
         let finding = Finding::new(rule, observed)
             .nodes([voter, candidate].map(name))
             .step(asked_at, [name(candidate)], format!("S{candidate} is in T{next}"))
             .step(deposed_at, [name(voter)], format!("S{voter} is in T{next}"))
-            .step(run_time(), [name(candidate)], format!("S{candidate} leads T{next}"))
+            .step(elected_at, [name(candidate)], format!("S{candidate} leads T{next}"))
             .hint("is a vote also saved when the request does not change the term?");
         Findings::of_run().fail(finding);
     }
@@ -215,8 +219,9 @@ pub fn check_persist_bytes(f: &Fixture, prepare: impl Fn(usize)) {
     const COMMAND: usize = 1000;
     /// A server may count the headers of its records differently from the disk.
     const SLACK: usize = COMMAND / 4;
-    f.one(&Cmd::Text(tester::randstring(COMMAND)), 3, true);
-    let (server, applied_at) = (f.leader(), run_time());
+    let index = f.one(&Cmd::Text(tester::randstring(COMMAND)), 3, true);
+    let server = f.leader();
+    let applied_at = f.peers.delivered_at(server, index);
     prepare(server);
     labrt::sleep(ms(200)); // a task may save in the background
     let disk = f.disk(server);
@@ -229,7 +234,7 @@ pub fn check_persist_bytes(f: &Fixture, prepare: impl Fn(usize)) {
         let finding = Finding::new("`persist_bytes` is the size of the saved Raft state", observed)
             .not_safety()
             .nodes(nodes)
-            .step(applied_at, nodes, format!("S{server} has a command of {COMMAND} bytes"))
+            .step(applied_at, nodes, format!("S{server} delivers a command of {COMMAND} bytes"))
             .step(run_time(), nodes, saved)
             .step(run_time(), nodes, format!("`persist_bytes` returns {reported}"));
         Findings::of_run().fail(finding);

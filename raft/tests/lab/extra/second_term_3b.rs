@@ -50,7 +50,7 @@ fn round(f: &Fixture) -> Option<()> {
     f.split(&[&[a, b, c, d, e]]);
     let (index, _) = f.start(c, &random_command())?;
     f.soon(|| f.peers.committed(index).0 == 5)?;
-    let replaced_at = run_time();
+    let replaced_at = (0..5).map(|server| f.peers.delivered_at(server, index)).max()?;
     elect(f, a, [d, e])?;
 
     f.split(&[&[a, d]]);
@@ -60,6 +60,7 @@ fn round(f: &Fixture) -> Option<()> {
     labrt::sleep(ms(600));
     if f.peers.committed(index).0 > 0 {
         let observed = format!("entry {index} is committed; only two of five servers can have it");
+        let delivered_at = (0..5).map(|server| f.peers.delivered_at(server, index)).min()?;
         let appends =
             format!("S{a} leads T{term}, and appends entry {index}; it reaches only S{d}");
         let finding = Finding::new("nothing is committed without a majority", observed)
@@ -67,7 +68,7 @@ fn round(f: &Fixture) -> Option<()> {
             .step(sent_at, [name(a)], format!("S{a} appends up to {stale}; it reaches only S{b}"))
             .step(replaced_at, [name(c)], format!("S{c} has led, and all have applied more"))
             .step(proposed_at, [name(a)], appends)
-            .step(run_time(), [name(a)], format!("entry {index} has been delivered"))
+            .step(delivered_at, [name(a)], format!("entry {index} is delivered"))
             .hint("is matchIndex reset after each election, and does each follower count once?");
         Findings::of_run().fail(finding);
     }

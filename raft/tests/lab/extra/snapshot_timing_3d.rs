@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use labrpc::LinkFaults;
+use raft::Role;
 use tester::{Finding, Findings, lab_test, run_time};
 
-use super::{commit_up_to_a_snapshot, name, status, three_servers};
+use super::{commit_up_to_a_snapshot, name, status, three_servers, took_role_at};
 use crate::harness::{Fixture, ms, random_command};
 use crate::servers::SNAPSHOT_INTERVAL;
 
@@ -126,11 +127,16 @@ fn send_to_a_candidate(f: &Fixture, old: usize) -> Option<()> {
             "S{candidate} has applied entry {last} from S{new}, which has won T{term}, and is \
              still a candidate in that term"
         );
+        let ran_at = took_role_at(f, candidate, term, Role::Candidate).min(ran_at);
         let finding = Finding::new("a candidate follows the leader of its term", observed)
             .not_safety()
             .nodes([candidate, new].map(name))
             .step(ran_at, [name(candidate)], format!("S{candidate} is a candidate in T{term}"))
-            .step(connected_at, [name(new)], format!("S{new} has won, and can reach S{candidate}"))
+            .step(
+                connected_at,
+                [name(new)],
+                format!("S{new} leads, and can now reach S{candidate}"),
+            )
             .step(run_time(), [name(candidate)], format!("S{candidate} is still a candidate"))
             .hint("does an InstallSnapshot of its own term end a candidacy too?");
         Findings::of_run().fail(finding);

@@ -20,7 +20,7 @@ use labrt::sim::{self, Pauses};
 use raft::{Role, Tuning};
 use tester::{ClusterOptions, Finding, Findings, lab_test, run_time, stall_tasks};
 
-use super::{STALL, name};
+use super::{STALL, name, took_role_at};
 use crate::harness::{Fixture, ms};
 
 struct Scene {
@@ -76,6 +76,7 @@ impl Scene {
                     "S{candidate} has sent S{voter} a request of T{term}, although it was only a \
                      follower when it entered that term (Figure 2, Rules for Servers)"
                 );
+                let since = took_role_at(&self.f, candidate, term, Role::Follower).min(since);
                 let learnt = format!("S{candidate} has learnt of T{term} from S{ahead}'s reply");
                 let finding = Finding::new("a follower sends no requests", observed)
                     .nodes([candidate, voter].map(name))

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft::Role;
 use tester::{Finding, Findings, lab_test, run_time};
 
-use super::{name, replace_leader, status, three_servers};
+use super::{name, replace_leader, status, three_servers, took_role_at};
 use crate::harness::{Fixture, ms};
 
 /// Lets heartbeats of one server reach another one, without replies. `None` if none arrives.
@@ -34,12 +34,13 @@ fn a_heartbeat_of_an_earlier_term_deposes_nobody_3a() {
                 "S{new} has stepped down as leader of T{term}, and is still in that term, after \
                  the test let S{old}, which is in T{earlier}, reach it"
             );
+            let deposed_at = took_role_at(&f, new, term, Role::Follower);
             let rule = "only a later term deposes a leader, not a request from a lower term";
             let finding = Finding::new(rule, observed)
                 .nodes([new, old].map(name))
                 .step(elected_at, [name(new)], format!("S{new} leads T{term}"))
                 .step(connected_at, [name(old)], format!("S{old} can reach S{new} again"))
-                .step(run_time(), [name(new)], format!("S{new} is a follower in T{term}"));
+                .step(deposed_at, [name(new)], format!("S{new} is a follower in T{term}"));
             Findings::of_run().fail(finding);
         }
         f.finish();

@@ -7,10 +7,11 @@
 use std::time::Duration;
 
 use labrpc::LinkFaults;
+use raft::Role;
 use tester::{Finding, Findings, TestOptions, lab_test, run_time};
 
 use super::saved_3c::restart_once;
-use super::{name, status, three_servers};
+use super::{name, status, three_servers, took_role_at};
 use crate::harness::{Fixture, ms, random_command};
 
 /// How long the disk hangs. This is longer than a heartbeat interval, and shorter than the 150 ms
@@ -50,7 +51,11 @@ fn replicate(f: &Fixture) -> Option<()> {
             .nodes([follower, leader].map(name))
             .step(hung_at, [name(follower)], format!("a save of S{follower} now takes {HANG:?}"))
             .step(proposed_at, [name(leader)], format!("S{leader} accepts entry {index}"))
-            .step(run_time(), [name(leader)], format!("S{leader} has applied it"))
+            .step(
+                f.peers.delivered_at(leader, index),
+                [name(leader)],
+                format!("S{leader} applies it"),
+            )
             .hint("does the AppendEntries handler reply only after its save has returned?");
         Findings::of_run().fail(finding);
     }
@@ -108,11 +113,12 @@ fn elect(f: &Fixture) -> Option<()> {
             "S{candidate} leads T{term}, although S{absent} is cut off and S{voter} cannot have \
              saved a vote"
         );
+        let elected_at = took_role_at(f, candidate, term, Role::Leader);
         let rule = "a leader needs a majority, and a vote is saved before a message reveals it";
         let finding = Finding::new(rule, observed)
             .nodes([voter, candidate].map(name))
             .step(hung_at, [name(voter)], format!("a save of S{voter} now takes {HANG:?}"))
-            .step(run_time(), [name(candidate)], format!("S{candidate} leads T{term}"))
+            .step(elected_at, [name(candidate)], format!("S{candidate} leads T{term}"))
             .hint("does the RequestVote handler reply only after its save has returned?");
         Findings::of_run().fail(finding);
     }

@@ -4,7 +4,7 @@ use labrpc::LinkFaults;
 use raft::Role;
 use tester::{Finding, Findings, TestOptions, lab_test, run_time};
 
-use super::{name, status, three_servers};
+use super::{name, status, three_servers, took_role_at};
 use crate::harness::{Fixture, ms};
 
 /// A server that has voted for itself learns of a later term from a reply, and is then asked for
@@ -140,6 +140,9 @@ fn ask_a_rival(f: &Fixture) -> Option<()> {
             "S{second} is elected in T{next}, although it reaches only S{first}, which was itself \
              a candidate in that term (§5.2)"
         );
+        let ran_at = took_role_at(f, first, next, Role::Candidate).min(ran_at);
+        let asked_at = took_role_at(f, second, next, Role::Candidate).min(asked_at);
+        let elected_at = took_role_at(f, second, next, Role::Leader);
         let rule = "a leader needs a majority, and a server votes at most once per term";
         let finding = Finding::new(rule, observed)
             .nodes([first, second].map(name))
@@ -151,7 +154,7 @@ fn ask_a_rival(f: &Fixture) -> Option<()> {
                 [name(second)],
                 format!("S{second} runs too, and reaches only S{first}"),
             )
-            .step(run_time(), [name(second)], format!("S{second} leads T{next}"))
+            .step(elected_at, [name(second)], format!("S{second} leads T{next}"))
             .hint(
                 "does a candidate record its vote for itself, and keep it for the whole term? Does \
                  it count only the votes that are granted?",
@@ -198,6 +201,8 @@ fn delay_a_rival(f: &Fixture) -> Option<()> {
         let term = term.get();
         let observed =
             format!("S{new} has stepped down as leader of T{term}, and is still in that term");
+        let asked_at = took_role_at(f, rival, term, Role::Candidate).min(asked_at);
+        let deposed_at = took_role_at(f, new, term, now.role);
         let finding = Finding::new("while nothing fails, the leader stays in office", observed)
             .not_safety()
             .nodes([new, rival].map(name))
@@ -207,7 +212,7 @@ fn delay_a_rival(f: &Fixture) -> Option<()> {
                 [name(new)],
                 format!("the delay of S{rival}'s requests ends"),
             )
-            .step(run_time(), [name(new)], format!("S{new} is a {:?} in T{term}", now.role));
+            .step(deposed_at, [name(new)], format!("S{new} is a {:?} in T{term}", now.role));
         Findings::of_run().fail(finding);
     }
     Some(())

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use raft::Role;
 use rsm::SubmitError;
 use tester::{Finding, Findings, TestOptions, fatal, lab_test, run_time};
 
@@ -56,31 +57,29 @@ fn must_refuse(f: &Fixture, server: usize) {
     }
 }
 
-/// Starts callers at a leader that cannot commit, and then calls `end`. `end` returns whether
-/// `event` has happened.
-fn callers_return(f: &Fixture, leader: usize, event: &str, end: impl FnOnce() -> bool) {
+/// Starts callers at a leader that cannot commit, and then calls `end`. `end` returns the time at
+/// which `event` has happened, or `None` if it has not.
+fn callers_return(f: &Fixture, leader: usize, event: &str, end: impl FnOnce() -> Option<Duration>) {
     /// There are more callers than the next leader has entries, so the reader cannot wake all of
     /// them just by executing the entries at their indexes.
     const CALLERS: usize = 8;
     let called_at = run_time();
     let callers = f.spawn(CALLERS, move |f| drop(f.submit(leader, Request::Inc)));
     labrt::sleep(Duration::from_millis(20));
-    let has_happened = end();
-    let ended_at = run_time();
+    let ended_at = end();
     let waiting = || callers.iter().filter(|caller| !caller.is_finished()).count();
     // The margin is for a caller that polls exactly every 500 ms.
     if !within(limit(550), || waiting() == 0) {
         let (nodes, waiting) = ([f.group().server_name(leader)], waiting());
-        if !has_happened {
+        let Some(ended_at) = ended_at else {
             fatal!(
                 "{waiting} callers still wait at S{leader}, but the test has not seen that \
                  {event}: {}",
                 f.group().situation()
             );
-        }
+        };
         let observed = format!(
-            "{waiting} of {CALLERS} callers still wait at S{leader} {} ms after {event}",
-            (run_time() - ended_at).as_millis()
+            "{waiting} of {CALLERS} callers still wait at S{leader} more than 500 ms after {event}"
         );
         let finding =
             Finding::new("callers that cannot be answered return within 500 ms", observed)
@@ -144,7 +143,14 @@ fn depose(f: &Fixture, successor: Successor) {
         }
         within(PROGRESS_TIME, || (0..SERVERS).any(|i| i != leader && f.state(i).is_leader()));
         group.connect_one(leader);
-        within(PROGRESS_TIME, || f.state(leader).term > before)
+        if !within(PROGRESS_TIME, || f.state(leader).term > before) {
+            return None;
+        }
+
+        let mut later_terms = before.get() + 1..=f.state(leader).term.get();
+        let deposed_at =
+            later_terms.find_map(|term| group.took_role_at(leader, term, Role::Follower));
+        Some(deposed_at.unwrap_or_else(run_time))
     });
 }
 
@@ -157,9 +163,44 @@ fn callers_of_a_killed_leader_return_soon_4a() {
         let leader = f.disconnect_leader();
         callers_return(&f, leader, "its Raft has been killed", || {
             f.group().shutdown_server(leader);
-            true
+            Some(run_time())
         });
-        callers_return(&f, leader, "they have called a server that was already killed", || true);
+        let called_at = run_time();
+        callers_return(&f, leader, "they have called a server that was already killed", || {
+            Some(called_at)
+        });
+        f.finish();
+    });
+}
+
+/// Catches: `ShutDown` from a server that has merely lost its leadership.
+#[test]
+fn a_deposed_leader_reports_no_shutdown_4a() {
+    lab_test!(|| {
+        let f = Fixture::with("Test the error of a deposed leader", strict(None));
+        catch_up(&f);
+
+        let old = f.disconnect_leader();
+        let cut_at = run_time();
+        let caller = f.clone();
+        let caller =
+            labrt::spawn_named("submitter", move || (caller.submit(old, Request::Inc), run_time()));
+        f.inc();
+        f.group().connect_one(old);
+
+        if within(PROGRESS_TIME, || caller.is_finished())
+            && let Ok((Err(SubmitError::ShutDown), returned_at)) = caller.join()
+        {
+            let nodes = [f.group().server_name(old)];
+            let observed = format!("S{old} is running, but its `submit` returns ShutDown");
+            let finding = Finding::new(TIMEOUT_ERROR, observed)
+                .not_safety()
+                .nodes(nodes)
+                .step(cut_at, nodes, format!("S{old} is cut off, and `submit` is called"))
+                .step(returned_at, nodes, "`submit` returns ShutDown");
+            Findings::of_run().fail(finding);
+        }
+        catch_up(&f);
         f.finish();
     });
 }
@@ -176,10 +217,12 @@ fn a_timeout_is_no_shutdown_4a() {
         let (leader, cut_at) = (f.raft_leader(), run_time());
         deafen(&f, leader, true);
         let caller = f.clone();
-        let caller = labrt::spawn_named("submitter", move || caller.submit(leader, Request::Inc));
+        let caller = labrt::spawn_named("submitter", move || {
+            (caller.submit(leader, Request::Inc), run_time())
+        });
         // A timeout in `submit` is optional, so a caller that is still waiting passes too.
         if within(Duration::from_secs(3), || caller.is_finished())
-            && let Ok(Err(error)) = caller.join()
+            && let Ok((Err(error), returned_at)) = caller.join()
             && !matches!(error, SubmitError::TimedOut | SubmitError::WrongLeader)
         {
             let nodes = [f.group().server_name(leader)];
@@ -189,7 +232,7 @@ fn a_timeout_is_no_shutdown_4a() {
                 .nodes(nodes)
                 .step(cut_at, nodes, format!("the leader S{leader} gets no replies"))
                 .step(cut_at, nodes, "`submit` is called, and cannot be answered")
-                .step(run_time(), nodes, format!("`submit` has returned {error:?}"));
+                .step(returned_at, nodes, format!("`submit` returns {error:?}"));
             Findings::of_run().fail(finding);
         }
         deafen(&f, leader, false);
