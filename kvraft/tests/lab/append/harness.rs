@@ -39,6 +39,7 @@ impl Servers {
             let server = start(self.options(setup));
             let server = server.unwrap_or_else(|error| panic!("server {me}: {error}"));
             checks.watch(server.rsm().raft());
+            checks.limit_repeated_requests();
             started.host(me, &server, server.services())
         });
         let clerk = |_: &_, servers| Clerk::new(servers).expect("there are servers");

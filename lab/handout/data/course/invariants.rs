@@ -6,9 +6,14 @@ use raft::WithoutInside as _;
 use raftcheck::{Checker, GroupId};
 
 use crate::checks::inside::Inside;
+use crate::checks::storms::Storms;
 
-/// Nothing is registered: the tests judge your Raft from outside.
-pub(crate) fn check_run() {}
+/// Registers only an observer of the network, because the tests judge your Raft from outside.
+pub(crate) fn check_run() {
+    if let Some(storms) = labrt::sim::local::<Storms>() {
+        labrpc::observer::register(storms);
+    }
+}
 
 /// The log and the indexes of your Raft, if it shows them. Only reports and pages use them.
 pub(crate) fn inside(raft: &raft::Raft) -> Option<Inside> {
