@@ -1,13 +1,20 @@
 //! Decodes values: checks the frame around each value, then reads the body.
+//!
+//! A frame is a fingerprint of the value's type, the length of the body, and the body. Nearly every
+//! value has the current fingerprint of the requested type, and is read directly. All others take
+//! a slow path through [`crate::evolution`], which recognises older versions of the type.
+
+use std::ops::Range;
 
 use serde::de::DeserializeOwned;
 
 use crate::bytes::{SINGLE_BYTE_END, Source};
 use crate::deserialize::Reader;
-use crate::encoder::LARGE;
-use crate::error::{Cause, Error, Stop};
-use crate::evolution::Read;
-use crate::fingerprint::{self, Fingerprint, TypeInfo};
+use crate::encoder::LARGE_VALUE_BYTES;
+use crate::error::{Cause, Error, Failure};
+use crate::evolution::{ReadOutcome, ReadValue};
+use crate::fingerprint::Fingerprint;
+use crate::type_info::TypeInfo;
 use crate::{LIMIT, NO_LIMIT, depth};
 
 /// Decodes the values that [`encode_into`](crate::encode_into) has written, in the same order.
@@ -16,8 +23,9 @@ use crate::{LIMIT, NO_LIMIT, depth};
 #[derive(Clone, Debug)]
 pub struct Decoder<'a> {
     input: &'a [u8],
-    /// Start of the next value.
-    at: usize,
+    /// The start of the next value.
+    position: usize,
+    /// The largest permitted body, in bytes.
     limit: usize,
 }
 
@@ -41,17 +49,17 @@ impl<'a> Decoder<'a> {
     /// # Ok::<(), labgob::Error>(())
     /// ```
     pub fn with_limit(input: &'a [u8], limit: usize) -> Decoder<'a> {
-        Decoder { input, at: 0, limit }
+        Decoder { input, position: 0, limit }
     }
 
     /// Whether all values have been read.
     pub fn is_empty(&self) -> bool {
-        self.at == self.input.len()
+        self.position == self.input.len()
     }
 
     /// The position of the next value, in bytes from the start of the input.
     pub fn position(&self) -> usize {
-        self.at
+        self.position
     }
 
     /// Decodes the next value. Its type may have [grown](crate::stored_types#types-that-grow)
@@ -67,37 +75,40 @@ impl<'a> Decoder<'a> {
     /// * [`Error::Truncated`], [`Error::OverLimit`], [`Error::Corrupt`] or [`Error::TooDeep`] if
     ///   the input is damaged.
     pub fn decode<T: DeserializeOwned + 'static>(&mut self) -> Result<T, Error> {
-        let known = fingerprint::known::<T>();
-        known.stack.run(|| self.decode_next(known))
+        let type_info = TypeInfo::of::<T>();
+        type_info.stack.run(|| self.decode_next(type_info))
     }
 
+    /// Does the work of [`decode`](Decoder::decode), on a stack that is large enough for `T`.
     #[inline]
     fn decode_next<T: DeserializeOwned + 'static>(
         &mut self,
-        known: &'static TypeInfo,
+        type_info: &'static TypeInfo,
     ) -> Result<T, Error> {
-        let (body, end) = match self.short_body(known) {
-            Some(found) => found,
-            None => match self.body(known) {
-                Ok(found) => found,
+        let Range { start, end } = match self.locate_short_body(type_info) {
+            Some(body) => body,
+            None => match self.locate_body(type_info) {
+                Ok(body) => body,
                 Err(error) => {
                     let mut value = None;
-                    self.decode_older(known, error, &mut |reader| keep(reader, &mut value))?;
+                    self.decode_slowly(type_info, error, &mut |reader| {
+                        read_into(reader, &mut value)
+                    })?;
                     return Ok(value.expect("a reading has used up the frame"));
                 }
             },
         };
 
         // The body must not read beyond its end, even if more input follows.
-        let mut reader = Reader::new(Source::new(&self.input[..end], body), self.limit);
+        let mut reader = Reader::new(Source::new(&self.input[..end], start), self.limit);
         let value = T::deserialize(&mut reader);
         let offset = reader.position();
         match value {
             Ok(value) if offset == end => {
-                self.advance(end, known);
+                self.advance(end, type_info);
                 Ok(value)
             }
-            other => Err(self.convert_error(other.err(), offset, end, known)),
+            other => Err(self.convert_error(other.err(), offset, end, type_info)),
         }
     }
 
@@ -107,146 +118,156 @@ impl<'a> Decoder<'a> {
     /// [`Error::Truncated`], [`Error::OverLimit`] or [`Error::Corrupt`] if no complete value is
     /// left.
     pub fn skip(&mut self) -> Result<Fingerprint, Error> {
-        let offset = self.input.len();
-        let found = Fingerprint::of_value(&self.input[self.at..]);
-        let found = found.ok_or(Error::Truncated { offset, missing: 1 })?;
-        self.at = self.frame(self.at + Fingerprint::BYTES)?.1;
-        Ok(found)
+        let Some(fingerprint) = Fingerprint::of_value(&self.input[self.position..]) else {
+            return Err(self.truncated_error(1));
+        };
+        self.position = self.body_range()?.end;
+        Ok(fingerprint)
     }
 
     /// Decodes a value that the fast path cannot handle: it is preceded by a hash of its structure
     /// (a witness), or it was encoded with an older version of its type. Returns `error` if the
     /// value has another type altogether.
     #[cold]
-    fn decode_older(
+    fn decode_slowly(
         &mut self,
-        known: &'static TypeInfo,
+        type_info: &'static TypeInfo,
         error: Error,
-        read: &mut Read<'_>,
+        read_value: &mut ReadValue<'_>,
     ) -> Result<(), Error> {
         let Error::WrongType { found, .. } = error else { return Err(error) };
-        let Some(older) = known.older(found) else { return Err(error) };
-        // The witness does not count against the limit, so `read` applies the limit to the value
-        // that follows it.
-        let limit = if older.has_witness { NO_LIMIT } else { self.limit };
-        let (body, end) = Decoder { limit, ..*self }.frame(self.at + Fingerprint::BYTES)?;
-        let body = Source::new(&self.input[..end], body);
-        match older.read(known, body, self.limit, read) {
-            (Ok(()), offset) if offset == end => {
-                self.advance(end, known);
-                Ok(())
-            }
-            (other, offset) => Err(self.convert_error(other.err(), offset, end, known)),
+        let Some(version) = type_info.find_version(found) else { return Err(error) };
+
+        // The witness does not count against the limit, so `version.read` applies the limit to the
+        // value that follows it.
+        let frame_limit = if version.has_witness { NO_LIMIT } else { self.limit };
+        let Range { start, end } = Decoder { limit: frame_limit, ..*self }.body_range()?;
+
+        let body = Source::new(&self.input[..end], start);
+        let ReadOutcome { result, offset } = version.read(type_info, body, self.limit, read_value);
+        if result.is_err() || offset != end {
+            return Err(self.convert_error(result.err(), offset, end, type_info));
         }
+        self.advance(end, type_info);
+        Ok(())
     }
 
-    /// Moves past a value that has been decoded, and ends at `end`.
+    /// Moves past a value that has been decoded and ends at `end`. The size of a large value, such
+    /// as a snapshot, tells the encoder how much memory to reserve for the next one.
     #[inline]
-    fn advance(&mut self, end: usize, known: &TypeInfo) {
-        if end - self.at >= LARGE {
-            known.update_expected_length(end - self.at);
+    fn advance(&mut self, end: usize, type_info: &TypeInfo) {
+        if end - self.position >= LARGE_VALUE_BYTES {
+            type_info.update_expected_length(end - self.position);
         }
-        self.at = end;
+        self.position = end;
     }
 
-    /// A fast path for [`body`](Decoder::body) in the usual case: a valid frame whose length fits
-    /// in one byte.
+    /// A fast path for [`locate_body`](Decoder::locate_body) in the usual case: a valid frame whose
+    /// length fits in one byte.
     #[inline]
-    fn short_body(&self, known: &TypeInfo) -> Option<(usize, usize)> {
-        let (&[a, b, c, d, length], rest) = self.input[self.at..].split_first_chunk()?;
-        let fits = known.is_plain(Fingerprint::from_bytes([a, b, c, d]))
+    fn locate_short_body(&self, type_info: &TypeInfo) -> Option<Range<usize>> {
+        const HEADER_BYTES: usize = Fingerprint::BYTES + 1;
+
+        let (header, rest) = self.input[self.position..].split_first_chunk::<HEADER_BYTES>()?;
+        let [fingerprint @ .., length] = *header;
+        let is_usual = type_info.is_directly_decodable(Fingerprint::from_bytes(fingerprint))
             && length < SINGLE_BYTE_END
             && usize::from(length) <= rest.len().min(self.limit);
-        let start = self.at + Fingerprint::BYTES + 1;
-        fits.then(|| (start, start + usize::from(length)))
+
+        let start = self.position + HEADER_BYTES;
+        is_usual.then(|| start..start + usize::from(length))
     }
 
-    /// Returns the start and the end of the next value's body, if the value has the type that
-    /// `known` describes.
-    fn body(&self, known: &TypeInfo) -> Result<(usize, usize), Error> {
-        let Some((found, _)) = self.input[self.at..].split_first_chunk() else {
-            let missing = Fingerprint::BYTES - (self.input.len() - self.at);
-            return Err(Error::Truncated { offset: self.input.len(), missing: missing as u64 });
+    /// Returns where the next value's body is, if it can be decoded directly as the given type.
+    fn locate_body(&self, type_info: &TypeInfo) -> Result<Range<usize>, Error> {
+        let rest = &self.input[self.position..];
+        let Some(found) = Fingerprint::of_value(rest) else {
+            return Err(self.truncated_error((Fingerprint::BYTES - rest.len()) as u64));
         };
-        let found = Fingerprint::from_bytes(*found);
-        if !known.is_plain(found) {
-            return Err(Error::WrongType {
-                offset: self.at,
-                expected: known.fingerprint,
-                found,
-                name: known.name.clone(),
-            });
+        if !type_info.is_directly_decodable(found) {
+            return Err(type_info.wrong_type_error(self.position, found));
         }
-        self.frame(self.at + Fingerprint::BYTES)
+        self.body_range()
     }
 
-    /// The error for a body whose decoding has ended at `offset`, either with `stop` or before the
+    /// Returns where the next value's body is, according to the length in its frame. The caller
+    /// must have checked that the fingerprint is complete.
+    pub(crate) fn body_range(&self) -> Result<Range<usize>, Error> {
+        let length_start = self.position + Fingerprint::BYTES;
+        let mut source = Source::new(self.input, length_start);
+        let length: u64 = source.take_unsigned().map_err(|failure| match failure.into_cause() {
+            Cause::EndOfValue => self.truncated_error(1),
+            _ => Error::Corrupt { offset: length_start, what: "invalid length prefix".into() },
+        })?;
+
+        let start = source.position();
+        if length > self.limit as u64 {
+            return Err(Error::OverLimit { offset: start, limit: self.limit });
+        }
+        let available = source.remaining() as u64;
+        if length > available {
+            return Err(self.truncated_error(length - available));
+        }
+        Ok(start..start + length as usize)
+    }
+
+    /// The error for input that ends at least `missing` bytes too early.
+    fn truncated_error(&self, missing: u64) -> Error {
+        Error::Truncated { offset: self.input.len(), missing }
+    }
+
+    /// The error for a body whose decoding has ended at `offset`, either with `failure` or before the
     /// `end` of its frame.
     #[cold]
     fn convert_error(
         &self,
-        stop: Option<Stop>,
+        failure: Option<Failure>,
         offset: usize,
         end: usize,
-        known: &TypeInfo,
+        type_info: &TypeInfo,
     ) -> Error {
-        let Some(stop) = stop else {
+        let Some(failure) = failure else {
             let what = format!("{} bytes of its frame left over", end - offset);
             return Error::Corrupt { offset, what };
         };
-        match stop.into_cause() {
+
+        match failure.into_cause() {
             Cause::OverLimit => Error::OverLimit { offset, limit: self.limit },
             Cause::TooDeep => Error::TooDeep { limit: depth::limit() },
-            Cause::Unsupported(what) => Error::Unsupported { name: known.full_name.clone(), what },
-            Cause::Corrupt(what) | Cause::Length(_, what) => Error::Corrupt { offset, what },
-            Cause::NoDefault { of: name, field } => Error::NoDefault { offset, name, field },
-            Cause::New { of, variant } => Error::Corrupt {
+            Cause::Unsupported(what) => {
+                Error::Unsupported { name: type_info.full_name.clone(), what }
+            }
+            Cause::Corrupt(what) | Cause::TooFewParts { what, .. } => {
+                Error::Corrupt { offset, what }
+            }
+            Cause::NoDefault { type_name: name, field } => Error::NoDefault { offset, name, field },
+            Cause::NewVariant { type_name, variant } => Error::Corrupt {
                 offset,
-                what: format!("{of} had no variant `{variant}` when this was written"),
+                what: format!("{type_name} had no variant `{variant}` when this was written"),
             },
             Cause::Ambiguous(name) => Error::Ambiguous { offset, name },
-            Cause::Changed => {
-                let (expected, name) = (known.fingerprint, known.name.clone());
-                let found = Fingerprint::of_value(&self.input[self.at..]).unwrap_or(expected);
-                Error::WrongType { offset: self.at, expected, found, name }
+            Cause::WitnessMismatch => {
+                let found = Fingerprint::of_value(&self.input[self.position..]);
+                type_info.wrong_type_error(self.position, found.unwrap_or(type_info.fingerprint))
             }
             Cause::EndOfValue => {
                 Error::Corrupt { offset, what: "runs past the end of its frame".into() }
             }
             // This cause occurs only during encoding.
             cause @ Cause::Skipped { .. } => {
-                Error::Corrupt { offset, what: Stop::from(cause).to_string() }
+                Error::Corrupt { offset, what: Failure::from(cause).to_string() }
             }
         }
-    }
-
-    /// Returns the start and the end of the body whose length is stored at `start`.
-    pub(crate) fn frame(&self, start: usize) -> Result<(usize, usize), Error> {
-        let mut source = Source::new(self.input, start);
-        let length = match source.take_unsigned::<u64>() {
-            Ok(length) => length,
-            Err(stop) => {
-                return Err(match stop.into_cause() {
-                    Cause::EndOfValue => Error::Truncated { offset: self.input.len(), missing: 1 },
-                    _ => Error::Corrupt { offset: start, what: "invalid length prefix".into() },
-                });
-            }
-        };
-        let body = source.position();
-        if length > self.limit as u64 {
-            return Err(Error::OverLimit { offset: body, limit: self.limit });
-        }
-        if length > source.left() as u64 {
-            let missing = length - source.left() as u64;
-            return Err(Error::Truncated { offset: self.input.len(), missing });
-        }
-        Ok((body, body + length as usize))
     }
 }
 
-/// Reads a value, and stores it in `slot` if it uses up its frame.
+/// Reads a value, and stores it in `slot` if it uses up its frame. The slow path may try several
+/// versions of the type, and a reading that does not fit must not replace one that does.
 #[cold]
-fn keep<T: DeserializeOwned>(reader: &mut Reader<'_>, slot: &mut Option<T>) -> Result<(), Stop> {
+fn read_into<T: DeserializeOwned>(
+    reader: &mut Reader<'_>,
+    slot: &mut Option<T>,
+) -> Result<(), Failure> {
     T::deserialize(&mut *reader).map(|value| {
         if reader.is_at_end() {
             *slot = Some(value);

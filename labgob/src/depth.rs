@@ -13,14 +13,14 @@ use crate::MAX_DEPTH;
 /// How much of the caller's stack a recursive type may use, in bytes. A simulated task has 1 MiB.
 const CALLER_STACK_MAX: usize = 192 << 10;
 
-/// One level of nesting takes about this many bytes of stack, plus room for [`COPIES`] copies of
+/// One level of nesting takes about this many bytes of stack, plus room for [`COPIES_PER_LEVEL`] copies of
 /// the type's largest struct or enum.
-const FRAME: usize = 900;
+const BASE_BYTES_PER_LEVEL: usize = 900;
 
 /// How many copies of a value are on the stack for each level, because the value is returned
 /// through several frames. This was measured without optimisation; optimised code needs a sixth of
 /// it.
-const COPIES: usize = 12;
+const COPIES_PER_LEVEL: usize = 12;
 
 /// A separate stack has twice the estimated size for each level, plus this many bytes. The margin
 /// is for types that the fingerprint does not fully cover: their values are deserialized a second
@@ -29,13 +29,13 @@ const MARGIN_PER_LEVEL: usize = 8 << 10;
 
 thread_local! {
     /// The current depth limit. It is [`MAX_DEPTH`], except inside [`with_max_depth`].
-    static LIMIT: Cell<usize> = const { Cell::new(MAX_DEPTH) };
+    static DEPTH_LIMIT: Cell<usize> = const { Cell::new(MAX_DEPTH) };
 }
 
 /// The maximum number of levels of a value.
 #[inline]
 pub(crate) fn limit() -> usize {
-    LIMIT.get()
+    DEPTH_LIMIT.get()
 }
 
 /// Runs `body` with a depth limit of `levels`. Use it only to encode bytes that you will also
@@ -43,15 +43,18 @@ pub(crate) fn limit() -> usize {
 /// rsm needs it to upgrade a state that has become too deep for a snapshot.
 #[doc(hidden)]
 pub fn with_max_depth<R>(levels: usize, body: impl FnOnce() -> R) -> R {
-    struct Restore(usize);
+    /// Restores the limit when `body` returns or panics.
+    struct LimitGuard {
+        previous_limit: usize,
+    }
 
-    impl Drop for Restore {
+    impl Drop for LimitGuard {
         fn drop(&mut self) {
-            LIMIT.set(self.0);
+            DEPTH_LIMIT.set(self.previous_limit);
         }
     }
 
-    let _restore = Restore(LIMIT.replace(levels));
+    let _guard = LimitGuard { previous_limit: DEPTH_LIMIT.replace(levels) };
     body()
 }
 
@@ -59,31 +62,36 @@ pub fn with_max_depth<R>(levels: usize, body: impl FnOnce() -> R) -> R {
 #[derive(Clone, Copy)]
 pub(crate) struct StackUse {
     /// The estimated stack use of one level of nesting, in bytes.
-    per_level: usize,
+    bytes_per_level: usize,
     /// How many levels of nesting we allow on the caller's own stack. A value's depth is not known
     /// in advance, so if the depth limit permits more levels than this, every value of the type is
     /// processed on a separate stack.
-    levels_in_place: usize,
+    levels_on_caller_stack: usize,
 }
 
 impl StackUse {
-    /// `largest` is the size in memory of the largest struct or enum in the type.
-    pub(crate) fn new(largest: usize, is_recursive: bool) -> StackUse {
-        let per_level = FRAME + COPIES * largest;
+    /// Estimates the stack use of a type whose largest struct or enum takes `largest_size` bytes in
+    /// memory.
+    pub(crate) fn new(largest_size: usize, is_recursive: bool) -> StackUse {
+        let bytes_per_level = BASE_BYTES_PER_LEVEL + COPIES_PER_LEVEL * largest_size;
         // A type that does not seem recursive stays on the caller's stack under the usual limit. It
         // still gets a separate stack if the limit is raised, because it may recurse in a part that
         // the analysis of the type could not reach.
-        let levels_in_place = if is_recursive { CALLER_STACK_MAX / per_level } else { MAX_DEPTH };
-        StackUse { per_level, levels_in_place }
+        let levels_on_caller_stack =
+            if is_recursive { CALLER_STACK_MAX / bytes_per_level } else { MAX_DEPTH };
+        StackUse { bytes_per_level, levels_on_caller_stack }
     }
 
     /// Runs `body`, which encodes or decodes one value, on a stack that is large enough.
     #[inline]
     pub(crate) fn run<R>(self, body: impl FnOnce() -> R) -> R {
-        if limit() <= self.levels_in_place {
+        if limit() <= self.levels_on_caller_stack {
             return body();
         }
-        let (mut body, mut result) = (Some(body), None);
+
+        // Turn the `FnOnce` into an `FnMut` without a result, which can be passed as `dyn`.
+        let mut body = Some(body);
+        let mut result = None;
         self.run_on_separate_stack(&mut || result = body.take().map(|body| body()));
         result.expect("the body has run")
     }
@@ -91,8 +99,8 @@ impl StackUse {
     /// Runs `body` on a separate stack. This is not generic, so that it is compiled only once.
     #[cold]
     fn run_on_separate_stack(self, body: &mut dyn FnMut()) {
-        let needed = limit().saturating_mul(2 * self.per_level + MARGIN_PER_LEVEL);
-        on_stack_of(needed, body);
+        let needed_bytes = limit().saturating_mul(2 * self.bytes_per_level + MARGIN_PER_LEVEL);
+        run_on_stack(needed_bytes, body);
     }
 }
 
@@ -130,14 +138,18 @@ if_target! {
             static SPARE_STACK: Cell<Option<(DefaultStack, usize)>> = const { Cell::new(None) };
         }
 
-        /// Runs `body` on a separate stack of at least `needed` bytes.
-        fn on_stack_of(needed: usize, body: &mut dyn FnMut()) {
+        /// Runs `body` on a separate stack of at least `needed_bytes` bytes.
+        fn run_on_stack(needed_bytes: usize, body: &mut dyn FnMut()) {
             // The spare stack is already gone if the thread is exiting.
             let spare = SPARE_STACK.try_with(Cell::take).ok().flatten();
-            let (mut stack, size) = spare
-                .filter(|(_, size)| *size >= needed)
-                .unwrap_or_else(|| (DefaultStack::new(needed).expect("out of memory"), needed));
+            let large_enough = spare.filter(|(_, size)| *size >= needed_bytes);
+            let (mut stack, size) = large_enough.unwrap_or_else(|| {
+                (DefaultStack::new(needed_bytes).expect("out of memory"), needed_bytes)
+            });
+
             corosensei::on_stack(&mut stack, body);
+
+            // The stack for a raised limit is large and rarely needed, so it is not kept.
             if limit() <= MAX_DEPTH {
                 let _ = SPARE_STACK.try_with(|spare| spare.set(Some((stack, size))));
             }
@@ -145,7 +157,7 @@ if_target! {
     } else {
         /// Runs `body` on the caller's stack. A lower depth limit would be safer, but this target
         /// could then not read values that others have written.
-        fn on_stack_of(_needed: usize, body: &mut dyn FnMut()) {
+        fn run_on_stack(_needed_bytes: usize, body: &mut dyn FnMut()) {
             body();
         }
     }

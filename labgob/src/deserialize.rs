@@ -6,6 +6,9 @@
 //! take no input. The encoder enforces the same limits, so everything that it accepts can be
 //! decoded.
 //!
+//! If the value belongs to an older version of its type, a [`VersionState`] tells the reader how
+//! many fields each struct had, and which variants existed.
+//!
 //! No function here applies `?` to a decoded value. Without optimisation, each `?` keeps three more
 //! copies of the value on the stack, at each level.
 
@@ -17,13 +20,13 @@ use serde::de::{
 
 use crate::bytes::Source;
 use crate::depth;
-use crate::error::{Cause, Name, Names, Result, Stop};
-use crate::evolution::{Definition, OlderState, ReadingLog};
+use crate::error::{Cause, Failure, Name, Names, Result};
+use crate::evolution::{Definition, FieldCounts, VersionState};
 use crate::trace::NOT_SELF_DESCRIBING;
 
 /// Memory is allocated for at most this many elements before the first of them is decoded. A larger
 /// collection grows while its elements are decoded.
-const ELEMENTS_AHEAD_MAX: u64 = 8;
+const PREALLOCATED_ELEMENTS_MAX: u64 = 8;
 
 /// Decodes one value's body.
 pub(crate) struct Reader<'de> {
@@ -32,14 +35,21 @@ pub(crate) struct Reader<'de> {
     depth: usize,
     depth_max: usize,
     /// How many more zero-sized elements are allowed.
-    empty_elements: usize,
+    empty_elements_left: usize,
     /// Set if the value is read with an older definition of its type.
-    pub(crate) past: Option<&'de mut OlderState>,
+    pub(crate) version_state: Option<&'de mut VersionState>,
 }
 
 impl<'de> Reader<'de> {
+    /// Creates a reader that accepts up to `limit` zero-sized elements.
     pub(crate) fn new(source: Source<'de>, limit: usize) -> Reader<'de> {
-        Reader { source, depth: 0, depth_max: depth::limit(), empty_elements: limit, past: None }
+        Reader {
+            source,
+            depth: 0,
+            depth_max: depth::limit(),
+            empty_elements_left: limit,
+            version_state: None,
+        }
     }
 
     pub(crate) fn position(&self) -> usize {
@@ -47,42 +57,31 @@ impl<'de> Reader<'de> {
     }
 
     pub(crate) fn is_at_end(&self) -> bool {
-        self.source.left() == 0
-    }
-
-    fn reading_log(&mut self) -> Option<&mut ReadingLog> {
-        self.past.as_mut()?.reading_log.as_mut()
-    }
-
-    /// Records that a visitor has requested more parts than the value has.
-    #[cold]
-    fn note_missing_part(&mut self) {
-        if let Some(reading_log) = self.reading_log() {
-            reading_log.is_short = true;
-        }
+        self.source.remaining() == 0
     }
 
     /// Runs `body` one level deeper.
     #[inline]
-    fn inside<T>(&mut self, body: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+    fn read_nested<T>(&mut self, body: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         if self.depth == self.depth_max {
             return Err(Cause::TooDeep.into());
         }
         self.depth += 1;
-        let level = Level(self);
-        body(level.0)
+        let guard = DepthGuard { reader: self };
+        body(guard.reader)
     }
 
     /// Counts the element that began at `start`, if it took no bytes.
     #[inline]
-    fn count_empty(&mut self, start: usize) -> Result<()> {
+    fn count_if_empty(&mut self, start: usize) -> Result<()> {
         if self.source.position() == start {
-            let left = self.empty_elements.checked_sub(1);
-            self.empty_elements = left.ok_or(Cause::OverLimit)?;
+            let remaining = self.empty_elements_left.checked_sub(1);
+            self.empty_elements_left = remaining.ok_or(Cause::OverLimit)?;
         }
         Ok(())
     }
 
+    /// Reads a length, and then that many bytes.
     #[inline]
     fn take_slice(&mut self) -> Result<&'de [u8]> {
         let length = self.source.take_unsigned()?;
@@ -90,63 +89,84 @@ impl<'de> Reader<'de> {
     }
 
     #[inline]
-    fn tuple<V: Visitor<'de>>(&mut self, count: usize, visitor: V) -> Result<V::Value> {
-        self.inside(|reader| visitor.visit_seq(Fixed { reader, left: count, new: 0 }))
+    fn read_tuple<V: Visitor<'de>>(&mut self, count: usize, visitor: V) -> Result<V::Value> {
+        self.read_nested(|reader| {
+            visitor.visit_seq(FixedParts { reader, remaining: count, fields_to_remove: 0 })
+        })
     }
 
     /// Decodes the fields of a struct or variant.
     #[inline]
-    fn fields<V: Visitor<'de>>(&mut self, definition: Definition, visitor: V) -> Result<V::Value> {
-        if self.past.is_some() {
-            return self.older_fields(definition, visitor);
+    fn read_fields<V: Visitor<'de>>(
+        &mut self,
+        definition: Definition,
+        visitor: V,
+    ) -> Result<V::Value> {
+        if self.version_state.is_some() {
+            return self.read_older_fields(definition, visitor);
         }
-        visitor.visit_seq(Fixed { reader: self, left: definition.parts.len(), new: 0 })
+        visitor.visit_seq(FixedParts {
+            reader: self,
+            remaining: definition.parts.len(),
+            fields_to_remove: 0,
+        })
     }
 
+    /// Like [`read_fields`](Reader::read_fields), for a value of an older version of its type.
     #[cold]
     #[inline(never)]
-    fn older_fields<V: Visitor<'de>>(
+    fn read_older_fields<V: Visitor<'de>>(
         &mut self,
         definition: Definition,
         visitor: V,
     ) -> Result<V::Value> {
         let start = self.position();
-        let (kept, new) = self.open_older(definition);
-        let value = visitor.visit_seq(Fixed { reader: self, left: kept + new, new });
-        self.close_older(definition, start, value.as_ref().err());
-        value.map_err(|stop| stop.in_older_struct(definition, kept))
+        let counts = self.begin_older_struct(definition);
+        let value = visitor.visit_seq(FixedParts {
+            reader: self,
+            remaining: counts.kept + counts.to_remove,
+            fields_to_remove: counts.to_remove,
+        });
+        self.end_older_struct(definition, start, value.as_ref().err());
+        value.map_err(|failure| failure.in_older_struct(definition, counts.kept))
     }
 
-    /// Begins a struct. Returns its [parts](OlderState::parts) in the older definition.
-    fn open_older(&mut self, definition: Definition) -> (usize, usize) {
-        if let Some(reading_log) = self.reading_log() {
-            reading_log.begin_struct(definition);
-        }
-        let Some(past) = &mut self.past else { return (0, 0) };
-        past.open.push(definition);
-        past.parts(definition)
+    /// Begins a struct, and returns how many fields it has in the input.
+    fn begin_older_struct(&mut self, definition: Definition) -> FieldCounts {
+        let version_state = self.version_state.as_mut().expect("`read_fields` has checked it");
+        version_state.begin_struct(definition)
     }
 
     /// Ends the struct that began at the position `start`.
-    fn close_older(&mut self, definition: Definition, start: usize, error: Option<&Stop>) {
-        self.past.as_mut().and_then(|past| past.open.pop());
-        let bytes = start..self.position();
-        if let Some(reading_log) = self.reading_log() {
-            reading_log.end_struct(definition, bytes, error);
+    fn end_older_struct(&mut self, definition: Definition, start: usize, error: Option<&Failure>) {
+        if let Some(version_state) = &mut self.version_state {
+            version_state.end_struct(definition, start..self.source.position(), error);
+        }
+    }
+
+    /// Records that a visitor has requested more parts than the value has.
+    #[cold]
+    fn record_missing_part(&mut self) {
+        if let Some(version_state) = &mut self.version_state {
+            version_state.record_missing_part();
         }
     }
 }
 
 /// A guard that decreases the nesting depth again when it is dropped.
-struct Level<'r, 'de>(&'r mut Reader<'de>);
+struct DepthGuard<'r, 'de> {
+    reader: &'r mut Reader<'de>,
+}
 
-impl Drop for Level<'_, '_> {
+impl Drop for DepthGuard<'_, '_> {
     #[inline]
     fn drop(&mut self) {
-        self.0.depth -= 1;
+        self.reader.depth -= 1;
     }
 }
 
+/// Implements methods of `Deserializer` that read a primitive with the source's method `$take`, and
+/// pass it to the visitor's method `$visit`.
 macro_rules! primitives {
     ($take:ident: $($method:ident $visit:ident),* $(,)?) => {
         $(
@@ -159,7 +179,7 @@ macro_rules! primitives {
 }
 
 impl<'de> Deserializer<'de> for &mut Reader<'de> {
-    type Error = Stop;
+    type Error = Failure;
 
     primitives! {
         take_unsigned:
@@ -178,7 +198,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match std::str::from_utf8(self.take_slice()?) {
             Ok(text) => visitor.visit_borrowed_str(text),
-            Err(error) => Err(Stop::corrupt(format!("a string is not UTF-8: {error}"))),
+            Err(error) => Err(Failure::corrupt(format!("a string is not UTF-8: {error}"))),
         }
     }
 
@@ -201,8 +221,8 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match self.source.take::<u8>()? {
             0 => visitor.visit_none(),
-            1 => self.inside(|reader| visitor.visit_some(reader)),
-            other => Err(Stop::corrupt(format!("{other} is neither none (0) nor some (1)"))),
+            1 => self.read_nested(|reader| visitor.visit_some(reader)),
+            other => Err(Failure::corrupt(format!("{other} is neither none (0) nor some (1)"))),
         }
     }
 
@@ -223,13 +243,13 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 
     #[inline]
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let left = self.source.take_unsigned()?;
-        self.inside(|reader| visitor.visit_seq(Counted { reader, left }))
+        let remaining = self.source.take_unsigned()?;
+        self.read_nested(|reader| visitor.visit_seq(Collection { reader, remaining }))
     }
 
     #[inline]
     fn deserialize_tuple<V: Visitor<'de>>(self, count: usize, visitor: V) -> Result<V::Value> {
-        self.tuple(count, visitor)
+        self.read_tuple(count, visitor)
     }
 
     #[inline]
@@ -239,13 +259,13 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         count: usize,
         visitor: V,
     ) -> Result<V::Value> {
-        self.tuple(count, visitor)
+        self.read_tuple(count, visitor)
     }
 
     #[inline]
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let left = self.source.take_unsigned()?;
-        self.inside(|reader| visitor.visit_map(Counted { reader, left }))
+        let remaining = self.source.take_unsigned()?;
+        self.read_nested(|reader| visitor.visit_map(Collection { reader, remaining }))
     }
 
     #[inline]
@@ -255,8 +275,8 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         fields: Names,
         visitor: V,
     ) -> Result<V::Value> {
-        let definition = Definition { name, parts: fields, variant: None, is_enum: false };
-        self.inside(|reader| reader.fields(definition, visitor))
+        let definition = Definition::of_struct(name, fields);
+        self.read_nested(|reader| reader.read_fields(definition, visitor))
     }
 
     #[inline]
@@ -266,8 +286,8 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         variants: Names,
         visitor: V,
     ) -> Result<V::Value> {
-        let definition = Definition { name, parts: variants, variant: None, is_enum: true };
-        self.inside(|reader| visitor.visit_enum(Choice { reader, definition, number: 0 }))
+        let definition = Definition::of_enum(name, variants);
+        self.read_nested(|reader| visitor.visit_enum(Variant { reader, definition, index: 0 }))
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, _visitor: V) -> Result<V::Value> {
@@ -282,80 +302,85 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 }
 
 /// The fields of a struct or the elements of a tuple, whose number is fixed by the type.
-struct Fixed<'r, 'de> {
+struct FixedParts<'r, 'de> {
     reader: &'r mut Reader<'de>,
-    left: usize,
-    /// The number of fields at the end that were added after the version with which the value is
-    /// being read.
-    new: usize,
+    remaining: usize,
+    /// While a value is being converted to an older version, the number of fields at the end that
+    /// this version lacks. Otherwise 0.
+    fields_to_remove: usize,
 }
 
-impl<'de> SeqAccess<'de> for Fixed<'_, 'de> {
-    type Error = Stop;
+impl<'de> SeqAccess<'de> for FixedParts<'_, 'de> {
+    type Error = Failure;
 
     #[inline]
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        if self.left == 0 {
-            self.reader.note_missing_part();
+        if self.remaining == 0 {
+            self.reader.record_missing_part();
             return Ok(None);
         }
-        self.left -= 1;
+        self.remaining -= 1;
+
         let start = self.reader.position();
         let part = seed.deserialize(&mut *self.reader);
-        if self.left < self.new
-            && let Some(past) = &mut self.reader.past
+        if self.remaining < self.fields_to_remove
+            && let Some(version_state) = &mut self.reader.version_state
         {
-            past.cut(self.left, start..self.reader.source.position());
+            version_state.mark_for_removal(self.remaining, start..self.reader.source.position());
         }
         part.map(Some)
     }
 
     #[inline]
     fn size_hint(&self) -> Option<usize> {
-        Some(self.left)
+        Some(self.remaining)
     }
 }
 
 /// The elements of a sequence or the entries of a map, whose number comes from the untrusted input.
-struct Counted<'r, 'de> {
+struct Collection<'r, 'de> {
     reader: &'r mut Reader<'de>,
-    left: u64,
+    remaining: u64,
 }
 
-impl<'de> Counted<'_, 'de> {
+impl<'de> Collection<'_, 'de> {
     /// Decodes an element, or the key or value of an entry.
     #[inline]
-    fn element<S: DeserializeSeed<'de>>(reader: &mut Reader<'de>, seed: S) -> Result<S::Value> {
+    fn read_element<S: DeserializeSeed<'de>>(
+        reader: &mut Reader<'de>,
+        seed: S,
+    ) -> Result<S::Value> {
         let start = reader.source.position();
-        seed.deserialize(&mut *reader).and_then(|value| reader.count_empty(start).map(|()| value))
+        seed.deserialize(&mut *reader)
+            .and_then(|value| reader.count_if_empty(start).map(|()| value))
     }
 
     #[inline]
-    fn elements_ahead(&self) -> usize {
-        self.left.min(ELEMENTS_AHEAD_MAX) as usize
+    fn preallocated_elements(&self) -> usize {
+        self.remaining.min(PREALLOCATED_ELEMENTS_MAX) as usize
     }
 }
 
-impl<'de> SeqAccess<'de> for Counted<'_, 'de> {
-    type Error = Stop;
+impl<'de> SeqAccess<'de> for Collection<'_, 'de> {
+    type Error = Failure;
 
     #[inline]
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        if self.left == 0 {
+        if self.remaining == 0 {
             return Ok(None);
         }
-        self.left -= 1;
-        Self::element(self.reader, seed).map(Some)
+        self.remaining -= 1;
+        Self::read_element(self.reader, seed).map(Some)
     }
 
     #[inline]
     fn size_hint(&self) -> Option<usize> {
-        Some(self.elements_ahead())
+        Some(self.preallocated_elements())
     }
 }
 
-impl<'de> MapAccess<'de> for Counted<'_, 'de> {
-    type Error = Stop;
+impl<'de> MapAccess<'de> for Collection<'_, 'de> {
+    type Error = Failure;
 
     #[inline]
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
@@ -364,42 +389,47 @@ impl<'de> MapAccess<'de> for Counted<'_, 'de> {
 
     #[inline]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
-        Self::element(self.reader, seed)
+        Self::read_element(self.reader, seed)
     }
 
     #[inline]
     fn size_hint(&self) -> Option<usize> {
-        Some(self.elements_ahead())
+        Some(self.preallocated_elements())
     }
 }
 
 /// The index of an enum variant, followed by its content.
-struct Choice<'r, 'de> {
+struct Variant<'r, 'de> {
     reader: &'r mut Reader<'de>,
     /// The definition of the enum.
     definition: Definition,
     /// The index of the variant, once it was read.
-    number: usize,
+    index: usize,
 }
 
-impl<'de> EnumAccess<'de> for Choice<'_, 'de> {
-    type Error = Stop;
+impl<'de> EnumAccess<'de> for Variant<'_, 'de> {
+    type Error = Failure;
     type Variant = Self;
 
     #[inline]
     fn variant_seed<S: DeserializeSeed<'de>>(mut self, seed: S) -> Result<(S::Value, Self)> {
         let index: u32 = self.reader.source.take_unsigned()?;
-        self.number = index as usize;
-        if let Some(past) = &mut self.reader.past {
-            past.check_variant(self.definition, self.number, self.reader.source.position())?;
+        self.index = index as usize;
+        if let Some(version_state) = &mut self.reader.version_state {
+            version_state.check_variant(
+                self.definition,
+                self.index,
+                self.reader.source.position(),
+            )?;
         }
-        let index: U32Deserializer<Stop> = index.into_deserializer();
+
+        let index: U32Deserializer<Failure> = index.into_deserializer();
         Ok((seed.deserialize(index)?, self))
     }
 }
 
-impl<'de> VariantAccess<'de> for Choice<'_, 'de> {
-    type Error = Stop;
+impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
+    type Error = Failure;
 
     #[inline]
     fn unit_variant(self) -> Result<()> {
@@ -413,14 +443,12 @@ impl<'de> VariantAccess<'de> for Choice<'_, 'de> {
 
     #[inline]
     fn tuple_variant<V: Visitor<'de>>(self, count: usize, visitor: V) -> Result<V::Value> {
-        visitor.visit_seq(Fixed { reader: self.reader, left: count, new: 0 })
+        visitor.visit_seq(FixedParts { reader: self.reader, remaining: count, fields_to_remove: 0 })
     }
 
     #[inline]
     fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value> {
-        let Definition { name, parts, .. } = self.definition;
-        let variant = parts.get(self.number).copied();
-        let definition = Definition { name, parts: fields, variant, is_enum: false };
-        self.reader.fields(definition, visitor)
+        let definition = self.definition.struct_variant(self.index, fields);
+        self.reader.read_fields(definition, visitor)
     }
 }

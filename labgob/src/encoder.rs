@@ -1,25 +1,34 @@
 //! Encodes values, and writes the frame (fingerprint and length) around each.
+//!
+//! The body is serialized straight into the output, so its length is known only afterwards. The
+//! encoder leaves a gap for the length, whose width it guesses from earlier values of the type. In
+//! the rare case that the guess is wrong, the body is moved.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::bytes::{SINGLE_BYTE_END, Sink, length_prefix};
-use crate::error::{Cause, Error, Stop};
-use crate::evolution::Older;
-use crate::fingerprint::{self, Fingerprint, SpecialCase, TypeInfo};
+use crate::bytes::{LengthPrefix, SINGLE_BYTE_END, Sink};
+use crate::error::{Cause, Error, Failure};
+use crate::evolution::Version;
+use crate::fingerprint::Fingerprint;
 use crate::serialize::Writer;
 use crate::trace::witness;
+use crate::type_info::{SpecialCase, TypeInfo};
 use crate::{LIMIT, depth};
 
-const SKIPPED: &str = "its `skip_serializing_if` leaves it out, which the decoder cannot notice; remove the attribute";
+const SKIPPED_FIELD_ADVICE: &str = "its `skip_serializing_if` leaves it out, which the decoder \
+     cannot notice; remove the attribute";
 
-/// The largest capacity that is reserved for a value before it is encoded, in bytes.
-const CAPACITY_MAX: usize = 4096;
+/// Enough room for the fingerprint and the longest length, in bytes.
+const HEADER_CAPACITY: usize = 16;
+
+/// The largest capacity that is reserved for an ordinary value before it is encoded, in bytes.
+const INITIAL_CAPACITY_MAX: usize = 4096;
 
 /// A value of at least this many bytes is probably a snapshot, so we expect the next value of its
 /// type to be at least as large. That value's buffer is allocated in full up front, because growing
 /// it would briefly need twice the memory.
-pub(crate) const LARGE: usize = 16 << 20;
+pub(crate) const LARGE_VALUE_BYTES: usize = 16 << 20;
 
 /// Encodes one value as bytes. [`decode`](crate::decode) is the inverse.
 ///
@@ -49,13 +58,15 @@ pub fn encode_with_limit<T: Serialize + DeserializeOwned + 'static>(
     value: &T,
     limit: usize,
 ) -> Result<Vec<u8>, Error> {
-    let known = fingerprint::known::<T>();
-    let capacity = match known.expected_length() {
-        bytes @ LARGE.. => bytes + bytes / 4,
-        bytes => (bytes + 16).min(CAPACITY_MAX),
+    let type_info = TypeInfo::of::<T>();
+    let capacity = match type_info.expected_length() {
+        // Leave room for a snapshot to have grown by a quarter.
+        bytes @ LARGE_VALUE_BYTES.. => bytes + bytes / 4,
+        bytes => (bytes + HEADER_CAPACITY).min(INITIAL_CAPACITY_MAX),
     };
+
     let mut out = Vec::with_capacity(capacity);
-    known.stack.run(|| write_frame(value, known, limit, &mut out))?;
+    type_info.stack.run(|| write_frame(value, type_info, limit, &mut out))?;
     Ok(out)
 }
 
@@ -81,20 +92,19 @@ pub fn encode_into<T: Serialize + DeserializeOwned + 'static>(
     limit: usize,
     out: &mut Vec<u8>,
 ) -> Result<(), Error> {
-    let known = fingerprint::known::<T>();
-    known.stack.run(|| write_frame(value, known, limit, out))
+    let type_info = TypeInfo::of::<T>();
+    type_info.stack.run(|| write_frame(value, type_info, limit, out))
 }
 
-/// Writes the fingerprint, the length and the body. The length is not known in advance, so the body
-/// is written after a gap. In the rare case that the gap has the wrong size, the body is moved.
+/// Appends the fingerprint, the length and the body to `out`, or nothing if there is an error.
 fn write_frame<T: Serialize + DeserializeOwned + 'static>(
     value: &T,
-    known: &'static TypeInfo,
+    type_info: &'static TypeInfo,
     limit: usize,
     out: &mut Vec<u8>,
 ) -> Result<(), Error> {
-    let frame = Frame::begin(known, out);
-    let written = match known.special_case {
+    let frame = Frame::begin(type_info, out);
+    let written = match type_info.special_case {
         Some(SpecialCase::Unsupported(what)) => Err(Cause::Unsupported(what).into()),
         _ => value.serialize(&mut Writer::new(Sink::new(out, limit), limit)),
     };
@@ -103,41 +113,49 @@ fn write_frame<T: Serialize + DeserializeOwned + 'static>(
 
 /// The frame around a value that is being written.
 struct Frame {
-    known: &'static TypeInfo,
+    type_info: &'static TypeInfo,
+    /// The position of the fingerprint in the output.
     start: usize,
+    /// The position of the body, which follows the gap for the length.
     body_start: usize,
 }
 
 impl Frame {
+    /// Writes the fingerprint, and leaves a gap for the length.
     #[inline]
-    fn begin(known: &'static TypeInfo, out: &mut Vec<u8>) -> Frame {
+    fn begin(type_info: &'static TypeInfo, out: &mut Vec<u8>) -> Frame {
         let start = out.len();
-        let [a, b, c, d] = known.fingerprint.to_bytes();
+
+        // Most lengths take one byte, so a single write is usually enough.
+        let [a, b, c, d] = type_info.fingerprint.to_bytes();
         out.extend_from_slice(&[a, b, c, d, 0]);
-        let expected_length = known.expected_length();
+
+        let expected_length = type_info.expected_length();
         if expected_length >= usize::from(SINGLE_BYTE_END) {
-            out.resize(start + Fingerprint::BYTES + length_prefix(expected_length).1, 0);
+            let gap_width = LengthPrefix::new(expected_length).width;
+            out.resize(start + Fingerprint::BYTES + gap_width, 0);
         }
-        Frame { known, start, body_start: out.len() }
+        Frame { type_info, start, body_start: out.len() }
     }
 
     /// Ends the frame if its body was `written` and is within the limit, and removes it otherwise.
     #[inline]
     fn finish(
         &self,
-        written: Result<(), Stop>,
+        written: Result<(), Failure>,
         limit: usize,
         out: &mut Vec<u8>,
     ) -> Result<(), Error> {
         match written {
             Ok(()) if out.len() - self.body_start <= limit => {}
             Ok(()) => return Err(self.undo(Cause::OverLimit.into(), limit, out)),
-            Err(stop) => return Err(self.undo(stop, limit, out)),
+            Err(failure) => return Err(self.undo(failure, limit, out)),
         }
-        if matches!(self.known.special_case, Some(SpecialCase::HiddenParts)) {
+
+        if self.type_info.has_witness() {
             self.add_witness(out);
         }
-        self.end(out);
+        self.write_length(out);
         Ok(())
     }
 
@@ -146,44 +164,47 @@ impl Frame {
     #[cold]
     fn add_witness(&self, out: &mut Vec<u8>) {
         let start = self.body_start;
-        let witness = witness::of(self.known.walk, &Older::default(), &out[start..]);
+        let witness = witness::compute(self.type_info.walk, &Version::default(), &out[start..]);
         out.splice(start..start, witness);
     }
 
-    /// Writes the length of the body.
+    /// Writes the length of the body into the gap, and resizes the gap if necessary.
     #[inline]
-    fn end(&self, out: &mut Vec<u8>) {
+    fn write_length(&self, out: &mut Vec<u8>) {
         let length = out.len() - self.body_start;
-        self.known.update_expected_length(length);
-        let gap_start = self.start + Fingerprint::BYTES;
-        if length < usize::from(SINGLE_BYTE_END) && self.body_start == gap_start + 1 {
-            out[gap_start] = length as u8;
+        self.type_info.update_expected_length(length);
+
+        let gap = self.start + Fingerprint::BYTES..self.body_start;
+        if length < usize::from(SINGLE_BYTE_END) && gap.end == gap.start + 1 {
+            out[gap.start] = length as u8;
             return;
         }
-        let (prefix, width) = length_prefix(length);
-        if width == self.body_start - gap_start {
-            out[gap_start..self.body_start].copy_from_slice(&prefix[..width]);
+
+        let prefix = LengthPrefix::new(length);
+        if prefix.width == gap.len() {
+            out[gap].copy_from_slice(prefix.as_bytes());
         } else {
-            out.splice(gap_start..self.body_start, prefix[..width].iter().copied());
+            out.splice(gap, prefix.as_bytes().iter().copied());
         }
     }
 
     /// Removes the incomplete frame from `out`, and converts the error.
     #[cold]
-    fn undo(&self, stop: Stop, limit: usize, out: &mut Vec<u8>) -> Error {
+    fn undo(&self, failure: Failure, limit: usize, out: &mut Vec<u8>) -> Error {
         out.truncate(self.start);
-        match stop.into_cause() {
+        match failure.into_cause() {
             Cause::TooDeep => Error::TooDeep { limit: depth::limit() },
             Cause::OverLimit => Error::TooLarge { limit },
             Cause::Unsupported(what) => {
-                Error::Unsupported { name: self.known.full_name.clone(), what }
+                Error::Unsupported { name: self.type_info.full_name.clone(), what }
             }
-            Cause::Skipped { of, field } => {
-                Error::Unsupported { name: format!("{of}.{field}"), what: SKIPPED }
-            }
-            Cause::Corrupt(what) | Cause::Length(_, what) => Error::Refused { what },
+            Cause::Skipped { type_name, field } => Error::Unsupported {
+                name: format!("{type_name}.{field}"),
+                what: SKIPPED_FIELD_ADVICE,
+            },
+            Cause::Corrupt(what) | Cause::TooFewParts { what, .. } => Error::Refused { what },
             // The other causes occur only during decoding.
-            cause => Error::Refused { what: Stop::from(cause).to_string() },
+            cause => Error::Refused { what: Failure::from(cause).to_string() },
         }
     }
 }

@@ -1,4 +1,7 @@
-//! The errors of encoding and decoding, with their position.
+//! The errors of encoding and decoding.
+//!
+//! Inside the codec, every step returns a [`Failure`], which is only a boxed [`Cause`]. The encoder
+//! and the decoder convert it to the public [`Error`], and add the position and the limits.
 
 use std::fmt;
 
@@ -95,86 +98,92 @@ pub(crate) fn without_modules(type_name: &str) -> String {
 }
 
 /// The result of a step inside the codec.
-pub(crate) type Result<T> = std::result::Result<T, Stop>;
+pub(crate) type Result<T> = std::result::Result<T, Failure>;
 
 /// The internal error type. It is boxed, because every step of the codec returns it and should stay
 /// cheap. It has no position, because only the caller knows that.
 #[derive(Debug)]
-pub(crate) struct Stop(Box<Cause>);
+pub(crate) struct Failure(Box<Cause>);
 
-/// Why the codec stopped. The less obvious cases:
-///
-/// * `Corrupt` includes serde's `custom` errors, which during encoding mean that `Serialize`
-///   failed.
-/// * `Length`: a visitor was given only this many parts, and needs more.
-/// * `NoDefault`: an older definition lacks a field that has no default.
-/// * `New`: an older definition lacks a variant.
-/// * `Changed`: the type does not match the hash of its structure that precedes the value.
-/// * `Ambiguous`: see [`Error::Ambiguous`].
-/// * `Skipped`: `skip_serializing_if` has left out a field.
+/// Why the codec stopped.
 #[derive(Debug)]
 pub(crate) enum Cause {
+    /// The input is invalid. This includes serde's `custom` errors, which during encoding mean that
+    /// `Serialize` failed.
     Corrupt(String),
-    Length(usize, String),
-    NoDefault { of: &'static str, field: &'static str },
-    New { of: &'static str, variant: &'static str },
-    Changed,
+    /// A visitor needs more fields or elements than it was `given`.
+    TooFewParts { given: usize, what: String },
+    /// An older definition lacks a field that has no default. serde names only the field, so
+    /// `type_name` is empty until [`Failure::in_older_struct`] fills it in.
+    NoDefault { type_name: Name, field: Name },
+    /// An older definition of the enum lacks this variant.
+    NewVariant { type_name: Name, variant: Name },
+    /// The type does not match the hash of its structure (the witness) that precedes the value.
+    WitnessMismatch,
+    /// It is unclear how many fields this struct had. See [`Error::Ambiguous`].
     Ambiguous(Name),
+    /// The type has requested more bytes than the value has.
     EndOfValue,
+    /// The value has too many bytes, or too many zero-sized elements.
     OverLimit,
+    /// The value has too many levels of nesting.
     TooDeep,
+    /// The format does not support the type, for this reason.
     Unsupported(&'static str),
-    Skipped { of: Name, field: Name },
+    /// `skip_serializing_if` has left out this field.
+    Skipped { type_name: Name, field: Name },
 }
 
-impl From<Cause> for Stop {
+impl From<Cause> for Failure {
     #[cold]
-    fn from(cause: Cause) -> Stop {
-        Stop(Box::new(cause))
+    fn from(cause: Cause) -> Failure {
+        Failure(Box::new(cause))
     }
 }
 
-impl Stop {
+impl Failure {
     #[cold]
-    pub(crate) fn corrupt(what: impl Into<String>) -> Stop {
+    pub(crate) fn corrupt(what: impl Into<String>) -> Failure {
         Cause::Corrupt(what.into()).into()
     }
 
     /// Stops the analysis of a type's structure at a part for which no value can be made up.
     #[cold]
-    pub(crate) fn end_of_walk() -> Stop {
-        Stop::corrupt("the walk over a type ends here")
+    pub(crate) fn end_of_walk() -> Failure {
+        Failure::corrupt("the walk over a type ends here")
     }
 
-    /// Converts the error of a visitor that was given only the first `kept` fields of a struct. If
-    /// the visitor has asked for more, the real cause is that a newer field has no default.
+    /// Converts the error of a visitor that was given only the first `field_count` fields of a
+    /// struct. If it has asked for more, the real cause is that a newer field has no default.
     #[cold]
-    pub(crate) fn in_older_struct(self, definition: Definition, kept: usize) -> Stop {
-        let Definition { name: of, parts: fields, .. } = definition;
-        if kept == fields.len() {
+    pub(crate) fn in_older_struct(self, definition: Definition, field_count: usize) -> Failure {
+        let Definition { name: type_name, parts: fields, .. } = definition;
+        if field_count == fields.len() {
             return self;
         }
-        Stop::from(match *self.0 {
-            Cause::Length(given, _) if (kept..fields.len()).contains(&given) => {
-                Cause::NoDefault { of, field: fields[given] }
+
+        let new_fields = field_count..fields.len();
+        Failure::from(match *self.0 {
+            Cause::TooFewParts { given, .. } if new_fields.contains(&given) => {
+                Cause::NoDefault { type_name, field: fields[given] }
             }
-            Cause::NoDefault { of: "", field } => Cause::NoDefault { of, field },
+            Cause::NoDefault { type_name: "", field } => Cause::NoDefault { type_name, field },
             other => other,
         })
     }
 
-    /// Passes the error of a part on to the enclosing value. A `Length` error becomes `Corrupt`, so
+    /// Passes the error of a part on to the enclosing value. `TooFewParts` becomes `Corrupt`, so
     /// that it is not mistaken for a missing field of the enclosing struct.
     #[cold]
-    pub(crate) fn in_enclosing_value(self) -> Stop {
+    pub(crate) fn in_enclosing_value(self) -> Failure {
         match *self.0 {
-            Cause::Length(_, what) => Stop::corrupt(what),
+            Cause::TooFewParts { what, .. } => Failure::corrupt(what),
             _ => self,
         }
     }
 
-    pub(crate) fn is_wrong_length(&self) -> bool {
-        matches!(*self.0, Cause::Length(..))
+    pub(crate) fn has_too_few_parts(&self) -> bool {
+        matches!(*self.0, Cause::TooFewParts { .. })
     }
 
     pub(crate) fn lacks_default(&self) -> bool {
@@ -186,46 +195,48 @@ impl Stop {
     }
 }
 
-impl fmt::Display for Stop {
+impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &*self.0 {
-            Cause::Corrupt(what) | Cause::Length(_, what) => f.write_str(what),
+            Cause::Corrupt(what) | Cause::TooFewParts { what, .. } => f.write_str(what),
             Cause::NoDefault { field, .. } => write!(f, "missing field `{field}`"),
-            Cause::New { of, variant } => write!(f, "`{variant}` is new in {of}"),
-            Cause::Changed => f.write_str("a field or variant has changed its type"),
+            Cause::NewVariant { type_name, variant } => {
+                write!(f, "`{variant}` is new in {type_name}")
+            }
+            Cause::WitnessMismatch => f.write_str("a field or variant has changed its type"),
             Cause::Ambiguous(name) => write!(f, "the fields of {name} are not known"),
             Cause::EndOfValue => f.write_str("runs past the end of the value"),
             Cause::OverLimit => f.write_str("the size limit is exceeded"),
             Cause::TooDeep => f.write_str("nested too deeply"),
             Cause::Unsupported(what) => f.write_str(what),
-            Cause::Skipped { of, field } => write!(f, "`{of}.{field}` is left out"),
+            Cause::Skipped { type_name, field } => write!(f, "`{type_name}.{field}` is left out"),
         }
     }
 }
 
-impl std::error::Error for Stop {}
+impl std::error::Error for Failure {}
 
-impl serde::de::Error for Stop {
+impl serde::de::Error for Failure {
     #[cold]
-    fn custom<T: fmt::Display>(message: T) -> Stop {
-        Stop::corrupt(message.to_string())
+    fn custom<T: fmt::Display>(message: T) -> Failure {
+        Failure::corrupt(message.to_string())
     }
 
     #[cold]
-    fn invalid_length(length: usize, expected: &dyn Expected) -> Stop {
+    fn invalid_length(length: usize, expected: &dyn Expected) -> Failure {
         let what = format!("invalid length {length}, expected {expected}");
-        Cause::Length(length, what).into()
+        Cause::TooFewParts { given: length, what }.into()
     }
 
     #[cold]
-    fn missing_field(field: &'static str) -> Stop {
-        Cause::NoDefault { of: "", field }.into()
+    fn missing_field(field: &'static str) -> Failure {
+        Cause::NoDefault { type_name: "", field }.into()
     }
 }
 
-impl serde::ser::Error for Stop {
+impl serde::ser::Error for Failure {
     #[cold]
-    fn custom<T: fmt::Display>(message: T) -> Stop {
-        Stop::corrupt(message.to_string())
+    fn custom<T: fmt::Display>(message: T) -> Failure {
+        Failure::corrupt(message.to_string())
     }
 }

@@ -97,15 +97,20 @@ mod serialize;
 #[cfg(test)]
 mod tests;
 mod trace;
+mod type_info;
 
 pub use decoder::{Decoder, decode, decode_with_limit};
-#[doc(hidden)]
-pub use depth::with_max_depth;
 pub use encoder::{encode, encode_into, encode_with_limit};
 pub use error::Error;
-#[doc(hidden)] // for labrpc and rsm
+
+// labrpc and rsm need these two functions during upgrades. Other programs have no use for them.
+#[doc(hidden)]
+pub use depth::with_max_depth;
+#[doc(hidden)]
 pub use evolution::is_ambiguous;
-#[doc(hidden)] // the shorter paths, which programs may keep using
+
+// These items are documented under `stored_types`, but programs may also import them from the root.
+#[doc(hidden)]
 pub use stored_types::*;
 
 /// Keeps stored values readable: which types are equal, how a type may grow, and how to test
@@ -152,6 +157,8 @@ pub use stored_types::*;
 /// one-way: an older build cannot read values of the newer definition, even if they use nothing
 /// new. Use [`encode_as`] to write values for older builds.
 ///
+/// ## How an older definition is recognised
+///
 /// A fingerprint does not reveal which structs or enums have grown. If you store a [`Description`]
 /// with your data, as `rsm` does, [`Description::check`] finds any amount of growth. Otherwise the
 /// decoder searches for an older definition with a matching fingerprint. It first tries every
@@ -190,6 +197,8 @@ pub const NO_LIMIT: usize = usize::MAX;
 /// The maximum nesting depth of a value, which is the same for all types. Every struct, tuple,
 /// sequence, map, enum and `Some` around a value counts as one level. A list built from
 /// `Option<Box<Self>>` therefore holds at most 64 structs; use a `Vec` instead.
+///
+/// # Stack use
 ///
 /// A recursive type that would need more than about 200 KiB of stack for this many levels is
 /// encoded and decoded on a separate stack. The exception is a recursive type that follows a [type

@@ -1,10 +1,13 @@
 //! Encodes serde's data model as bytes. The crate's front page describes the format.
+//!
+//! [`Writer`] enforces the same limits as the decoder: on the size, on the nesting depth, and on the
+//! number of zero-sized elements. So a value that exceeds one is rejected before anyone stores it.
 
 use serde::ser::{self, Serialize, Serializer};
 
 use crate::bytes::Sink;
 use crate::depth;
-use crate::error::{Cause, Name, Result, Stop};
+use crate::error::{Cause, Failure, Name, Result};
 
 const UNKNOWN_LENGTH: &str =
     "it contains a sequence or map of unknown length, as serde's `flatten` produces";
@@ -17,17 +20,19 @@ pub(crate) struct Writer<'a> {
     depth_max: usize,
     /// How many more zero-sized elements are allowed. They take no space, but cost the decoder
     /// time.
-    empty_elements: usize,
+    empty_elements_left: usize,
 }
 
 impl<'a> Writer<'a> {
+    /// Creates a writer that accepts up to `limit` zero-sized elements. The sink limits the bytes.
     pub(crate) fn new(sink: Sink<'a>, limit: usize) -> Writer<'a> {
-        Writer { sink, depth: 0, depth_max: depth::limit(), empty_elements: limit }
+        Writer { sink, depth: 0, depth_max: depth::limit(), empty_elements_left: limit }
     }
 
+    /// Goes one level deeper, unless the value is already too large or too deep.
     #[inline]
-    fn enter(&mut self) -> Result<()> {
-        self.sink.check()?;
+    fn enter_level(&mut self) -> Result<()> {
+        self.sink.check_limit()?;
         if self.depth == self.depth_max {
             return Err(Cause::TooDeep.into());
         }
@@ -37,8 +42,8 @@ impl<'a> Writer<'a> {
 
     /// Encodes a value inside the current one.
     #[inline]
-    fn inside<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
-        self.enter()?;
+    fn write_nested<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+        self.enter_level()?;
         value.serialize(&mut *self)?;
         self.depth -= 1;
         Ok(())
@@ -46,19 +51,21 @@ impl<'a> Writer<'a> {
 
     /// Starts to encode `count` values inside the current one.
     #[inline]
-    fn parts<'w>(&'w mut self, count: usize) -> Result<Parts<'w, 'a>> {
-        self.enter()?;
-        Ok(Parts { writer: self, left: count, of: "" })
+    fn begin_compound<'w>(&'w mut self, count: usize) -> Result<Compound<'w, 'a>> {
+        self.enter_level()?;
+        Ok(Compound { writer: self, remaining: count, type_name: "" })
     }
 
+    /// Starts a sequence or a map. Unlike a tuple or a struct, it begins with its length.
     #[inline]
-    fn counted_parts<'w>(&'w mut self, count: Option<usize>) -> Result<Parts<'w, 'a>> {
+    fn begin_collection<'w>(&'w mut self, count: Option<usize>) -> Result<Compound<'w, 'a>> {
         let count = count.ok_or(Cause::Unsupported(UNKNOWN_LENGTH))?;
         self.sink.put_unsigned(count as u64);
-        self.parts(count)
+        self.begin_compound(count)
     }
 }
 
+/// Implements the methods of `Serializer` for these primitive types.
 macro_rules! primitives {
     ($($method:ident $type:ty),* $(,)?) => {
         $(
@@ -71,6 +78,7 @@ macro_rules! primitives {
     };
 }
 
+/// Like `primitives!`, for the integer types for which the sink has a faster path.
 macro_rules! unsigned {
     ($($method:ident $type:ty),* $(,)?) => {
         $(
@@ -85,14 +93,14 @@ macro_rules! unsigned {
 
 impl<'w, 'a> Serializer for &'w mut Writer<'a> {
     type Ok = ();
-    type Error = Stop;
-    type SerializeSeq = Parts<'w, 'a>;
-    type SerializeTuple = Parts<'w, 'a>;
-    type SerializeTupleStruct = Parts<'w, 'a>;
-    type SerializeTupleVariant = Parts<'w, 'a>;
-    type SerializeMap = Parts<'w, 'a>;
-    type SerializeStruct = Parts<'w, 'a>;
-    type SerializeStructVariant = Parts<'w, 'a>;
+    type Error = Failure;
+    type SerializeSeq = Compound<'w, 'a>;
+    type SerializeTuple = Compound<'w, 'a>;
+    type SerializeTupleStruct = Compound<'w, 'a>;
+    type SerializeTupleVariant = Compound<'w, 'a>;
+    type SerializeMap = Compound<'w, 'a>;
+    type SerializeStruct = Compound<'w, 'a>;
+    type SerializeStructVariant = Compound<'w, 'a>;
 
     primitives! {
         serialize_bool bool, serialize_char char, serialize_f32 f32, serialize_f64 f64,
@@ -121,7 +129,7 @@ impl<'w, 'a> Serializer for &'w mut Writer<'a> {
     #[inline]
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
         self.sink.put(1u8);
-        self.inside(value)
+        self.write_nested(value)
     }
 
     #[inline]
@@ -137,7 +145,8 @@ impl<'w, 'a> Serializer for &'w mut Writer<'a> {
     #[inline]
     fn serialize_unit_variant(self, _: Name, index: u32, _: Name) -> Result<()> {
         self.sink.put_unsigned(u64::from(index));
-        self.inside(&())
+        // Every enum counts as a level, as it does in the decoder.
+        self.write_nested(&())
     }
 
     // A newtype does not count as a level, because it can contain itself only through an option, an
@@ -156,22 +165,22 @@ impl<'w, 'a> Serializer for &'w mut Writer<'a> {
         value: &T,
     ) -> Result<()> {
         self.sink.put_unsigned(u64::from(index));
-        self.inside(value)
+        self.write_nested(value)
     }
 
     #[inline]
-    fn serialize_seq(self, count: Option<usize>) -> Result<Parts<'w, 'a>> {
-        self.counted_parts(count)
+    fn serialize_seq(self, count: Option<usize>) -> Result<Compound<'w, 'a>> {
+        self.begin_collection(count)
     }
 
     #[inline]
-    fn serialize_tuple(self, count: usize) -> Result<Parts<'w, 'a>> {
-        self.parts(count)
+    fn serialize_tuple(self, count: usize) -> Result<Compound<'w, 'a>> {
+        self.begin_compound(count)
     }
 
     #[inline]
-    fn serialize_tuple_struct(self, _: Name, count: usize) -> Result<Parts<'w, 'a>> {
-        self.parts(count)
+    fn serialize_tuple_struct(self, _: Name, count: usize) -> Result<Compound<'w, 'a>> {
+        self.begin_compound(count)
     }
 
     #[inline]
@@ -181,31 +190,31 @@ impl<'w, 'a> Serializer for &'w mut Writer<'a> {
         index: u32,
         _: Name,
         count: usize,
-    ) -> Result<Parts<'w, 'a>> {
+    ) -> Result<Compound<'w, 'a>> {
         self.sink.put_unsigned(u64::from(index));
-        self.parts(count)
+        self.begin_compound(count)
     }
 
     #[inline]
-    fn serialize_map(self, count: Option<usize>) -> Result<Parts<'w, 'a>> {
-        self.counted_parts(count)
+    fn serialize_map(self, count: Option<usize>) -> Result<Compound<'w, 'a>> {
+        self.begin_collection(count)
     }
 
     #[inline]
-    fn serialize_struct(self, of: Name, count: usize) -> Result<Parts<'w, 'a>> {
-        Ok(Parts { of, ..self.parts(count)? })
+    fn serialize_struct(self, type_name: Name, count: usize) -> Result<Compound<'w, 'a>> {
+        Ok(Compound { type_name, ..self.begin_compound(count)? })
     }
 
     #[inline]
     fn serialize_struct_variant(
         self,
-        of: Name,
+        type_name: Name,
         index: u32,
         _: Name,
         count: usize,
-    ) -> Result<Parts<'w, 'a>> {
+    ) -> Result<Compound<'w, 'a>> {
         self.sink.put_unsigned(u64::from(index));
-        Ok(Parts { of, ..self.parts(count)? })
+        Ok(Compound { type_name, ..self.begin_compound(count)? })
     }
 
     fn is_human_readable(&self) -> bool {
@@ -213,44 +222,47 @@ impl<'w, 'a> Serializer for &'w mut Writer<'a> {
     }
 }
 
-/// The parts of a compound value: elements, fields, or keys and values.
-pub(crate) struct Parts<'w, 'a> {
+/// Encodes the parts of a compound value: elements, fields, or keys and values.
+pub(crate) struct Compound<'w, 'a> {
     writer: &'w mut Writer<'a>,
     /// The number of parts that are still missing, according to the announced count.
-    left: usize,
+    remaining: usize,
     /// The name of the struct or enum, for error messages. Empty if the parts have no names.
-    of: Name,
+    type_name: Name,
 }
 
-impl Parts<'_, '_> {
+impl Compound<'_, '_> {
+    /// Counts one part, and fails if there are more than were announced.
     #[inline]
-    fn count_one(&mut self) -> Result<()> {
-        self.left = self.left.checked_sub(1).ok_or_else(miscounted)?;
+    fn count_part(&mut self) -> Result<()> {
+        self.remaining = self.remaining.checked_sub(1).ok_or_else(wrong_count_error)?;
         Ok(())
     }
 
     /// Encodes one of a fixed number of parts.
     #[inline]
-    fn part<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+    fn write_field<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
         value.serialize(&mut *self.writer)
     }
 
     /// Encodes one of many elements, or a key or value of a map.
     #[inline]
-    fn element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+    fn write_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
         let start = self.writer.sink.position();
         value.serialize(&mut *self.writer)?;
+
         if self.writer.sink.position() == start {
-            let left = self.writer.empty_elements.checked_sub(1);
-            self.writer.empty_elements = left.ok_or(Cause::OverLimit)?;
+            let remaining = self.writer.empty_elements_left.checked_sub(1);
+            self.writer.empty_elements_left = remaining.ok_or(Cause::OverLimit)?;
         }
-        self.writer.sink.check()
+        self.writer.sink.check_limit()
     }
 
+    /// Ends the value, and fails if it has fewer parts than were announced.
     #[inline]
     fn finish(self) -> Result<()> {
-        if self.left != 0 {
-            return Err(miscounted());
+        if self.remaining != 0 {
+            return Err(wrong_count_error());
         }
         self.writer.depth -= 1;
         Ok(())
@@ -258,62 +270,78 @@ impl Parts<'_, '_> {
 }
 
 #[cold]
-fn miscounted() -> Stop {
-    Stop::corrupt("its Serialize wrote a different number of elements than it announced")
+fn wrong_count_error() -> Failure {
+    Failure::corrupt("its Serialize wrote a different number of elements than it announced")
 }
 
-macro_rules! parts {
-    ($($trait:ident $method:ident($($name:ty)?) by $write:ident $(or $skip:ident)?),* $(,)?) => {
-        $(
-            impl ser::$trait for Parts<'_, '_> {
-                type Ok = ();
-                type Error = Stop;
+/// Implements one of serde's traits for parts without names, by passing each part to `$write`.
+macro_rules! unnamed_parts {
+    ($trait:ident, $method:ident, $write:ident) => {
+        impl ser::$trait for Compound<'_, '_> {
+            type Ok = ();
+            type Error = Failure;
 
-                #[inline]
-                fn $method<T: Serialize + ?Sized>(
-                    &mut self,
-                    $(_: $name,)?
-                    value: &T,
-                ) -> Result<()> {
-                    self.count_one()?;
-                    self.$write(value)
-                }
-
-                $(fn $skip(&mut self, field: Name) -> Result<()> {
-                    Err(Cause::Skipped { of: self.of, field }.into())
-                })?
-
-                #[inline]
-                fn end(self) -> Result<()> {
-                    self.finish()
-                }
+            #[inline]
+            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+                self.count_part()?;
+                self.$write(value)
             }
-        )*
+
+            #[inline]
+            fn end(self) -> Result<()> {
+                self.finish()
+            }
+        }
     };
 }
 
-parts! {
-    SerializeSeq serialize_element() by element,
-    SerializeTuple serialize_element() by part,
-    SerializeTupleStruct serialize_field() by part,
-    SerializeTupleVariant serialize_field() by part,
-    SerializeStruct serialize_field(Name) by part or skip_field,
-    SerializeStructVariant serialize_field(Name) by part or skip_field,
+unnamed_parts!(SerializeSeq, serialize_element, write_element);
+unnamed_parts!(SerializeTuple, serialize_element, write_field);
+unnamed_parts!(SerializeTupleStruct, serialize_field, write_field);
+unnamed_parts!(SerializeTupleVariant, serialize_field, write_field);
+
+/// Implements one of serde's traits for named fields. The names are not written, so a field must
+/// never be skipped: the decoder would read the next one in its place.
+macro_rules! named_fields {
+    ($trait:ident) => {
+        impl ser::$trait for Compound<'_, '_> {
+            type Ok = ();
+            type Error = Failure;
+
+            #[inline]
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, _: Name, value: &T) -> Result<()> {
+                self.count_part()?;
+                self.write_field(value)
+            }
+
+            fn skip_field(&mut self, field: Name) -> Result<()> {
+                Err(Cause::Skipped { type_name: self.type_name, field }.into())
+            }
+
+            #[inline]
+            fn end(self) -> Result<()> {
+                self.finish()
+            }
+        }
+    };
 }
 
-impl ser::SerializeMap for Parts<'_, '_> {
+named_fields!(SerializeStruct);
+named_fields!(SerializeStructVariant);
+
+impl ser::SerializeMap for Compound<'_, '_> {
     type Ok = ();
-    type Error = Stop;
+    type Error = Failure;
 
     #[inline]
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
-        self.count_one()?;
-        self.element(key)
+        self.count_part()?;
+        self.write_element(key)
     }
 
     #[inline]
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
-        self.element(value)
+        self.write_element(value)
     }
 
     #[inline]

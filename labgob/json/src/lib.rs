@@ -36,23 +36,25 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// Fails if the value cannot be represented in JSON, or if the serializer fails.
 pub fn serialize<T: Serialize + ?Sized, S: Serializer>(
     value: &T,
-    to: S,
+    serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    if to.is_human_readable() {
-        return value.serialize(to);
+    if serializer.is_human_readable() {
+        return value.serialize(serializer);
     }
-    to.serialize_str(&serde_json::to_string(value).map_err(S::Error::custom)?)
+    serializer.serialize_str(&serde_json::to_string(value).map_err(S::Error::custom)?)
 }
 
 /// Reads what [`serialize`] has written.
 ///
 /// # Errors
 /// Fails if the text is not valid JSON for a `T`, or if the deserializer fails.
-pub fn deserialize<'de, T: DeserializeOwned, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
-    if from.is_human_readable() {
-        return T::deserialize(from);
+pub fn deserialize<'de, T: DeserializeOwned, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    if deserializer.is_human_readable() {
+        return T::deserialize(deserializer);
     }
-    serde_json::from_str(&String::deserialize(from)?).map_err(D::Error::custom)
+    serde_json::from_str(&String::deserialize(deserializer)?).map_err(D::Error::custom)
 }
 
 /// A `T` that is stored as JSON text: see the [crate].
@@ -60,14 +62,14 @@ pub fn deserialize<'de, T: DeserializeOwned, D: Deserializer<'de>>(from: D) -> R
 pub struct Json<T>(pub T);
 
 impl<T: Serialize> Serialize for Json<T> {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        serialize(&self.0, to)
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serialize(&self.0, serializer)
     }
 }
 
 impl<'de, T: DeserializeOwned> Deserialize<'de> for Json<T> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Json<T>, D::Error> {
-        deserialize(from).map(Json)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Json<T>, D::Error> {
+        deserialize(deserializer).map(Json)
     }
 }
 

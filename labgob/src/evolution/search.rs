@@ -8,11 +8,13 @@
 //! fingerprint of an unrelated type by chance, so their number is limited.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
-use super::{Definition, Older, Shallow};
-use crate::fingerprint::{Fingerprint, TypeInfo};
-use crate::trace::{Walk, trace, trace_older};
+use super::{Definition, Shallow, Truncation, Version};
+use crate::fingerprint::Fingerprint;
+use crate::trace::{Walk, trace, trace_version};
+use crate::type_info::TypeInfo;
 
 /// The maximum number of guesses in which two or more structs or enums were shorter.
 const COMBINATIONS_MAX: usize = 10_000;
@@ -22,9 +24,13 @@ const COMBINATIONS_MAX: usize = 10_000;
 /// variants they remove overall.
 const SHORT_COMBINATIONS: usize = 500;
 
-/// The maximum length of [`KNOWN_GROWTH`]. Each release adds one element for each type that has
+/// The [weight](Combinations::add_by_weight) of the smallest combination, in which two structs or
+/// enums each lose one part.
+const WEIGHT_MIN: usize = 2 * 2;
+
+/// The maximum length of [`DESCRIBED_VERSIONS`]. Each release adds one element for each type that has
 /// grown.
-const KNOWN_GROWTH_MAX: usize = 256;
+const DESCRIBED_VERSIONS_MAX: usize = 256;
 
 #[expect(clippy::disallowed_types, reason = "never held across a switch point")]
 type Mutex<T> = std::sync::Mutex<T>;
@@ -32,102 +38,117 @@ type Mutex<T> = std::sync::Mutex<T>;
 /// The earlier versions that stored descriptions have revealed to this process. They are tried for
 /// every type, because other types may contain the same structs. For example, what we learn about
 /// the request in a log entry also helps to decode the RPC that carries that request.
-static KNOWN_GROWTH: Mutex<Vec<Older>> = Mutex::new(Vec::new());
+static DESCRIBED_VERSIONS: Mutex<Vec<Version>> = Mutex::new(Vec::new());
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Empties [`KNOWN_GROWTH`], so that a test does not profit from earlier descriptions.
+/// Empties [`DESCRIBED_VERSIONS`], so that a test does not profit from earlier descriptions.
 #[cfg(test)]
 pub(crate) fn forget_descriptions() {
-    lock(&KNOWN_GROWTH).clear();
+    lock(&DESCRIBED_VERSIONS).clear();
 }
 
 /// The search for the earlier versions of one type. It pauses when it finds the requested
 /// fingerprint, and resumes from there when an unknown one is requested.
 #[derive(Default)]
-pub(crate) struct Search(Mutex<Progress>);
+pub(crate) struct Search {
+    progress: Mutex<Progress>,
+}
 
+/// The guesses that a [`Search`] has tried, and those that remain.
 #[derive(Default)]
 struct Progress {
     /// The versions of the type that have been tried so far, keyed by fingerprint. A version
     /// appears twice if releases up to 0.1.4 computed a different, less complete fingerprint for it
     /// (its *shallow* fingerprint).
-    found: BTreeMap<Fingerprint, Arc<Older>>,
+    versions: BTreeMap<Fingerprint, Arc<Version>>,
     /// The number of serde aliases in each struct or enum of the current type that has any. serde
     /// lists aliases among the real names, so every guess needs these numbers to discount them.
     aliases: Vec<(Definition, usize)>,
-    /// The number of elements of [`KNOWN_GROWTH`] that were tried.
-    known_growth: usize,
+    /// The number of elements of [`DESCRIBED_VERSIONS`] that were tried.
+    described_versions_tried: usize,
     /// The remaining guesses that shorten several structs or enums. It is `None` until each has
     /// been tried alone, because the list is built from those results.
-    combinations: Option<VecDeque<Older>>,
+    combinations: Option<VecDeque<Version>>,
 }
-
-/// A struct or enum, and the number of fields or variants that it may have had earlier.
-type Growth = (Definition, usize);
 
 impl TypeInfo {
     /// Returns the version of this type that has `fingerprint`, searching for it if necessary.
     /// Returns `None` if no guess matches.
     #[cold]
-    pub(crate) fn older(&self, fingerprint: Fingerprint) -> Option<Arc<Older>> {
-        let mut progress = lock(&self.search.0);
-        while !progress.found.contains_key(&fingerprint) && progress.advance(self.walk) {}
-        progress.found.get(&fingerprint).cloned()
+    pub(crate) fn find_version(&self, fingerprint: Fingerprint) -> Option<Arc<Version>> {
+        let mut progress = lock(&self.search.progress);
+        progress.ensure_started(self.walk);
+        while !progress.versions.contains_key(&fingerprint) {
+            if !progress.advance(self.walk) {
+                return None;
+            }
+        }
+        progress.versions.get(&fingerprint).cloned()
+    }
+
+    /// Converts a [shallow](Fingerprint::shallow_of) fingerprint of any version of this type to the
+    /// full one. Other fingerprints are returned unchanged.
+    pub(super) fn full_fingerprint(&self, fingerprint: Fingerprint) -> Fingerprint {
+        match self.find_version(fingerprint).as_deref() {
+            Some(Version { shallow: Some(shallow), .. }) => shallow.full,
+            _ => fingerprint,
+        }
     }
 
     /// Whether values with this fingerprint can be decoded as this type.
-    pub(crate) fn reads(&self, fingerprint: Fingerprint) -> bool {
-        let older = || self.older(fingerprint).is_some_and(|older| !older.lacks_default);
-        fingerprint == self.fingerprint || older()
+    pub(crate) fn can_read(&self, fingerprint: Fingerprint) -> bool {
+        fingerprint == self.fingerprint
+            || self.find_version(fingerprint).is_some_and(|version| !version.lacks_default)
     }
 
-    /// Like [`reads`](TypeInfo::reads), but tries only `guesses` instead of searching. A match is
-    /// added to [`KNOWN_GROWTH`], so that the searches for other types try it too.
-    pub(super) fn reads_with_guesses(&self, fingerprint: Fingerprint, guesses: Vec<Older>) -> bool {
-        let mut progress = lock(&self.search.0);
-        progress.begin(self.walk);
+    /// Like [`can_read`](TypeInfo::can_read), but tries only `guesses` instead of searching. A match is
+    /// added to [`DESCRIBED_VERSIONS`], so that the searches for other types try it too.
+    pub(super) fn can_read_with_guesses(
+        &self,
+        fingerprint: Fingerprint,
+        guesses: Vec<Version>,
+    ) -> bool {
+        let mut progress = lock(&self.search.progress);
+        progress.ensure_started(self.walk);
         let mut guesses = guesses.into_iter();
-        while !progress.found.contains_key(&fingerprint) {
+        while !progress.versions.contains_key(&fingerprint) {
             let Some(guess) = guesses.next() else { return false };
             progress.try_guess(self.walk, guess);
         }
-        let (older, mut known_growth) = (&*progress.found[&fingerprint], lock(&KNOWN_GROWTH));
-        if known_growth.len() < KNOWN_GROWTH_MAX && !known_growth.contains(older) {
-            known_growth.push(older.clone());
+
+        let version: &Version = &progress.versions[&fingerprint];
+        let mut described = lock(&DESCRIBED_VERSIONS);
+        if described.len() < DESCRIBED_VERSIONS_MAX && !described.contains(version) {
+            described.push(version.clone());
         }
-        !older.lacks_default
+        !version.lacks_default
     }
 }
 
 impl Progress {
-    /// Starts the search by recording the fingerprint of the type's current version. Returns
-    /// `false`, and does nothing, if the search has already been started.
-    fn begin(&mut self, walk: Walk) -> bool {
-        let is_new = self.found.is_empty();
-        if is_new {
+    /// Records the aliases and the current version of the type, unless that has been done before.
+    fn ensure_started(&mut self, walk: Walk) {
+        if self.versions.is_empty() {
             self.aliases = trace(walk).aliases;
-            self.try_guess(walk, Older::default());
+            self.try_guess(walk, Version::default());
         }
-        is_new
     }
 
     /// Tries further guesses. Returns `false` if none is left.
     fn advance(&mut self, walk: Walk) -> bool {
-        if self.begin(walk) {
-            return true;
-        }
-        let known_growth = lock(&KNOWN_GROWTH).get(self.known_growth).cloned();
-        if let Some(known_growth) = known_growth {
-            self.known_growth += 1;
-            self.try_guess(walk, known_growth);
+        let described = lock(&DESCRIBED_VERSIONS).get(self.described_versions_tried).cloned();
+        if let Some(described) = described {
+            self.described_versions_tried += 1;
+            self.try_guess(walk, described);
         } else if let Some(combinations) = &mut self.combinations {
             let Some(next) = combinations.pop_front() else { return false };
             self.try_guess(walk, next);
         } else {
-            self.combinations = Some(combinations(&self.try_single_definitions(walk)));
+            let decodable = self.try_single_definitions(walk);
+            self.combinations = Some(likely_combinations(&decodable));
         }
         true
     }
@@ -135,97 +156,113 @@ impl Progress {
     /// Tries every way of shortening a single struct or enum. Returns the guesses in which all the
     /// removed fields have defaults, because only their values can be decoded. The fingerprints of
     /// the other guesses are recorded too, so that an error can name the field without a default.
-    fn try_single_definitions(&mut self, walk: Walk) -> Vec<Growth> {
-        let mut allowed = Vec::new();
+    fn try_single_definitions(&mut self, walk: Walk) -> Vec<Truncation> {
+        let mut decodable = Vec::new();
         for definition in trace(walk).definitions.into_keys() {
             // An enum keeps at least one variant, because otherwise no value could have been
             // written.
-            for parts in (usize::from(definition.is_enum)..definition.parts.len()).rev() {
-                if self.try_guess(walk, Older::default().with(definition, parts)) {
-                    allowed.push((definition, parts));
+            let min_count = if definition.is_enum { 1 } else { 0 };
+            for name_count in (min_count..definition.parts.len()).rev() {
+                let guess = Version::default().with_name_count(definition, name_count);
+                let has_defaults = self.try_guess(walk, guess);
+                if has_defaults {
+                    decodable.push(Truncation { definition, name_count });
                 }
             }
         }
-        allowed
+        decodable
     }
 
-    /// Computes the fingerprints of the version `guess` and adds them to `found`. Returns whether
+    /// Computes the fingerprints of the version `guess` and adds them to `versions`. Returns whether
     /// all the fields that this version lacks have defaults.
-    fn try_guess(&mut self, walk: Walk, guess: Older) -> bool {
-        let guess = Older { aliases: self.aliases.clone(), shallow: None, ..guess };
-        let traced = trace_older(walk, guess.clone());
-        let (lacks_default, has_witness) = (traced.lacks_default, traced.has_hidden_parts);
-        let older = Older { lacks_default, has_witness, ..guess };
-        if traced.shallow != traced.fingerprint && !self.found.contains_key(&traced.shallow) {
+    fn try_guess(&mut self, walk: Walk, guess: Version) -> bool {
+        let guess = Version { aliases: self.aliases.clone(), shallow: None, ..guess };
+        let traced = trace_version(walk, guess.clone());
+        let lacks_default = traced.lacks_default;
+        let version = Version { lacks_default, has_witness: traced.has_hidden_parts, ..guess };
+
+        if traced.shallow != traced.fingerprint && !self.versions.contains_key(&traced.shallow) {
             let shallow = Shallow { covered: traced.covered, full: traced.fingerprint };
-            self.add_shallow(walk, traced.shallow, shallow, older.clone());
+            self.add_shallow(walk, traced.shallow, shallow, version.clone());
         }
-        self.found.entry(traced.fingerprint).or_insert_with(|| Arc::new(older));
+        self.versions.entry(traced.fingerprint).or_insert_with(|| Arc::new(version));
         !lacks_default
     }
 
-    /// Records `of`, the fingerprint that releases up to 0.1.4 gave the version `older`. That
+    /// Records the shallow `fingerprint`, which releases up to 0.1.4 computed for `version`. That
     /// fingerprint leaves out some structs, so all guesses that differ only in those structs share
     /// it. Only the first such guess is recorded, so we begin with the one that leaves them
     /// unchanged. The decoder later works out from each value how many fields they had.
-    fn add_shallow(&mut self, walk: Walk, of: Fingerprint, shallow: Shallow, older: Older) {
-        let mut covered = older.clone();
-        covered.grown.retain(|(definition, _)| shallow.covered.contains(definition));
-        if covered != older {
-            self.try_guess(walk, covered);
+    fn add_shallow(
+        &mut self,
+        walk: Walk,
+        fingerprint: Fingerprint,
+        shallow: Shallow,
+        version: Version,
+    ) {
+        let mut simplest = version.clone();
+        simplest.truncations.retain(|truncation| shallow.covered.contains(&truncation.definition));
+        if simplest != version {
+            self.try_guess(walk, simplest);
         }
-        let older = Older { has_witness: false, shallow: Some(Arc::new(shallow)), ..older };
-        self.found.entry(of).or_insert_with(|| Arc::new(older));
+
+        let version = Version { has_witness: false, shallow: Some(Arc::new(shallow)), ..version };
+        self.versions.entry(fingerprint).or_insert_with(|| Arc::new(version));
     }
 }
 
-/// Lists the most likely guesses that combine several elements of `growth`. The elements for the
-/// same struct or enum must be adjacent, in the order of `Definition`.
-fn combinations(growth: &[Growth]) -> VecDeque<Older> {
-    let mut list = Combinations { growth, seen: BTreeSet::new(), guesses: VecDeque::new() };
-    list.add_short_ones();
-    let mut weight_max = 4_usize;
-    while list.add_light_ones(&mut Vec::new(), weight_max) && list.seen.len() < COMBINATIONS_MAX {
+/// Lists the most likely guesses that combine several of the `truncations`, which must be sorted by
+/// their definition.
+fn likely_combinations(truncations: &[Truncation]) -> VecDeque<Version> {
+    let mut list = Combinations { truncations, seen: BTreeSet::new(), guesses: VecDeque::new() };
+    list.add_by_length();
+
+    let mut weight_max = WEIGHT_MIN;
+    loop {
+        let has_heavier = list.add_by_weight(&mut Vec::new(), weight_max);
+        if !has_heavier || list.seen.len() >= COMBINATIONS_MAX {
+            return list.guesses;
+        }
         weight_max = weight_max.saturating_mul(2);
     }
-    list.guesses
 }
 
 /// Builds the list of guesses that shorten several structs or enums. Each combination is
-/// represented by a list of ascending indexes into `growth`.
+/// represented by a list of ascending indexes into `truncations`.
 struct Combinations<'g> {
-    growth: &'g [Growth],
+    truncations: &'g [Truncation],
+    /// The combinations that are already among the `guesses`.
     seen: BTreeSet<Vec<usize>>,
-    guesses: VecDeque<Older>,
+    guesses: VecDeque<Version>,
 }
 
 impl Combinations<'_> {
+    /// Adds a combination if it is new. Single truncations have been tried before, and are ignored.
     fn add(&mut self, combination: &[usize]) {
         if combination.len() > 1 && self.seen.insert(combination.to_vec()) {
-            let growth = combination.iter().map(|at| self.growth[*at]);
-            let guess = growth.fold(Older::default(), |older, (of, parts)| older.with(of, parts));
-            self.guesses.push_back(guess);
+            let truncations = combination.iter().map(|index| self.truncations[*index]);
+            self.guesses.push_back(Version::default().with_truncations(truncations));
         }
     }
 
-    /// Returns the indexes into `growth` that can extend `combination`. They belong to later
+    /// Returns the indexes into `truncations` that can extend `combination`. They belong to later
     /// structs and enums only, so that none is shortened twice in one guess.
-    fn after(&self, combination: &[usize]) -> std::ops::Range<usize> {
-        let first = combination.last().map_or(0, |last| {
-            self.growth.partition_point(|(definition, _)| *definition <= self.growth[*last].0)
-        });
-        first..self.growth.len()
+    fn extensions_of(&self, combination: &[usize]) -> Range<usize> {
+        let Some(&last) = combination.last() else { return 0..self.truncations.len() };
+        let last_definition = self.truncations[last].definition;
+        let first = self.truncations.partition_point(|other| other.definition <= last_definition);
+        first..self.truncations.len()
     }
 
     /// Adds all pairs, then all triples, and so on, up to [`SHORT_COMBINATIONS`].
-    fn add_short_ones(&mut self) {
+    fn add_by_length(&mut self) {
         let mut shorter = VecDeque::from([Vec::new()]);
         while let Some(combination) = shorter.pop_front() {
-            for at in self.after(&combination) {
+            for index in self.extensions_of(&combination) {
                 if self.seen.len() == SHORT_COMBINATIONS {
                     return;
                 }
-                let longer = [&combination[..], &[at]].concat();
+                let longer = [&combination[..], &[index]].concat();
                 self.add(&longer);
                 shorter.push_back(longer);
             }
@@ -235,18 +272,19 @@ impl Combinations<'_> {
     /// Adds all extensions of `combination` whose weight is at most `weight_max`. The weight
     /// measures how much a guess removes: a struct or enum that loses `n` fields or variants
     /// multiplies it by `n + 1`. Returns whether any extensions were left out.
-    fn add_light_ones(&mut self, combination: &mut Vec<usize>, weight_max: usize) -> bool {
+    fn add_by_weight(&mut self, combination: &mut Vec<usize>, weight_max: usize) -> bool {
         let mut has_heavier = false;
-        for at in self.after(combination) {
-            let (definition, parts) = self.growth[at];
-            let weight = definition.parts.len() - parts + 1;
+        for index in self.extensions_of(combination) {
+            let Truncation { definition, name_count } = self.truncations[index];
+            let weight = definition.parts.len() - name_count + 1;
             if weight > weight_max || self.seen.len() >= COMBINATIONS_MAX {
                 has_heavier = true;
                 continue;
             }
-            combination.push(at);
+
+            combination.push(index);
             self.add(combination);
-            has_heavier |= self.add_light_ones(combination, weight_max / weight);
+            has_heavier |= self.add_by_weight(combination, weight_max / weight);
             combination.pop();
         }
         has_heavier

@@ -10,30 +10,32 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | [`maker`] | a deserializer that makes up one value |
+//! | [`generator`] | a deserializer that makes up one value |
 //! | [`samples`] | steers it to every variant, option and collection of the type |
 //! | [`recorder`] | a serializer that records what a value writes |
+//! | [`transcript`] | the record of what was read or written |
 //! | [`flaw`] | compares the two sides, to name the field and the remedy |
 //!
 //! Nothing here affects fingerprints or encoded bytes.
 
 mod flaw;
-mod maker;
+mod generator;
 mod recorder;
 mod samples;
+mod transcript;
 
 use std::any::type_name;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::bytes::Source;
-use crate::fingerprint::{self, Fingerprint, SpecialCase, TypeInfo};
 use crate::trace::{trace, witness};
+use crate::type_info::TypeInfo;
 use crate::{Decoder, Error, NO_LIMIT, decode_with_limit, encode_with_limit};
 pub use flaw::Flaw;
-use flaw::Log;
-use maker::Maker;
+use generator::Generator;
+use samples::TrySample;
+use transcript::Transcript;
 
 /// How much of a type [`check_type`] was able to test.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,28 +70,34 @@ pub enum Coverage {
 /// # Errors
 /// The first [`Flaw`] that was found.
 pub fn check_type<T: Serialize + DeserializeOwned + 'static>() -> Result<Coverage, Flaw> {
-    check_cached(fingerprint::known::<T>(), try_sample::<T>, type_name::<T>())
+    check_cached(TypeInfo::of::<T>(), try_sample::<T>, type_name::<T>())
 }
 
+/// The part of [`check_type`] that need not be compiled for each type.
 fn check_cached(
-    known: &TypeInfo,
-    try_sample: samples::TrySample,
-    name: &'static str,
+    type_info: &TypeInfo,
+    try_sample: TrySample,
+    rust_name: &str,
 ) -> Result<Coverage, Flaw> {
-    if let Some(verdict) = known.verdict.get() {
+    if let Some(verdict) = type_info.verdict.get() {
         return verdict.clone();
     }
+
     // This is computed outside of `get_or_init`, because a `Deserialize` may itself use labgob.
-    let verdict = check_uncached(known, try_sample).map_err(|flaw| flaw.or_in(name));
-    known.verdict.get_or_init(|| verdict).clone()
+    let verdict =
+        check_uncached(type_info, try_sample).map_err(|flaw| flaw.or_blame_type(rust_name));
+    type_info.verdict.get_or_init(|| verdict).clone()
 }
 
-fn check_uncached(known: &TypeInfo, try_sample: samples::TrySample) -> Result<Coverage, Flaw> {
+fn check_uncached(type_info: &TypeInfo, try_sample: TrySample) -> Result<Coverage, Flaw> {
     let coverage = samples::test_all(try_sample)?;
-    if coverage == Coverage::Partial {
-        // Unlike the samples, `trace` does not need to build a complete value, so it can also see
-        // the values of a map whose keys reject all input.
-        Flaw::in_trace(&trace(known.walk)).map_or(Ok(()), Err)?;
+
+    // Unlike the samples, `trace` does not need to build a complete value, so it can also see the
+    // values of a map whose keys reject all input.
+    if coverage == Coverage::Partial
+        && let Some(flaw) = Flaw::find_in_trace(&trace(type_info.walk))
+    {
+        return Err(flaw);
     }
     Ok(coverage)
 }
@@ -119,31 +127,34 @@ impl<T: Serialize + DeserializeOwned + 'static> RoundTrip for T {
 
     fn check_value(&self, limit: usize) -> Result<(), Error> {
         let bytes = encode_with_limit(self, limit)?;
-        match check_type::<T>() {
-            Ok(Coverage::Complete) => decode_with_limit::<T>(&bytes, NO_LIMIT).map(drop),
+        let max_round_trips = match check_type::<T>() {
+            Ok(Coverage::Complete) => return decode_with_limit::<T>(&bytes, NO_LIMIT).map(drop),
             // A type that normalises its input, for example to lower case, may change a value on
             // the first round trip, so it gets a second one.
-            verdict => settles(fingerprint::known::<T>(), recode::<T>, bytes, verdict.is_ok()),
+            Ok(Coverage::Partial) => 2,
+            Err(_) => 1,
+        };
+        check_becomes_stable(TypeInfo::of::<T>(), recode::<T>, bytes, max_round_trips)
+    }
+}
+
+/// Checks that one of up to `max_round_trips` successive round trips leaves a value unchanged.
+fn check_becomes_stable(
+    type_info: &TypeInfo,
+    recode: Recode,
+    mut bytes: Vec<u8>,
+    max_round_trips: usize,
+) -> Result<(), Error> {
+    for _ in 0..max_round_trips {
+        match round_trip(type_info, recode, bytes)? {
+            Recoded::Unchanged => return Ok(()),
+            Recoded::Changed(new_bytes) => bytes = new_bytes,
         }
     }
+    Err(Error::Refused { what: "it is decoded as a different value".to_owned() })
 }
 
-/// Checks that a round trip leaves the value in `bytes` unchanged, or else that a second one does,
-/// if it `may_change_once`.
-fn settles(
-    known: &TypeInfo,
-    recode: Recode,
-    bytes: Vec<u8>,
-    may_change_once: bool,
-) -> Result<(), Error> {
-    match reread(known, recode, bytes)? {
-        None => Ok(()),
-        Some(changed) if may_change_once => settles(known, recode, changed, false),
-        Some(_) => Err(Error::Refused { what: "it is decoded as a different value".to_owned() }),
-    }
-}
-
-/// [`recode`] for one type.
+/// [`recode`] for one type. Passing it as a function pointer keeps its callers non-generic.
 pub(crate) type Recode = fn(Vec<u8>, usize) -> Result<Vec<u8>, Error>;
 
 /// Decodes a value of at most `limit` bytes, and encodes it again.
@@ -152,27 +163,46 @@ pub(crate) fn recode<T: Serialize + DeserializeOwned + 'static>(
     limit: usize,
 ) -> Result<Vec<u8>, Error> {
     let value = decode_with_limit::<T>(&bytes, limit)?;
-    drop(bytes);
+    drop(bytes); // A snapshot can be large, so never hold both encodings.
     encode_with_limit(&value, NO_LIMIT)
 }
 
-/// Decodes a value and encodes it again. Returns the new bytes if they differ from the old ones.
-fn reread(known: &TypeInfo, recode: Recode, bytes: Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
-    let (before, again) = (histogram(known, &bytes)?, recode(bytes, NO_LIMIT)?);
-    Ok((histogram(known, &again)? != before).then_some(again))
+/// What a round trip has done to an encoded value.
+enum Recoded {
+    Unchanged,
+    /// It now has these bytes.
+    Changed(Vec<u8>),
+}
+
+/// Decodes a value, encodes it again, and compares the two encodings.
+fn round_trip(type_info: &TypeInfo, recode: Recode, bytes: Vec<u8>) -> Result<Recoded, Error> {
+    let before = histogram(type_info, &bytes)?;
+    let new_bytes = recode(bytes, NO_LIMIT)?;
+    let after = histogram(type_info, &new_bytes)?;
+    Ok(if before == after { Recoded::Unchanged } else { Recoded::Changed(new_bytes) })
 }
 
 /// Counts how often each byte occurs in the body of a value. Unlike the bytes themselves, the
 /// counts do not depend on the order of a `HashMap`.
-fn histogram(known: &TypeInfo, encoded: &[u8]) -> Result<Vec<u64>, Error> {
-    let start = Decoder::with_limit(encoded, NO_LIMIT).frame(Fingerprint::BYTES)?.0;
-    let mut body = Source::new(encoded, start);
-    if known.special_case == Some(SpecialCase::HiddenParts) {
-        witness::take(&mut body).expect("the encoder has just written it");
+fn histogram(type_info: &TypeInfo, encoded: &[u8]) -> Result<Vec<u64>, Error> {
+    let mut body = &encoded[Decoder::with_limit(encoded, NO_LIMIT).body_range()?];
+    if type_info.has_witness() {
+        // This hash of the value's structure does depend on the order.
+        body = witness::strip(body).expect("the encoder has just written it");
     }
+
     let mut counts = vec![0; 256];
-    encoded[body.position()..].iter().for_each(|byte| counts[usize::from(*byte)] += 1);
+    for &byte in body {
+        counts[usize::from(byte)] += 1;
+    }
     Ok(counts)
+}
+
+/// A made-up value after its round trip.
+struct Sample {
+    result: SampleResult,
+    /// What its `Serialize` has written.
+    written: Transcript,
 }
 
 /// What happened to one made-up value.
@@ -180,25 +210,30 @@ enum SampleResult {
     Unchanged,
     /// It came back as another value, or not at all.
     Damaged,
+    /// The encoder has rejected it.
     Unwritable(Error),
 }
 
 impl SampleResult {
-    fn of(known: &TypeInfo, recode: Recode, encoded: Result<Vec<u8>, Error>) -> SampleResult {
-        match encoded.map(|bytes| reread(known, recode, bytes)) {
-            Ok(Ok(None)) => SampleResult::Unchanged,
-            Ok(_) => SampleResult::Damaged,
-            Err(error) => SampleResult::Unwritable(error),
+    /// Completes the round trip of a value for which the encoder has returned `encoded`.
+    fn of(type_info: &TypeInfo, recode: Recode, encoded: Result<Vec<u8>, Error>) -> SampleResult {
+        let bytes = match encoded {
+            Ok(bytes) => bytes,
+            Err(error) => return SampleResult::Unwritable(error),
+        };
+        match round_trip(type_info, recode, bytes) {
+            Ok(Recoded::Unchanged) => SampleResult::Unchanged,
+            Ok(Recoded::Changed(_)) | Err(_) => SampleResult::Damaged,
         }
     }
 }
 
-/// Makes up one value and tests it. Also returns what its `Serialize` has written.
+/// Makes up one value and tests it. Fails if the type rejects the generator's input.
 fn try_sample<T: Serialize + DeserializeOwned + 'static>(
-    maker: &mut Maker<'_>,
-) -> crate::error::Result<(SampleResult, Log)> {
-    let value = T::deserialize(maker)?;
+    generator: &mut Generator<'_>,
+) -> crate::error::Result<Sample> {
+    let value = T::deserialize(generator)?;
     let encoded = encode_with_limit(&value, NO_LIMIT);
-    let outcome = SampleResult::of(fingerprint::known::<T>(), recode::<T>, encoded);
-    Ok((outcome, recorder::record(&value)))
+    let result = SampleResult::of(TypeInfo::of::<T>(), recode::<T>, encoded);
+    Ok(Sample { result, written: recorder::record(&value) })
 }

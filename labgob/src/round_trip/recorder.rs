@@ -1,76 +1,91 @@
 //! A serializer that records what a value writes, and in which field.
+//!
+//! It produces no bytes, only a [`Transcript`]. That is compared with the transcript of what the
+//! value has read from the [generator](super::generator), so both must use the same words for the
+//! kinds of items, such as "a string".
 
 use serde::ser::{self, Serialize, Serializer};
 
-use super::flaw::{Fields, Flaw, Item, Log, Place, VARIANT};
-use crate::error::{Name, Result, Stop};
+use super::Flaw;
+use super::transcript::{ENUM_KIND, Item, Location, StructRecord, Transcript};
+use crate::error::{Failure, Name, Result};
 use crate::trace::Hash;
 
-/// What `value` writes, up to its end or its first error.
-pub(super) fn record<T: Serialize>(value: &T) -> Log {
-    let mut log = Log::default();
-    let _ = value.serialize(Recorder { log: &mut log, place: Place::default() });
-    log
+/// Records what `value` writes, up to its end or its first error.
+pub(super) fn record<T: Serialize>(value: &T) -> Transcript {
+    let mut transcript = Transcript::default();
+    // The caller learns of any error from the real encoder.
+    let _ =
+        value.serialize(Recorder { transcript: &mut transcript, location: Location::default() });
+    transcript
 }
 
-struct Recorder<'l> {
-    log: &'l mut Log,
-    place: Place,
+/// The serializer for the part of a value that is at `location`.
+struct Recorder<'t> {
+    transcript: &'t mut Transcript,
+    location: Location,
 }
 
-impl<'l> Recorder<'l> {
-    fn item(self, kind: Name, value: u64) -> Recorder<'l> {
-        self.log.items.push(Item { place: self.place, kind, value });
+impl<'t> Recorder<'t> {
+    /// Records one item, and returns the recorder for any content that follows it.
+    fn record_item(self, kind: Name, value: u64) -> Recorder<'t> {
+        self.transcript.items.push(Item { location: self.location, kind, value });
         self
     }
 
-    fn leaf(self, kind: Name, bytes: &[u8]) -> Result<()> {
+    /// Records an item without parts, such as a number or a string, by the hash of its bytes.
+    fn record_scalar(self, kind: Name, bytes: &[u8]) -> Result<()> {
         let hash = bytes.iter().fold(Hash::new(), |hash, byte| hash.number(u64::from(*byte)));
-        self.item(kind, hash.finish());
+        self.record_item(kind, hash.finish());
         Ok(())
     }
 
-    fn enter(self, name: Name, variant: Option<Name>) -> Recorder<'l> {
-        Recorder { place: self.place.enter(name, variant), ..self }
+    /// Returns the recorder for the content of a struct or variant.
+    fn enter(self, name: Name, variant: Option<Name>) -> Recorder<'t> {
+        Recorder { location: self.location.enter(name, variant), ..self }
     }
 
-    fn variant(self, of: Name, index: u32, name: Name) -> Recorder<'l> {
-        self.enter(of, Some(name)).item(VARIANT, index.into())
+    /// Records the index of a variant, and returns the recorder for its content.
+    fn record_variant(self, type_name: Name, index: u32, name: Name) -> Recorder<'t> {
+        self.enter(type_name, Some(name)).record_item(ENUM_KIND, index.into())
     }
 
-    fn parts(self) -> Result<Parts<'l>> {
-        let fields = Fields { owner: self.place, names: Vec::new(), values: Vec::new() };
-        Ok(Parts { log: self.log, fields })
+    /// Begins a value that has fields or elements.
+    fn begin_compound(self) -> Result<Compound<'t>> {
+        let fields = StructRecord { owner: self.location, names: Vec::new(), values: Vec::new() };
+        Ok(Compound { transcript: self.transcript, fields })
     }
 
-    fn collection(self, kind: Name, length: Option<usize>) -> Result<Parts<'l>> {
+    /// Begins a sequence or a map. The format needs its length in advance.
+    fn begin_collection(self, kind: Name, length: Option<usize>) -> Result<Compound<'t>> {
         if length.is_none() {
-            self.log.flaw.get_or_insert(Flaw::unknown_length(self.place));
+            self.transcript.flaw.get_or_insert(Flaw::unknown_length(self.location));
         }
-        self.item(kind, length.unwrap_or(0) as u64).parts()
+        self.record_item(kind, length.unwrap_or(0) as u64).begin_compound()
     }
 }
 
+/// Implements the methods of `Serializer` for these number types.
 macro_rules! numbers {
     ($($method:ident $type:ident),* $(,)?) => {
         $(
             fn $method(self, value: $type) -> Result<()> {
-                self.leaf(stringify!($type), &value.to_le_bytes())
+                self.record_scalar(stringify!($type), &value.to_le_bytes())
             }
         )*
     };
 }
 
-impl<'l> Serializer for Recorder<'l> {
+impl<'t> Serializer for Recorder<'t> {
     type Ok = ();
-    type Error = Stop;
-    type SerializeSeq = Parts<'l>;
-    type SerializeTuple = Parts<'l>;
-    type SerializeTupleStruct = Parts<'l>;
-    type SerializeTupleVariant = Parts<'l>;
-    type SerializeMap = Parts<'l>;
-    type SerializeStruct = Parts<'l>;
-    type SerializeStructVariant = Parts<'l>;
+    type Error = Failure;
+    type SerializeSeq = Compound<'t>;
+    type SerializeTuple = Compound<'t>;
+    type SerializeTupleStruct = Compound<'t>;
+    type SerializeTupleVariant = Compound<'t>;
+    type SerializeMap = Compound<'t>;
+    type SerializeStruct = Compound<'t>;
+    type SerializeStructVariant = Compound<'t>;
 
     numbers! {
         serialize_u8 u8, serialize_u16 u16, serialize_u32 u32, serialize_u64 u64,
@@ -79,27 +94,27 @@ impl<'l> Serializer for Recorder<'l> {
     }
 
     fn serialize_bool(self, value: bool) -> Result<()> {
-        self.leaf("bool", &[value.into()])
+        self.record_scalar("bool", &[value.into()])
     }
 
     fn serialize_char(self, value: char) -> Result<()> {
-        self.leaf("char", &u32::from(value).to_le_bytes())
+        self.record_scalar("char", &u32::from(value).to_le_bytes())
     }
 
     fn serialize_str(self, value: &str) -> Result<()> {
-        self.leaf("a string", value.as_bytes())
+        self.record_scalar("a string", value.as_bytes())
     }
 
     fn serialize_bytes(self, value: &[u8]) -> Result<()> {
-        self.leaf("bytes", value)
+        self.record_scalar("bytes", value)
     }
 
     fn serialize_none(self) -> Result<()> {
-        self.leaf("an option", &[])
+        self.record_scalar("an option", &[])
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
-        value.serialize(self.item("an option", 1))
+        value.serialize(self.record_item("an option", 1))
     }
 
     fn serialize_unit(self) -> Result<()> {
@@ -110,8 +125,8 @@ impl<'l> Serializer for Recorder<'l> {
         Ok(())
     }
 
-    fn serialize_unit_variant(self, of: Name, index: u32, name: Name) -> Result<()> {
-        self.variant(of, index, name).serialize_unit()
+    fn serialize_unit_variant(self, type_name: Name, index: u32, name: Name) -> Result<()> {
+        self.record_variant(type_name, index, name).serialize_unit()
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: Name, value: &T) -> Result<()> {
@@ -120,46 +135,52 @@ impl<'l> Serializer for Recorder<'l> {
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
         self,
-        of: Name,
+        type_name: Name,
         index: u32,
         name: Name,
         value: &T,
     ) -> Result<()> {
-        value.serialize(self.variant(of, index, name))
+        value.serialize(self.record_variant(type_name, index, name))
     }
 
-    fn serialize_seq(self, length: Option<usize>) -> Result<Parts<'l>> {
-        self.collection("a sequence", length)
+    fn serialize_seq(self, length: Option<usize>) -> Result<Compound<'t>> {
+        self.begin_collection("a sequence", length)
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Parts<'l>> {
-        self.parts()
+    fn serialize_tuple(self, _: usize) -> Result<Compound<'t>> {
+        self.begin_compound()
     }
 
-    fn serialize_tuple_struct(self, name: Name, _: usize) -> Result<Parts<'l>> {
-        self.enter(name, None).parts()
+    fn serialize_tuple_struct(self, name: Name, _: usize) -> Result<Compound<'t>> {
+        self.enter(name, None).begin_compound()
     }
 
-    fn serialize_tuple_variant(self, of: Name, at: u32, name: Name, _: usize) -> Result<Parts<'l>> {
-        self.variant(of, at, name).parts()
+    fn serialize_tuple_variant(
+        self,
+        type_name: Name,
+        index: u32,
+        name: Name,
+        _: usize,
+    ) -> Result<Compound<'t>> {
+        self.record_variant(type_name, index, name).begin_compound()
     }
 
-    fn serialize_map(self, length: Option<usize>) -> Result<Parts<'l>> {
-        self.collection("a map", length)
+    fn serialize_map(self, length: Option<usize>) -> Result<Compound<'t>> {
+        self.begin_collection("a map", length)
     }
 
-    fn serialize_struct(self, name: Name, _: usize) -> Result<Parts<'l>> {
-        self.enter(name, None).parts()
+    fn serialize_struct(self, name: Name, _: usize) -> Result<Compound<'t>> {
+        self.enter(name, None).begin_compound()
     }
 
     fn serialize_struct_variant(
         self,
-        of: Name,
-        at: u32,
+        type_name: Name,
+        index: u32,
         name: Name,
         _: usize,
-    ) -> Result<Parts<'l>> {
-        self.variant(of, at, name).parts()
+    ) -> Result<Compound<'t>> {
+        self.record_variant(type_name, index, name).begin_compound()
     }
 
     fn is_human_readable(&self) -> bool {
@@ -167,21 +188,23 @@ impl<'l> Serializer for Recorder<'l> {
     }
 }
 
-/// The parts of a compound value. Only named ones are added to `fields`.
-struct Parts<'l> {
-    log: &'l mut Log,
-    fields: Fields,
+/// Records the parts of a compound value. Only named ones are added to `fields`.
+struct Compound<'t> {
+    transcript: &'t mut Transcript,
+    fields: StructRecord,
 }
 
+/// Implements serde's traits for parts without names, which share the location of their owner.
 macro_rules! unnamed_parts {
     ($($trait:ident: $($method:ident)+),* $(,)?) => {
         $(
-            impl ser::$trait for Parts<'_> {
+            impl ser::$trait for Compound<'_> {
                 type Ok = ();
-                type Error = Stop;
+                type Error = Failure;
 
                 $(fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
-                    value.serialize(Recorder { log: self.log, place: self.fields.owner })
+                    let location = self.fields.owner;
+                    value.serialize(Recorder { transcript: self.transcript, location })
                 })+
 
                 fn end(self) -> Result<()> {
@@ -200,31 +223,35 @@ unnamed_parts! {
     SerializeMap: serialize_key serialize_value,
 }
 
+/// Implements serde's traits for named fields, which also yield a [`StructRecord`].
 macro_rules! named_parts {
     ($($trait:ident),*) => {
         $(
-            impl ser::$trait for Parts<'_> {
+            impl ser::$trait for Compound<'_> {
                 type Ok = ();
-                type Error = Stop;
+                type Error = Failure;
 
                 fn serialize_field<T>(&mut self, name: Name, value: &T) -> Result<()>
                 where
                     T: Serialize + ?Sized,
                 {
-                    let (start, place) = (self.log.items.len(), self.fields.owner.field(name));
-                    value.serialize(Recorder { log: self.log, place })?;
+                    let start = self.transcript.items.len();
+                    let location = self.fields.owner.field(name);
+                    value.serialize(Recorder { transcript: self.transcript, location })?;
+
                     self.fields.names.push(name);
-                    self.fields.values.push(self.log.hash_since(start));
+                    self.fields.values.push(self.transcript.hash_since(start));
                     Ok(())
                 }
 
                 fn skip_field(&mut self, name: Name) -> Result<()> {
-                    self.log.flaw.get_or_insert(Flaw::left_out(self.fields.owner.field(name)));
+                    let location = self.fields.owner.field(name);
+                    self.transcript.flaw.get_or_insert(Flaw::left_out(location));
                     Ok(())
                 }
 
                 fn end(self) -> Result<()> {
-                    self.log.structs.push(self.fields);
+                    self.transcript.structs.push(self.fields);
                     Ok(())
                 }
             }

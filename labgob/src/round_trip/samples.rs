@@ -13,9 +13,10 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::flaw::{Flaw, Log, Place, UnreadFields};
-use super::maker::{Choice, Defaults, Maker, Site};
-use super::{Coverage, SampleResult};
+use super::flaw::{Flaw, UnreadFields};
+use super::generator::{Choice, Defaults, Effect, Generator, Site};
+use super::transcript::{Location, Transcript};
+use super::{Coverage, Sample, SampleResult};
 use crate::Error;
 
 /// The check gives up after this many choices in total, across all values.
@@ -30,17 +31,16 @@ const SCALAR_VARIATIONS: usize = 2;
 
 /// Makes up one value and tests it. Passing it as a function pointer keeps the rest of this module
 /// non-generic, so that it is compiled only once.
-pub(super) type TrySample = fn(&mut Maker<'_>) -> crate::error::Result<(SampleResult, Log)>;
+pub(super) type TrySample = fn(&mut Generator<'_>) -> crate::error::Result<Sample>;
 
 /// Tests all samples of one type.
 pub(super) fn test_all(try_sample: TrySample) -> Result<Coverage, Flaw> {
     let mut search = Search {
         try_sample,
-        targets: VecDeque::from([Target { prefix: Vec::new(), is_scalar: false }]),
+        targets: VecDeque::from([Target { prefix: Vec::new(), effect: Effect::Shape }]),
         seen: BTreeSet::new(),
         defaults: Defaults::new(),
-        choices: 0,
-        coverage: Coverage::Complete,
+        choices_made: 0,
         unread: UnreadFields::default(),
         is_unsupported: false,
     };
@@ -52,138 +52,199 @@ struct Target {
     /// The options to take at the first choices, which lead to the part of the type that this value
     /// is meant to test. All later choices take their defaults.
     prefix: Vec<usize>,
-    /// Whether this value differs from an earlier one only in a number or a string. The type may
-    /// then reject it without leaving any of its parts untested.
-    is_scalar: bool,
+    /// The effect of the last of those choices, in which this value differs from an earlier one.
+    effect: Effect,
 }
 
+impl Target {
+    /// Whether the type's rejection of the value in `generator` leaves none of its parts untested.
+    /// That is so if only a number or a string was new, or if the variant to be tested does not
+    /// exist, because serde counts aliases as variants.
+    fn may_be_rejected(&self, generator: &Generator<'_>) -> bool {
+        let targets_alias = generator.chose_alias && generator.choices.len() == self.prefix.len();
+        self.effect == Effect::Scalar || targets_alias
+    }
+}
+
+/// The progress of testing one type.
 struct Search {
     try_sample: TrySample,
     targets: VecDeque<Target>,
     /// The positions in the type whose other options have already been queued in `targets`.
     seen: BTreeSet<Site>,
+    /// The default options with which the type has accepted the last value.
     defaults: Defaults,
     /// The number of choices made for all values so far, which [`CHOICES_MAX`] limits.
-    choices: usize,
-    coverage: Coverage,
+    choices_made: usize,
+    /// Evidence of fields that are written but never read, which takes several samples to gather.
     unread: UnreadFields,
     /// Whether the encoder rejects the whole type. The search goes on, to find the cause.
     is_unsupported: bool,
 }
 
 impl Search {
+    /// Tests the queued values, each of which may queue more, until none is left or one has a flaw.
     fn run(&mut self) -> Result<Coverage, Flaw> {
+        let mut coverage = Coverage::Complete;
         while let Some(target) = self.targets.pop_front() {
-            if !self.reach(&target)? {
-                self.coverage = Coverage::Partial;
+            if self.test_target(&target)? == Coverage::Partial {
+                coverage = Coverage::Partial;
             }
         }
-        if self.is_unsupported && self.coverage == Coverage::Complete {
-            return Err(Flaw::self_describing(Place::default()));
+
+        // No sample has revealed why the encoder rejects the type, so blame it as a whole.
+        if self.is_unsupported && coverage == Coverage::Complete {
+            return Err(Flaw::self_describing(Location::default()));
         }
-        self.unread.flaw().map_or(Ok(self.coverage), Err)
+        match self.unread.find_flaw() {
+            Some(flaw) => Err(flaw),
+            None => Ok(coverage),
+        }
     }
 
     /// Makes up the value that `target` describes, and tests it. If the type rejects the value, we
-    /// search depth-first for other default options that it accepts. Returns `false` if a part of
-    /// the type remains untested.
-    fn reach(&mut self, target: &Target) -> Result<bool, Flaw> {
-        let (mut candidates, mut rejections) = (vec![self.defaults.clone()], BTreeSet::new());
+    /// search depth-first for other default options that it accepts. Returns [`Coverage::Partial`]
+    /// if a part of the type remains untested.
+    fn test_target(&mut self, target: &Target) -> Result<Coverage, Flaw> {
+        let mut candidates = vec![self.defaults.clone()];
+        let mut rejections = BTreeSet::new();
         for _ in 0..ATTEMPTS_MAX {
-            let Some(defaults) = candidates.pop().filter(|_| self.choices < CHOICES_MAX) else {
+            if self.choices_made >= CHOICES_MAX {
                 break;
-            };
-            let mut maker = Maker::new(&target.prefix, &defaults);
-            // A type may panic at a value that its own program would never build.
-            let tried = catch_unwind(AssertUnwindSafe(|| (self.try_sample)(&mut maker)));
-            self.choices += maker.choices.len() + 1;
-            let reason = match tried {
-                Ok(Ok((outcome, written))) => {
-                    let is_tested = self.evaluate(outcome, &maker.log, written)?;
-                    self.add_targets(&maker);
-                    self.defaults = defaults;
-                    return Ok(is_tested);
-                }
-                Ok(Err(stop)) => stop.to_string(),
-                Err(_) => String::new(),
-            };
-            maker.log.flaw.take().map_or(Ok(()), Err)?;
-            let is_alias = maker.chose_alias && maker.choices.len() == target.prefix.len();
-            if target.is_scalar || is_alias {
-                return Ok(true);
             }
+            let Some(defaults) = candidates.pop() else { break };
+
+            let mut generator = Generator::new(&target.prefix, &defaults);
+            let reason = match self.make_sample(&mut generator) {
+                Ok(sample) => {
+                    let coverage = self.evaluate(sample, &generator.transcript)?;
+                    self.add_targets(&generator.choices);
+                    self.defaults = defaults;
+                    return Ok(coverage);
+                }
+                Err(reason) => reason,
+            };
+
+            if let Some(flaw) = generator.transcript.flaw {
+                return Err(flaw);
+            }
+            if target.may_be_rejected(&generator) {
+                return Ok(Coverage::Complete);
+            }
+
             // If the type has already rejected the same part for the same reason, the last change
             // of defaults did not help, so we derive no further candidates from it.
-            if rejections.insert((maker.frame().site(), reason)) {
-                candidates.extend(repairs(&maker, &defaults).into_iter().rev());
+            let is_new_rejection = rejections.insert((generator.current_frame().site(), reason));
+            if is_new_rejection {
+                candidates.extend(propose_defaults(&generator, &defaults).into_iter().rev());
             }
         }
-        Ok(false)
+        Ok(Coverage::Partial)
     }
 
-    /// Evaluates one sample. Returns `false` if it could not be tested because its `Serialize`
-    /// failed.
-    fn evaluate(
-        &mut self,
-        outcome: SampleResult,
-        read: &Log,
-        mut written: Log,
-    ) -> Result<bool, Flaw> {
-        written.flaw.take().map_or(Ok(()), Err)?;
+    /// Makes up one value and sends it on a round trip. Fails with the type's reason for rejecting
+    /// the value.
+    fn make_sample(&mut self, generator: &mut Generator<'_>) -> Result<Sample, String> {
+        // A type may panic at a value that its own program would never build.
+        let outcome = catch_unwind(AssertUnwindSafe(|| (self.try_sample)(generator)));
+        // Even a value without any choice takes time, so it counts as one.
+        self.choices_made += generator.choices.len() + 1;
+
         match outcome {
-            SampleResult::Unchanged => self.unread.note(read, &written),
+            Ok(sample) => sample.map_err(|failure| failure.to_string()),
+            Err(_panic) => Err(String::new()),
+        }
+    }
+
+    /// Looks for a flaw in one sample, whose `Deserialize` has `read` this input. Returns
+    /// [`Coverage::Partial`] if it could not be tested because its `Serialize` failed.
+    fn evaluate(&mut self, sample: Sample, read: &Transcript) -> Result<Coverage, Flaw> {
+        let Sample { result, written } = sample;
+        if let Some(flaw) = written.flaw {
+            return Err(flaw);
+        }
+        match result {
+            SampleResult::Unchanged => self.unread.add_sample(read, &written),
             SampleResult::Damaged => return Err(Flaw::explain(read, &written)),
             SampleResult::Unwritable(Error::Unsupported { .. }) => self.is_unsupported = true,
-            SampleResult::Unwritable(_) => return Ok(false),
+            SampleResult::Unwritable(_) => return Ok(Coverage::Partial),
         }
-        Ok(true)
+        Ok(Coverage::Complete)
     }
 
-    /// Queues more values to test: for each position in the type that the value in `maker` is the
-    /// first to reach, one value for each of the other options to be tried there.
-    fn add_targets(&mut self, maker: &Maker<'_>) {
-        for (at, &Choice { site, option, options, is_scalar }) in maker.choices.iter().enumerate() {
-            if !self.seen.insert(site) {
+    /// Queues more values to test: for each position in the type that these `choices` are the first
+    /// to reach, one value for each of the other options to be tried there.
+    fn add_targets(&mut self, choices: &[Choice]) {
+        for (index, choice) in choices.iter().enumerate() {
+            if !self.seen.insert(choice.site) {
                 continue;
             }
-            let others = if is_scalar {
-                option + 1..options.min(option + 1 + SCALAR_VARIATIONS)
-            } else {
-                0..options
-            };
-            for other in others.rev().filter(|other| *other != option) {
-                let before = maker.choices[..at].iter().map(|choice| choice.option);
-                let target = Target { prefix: before.chain([other]).collect(), is_scalar };
+
+            for option in alternatives(choice).into_iter().rev() {
+                let earlier_options = choices[..index].iter().map(|earlier| earlier.option);
+                let prefix = earlier_options.chain([option]).collect();
+                let target = Target { prefix, effect: choice.effect };
                 // Variants and collections come first, in case the check has to give up.
-                if is_scalar {
-                    self.targets.push_back(target)
-                } else {
-                    self.targets.push_front(target)
+                match choice.effect {
+                    Effect::Shape => self.targets.push_front(target),
+                    Effect::Scalar => self.targets.push_back(target),
                 }
             }
         }
     }
 }
 
-/// Proposes other default options after the type has rejected a part of a value. The most promising
-/// proposals come first: change one number or string in the rejected part, change all its numbers
-/// and strings, change one of its variants or collections, and finally avoid the rejected part
-/// altogether.
-fn repairs(maker: &Maker<'_>, defaults: &Defaults) -> Vec<Defaults> {
-    let given = maker.prefix.len();
-    let rejected = maker.choices.iter().skip(maker.frame().start.max(given));
-    let (scalars, shapes): (Vec<&Choice>, Vec<&Choice>) = rejected.partition(|it| it.is_scalar);
-    let causes = maker.frames.iter().rev().filter_map(|frame| frame.cause);
-    let causes = causes.filter(|at| *at >= given).map(|at| &maker.choices[at]);
+/// The other options that are worth testing after the type has accepted `choice`.
+fn alternatives(choice: &Choice) -> Vec<usize> {
+    match choice.effect {
+        Effect::Shape => (0..choice.option_count).filter(|&other| other != choice.option).collect(),
+        Effect::Scalar => choice.later_options().take(SCALAR_VARIATIONS).collect(),
+    }
+}
 
-    let with = |changes: &mut dyn Iterator<Item = (Site, usize)>| -> Defaults {
-        defaults.iter().map(|(site, option)| (*site, *option)).chain(changes).collect()
-    };
-    let later_options = |&Choice { site, option, options, .. }: &Choice| {
-        (option + 1..options).map(move |option| with(&mut [(site, option)].into_iter()))
-    };
-    let mut repairs: Vec<Defaults> = scalars.iter().copied().flat_map(later_options).collect();
-    repairs.push(with(&mut scalars.iter().map(|choice| (choice.site, choice.option.max(1)))));
-    repairs.extend(shapes.into_iter().chain(causes).flat_map(later_options));
-    repairs
+/// Proposes other default options after the type has rejected a part of the value in `generator`.
+/// The most promising proposals come first.
+fn propose_defaults(generator: &Generator<'_>, defaults: &Defaults) -> Vec<Defaults> {
+    // The prefix leads to the part under test, so only the choices after it may change.
+    let first_free = generator.prefix.len();
+    let first_rejected = generator.current_frame().first_choice.max(first_free);
+    let (scalars, shapes): (Vec<&Choice>, Vec<&Choice>) = generator
+        .choices
+        .iter()
+        .skip(first_rejected)
+        .partition(|choice| choice.effect == Effect::Scalar);
+    let mut proposals = Vec::new();
+
+    // Change one number or string in the rejected part.
+    for choice in &scalars {
+        proposals.extend(vary_default(defaults, choice));
+    }
+
+    // Move all of them past option 0, for a type that accepts nothing that is zero or empty.
+    let mut without_zeros = defaults.clone();
+    for choice in &scalars {
+        without_zeros.insert(choice.site, choice.option.max(1));
+    }
+    proposals.push(without_zeros);
+
+    // Change one of its variants or collections.
+    for choice in shapes {
+        proposals.extend(vary_default(defaults, choice));
+    }
+
+    // Avoid the part altogether, by changing one of the choices that led to it, innermost first.
+    let causes = generator.frames.iter().rev().filter_map(|frame| frame.caused_by);
+    for index in causes.filter(|&index| index >= first_free) {
+        proposals.extend(vary_default(defaults, &generator.choices[index]));
+    }
+    proposals
+}
+
+/// Returns a copy of `defaults` for each option after the one that `choice` has taken.
+fn vary_default(defaults: &Defaults, choice: &Choice) -> impl Iterator<Item = Defaults> {
+    choice.later_options().map(|option| {
+        let mut varied = defaults.clone();
+        varied.insert(choice.site, option);
+        varied
+    })
 }

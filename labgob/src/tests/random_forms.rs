@@ -22,7 +22,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 use serde_json::{Value, json};
 
-use crate::fingerprint::forget_type;
+use crate::type_info::forget_type;
 use crate::{Coverage, NO_LIMIT, RoundTrip as _, check_type, decode, encode};
 
 macro_rules! derived {

@@ -8,6 +8,7 @@
 pub(crate) const COUNT: usize = TEXTS.len();
 
 /// The first string suits the most types, because it is not empty and is a valid, non-zero number.
+/// The others look like dates, times, durations, addresses, ids and version numbers.
 pub(crate) const TEXTS: [&str; 16] = [
     "1",
     "a",
@@ -28,14 +29,18 @@ pub(crate) const TEXTS: [&str; 16] = [
 ];
 
 /// The lengths of the byte strings, which match common ids, addresses, hashes and keys.
-const LENGTHS: [usize; 10] = [0, 16, 32, 64, 20, 12, 8, 6, 4, 1];
+const BYTE_LENGTHS: [usize; 10] = [0, 16, 32, 64, 20, 12, 8, 6, 4, 1];
+
+/// Each byte string is a prefix of this one.
+const LONGEST_BYTES: &[u8] = &[1; 64];
 
 /// Returns the candidate string with this index, which must be less than [`COUNT`].
-pub(super) fn text(number: usize) -> &'static [u8] {
-    TEXTS[number].as_bytes()
+pub(super) fn text(index: usize) -> &'static [u8] {
+    TEXTS[index].as_bytes()
 }
 
 /// Returns the candidate byte string with this index. The lengths repeat after the last one.
-pub(crate) fn bytes(number: usize) -> &'static [u8] {
-    &[1; 64][..LENGTHS[number % LENGTHS.len()]]
+pub(crate) fn bytes(index: usize) -> &'static [u8] {
+    let length = BYTE_LENGTHS[index % BYTE_LENGTHS.len()];
+    &LONGEST_BYTES[..length]
 }

@@ -36,12 +36,13 @@
 //! The hash does not depend on anything that differs between processes or builds.
 //!
 //! The same walks can describe an earlier version of a type, by pretending that some of its structs
-//! and enums lack their last fields or variants ([`Older`]). That is how the decoder recognises the
+//! and enums lack their last fields or variants ([`Version`]). That is how the decoder recognises the
 //! fingerprints of old data.
 
+mod deserializer;
 pub(crate) mod fillers;
 mod hash;
-mod notes;
+mod state;
 mod walker;
 pub(crate) mod witness;
 
@@ -52,11 +53,12 @@ use serde::de::DeserializeOwned;
 use crate::Fingerprint;
 use crate::depth::StackUse;
 use crate::error::Result;
-use crate::evolution::{Definition, Older};
+use crate::evolution::{Definition, Version};
 pub(crate) use hash::Hash;
-use notes::{Notes, Step};
+use state::TraceState;
 use walker::Walker;
 
+/// The reason why a type that calls `deserialize_any` is not supported.
 pub(crate) const NOT_SELF_DESCRIBING: &str = "its Deserialize needs a self-describing format \
      (deserialize_any), as `untagged`, `tag` and `flatten` do; use a plain enum or struct";
 
@@ -116,74 +118,61 @@ pub(crate) fn walk<T: DeserializeOwned>(root: Walker<'_, '_>) -> Result<()> {
 
 /// Describes the current version of a type, by repeating `walk` until it reveals nothing new.
 pub(crate) fn trace(walk: Walk) -> Traced {
-    trace_older(walk, Older::default())
+    trace_version(walk, Version::default())
 }
 
-/// Describes an earlier version of a type, in which the structs and enums that `older` lists had
-/// fewer fields or variants.
-pub(crate) fn trace_older(walk: Walk, older: Older) -> Traced {
-    let mut notes = Notes::new(older);
-    let mut hash = explore(walk, &mut notes);
-    let shallow = fingerprint(hash);
-    let covered = notes.definitions.keys().copied().collect();
-    // Early releases had no second round of walks, and the types that they could encode must stay
-    // supported. So only the first round decides whether a type is unsupported.
-    let unsupported = notes.unsupported;
-    if notes.has_hidden_parts() {
-        notes.start_thorough_round();
-        hash = explore(walk, &mut notes);
+/// Describes any version of a type, in which some structs and enums may have had fewer parts.
+pub(crate) fn trace_version(walk: Walk, version: Version) -> Traced {
+    let mut state = TraceState::new(version);
+
+    // Early releases had only this first round, and the types that they could encode must stay
+    // supported. So it alone decides whether a type is unsupported.
+    let mut hash = run_round(walk, &mut state);
+    let shallow = Fingerprint(hash.short());
+    let covered = state.definitions.keys().copied().collect();
+    let unsupported = state.unsupported;
+
+    if state.has_hidden_parts() {
+        state.start_thorough_round();
+        hash = run_round(walk, &mut state);
     }
+
     // An unsupported type needs no witness, because none of its values is ever encoded.
-    let has_hidden_parts = notes.has_hidden_parts() && unsupported.is_none();
+    let has_hidden_parts = state.has_hidden_parts() && unsupported.is_none();
     if has_hidden_parts {
         hash = hash.text("with a witness");
     }
 
-    let (mut definitions, mut aliases) = (BTreeMap::new(), Vec::new());
-    for (definition, path) in &notes.definitions {
-        let step = if definition.is_enum { Step::Variant } else { Step::Field };
-        let parts = (0..definition.parts.len()).map(|part| path.step(step, part));
-        definitions.insert(*definition, parts.clone().map(|part| notes.type_at(part)).collect());
-        // serde lists aliases among the names, so any names beyond the real parts are aliases.
-        let surplus = parts.rev().take_while(|part| !notes.facts.contains_key(part)).count();
-        if surplus > 0 && !has_hidden_parts {
-            aliases.push((*definition, surplus));
-        }
-    }
+    let definitions = state.part_types();
+    // A hidden part would be mistaken for an alias, because neither is ever reached.
+    let aliases = if has_hidden_parts { Vec::new() } else { state.count_aliases() };
     Traced {
-        stack: StackUse::new(notes.largest, notes.recursive),
-        fingerprint: fingerprint(hash),
+        stack: StackUse::new(state.largest_size, state.is_recursive),
+        fingerprint: Fingerprint(hash.short()),
         shallow,
         covered,
         has_hidden_parts,
-        name: notes.name.unwrap_or_else(|| "unknown".into()),
-        is_named: notes.is_named,
+        name: state.name.unwrap_or_else(|| "unknown".into()),
+        is_named: state.is_named,
         unsupported,
-        needs_self_description: notes.unsupported.is_some(),
+        needs_self_description: state.unsupported.is_some(),
         definitions,
         aliases,
-        lacks_default: notes.lacks_default,
+        lacks_default: state.lacks_default,
     }
 }
 
-/// Performs one round: repeats `walk` until it changes nothing in `notes`, or the limit on requests
+/// Performs one round: repeats `walk` until it changes nothing in `state`, or the limit on requests
 /// is reached. Returns the hash of all requests recorded so far.
-fn explore(walk: Walk, notes: &mut Notes<'_>) -> Hash {
+fn run_round(walk: Walk, state: &mut TraceState<'_>) -> Hash {
     loop {
-        let edits_before = notes.edits;
-        notes.start_walk();
-        if walk(Walker::root(notes)).is_err() {
-            notes.change_rejected_filler();
+        let edits_before = state.edits;
+        state.start_walk();
+        if walk(Walker::root(state)).is_err() {
+            state.change_rejected_filler();
         }
-        if notes.edits == edits_before || notes.requests > REQUESTS_MAX {
-            break;
+        if state.edits == edits_before || state.requests > REQUESTS_MAX {
+            return state.hash_facts();
         }
     }
-    notes.facts.iter().fold(Hash::new(), |hash, (path, (fact, _))| {
-        hash.number(u64::from(path.container)).number(path.steps).number(*fact)
-    })
-}
-
-fn fingerprint(hash: Hash) -> Fingerprint {
-    Fingerprint(hash.short())
 }

@@ -1,0 +1,183 @@
+//! Writes values for older builds of a program.
+//!
+//! `Serialize` can write only the current version of a type. So [`encode_as`] encodes the value as
+//! usual, and then *downgrades* the bytes: it reads them back to find the fields that the older
+//! version lacks, and removes those. A variant that the older version lacks is an error, unless it
+//! is inside a removed field.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::Version;
+use super::reading::{FieldId, ReadValue, Removal, VersionState, read_and_drop};
+use crate::bytes::LengthPrefix;
+use crate::error::{Cause, Failure};
+use crate::round_trip::{Recode, recode};
+use crate::trace::witness;
+use crate::type_info::TypeInfo;
+use crate::{Decoder, Error, Fingerprint, NO_LIMIT, encode_with_limit};
+
+/// What [`encode_as`] does with a new field whose value is not its default.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NewFields {
+    /// Omits the field, so its value is lost.
+    Drop,
+    /// Returns [`Error::New`].
+    Refuse,
+}
+
+/// Like [`encode_with_limit`], but writes an older definition of the type, for readers that run an
+/// older build. `definition` is the fingerprint of that definition, or of the current one.
+///
+/// ```
+/// use labgob::NewFields;
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Serialize, Deserialize)]
+/// enum Request { Get, Put(u64) }
+///
+/// # let first = { #[derive(Serialize, Deserialize)] enum Request { Get } labgob::encode(&Request::Get)? };
+/// // `first` was encoded when a request was always `Get`.
+/// let definition = labgob::Fingerprint::of_value(&first).unwrap();
+/// let encode = |request| {
+///     labgob::encode_as(&request, definition, NewFields::Refuse, labgob::LIMIT)
+/// };
+/// assert_eq!(encode(Request::Get)?, first);
+/// assert!(matches!(encode(Request::Put(1)), Err(labgob::Error::New { .. })));
+/// # Ok::<(), labgob::Error>(())
+/// ```
+///
+/// # Errors
+/// [`Error::New`] if the value uses a variant that the older definition lacks, or a new field that
+/// `NewFields::Refuse` protects. [`Error::WrongType`] if `definition` does not belong to this type.
+/// [`Error::Refused`] if the type's own `Deserialize` rejects the value. Otherwise the same as for
+/// [`encode_with_limit`].
+pub fn encode_as<T: Serialize + DeserializeOwned + 'static>(
+    value: &T,
+    definition: Fingerprint,
+    new_fields: NewFields,
+    limit: usize,
+) -> Result<Vec<u8>, Error> {
+    let encoded = encode_with_limit(value, limit)?;
+    let downgrader = Downgrader {
+        type_info: TypeInfo::of::<T>(),
+        read_value: &mut read_and_drop::<T>,
+        recode: recode::<T>,
+    };
+    downgrader.convert(encoded, definition, new_fields, limit)
+}
+
+/// Converts encoded values of one type to its older versions. It holds functions instead of a type
+/// parameter, so that it is compiled only once.
+struct Downgrader<'a> {
+    type_info: &'static TypeInfo,
+    read_value: &'a mut ReadValue<'a>,
+    /// Decodes a value of any version, and encodes it with the current one.
+    recode: Recode,
+}
+
+/// A frame or a body that was converted to an older version.
+struct Downgraded {
+    bytes: Vec<u8>,
+    /// The removed fields, each with the distinct encoded values that it had.
+    removed: BTreeSet<(FieldId, Vec<u8>)>,
+}
+
+impl Downgrader<'_> {
+    /// Converts `encoded` from the current version to the one with the fingerprint `target`.
+    fn convert(
+        mut self,
+        encoded: Vec<u8>,
+        target: Fingerprint,
+        new_fields: NewFields,
+        limit: usize,
+    ) -> Result<Vec<u8>, Error> {
+        if target == self.type_info.fingerprint {
+            return Ok(encoded);
+        }
+        let Downgraded { bytes, removed } = self.downgrade_frame(&encoded, target)?;
+
+        if new_fields == NewFields::Refuse && !removed.is_empty() {
+            // Only the removed fields are compared, because a `HashMap` elsewhere may have changed
+            // its order.
+            let with_defaults = self.reset_new_fields(&encoded, target, limit)?;
+            if self.downgrade_frame(&with_defaults, target)?.removed != removed {
+                let name = self.type_info.name.clone();
+                return Err(Error::New { name, part: "the value of a field".to_owned() });
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// Returns `encoded` with defaults in the fields that the version `target` lacks. serde reveals
+    /// the defaults only when it decodes a value without these fields.
+    fn reset_new_fields(
+        &mut self,
+        encoded: &[u8],
+        target: Fingerprint,
+        limit: usize,
+    ) -> Result<Vec<u8>, Error> {
+        // A fingerprint from release 0.1.4 or earlier may leave out some structs, and so allow
+        // several readings.
+        let unambiguous_target = self.type_info.full_fingerprint(target);
+        let Downgraded { bytes, .. } = self.downgrade_frame(encoded, unambiguous_target)?;
+        (self.recode)(bytes, limit)
+    }
+
+    /// Downgrades the body of `encoded`, and puts the fingerprint and the new length before it.
+    fn downgrade_frame(
+        &mut self,
+        encoded: &[u8],
+        target: Fingerprint,
+    ) -> Result<Downgraded, Error> {
+        let Some(version) = self.type_info.find_version(target) else {
+            return Err(self.type_info.wrong_type_error(0, target));
+        };
+
+        let body = &encoded[Decoder::with_limit(encoded, NO_LIMIT).body_range()?];
+        let stack = self.type_info.stack;
+        let new_body = stack.run(|| self.downgrade_body(body, &version)).map_err(convert_error)?;
+
+        let length = LengthPrefix::new(new_body.bytes.len());
+        let bytes = [&target.to_bytes(), length.as_bytes(), &new_body.bytes].concat();
+        Ok(Downgraded { bytes, removed: new_body.removed })
+    }
+
+    /// Removes the fields that `version` lacks. If the body begins with a hash of the value's
+    /// structure (a witness), that is no longer valid, and is computed afresh.
+    fn downgrade_body(&mut self, body: &[u8], version: &Version) -> Result<Downgraded, Failure> {
+        let value = if self.type_info.has_witness() { witness::strip(body)? } else { body };
+        let removals = VersionState::find_new_fields(version.clone(), value, self.read_value)?;
+
+        let mut bytes = Vec::with_capacity(value.len());
+        let mut removed = BTreeSet::new();
+        let mut position = 0;
+        for Removal { field, range } in removals {
+            bytes.extend_from_slice(&value[position..range.start]);
+            position = range.end;
+            removed.insert((field, value[range].to_vec()));
+        }
+        bytes.extend_from_slice(&value[position..]);
+
+        if version.has_witness {
+            let witness = witness::compute(self.type_info.walk, version, &bytes);
+            bytes.splice(0..0, witness);
+        }
+        Ok(Downgraded { bytes, removed })
+    }
+}
+
+/// Explains why a value that we have just encoded could not be read back with the older version.
+fn convert_error(failure: Failure) -> Error {
+    match failure.into_cause() {
+        Cause::NewVariant { type_name, variant } => {
+            Error::New { name: type_name.to_owned(), part: format!("`{variant}`") }
+        }
+        cause => {
+            let what = format!("its Deserialize rejects it: {}", Failure::from(cause));
+            Error::Refused { what }
+        }
+    }
+}
